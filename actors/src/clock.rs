@@ -19,7 +19,7 @@ pub(crate) fn here() -> Here {
 }
 
 /// Milliseconds since the machine started, sleep included: nobody sets this clock.
-fn steady_ms() -> u64 {
+pub fn steady_ms() -> u64 {
     let t = clock_gettime(ClockId::Boottime);
     let part = |n: i64| u64::try_from(n).unwrap_or(0);
     part(t.tv_sec).saturating_mul(1000).saturating_add(part(t.tv_nsec) / 1_000_000)

@@ -5,6 +5,7 @@ pub mod files;
 pub(crate) mod fresh;
 mod json_file;
 pub mod kits;
+pub mod mirrors;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@
 //! | `backup` | packing sources; retention; repacking |
 //! | `health` | audits and `check` |
 //! | `work` | the one executor of planned work |
-//! | `restore` | listing and versions of stored files; restore, mount, rollback, recovery, export and import |
+//! | `restore` | listing and versions of stored files; restore, mount, rollback, mirrors, recovery, export and import |
 //! | `node` | the daemon: cluster, actors, calls between nodes |
 //!
 //! Start at [`zone::Zone`], then [`work`] and [`work::checkpoint::backup`].
@@ -34,7 +34,7 @@ pub mod home;
 pub mod log;
 pub mod mounts;
 pub mod node;
-mod path_warnings;
+pub mod path_warnings;
 pub mod paths;
 pub mod places;
 pub mod restore;

@@ -21,7 +21,7 @@ pub(crate) fn is_cut(text: &str) -> bool {
 }
 
 /// The beginning of a text, with a mark where it was cut.
-pub(crate) fn shorten(mut text: String, max: usize) -> String {
+pub fn shorten(mut text: String, max: usize) -> String {
     if text.len() > max {
         let end = (0..=max).rev().find(|i| text.is_char_boundary(*i)).unwrap_or(0);
         text.truncate(end);

@@ -6,6 +6,7 @@ mod disks;
 pub mod foreseen;
 pub mod history;
 pub mod in_place;
+pub mod mirror;
 pub mod mount;
 mod newest;
 mod origin;

@@ -35,6 +35,6 @@ pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.
 pub use state::{
     already_done, apart, apply, audits, choose, command, decide, devices, edit_check, export, habit, heads, hosts,
-    keyless, levels, mandate, model, names, owner, parallel, plan, policy, reading, retention_rules, reunion, roster,
-    secrets, side, sizes, stripes, terms, time, turns, users, work, workloads,
+    keyless, levels, mandate, mirrors, model, names, owner, parallel, plan, policy, reading, retention_rules, reunion,
+    roster, secrets, side, sizes, stripes, terms, time, turns, users, work, workloads,
 };

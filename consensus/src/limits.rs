@@ -85,6 +85,12 @@ pub const PATH_LEN_MAX: usize = 4096;
 pub const DFS_NAMES_MAX: usize = 64;
 /// Bytes of a cron line, and of the name of a time zone.
 pub const CRON_LEN_MAX: usize = 200;
+/// Older versions, and folders of files put aside, that the state lists for one mirror.
+pub const MIRROR_LIST_MAX: usize = 64;
+/// Moves of a source that the state remembers.
+pub const MOVES_MAX: usize = 16;
+/// Seconds of silence after which a mirror may take over. Half of them must outlast an election.
+pub const AUTO_S: std::ops::RangeInclusive<u32> = 10..=86_400;
 /// Tokens of the REST API that a zone has.
 pub const TOKENS_MAX: usize = 64;
 /// Users of a zone.

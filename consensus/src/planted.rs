@@ -139,12 +139,20 @@ pub enum Bug {
     DiskHoldIgnored,
     /// The copies of a target that went back count as before.
     OldTargetBelieved,
+    /// The live device's right to run its program is renewed although a mirror has challenged it.
+    ChallengeOverlooked,
+    /// A mirror counts its wait from a challenge that was answered.
+    OldChallengeCounts,
+    /// A move still counts after the live device has started its program again.
+    HoldKeepsTurn,
+    /// A switch goes to a mirror that lacks the last backup.
+    StaleMirrorSwitched,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 66] = [
+    pub const ALL: [Self; 70] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -211,6 +219,10 @@ impl Bug {
         Self::BuildsOnAbsent,
         Self::DiskHoldIgnored,
         Self::OldTargetBelieved,
+        Self::ChallengeOverlooked,
+        Self::OldChallengeCounts,
+        Self::HoldKeepsTurn,
+        Self::StaleMirrorSwitched,
     ];
 }
 

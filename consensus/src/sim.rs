@@ -20,6 +20,7 @@ mod levels;
 mod links;
 mod logs;
 mod members;
+mod mirrors;
 mod moves;
 pub(crate) mod net;
 mod newcomers;
@@ -112,6 +113,7 @@ pub enum Story {
     Newcomers,
     Refetches,
     Apart,
+    Mirrors,
 }
 
 /// The settings of one run.
@@ -141,6 +143,7 @@ impl Plan {
             22 => Story::Newcomers,
             29 => Story::Refetches,
             21 => Story::Apart,
+            20 => Story::Mirrors,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
@@ -237,6 +240,9 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::BuildsOnAbsent
         | Bug::DiskHoldIgnored
         | Bug::OldTargetBelieved => Story::Apart,
+        Bug::ChallengeOverlooked | Bug::OldChallengeCounts | Bug::HoldKeepsTurn | Bug::StaleMirrorSwitched => {
+            Story::Mirrors
+        }
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {
@@ -271,6 +277,9 @@ async fn run(plan: Plan) -> Report {
     if plan.story == Story::Apart {
         return apart::run(plan).await;
     }
+    if plan.story == Story::Mirrors {
+        return mirrors::run(plan).await;
+    }
     let mut world = World::new(plan).await;
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
@@ -285,7 +294,7 @@ async fn run(plan: Plan) -> Report {
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
             Story::Refetches => world.refetch_round().await,
-            Story::Rogues | Story::Newcomers | Story::Apart => break,
+            Story::Rogues | Story::Newcomers | Story::Apart | Story::Mirrors => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,
         }

@@ -19,6 +19,7 @@ pub mod hosts;
 pub mod keyless;
 pub mod levels;
 pub mod mandate;
+pub mod mirrors;
 pub mod model;
 pub mod names;
 pub mod owner;

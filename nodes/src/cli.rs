@@ -5,6 +5,7 @@ mod advice_tests;
 mod console;
 pub(crate) mod help;
 mod keep;
+mod mirror;
 mod node;
 mod notify;
 mod restore;
@@ -25,6 +26,7 @@ use crate::output::Out;
 
 pub use console::*;
 pub use keep::*;
+pub use mirror::*;
 pub use node::*;
 pub use notify::*;
 pub use restore::*;
@@ -188,6 +190,9 @@ pub enum Command {
     /// List, add, change and remove sources: the folders, databases, containers and streams that the zone backs up
     #[command(subcommand)]
     Source(SourceCommand),
+    /// Keep a ready copy of a source on another device, and move the work there
+    #[command(subcommand)]
+    Mirror(MirrorCommand),
     /// Give one name, dfs://NAME/…, to a share that has different paths on different devices
     #[command(subcommand)]
     Dfs(DfsCommand),

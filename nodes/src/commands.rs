@@ -14,6 +14,7 @@ mod init;
 mod keys;
 mod majority;
 mod man;
+mod mirror;
 mod mount;
 mod node;
 mod notify;
@@ -294,6 +295,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Node(c) => node::node(g, out, c),
         Command::Sector(c) => sector::sector(g, out, c),
         Command::Source(c) => source::source(g, out, c),
+        Command::Mirror(c) => mirror::mirror(g, out, c),
         Command::Dfs(c) => dfs::dfs(g, out, c),
         Command::Target(TargetCommand::Serve(a)) => target::serve::serve(out, &a),
         Command::Target(TargetCommand::Token(c)) => target::token::token(out, c),

@@ -31,6 +31,7 @@ use crate::sector_reader::{SectorReadError, SectorReader};
 
 pub use dry_run::{Around, Fate, dry_run};
 pub use in_order::{InOrder, Piece};
+pub use judge::has_content;
 pub use limits::{Limit, Limits};
 pub use rights::WithoutRights;
 use spare::Spare;

@@ -81,6 +81,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let mut out: Vec<Judged> = all.iter().map(|c| Judged { id: c.id, reasons: Vec::new() }).collect();
     keep(&mut out, 0, "newest");
     let (pinned, held) = (spared(state), held(state));
+    let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
     let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
     for (i, c) in all.iter().enumerate() {
         if !c.tags.is_disjoint(&rules.tags) {
@@ -91,6 +92,9 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
         }
         if held.contains(&c.id) && i > 0 {
             keep(&mut out, i, "last on a target");
+        }
+        if mirrored.contains(&c.id) {
+            keep(&mut out, i, "in a mirror");
         }
         for t in c.tasks.iter().filter(|t| t.state == TaskState::Done && c.kind != CheckpointKind::Synthetic) {
             reads.entry(t.source).or_default().push(i);

@@ -195,6 +195,8 @@ table! {
     STOPPED_CONTAINERS = "stopped-containers/", Then, len_max(MIB), synced(), unreadable(Error);
     /// A folder for each stream from standard input, with the socket that brings it to the packer.
     INPUTS = "inputs/", Then;
+    /// A folder for each source that has a mirror or its live folder here: commands, journal and locks (decision 0150).
+    MIRRORS = "mirrors/", Then, len_max(MIB), synced(), unreadable(Error);
     /// Marks a zone that is being recovered. Nothing is backed up meanwhile.
     RECOVERY = "recovery.json", Then, len_max(4 * KIB), synced(), unreadable(Error), initial();
     /// The journal of a rollback, until the files that it replaced are deleted.

@@ -176,7 +176,7 @@ impl Node {
     }
 
     /// True if another node answered in one of the last three rounds of reports. Asks nobody.
-    pub(crate) fn is_heard(&self, id: NodeId) -> bool {
+    pub fn is_heard(&self, id: NodeId) -> bool {
         let age = |r: &NodeReport| Duration::from_millis(now_ms().saturating_sub(r.at_ms));
         lock(&self.others.heard).get(&id).is_some_and(|r| age(r) < 3 * HEAR_EVERY)
     }
@@ -195,7 +195,7 @@ impl Node {
     }
 
     /// Whether one of these nodes answers now.
-    pub(crate) fn answers(&self, nodes: &[NodeId]) -> bool {
+    pub fn answers(&self, nodes: &[NodeId]) -> bool {
         let answers = self.cluster.ask_all(nodes, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
         answers.iter().any(|(_, answer)| answer.is_ok())
     }

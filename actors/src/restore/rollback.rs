@@ -11,7 +11,7 @@ mod journal;
 mod locations;
 mod logs;
 mod plan;
-mod remove;
+pub(super) mod remove;
 mod room;
 mod stage;
 mod swap;

@@ -40,7 +40,9 @@ impl SourceKind for Folder {
 
     /// A missing path passes, because the command before the source may make it.
     fn check(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
-        rules::refuse_own(here.home, source, &located(here.state, here.node, source)?)
+        let place = located(here.state, here.node, source)?;
+        refuse_mirror(here, source, &place)?;
+        rules::refuse_own(here.home, source, &place)
     }
 
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
@@ -57,6 +59,18 @@ impl SourceKind for Folder {
     fn live_path(&self, state: &State, node: NodeId, name: &[u8]) -> Option<PathBuf> {
         state.place_on(node, name).map(|path| OsString::from_vec(path).into())
     }
+}
+
+/// Refuses a source in or around a mirror of this device. One around a folder that is apart goes on as before.
+fn refuse_mirror(here: Here<'_>, source: &Source, place: &Path) -> Result<(), ZoneError> {
+    let others = here.state.sources.values().filter(|s| !s.is_live_on(here.node));
+    for folder in others.filter_map(|s| s.mirrors.folders.get(&here.node)) {
+        let mirror = PathBuf::from(OsString::from_vec(folder.path.clone()));
+        if place.starts_with(&mirror) || (!folder.is_apart && mirror.starts_with(place)) {
+            return Err(ZoneError::InMirror { path: source_path(source), mirror });
+        }
+    }
+    Ok(())
 }
 
 /// Why a source that lies here would be stored as a name without content.

@@ -101,6 +101,8 @@ pub enum ZoneError {
     Pattern { path: PathBuf, source: zoneward_sectors::glob::PatternError },
     #[error("{path} is not backed up: {why}")]
     OwnSource { path: PathBuf, why: String },
+    #[error("{path} is not backed up here: {mirror} is a mirror, or is no longer the live folder")]
+    InMirror { path: PathBuf, mirror: PathBuf },
     #[error("{path} lies nowhere on this device")]
     Unmapped { path: PathBuf },
     #[error("{path} is a source of {devices}: this device reads only its own")]
@@ -135,6 +137,8 @@ pub enum ZoneError {
 impl ZoneError {
     /// The number of [`Self::PathNotAllowed`] among refused sources.
     pub const PATH_NOT_ALLOWED: u16 = 1418;
+    /// The number of [`Self::InMirror`].
+    pub const IN_MIRROR: u16 = 1440;
 
     /// The numbers of [`Self::NoBase`]: stored data is damaged, or out of reach.
     pub const DAMAGED: u16 = 1501;
@@ -155,6 +159,7 @@ impl ZoneError {
             Self::SourceSilent { .. } => RefusedSource::SILENT,
             Self::Pattern { .. } => RefusedSource::PATTERN,
             Self::OwnSource { .. } => RefusedSource::OWN,
+            Self::InMirror { .. } => Self::IN_MIRROR,
             Self::Elsewhere { .. } => RefusedSource::ELSEWHERE,
             Self::NoBase { source, .. } if source.is_damage() => Self::DAMAGED,
             Self::NoBase { .. } => Self::OUT_OF_REACH,
@@ -180,6 +185,7 @@ impl ZoneError {
                 | Self::SourceSilent { .. }
                 | Self::Pattern { .. }
                 | Self::OwnSource { .. }
+                | Self::InMirror { .. }
                 | Self::Elsewhere { .. }
                 | Self::NoBase { .. }
         )

@@ -71,6 +71,7 @@ fn zones_go_on_in_each_story_of_real_devices() {
         (22, "all known devices replaced"),
         (29, "state refetched"),
         (21, "voter put back"),
+        (20, "live device cut off"),
     ] {
         let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
         assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
@@ -171,5 +172,8 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::RefetchUnconfirmed => &["C6", "C7"],
         Bug::CloneRefetches => &["X8"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
+        Bug::ChallengeOverlooked | Bug::OldChallengeCounts => &["M1"],
+        Bug::HoldKeepsTurn => &["M1", "M2"],
+        Bug::StaleMirrorSwitched => &["M2"],
     }
 }

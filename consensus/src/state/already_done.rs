@@ -5,6 +5,7 @@ use zoneward_base::ids::NodeId;
 
 use crate::audits::Found;
 use crate::command::Command;
+use crate::mirrors;
 use crate::model::{Checkpoint, CheckpointState, CopyState, NextSecret, State, Task, TaskState, Wipe};
 use crate::policy::Schedule;
 use crate::users::User;
@@ -50,12 +51,22 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
                 reading: crate::reading::ReadOptions::default(),
                 write_only: false,
                 drill: None,
+                mirrors: Default::default(),
                 ..s.clone()
             };
             learned(s) == learned(source)
         }),
         // Recording it twice does no harm.
         Command::Drilled { .. } => false,
+        Command::Mirror { source, change } => state.sources.get(source).is_some_and(|s| match change {
+            mirrors::Change::Remove { node } => !s.mirrors.folders.contains_key(node),
+            mirrors::Change::Challenge {} => s.mirrors.is_challenged,
+            // Sending any other again does no harm.
+            _ => false,
+        }),
+        Command::MoveSources { sources, to, .. } => sources.iter().all(|(id, turn)| {
+            state.sources.get(id).is_some_and(|s| s.mirrors.moves.iter().any(|m| (m.turn, m.to) == (*turn, *to)))
+        }),
         Command::SetReading { source, reading } => state.sources.get(source).is_some_and(|s| s.reading == *reading),
         Command::MapName { name, node, path } => {
             let mapped = state.policy.names.get(name);

@@ -8,6 +8,7 @@ mod devices;
 mod forget;
 mod keyless;
 pub(crate) mod leases;
+mod mirrors;
 mod nodes;
 mod parallel;
 mod policy;
@@ -264,7 +265,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         }
         Command::RemoveSource { source } => {
             users::unlocked(c, *source)?;
-            let old = c.state.sources.remove(source).ok_or(Refusal::Unknown("the source"))?;
+            let mut old = c.state.sources.remove(source).ok_or(Refusal::Unknown("the source"))?;
+            old.mirrors = Default::default();
             c.rows.insert(Row::Source(*source));
             // Its checkpoints stay, and are found by the source's path.
             if c.state.checkpoints.values().any(|x| x.tasks.iter().any(|t| t.source == *source)) {
@@ -332,6 +334,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SpendStripes { copies } => crate::stripes::spend(c, copies),
         Command::RaiseCopies { sectors, copies } => sectors::raise_copies(c, sectors, *copies),
         Command::Drilled { source, seq, failure } => workloads::drilled(c, *source, *seq, failure.as_deref()),
+        Command::Mirror { source, change } => mirrors::change(c, *source, change),
+        Command::MoveSources { sources, to, how } => mirrors::move_sources(c, sources, *to, *how),
         Command::Adopt { parcel } => adopt::adopt(c, parcel),
         Command::Redate { to_ms } => crate::time::redate(c, *to_ms),
     }
@@ -454,6 +458,9 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
         if old.path != source.path {
             return Err(Refusal::Differs("the source's path"));
         }
+        if old.nodes != source.nodes {
+            mirrors::refuse_mirrored(old)?;
+        }
         // A change of settings keeps the results of earlier backups.
         record.grounds.clone_from(&old.grounds);
         record.last_entries = old.last_entries;
@@ -462,9 +469,11 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
         record.write_only = old.write_only;
         record.added_ms = old.added_ms;
         record.drill.clone_from(&old.drill);
+        record.mirrors.clone_from(&old.mirrors);
     } else {
         record.added_ms = c.now;
         record.drill = None;
+        record.mirrors = Default::default();
     }
     if source.workload().is_some() {
         workloads::raise_level(c);

@@ -1,7 +1,7 @@
 //! The figures that a refusal names when a person's value is out of range.
 
 use crate::limits::{
-    COPIES_MAX, CRON_LEN_MAX, DFS_NAMES_MAX, FORGET_MAX, GRACE_S_MAX, HANDOVERS_MAX, HOOK_LEN_MAX, HOOK_S_MAX,
+    AUTO_S, COPIES_MAX, CRON_LEN_MAX, DFS_NAMES_MAX, FORGET_MAX, GRACE_S_MAX, HANDOVERS_MAX, HOOK_LEN_MAX, HOOK_S_MAX,
     INVITE_MS_MAX, INVITES_MAX, LIMITS_MAX, NAME_LEN_MAX, NODES_MAX, PATH_LEN_MAX, SCHEDULES_MAX, TAG_LEN_MAX,
     TAGS_MAX, TOKEN_MS_MAX, TOKENS_MAX, USER_SOURCES_MAX, USERS_MAX,
 };
@@ -40,6 +40,7 @@ pub(crate) fn out_of_range(subject: &str) -> String {
         "the end of the token" => days(TOKEN_MS_MAX / DAY_MS),
         "the grace" => days(u64::from(GRACE_S_MAX) * 1000 / DAY_MS),
         "the time to wait" => days(7),
+        "the time for --auto" => range((*AUTO_S.start()).into(), (*AUTO_S.end()).into()),
         _ => return refused,
     };
     format!("{refused}: {bounds}")

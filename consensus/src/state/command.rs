@@ -13,6 +13,7 @@ use zoneward_base::ids::{
 
 use crate::audits::{Audited, Audits};
 use crate::heads::Vouched;
+use crate::mirrors;
 use crate::model::{
     CheckpointKind, CopyState, Part, Rebased, RefusedSource, Relayed, Scope, Source, SourceMounts, Standing, TaskStats,
 };
@@ -543,6 +544,17 @@ pub enum Command {
         seq: u64,
         failure: Option<String>,
     },
+    /// Changes the folders of a source ([`crate::mirrors`]). Needs level 3, and raises the zone to it.
+    Mirror {
+        source: SourceId,
+        change: mirrors::Change,
+    },
+    /// Makes the mirrors on one device live. Each source has the turn in which that was decided. Needs level 3.
+    MoveSources {
+        sources: Vec<(SourceId, u64)>,
+        to: NodeId,
+        how: mirrors::How,
+    },
 }
 
 impl Command {
@@ -562,6 +574,7 @@ impl Command {
             Self::SetReading { reading, .. } if reading.is_of_workload() => crate::workloads::LEVEL,
             Self::PutSchedule { schedule, .. } if schedule.drill.is_some() => crate::workloads::LEVEL,
             Self::Drilled { .. } => crate::workloads::LEVEL,
+            Self::Mirror { .. } | Self::MoveSources { .. } => mirrors::LEVEL,
             Self::AllowPatches { .. } => crate::keyless::PATCHES_LEVEL,
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

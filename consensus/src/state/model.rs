@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::heads::{Handover, Vouched};
 use crate::mandate::Mandate;
+use crate::mirrors::Mirrors;
 use crate::owner::UsedWord;
 use crate::policy::Policy;
 use crate::reading::ReadOptions;
@@ -379,6 +380,8 @@ pub struct Source {
     pub write_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<crate::workloads::Drill>,
+    #[serde(default, skip_serializing_if = "Mirrors::is_empty")]
+    pub mirrors: Box<Mirrors>,
 }
 
 impl Source {
@@ -399,6 +402,7 @@ impl Source {
             reading: ReadOptions::default(),
             write_only: false,
             drill: None,
+            mirrors: Box::default(),
         }
     }
 }

@@ -11,6 +11,7 @@
 //! | [`targets`] | adding, changing, testing and removing targets. [`terms`] has their prices and quotas |
 //! | [`retention`] | forgetting, taking back and tagging checkpoints, and the rules of what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
+//! | [`mirrors`] | mirrors, their updates, switches and takeovers, and the daemon's part in them |
 //! | [`nodes`] | the names of nodes, and whether they take work. [`level`] raises the zone once all are upgraded |
 //! | [`notices`] | when people are told of troubles, and by which device |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they delivered |
@@ -37,6 +38,7 @@ pub mod interrupt;
 pub mod kit;
 pub mod level;
 pub mod machine;
+pub mod mirrors;
 pub mod nodes;
 pub mod notices;
 pub mod observations;

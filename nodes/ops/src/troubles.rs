@@ -36,7 +36,7 @@ pub use self::view::TroubleView;
 use crate::units::show_path;
 
 /// The tag by which a person says that a checkpoint's sudden changes were their own. It ends the alarm and frees nothing.
-const THAT_WAS_ME: &str = "that-was-me";
+pub(crate) const THAT_WAS_ME: &str = "that-was-me";
 
 /// From the end of a working day to the next morning.
 const NIGHT_MS: u64 = 16 * 3_600_000;

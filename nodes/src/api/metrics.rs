@@ -15,6 +15,7 @@ use zoneward_consensus::levels::{DAY_MS, Levels};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{Metrics, Role};
 use zoneward_consensus::terms::Outlook;
+use zoneward_ops::mirrors::{FolderState, MirrorView};
 use zoneward_ops::troubles::{Severity, Subject, Trouble};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
@@ -23,7 +24,7 @@ use super::troubles::{Found, find};
 use super::{Api, HttpResult, Problem, views};
 
 /// Every metric: name, type, meaning.
-pub const METRICS: [(&str, &str, &str); 33] = [
+pub const METRICS: [(&str, &str, &str); 36] = [
     ("zoneward_trouble", "gauge", "1 for each open trouble, as this node sees it"),
     ("zoneward_build_info", "gauge", "1; the release as a label"),
     ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "The moment that the newest backup of a source is of"),
@@ -38,6 +39,9 @@ pub const METRICS: [(&str, &str, &str); 33] = [
     ("zoneward_source_info", "gauge", "1; the kind of a source as a label"),
     ("zoneward_last_drill_success", "gauge", "1 if the last drill of a database passed, 0 if it failed"),
     ("zoneward_last_proven_timestamp_seconds", "gauge", "When a drill of a database last passed; 0 if none has"),
+    ("zoneward_mirror_info", "gauge", "1; the state of a source's folder on a node as a label"),
+    ("zoneward_mirror_timestamp_seconds", "gauge", "The moment that a mirror's files are of"),
+    ("zoneward_last_move_timestamp_seconds", "gauge", "When a source last moved to a mirror"),
     ("zoneward_copies_wanted", "gauge", "Copies that a source's sectors are to have"),
     ("zoneward_copies_present", "gauge", "Stored copies of that sector of a source's newest backup that has fewest"),
     ("zoneward_sectors", "gauge", "Copies of sectors on a target, by state"),
@@ -221,6 +225,17 @@ impl Figures<'_> {
                 source.drill.as_ref().map(|last| f64::from(u8::from(last.failure.is_none()))),
             );
             put("zoneward_last_proven_timestamp_seconds", source.is_database().then_some(proven_ms as f64 / 1000.0));
+            let moved_ms = source.mirrors.moves.last().map(|last| last.at_ms);
+            put("zoneward_last_move_timestamp_seconds", moved_ms.map(|ms| ms as f64 / 1000.0));
+            for folder in MirrorView::all(state, source, &|node| self.up.get(&node) == Some(&true)) {
+                let labels = format!("{labels},{}", label("node", &folder.device));
+                let info = (format!("{labels},{}", label("state", folder.state.name())), 1.0);
+                all.entry("zoneward_mirror_info").or_default().push(info);
+                let moment = folder.as_of_ms.filter(|_| folder.state != FolderState::Live);
+                all.entry("zoneward_mirror_timestamp_seconds")
+                    .or_default()
+                    .extend(moment.map(|ms| (labels, ms as f64 / 1000.0)));
+            }
             all.entry("zoneward_source_info")
                 .or_default()
                 .push((format!("{labels},{}", label("kind", source.kind_name())), 1.0));

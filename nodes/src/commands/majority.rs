@@ -9,8 +9,8 @@ use zoneward_ops::errors::Failure;
 use super::node::client_failed;
 use super::{home, serving};
 use crate::cli::{
-    Command, DfsCommand, Global, KeyCommand, NodeCommand, RetentionCommand, ScheduleCommand, SourceCommand,
-    TargetCommand, TokenCommand, UserCommand,
+    Command, DfsCommand, Global, KeyCommand, MirrorCommand, NodeCommand, RetentionCommand, ScheduleCommand,
+    SourceCommand, TargetCommand, TokenCommand, UserCommand,
 };
 use crate::daemon::refetch;
 
@@ -36,7 +36,8 @@ pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
 pub(super) fn adopt_for(g: &Global, command: &Command) {
     use NodeCommand as N;
     let shuts_out = matches!(command, Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. }));
-    let needs = shuts_out || matches!(command, Command::Find(_) | Command::Restore(_));
+    let needs = shuts_out
+        || matches!(command, Command::Find(_) | Command::Restore(_) | Command::Mirror(MirrorCommand::Takeover { .. }));
     match needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
         Some(Err(e)) => {
             g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
@@ -66,6 +67,7 @@ fn changes_the_zone(command: &Command) -> bool {
         Command::Retention(c) => !matches!(c, RetentionCommand::Show),
         Command::Schedule(c) => !matches!(c, ScheduleCommand::Ls),
         Command::Dfs(c) => !matches!(c, DfsCommand::Ls),
+        Command::Mirror(c) => !matches!(c, MirrorCommand::Ls | MirrorCommand::Update { .. }),
         Command::Token(c) => matches!(c, TokenCommand::Create { .. } | TokenCommand::Revoke { .. }),
         Command::Source(c) => !matches!(c, SourceCommand::Ls | SourceCommand::Allow { .. }),
         Command::Key(c) => {

@@ -22,7 +22,7 @@ use zoneward_ops::words::{self, Ladder, Lang, local};
 use zoneward_ops::workloads::DrillView;
 use zoneward_transport::zone_fingerprint;
 
-use super::{Purpose, node, open, open_for, schedule, serving};
+use super::{Purpose, mirror, node, open, open_for, schedule, serving};
 use crate::cli::Global;
 use crate::columns::left;
 use crate::output::Out;
@@ -208,6 +208,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
     out.extend(zoneward_ops::workloads::proof_lines(state));
+    out.extend(zoneward_ops::mirrors::status_lines(state, &mirror::hearing(served)));
     out.push(theft_line(is_encrypted(zone.home.dir()), &zone.home));
     if all {
         trouble_lines(&mut out, look, &me, lang);
@@ -254,6 +255,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, ..
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
         "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),
         "databases": state.sources.values().filter(|s| s.is_database()).map(database).collect::<Vec<_>>(),
+        "mirrors": mirror::folders(state, served),
         "to_do": brief.to_do.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })

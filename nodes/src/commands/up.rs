@@ -15,6 +15,7 @@ use zoneward_actors::node::{refetch, wipe};
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::mirrors::Keeper;
 use zoneward_ops::notices::Notifier;
 use zoneward_ops::ports::{self, Missed};
 use zoneward_transport::{Broken, Invite, InviteError, JoinError};
@@ -169,8 +170,11 @@ fn run(
     };
     missed.iter().for_each(|port| out.warn(warning(port)));
     let api = taken.serve(&daemon, dir)?;
-    let teller = Notifier::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?)
-        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
+    let not_started =
+        |e: std::io::Error| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string());
+    let teller =
+        Notifier::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?).map_err(not_started)?;
+    let keeper = Keeper::start(&daemon.node, dir).map_err(not_started)?;
     presence.iter().for_each(|p| p.started(notify::is_service()));
     notify::ready("serving its home");
     let node = &daemon.node;
@@ -210,16 +214,17 @@ fn run(
             return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this device can no longer take part").why(why));
         }
         if daemon.is_to_be_wiped() {
-            drop((api, teller));
+            drop((keeper, api, teller));
             let (told, left) = daemon.wipe(dir)?;
             return Ok(Ended::Wiped { told, left });
         }
+        notify::alive();
         std::thread::sleep(Duration::from_millis(LOOK_MS));
     }
     info!("stopping");
     notify::stopping(time_to_stop(&node.cluster.view()));
     out.say("stopping; unfinished work goes on with the next start, or on another device");
-    drop((api, teller));
+    drop((keeper, api, teller));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
     presence.into_iter().for_each(|p| p.stopped(is_alone));

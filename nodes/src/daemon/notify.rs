@@ -25,6 +25,13 @@ pub fn ready(status: &str) {
     }
 }
 
+/// Gives a sign of life, if the unit has `WatchdogSec`. The manager ends a daemon that gives none.
+pub fn alive() {
+    if let Some(to) = std::env::var_os("WATCHDOG_USEC").and(std::env::var_os(VARIABLE)) {
+        zoneward_actors::log::dropped("give a sign of life", send(&to, "WATCHDOG=1\n"));
+    }
+}
+
 /// Asks for so much time to stop, if the unit gives less.
 pub fn stopping(time: Duration) {
     let message = format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}\n", time.as_micros());

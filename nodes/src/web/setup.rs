@@ -4,6 +4,7 @@ mod device;
 #[cfg(test)]
 mod examples;
 mod lines;
+mod mirrors;
 mod new_source;
 mod new_target;
 mod retry;

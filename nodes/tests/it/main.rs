@@ -44,6 +44,7 @@ mod log;
 mod looking;
 mod lost_majority;
 mod majority;
+mod mirrors;
 mod mount;
 mod nested_sources;
 mod newcomers;

@@ -158,17 +158,19 @@ pub(super) fn is_copy(extractor: &mut Extractor<'_>, one: &[u8], other: &[u8]) -
 /// Whether the file at its place holds exactly the wanted content.
 pub(super) fn is_right(extractor: &mut Extractor<'_>, at: &[u8], entry: &Entry, key: &[u8; 32]) -> bool {
     let Ok(Some((meta, file))) = extractor.existing(at) else { return false };
-    if meta.kind != Kind::File || meta.size != entry.meta.size {
-        return false;
-    }
+    meta.kind == Kind::File && meta.size == entry.meta.size && has_content(&file, entry, key)
+}
+
+/// Whether a file of the entry's size holds its content. `key` is that of fingerprints.
+pub fn has_content(file: &std::fs::File, entry: &Entry, key: &[u8; 32]) -> bool {
     let (mut at, mut buf) = (0, Vec::new());
     for x in &entry.extents {
         let Ok(x) = x else { return false };
         let right = match &x {
-            Extent::Hole(n) => is_hole(&file, at, *n),
+            Extent::Hole(n) => is_hole(file, at, *n),
             Extent::Data { len, fingerprint, .. } => {
                 buf.resize(*len as usize, 0);
-                fsx::read_exact_at(&file, &mut buf, at).is_ok()
+                fsx::read_exact_at(file, &mut buf, at).is_ok()
                     && blake3::keyed_hash(key, &buf).as_bytes() == fingerprint
             }
         };

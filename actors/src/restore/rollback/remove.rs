@@ -50,7 +50,7 @@ fn folder(swap: &Swap, dir: &Path, place: &OwnedFd) -> Result<(), RollbackError>
 }
 
 /// Deletes a name and all below it.
-fn tree(dir: BorrowedFd<'_>, name: &CStr, device: u64, at: &Path) -> Result<(), RollbackError> {
+pub(in crate::restore) fn tree(dir: BorrowedFd<'_>, name: &CStr, device: u64, at: &Path) -> Result<(), RollbackError> {
     let delete = |flags| -> io::Result<()> {
         gate(Call::Remove)?;
         Ok(unlinkat(dir, name, flags)?)

@@ -13,7 +13,7 @@ use crate::mandate::Mandate;
 use crate::model::{RefusedSource, Standing, State};
 use crate::owner::{Act, first_voter_message};
 use crate::work::Work;
-use crate::{edit_check, roster, samples as s};
+use crate::{edit_check, mirrors, roster, samples as s};
 
 /// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
 const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
@@ -36,6 +36,8 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::RaiseLevel {},
         Command::AllowPatches { devices: 7 },
         Command::Drilled { source: s::source(1), seq: 1, failure: None },
+        Command::Mirror { source: s::source(1), change: mirrors::Change::Hold {} },
+        Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::How::Takeover },
         Command::SetAutoPrune { on: true },
         Command::Adopt { parcel: Box::default() },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },

@@ -48,7 +48,7 @@ table! {
     Wrapper: "whoever may say the command inside", "its row, and the lease or the record that was seen"
         => [Under, IfSeen];
     MemberWithConsent: "a full member", "the sender's role; a device reads and runs only what its own lists allow"
-        => [PutSource, SetReading, MapName];
+        => [PutSource, SetReading, MapName, Mirror, MoveSources];
     Any: "any node, because a leader says these and a witness may lead", "nothing"
         => [OpenCheckpoint, RunSchedule, RefuseTask, AbandonCheckpoint, StoreCheckpoint, FinishCheckpoint,
             AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate];

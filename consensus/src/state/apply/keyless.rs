@@ -61,6 +61,9 @@ pub fn set(c: &mut Change<'_>, source: SourceId, write_only: bool, older: bool) 
     if older && !write_only {
         return Err(Refusal::Differs("what is to be forgotten of a source that the zone can read"));
     }
+    if write_only {
+        super::mirrors::refuse_mirrored(s)?;
+    }
     s.write_only = write_only;
     c.rows.insert(Row::Source(source));
     if !older {

@@ -179,6 +179,7 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     leases::end_all(c, |l| l.node == id);
     forget(c, id);
     super::policy::forget_node(c, id);
+    super::mirrors::forget_node(c, id);
     Ok(())
 }
 

@@ -99,6 +99,8 @@ impl Command {
             Self::Redate { .. } => "redate",
             Self::Adopt { .. } => "adopt",
             Self::Drilled { .. } => "drilled",
+            Self::Mirror { .. } => "mirror",
+            Self::MoveSources { .. } => "move_sources",
         }
     }
 

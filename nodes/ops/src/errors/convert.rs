@@ -136,6 +136,7 @@ impl From<&ZoneError> for Failure {
             | ZoneError::PathNotAllowed { .. }
             | ZoneError::Pattern { .. }
             | ZoneError::OwnSource { .. }
+            | ZoneError::InMirror { .. }
             | ZoneError::Elsewhere { .. }
             | ZoneError::Unmapped { .. }
             | ZoneError::NoBase { .. }
@@ -289,6 +290,9 @@ pub fn of_source(e: &ZoneError) -> Failure {
             "every backup already holds what is needed from it; remove the source: zoneward source remove {}",
             named(path)
         )),
+        ZoneError::InMirror { .. } => {
+            Failure::new(table::SOURCE_IN_MIRROR, text).help("zoneward mirror ls shows which folder is live")
+        }
         ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
             .help(format!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
         ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)

@@ -86,6 +86,16 @@ impl Trouble {
             Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {
                 format!("zoneward check --drill {}", typed(path))
             }
+            Kind::MirrorBehind { folder, .. } => format!("zoneward mirror update {}", typed(folder)),
+            Kind::MirrorApart { folder } => format!("zoneward mirror rejoin {}", typed(folder)),
+            Kind::MirrorPutAside { folder, aside } => {
+                let (folder, aside) = (typed(folder), typed(aside));
+                return vec![
+                    format!("{sudo}ls -lR {aside}"),
+                    format!("{sudo}rm -rI {aside} && zoneward mirror update {folder}"),
+                ];
+            }
+            Kind::ProgramFailed { .. } => "zoneward mirror ls".into(),
             Kind::DatabaseInFolder { source, from, .. } | Kind::DatabaseUncovered { source, from } => {
                 format!("zoneward source add {} --from {}", typed(source), typed(from))
             }

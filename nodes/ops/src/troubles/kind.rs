@@ -106,6 +106,10 @@ kinds! {
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;
     DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
+    MirrorBehind { folder: String, why: String } = "mirror-behind", Warning, Source;
+    MirrorApart { folder: String } = "mirror-apart", Warning, Source;
+    MirrorPutAside { folder: String, aside: String } = "mirror-put-aside", Warning, Source;
+    ProgramFailed { folder: String, why: String } = "program-failed", Error, Source;
     DatabaseInFolder { folder: String, source: String, from: String } = "database-in-folder", Warning, Source;
     SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
 
@@ -197,6 +201,8 @@ impl Kind {
             | Self::SourcePassed { why: text, .. }
             | Self::KitInHome { path: text }
             | Self::DrillFailed { why: text, .. }
+            | Self::MirrorBehind { why: text, .. }
+            | Self::ProgramFailed { why: text, .. }
             | Self::ChannelsUnreadable { why: text }
             | Self::ZoneUnopened { why: text, .. }
             | Self::TargetFails { why: text, .. }

@@ -19,6 +19,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use super::here::Rollback;
 use super::{Kind, Severity, Sight, Subject, THAT_WAS_ME, Trouble, device_name, reader};
 use crate::kit::proof::Proof;
+use crate::mirrors::{FolderState, MirrorView, behind_since};
 use crate::words::next::path_text;
 
 /// A clock that is off by more is named. S3 refuses signatures that are 15 minutes off.
@@ -27,6 +28,8 @@ const CLOCK_OFF_MS: u64 = 300_000;
 const FULL_DAYS: u64 = 14;
 /// A backup that is later than its schedule by less is not mentioned.
 const LATE_MS: u64 = 3 * 3_600_000;
+/// A mirror that lacks a backup for less is not mentioned.
+const MIRROR_LATE_MS: u64 = 3_600_000;
 /// The time that the owner of a new zone has to print the kit and try it.
 const KIT_MS: u64 = 2 * DAY_MS;
 
@@ -39,6 +42,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.of_rollbacks(&mut all);
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
     sight.state.sources.values().for_each(|s| sight.of_databases(s, &mut all));
+    sight.state.sources.values().for_each(|s| sight.of_mirrors(s, &mut all));
     sight.of_checkpoints(&mut all);
     sight.of_retention(&mut all);
     let grows = |(bytes, before)| Trouble::new(Kind::BacklogGrows { bytes, before }, Subject::Zone);
@@ -265,6 +269,24 @@ impl Sight<'_> {
                 from: server.from(),
             };
             all.push(self.on_source(s.id, kind).part(server.from()).on(device_name(state, me)));
+        }
+    }
+
+    fn of_mirrors(&self, s: &Source, all: &mut Vec<Trouble>) {
+        for (node, record) in &s.mirrors.folders {
+            let MirrorView { state, why, device, .. } =
+                MirrorView::of(self.state, s, *node, record, self.is_awake(*node));
+            let about = |kind| self.on_source(s.id, kind).part(&device).on(device_name(self.state, *node));
+            let folder = || path_text(&record.path);
+            let late = || behind_since(self.state, s, record).filter(|since| since + MIRROR_LATE_MS <= self.now_ms);
+            all.extend(match (state, why) {
+                (FolderState::Apart, _) => Some(about(Kind::MirrorApart { folder: folder() })),
+                (FolderState::Live, Some(why)) => Some(about(Kind::ProgramFailed { folder: folder(), why })),
+                (_, Some(why)) => late().map(|since| about(Kind::MirrorBehind { folder: folder(), why }).since(since)),
+                (_, None) => None,
+            });
+            let aside = record.report.put_aside.first().cloned();
+            all.extend(aside.map(|aside| about(Kind::MirrorPutAside { folder: folder(), aside })));
         }
     }
 

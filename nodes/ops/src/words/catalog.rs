@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 13] = [
+pub const FILES: [(&str, &str); 14] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
     ("consensus.txt", include_str!("catalog/consensus.txt")),
     ("console.txt", include_str!("catalog/console.txt")),
     ("help.txt", include_str!("catalog/help.txt")),
+    ("mirrors.txt", include_str!("catalog/mirrors.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
     ("released.txt", include_str!("catalog/released.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),

@@ -16,6 +16,8 @@ pub fn source(device: &str, path: &str, bytes: u64) -> SourceView {
         kind: "folder".into(),
         from: None,
         drill: None,
+        mirrors: Vec::new(),
+        moves: Vec::new(),
         id: id(path),
         path: path.into(),
         name: path.into(),

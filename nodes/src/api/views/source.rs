@@ -8,6 +8,7 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::calendar;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
+use zoneward_ops::mirrors::{MirrorView, MoveView};
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_ops::workloads::DrillView;
@@ -30,6 +31,10 @@ pub struct SourceView {
     pub from: Option<String>,
     /// The last drill of a database server.
     pub drill: Option<DrillView>,
+    /// The live folder and its mirrors; empty without mirrors. They are set on the command line only.
+    pub mirrors: Vec<MirrorView>,
+    /// Its last moves to a mirror, newest first.
+    pub moves: Vec<MoveView>,
     /// -50 … 50
     #[schema(minimum = -50, maximum = 50)]
     pub priority: i32,
@@ -106,6 +111,11 @@ impl SourceView {
             kind: s.kind_name().into(),
             from: s.reading.from.clone(),
             drill: DrillView::of(state, s),
+            mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_heard(id))
+                .into_iter()
+                .map(|folder| MirrorView { why: folder.why.map(|why| api.outside(&why)), ..folder })
+                .collect(),
+            moves: MoveView::all(state, s),
             priority: s.priority,
             copies: s.copies,
             copies_wanted: state.copies_wanted(s),

@@ -1,5 +1,6 @@
 //! The pages of Setup in each state, for a household of two devices.
 
+use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
 use zoneward_ops::targets::folder::Doubt;
 use zoneward_ops::targets::probe::Step;
 use zoneward_ops::troubles::{Kind, Subject, Trouble};
@@ -54,6 +55,32 @@ fn good() -> Setup {
         nodes: vec![NodeView { on_battery: Some(true), voter: false, ..made::node("laptop") }, made::node("nas")],
         ..empty()
     }
+}
+
+/// The source on the NAS has come there by a takeover.
+fn mirrored() -> Setup {
+    let (mut all, source) = (good(), "/srv/photos".to_owned());
+    let folder = |device: &str, state, why: Option<&str>| MirrorView {
+        source: source.clone(),
+        device: device.into(),
+        path: source.clone(),
+        state,
+        why: why.map(str::to_owned),
+        seq: Some(84),
+        as_of: Some(hours_ago(8.4)),
+        as_of_ms: None,
+        kept: Vec::new(),
+        put_aside: Vec::new(),
+        auto_seconds: None,
+    };
+    all.sources[1].mirrors = vec![
+        folder("nas", FolderState::Live, None),
+        folder("attic", FolderState::Apart, None),
+        folder("laptop", FolderState::Behind, Some("laptop does not answer")),
+    ];
+    let (from, to, how) = ("attic".into(), "nas".into(), "takeover".into());
+    all.sources[1].moves = vec![MoveView { source, at: hours_ago(30.0), at_ms: 0, from, to, how, seq: 80 }];
+    all
 }
 
 fn bad() -> Setup {
@@ -227,6 +254,7 @@ pub fn examples() -> Vec<Example> {
         one("source-empty", |v| of_source(v, new_source(), None)),
         one("source-good", |v| of_source(v, good(), Some(true))),
         one("source-bad", |v| of_source(v, bad(), Some(true))),
+        one("source-mirrors-bad", |v| of_source(v, mirrored(), Some(true))),
         one("source-database-good", |v| {
             let mut all = good();
             all.sources[1] = made::source("laptop", "postgres://main", 1 << 30);

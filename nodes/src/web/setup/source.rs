@@ -83,7 +83,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
         (states::source(v, setup, s).hero(title, now))
         (retry.notice(v, &["excludes"]))
         div #asks .stack data-live { (consent(v, s, allowed)) (refusal(v, s)) (states::troubles(v, setup, &s.id)) }
-        section #facts data-live { (figures(v, setup, s)) (facts(v, s)) }
+        section #facts data-live { (figures(v, setup, s)) (facts(v, s)) (super::mirrors::folders(v, s)) }
         section #settings {
             h2 { (say!(v, "Settings", "选项")) }
             form.card method="post" action=(v.to(&here)) {

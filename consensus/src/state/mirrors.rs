@@ -1,0 +1,256 @@
+//! Mirrors: folders on other devices that follow a source, and can take its place (decision 0150).
+//!
+//! One folder of a source is *live*: the source's own. Its commands and its journal lie in each device's home. The state
+//! has only what the devices must agree on.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Checkpoint, CheckpointId, LayerId, NodeId, Source, SourceId, State, Task, path_text};
+use crate::planted::{Bug, planted};
+
+/// The feature level of mirrors.
+pub const LEVEL: u32 = 3;
+
+/// The folders of one source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mirrors {
+    /// The live folder is among them.
+    pub folders: BTreeMap<NodeId, Folder>,
+    /// Rises with each [`Change::Hold`], challenge and move. A move counts only in the turn in which it was decided.
+    pub turn: u64,
+    /// A mirror has found the live device silent, and that device has not answered since.
+    pub is_challenged: bool,
+    /// The live device has reported on its program since the last move.
+    pub is_started: bool,
+    /// The last moves, oldest first.
+    pub moves: Vec<Move>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Folder {
+    #[serde(with = "path_text")]
+    pub path: Vec<u8>,
+    /// Seconds after which a silent live device is replaced without a person.
+    pub auto_s: Option<u32>,
+    /// The folder was live when another took over.
+    pub is_apart: bool,
+    pub report: Report,
+}
+
+/// A device's last word on its folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Report {
+    /// `None` for the live folder. A folder that is apart has its last backup here.
+    pub holds: Option<Version>,
+    /// The turn in which the files were last compared with `holds`.
+    pub checked: Option<u64>,
+    /// Older versions with their paths, newest first.
+    pub kept: Vec<(Version, String)>,
+    /// Folders with files that were in no checkpoint.
+    pub put_aside: Vec<String>,
+    /// Why the last update failed. For the live folder: why its program does not work.
+    pub failure: Option<String>,
+}
+
+/// The content of a source in one checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Version {
+    pub checkpoint: CheckpointId,
+    pub seq: u64,
+    /// The last layer of its catalog. Versions with the same one have the same content.
+    pub layer: LayerId,
+}
+
+/// Why a source moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum How {
+    Switch,
+    /// A switch, after the program's check had failed.
+    Check,
+    Takeover,
+    /// A takeover without a person.
+    Auto,
+}
+
+impl How {
+    /// Whether the live device hands the source over, with all its writes.
+    pub fn is_planned(self) -> bool {
+        matches!(self, Self::Switch | Self::Check)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Switch => "switch",
+            Self::Check => "check",
+            Self::Takeover => "takeover",
+            Self::Auto => "auto",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    pub at_ms: u64,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub how: How,
+    /// The number of the checkpoint that the new folder held.
+    pub seq: u64,
+    /// The turn that it ended.
+    pub turn: u64,
+}
+
+/// A change of one source's folders. All but `Remove` are about the sender's own folder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Change {
+    /// Adds the folder, or changes its setting.
+    Put {
+        #[serde(with = "path_text")]
+        path: Vec<u8>,
+        auto_s: Option<u32>,
+    },
+    Remove {
+        node: NodeId,
+    },
+    Report {
+        report: Report,
+    },
+    /// Makes a folder that is apart a mirror.
+    Rejoin {},
+    /// The live device begins a new turn. So no move that was decided before can still count.
+    Hold {},
+    /// The live device reports on its program.
+    Started {
+        failure: Option<String>,
+    },
+    /// A mirror begins the wait for a takeover without a person.
+    Challenge {},
+}
+
+impl Mirrors {
+    pub fn is_empty(&self) -> bool {
+        self.folders.is_empty()
+    }
+}
+
+impl Source {
+    /// The device of the live folder, if the source is one that can have mirrors.
+    pub fn live_device(&self) -> Option<NodeId> {
+        let [node] = self.nodes[..] else { return None };
+        (self.path.starts_with(b"/") && !self.write_only).then_some(node)
+    }
+
+    pub fn is_live_on(&self, node: NodeId) -> bool {
+        self.live_device() == Some(node)
+    }
+
+    /// The folder of a device, if it takes updates.
+    pub fn mirror_on(&self, node: NodeId) -> Option<&Folder> {
+        self.mirrors.folders.get(&node).filter(|folder| !folder.is_apart && !self.is_live_on(node))
+    }
+
+    /// The seconds after which the mirror on a device takes over by itself. Both devices must have asked for that.
+    pub fn auto_s(&self, node: NodeId) -> Option<u32> {
+        let own = self.mirror_on(node).filter(|folder| folder.report.holds.is_some())?.auto_s?;
+        Some(own.max(self.mirrors.folders.get(&self.live_device()?)?.auto_s?))
+    }
+}
+
+impl Checkpoint {
+    /// The content of a source, if the checkpoint is complete and has any.
+    pub fn content_of(&self, source: SourceId) -> Option<&Task> {
+        self.tasks.iter().find(|task| self.is_complete() && task.source == source && !task.layers.is_empty())
+    }
+
+    pub fn version_of(&self, source: SourceId) -> Option<Version> {
+        Some(Version { checkpoint: self.id, seq: self.seq, layer: *self.content_of(source)?.layers.last()? })
+    }
+}
+
+impl State {
+    pub fn newest_version(&self, source: SourceId) -> Option<Version> {
+        self.checkpoints.values().filter_map(|c| c.version_of(source)).max_by_key(|version| version.seq)
+    }
+
+    /// Whether a mirror holds the newest content of its source.
+    pub fn is_current(&self, source: &Source, folder: &Folder) -> bool {
+        let newest = self.newest_version(source.id);
+        folder.report.holds.zip(newest).is_some_and(|(holds, newest)| holds.layer == newest.layer)
+    }
+
+    /// Whether a mirror is current, and was compared with its checkpoint in this turn. Only such a one gets a switch.
+    pub fn is_ready(&self, source: &Source, folder: &Folder) -> bool {
+        self.is_current(source, folder) && folder.report.checked == Some(source.mirrors.turn)
+    }
+
+    /// The checkpoints that folders are compared with. The rules keep them.
+    pub fn mirrored(&self) -> impl Iterator<Item = CheckpointId> {
+        let reports = self.sources.values().flat_map(|s| s.mirrors.folders.values()).map(|folder| &folder.report);
+        reports.flat_map(|r| r.holds.iter().chain(r.kept.iter().map(|(version, _)| version))).map(|v| v.checkpoint)
+    }
+}
+
+/// A live device's right to run its program, where a mirror may take over without a person.
+///
+/// The right lasts for half of `auto_s`, counted from before a question that a majority answered with "no challenge". A
+/// mirror waits all of `auto_s` after it has seen its challenge ([`Vigil`]). Each counts on its own steady clock.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Permit {
+    confirmed_ms: Option<u64>,
+}
+
+impl Permit {
+    /// For a moment at which this device had not asked for `--auto`, so that no challenge was possible.
+    pub fn grant(&mut self, at_ms: u64) {
+        self.confirmed_ms = self.confirmed_ms.max(Some(at_ms));
+    }
+
+    /// `source` is from a state that includes all that was committed at `asked_ms`.
+    pub fn renew(&mut self, asked_ms: u64, source: &Source, me: NodeId) {
+        if source.is_live_on(me) && (!source.mirrors.is_challenged || planted(Bug::ChallengeOverlooked)) {
+            self.grant(asked_ms);
+        }
+    }
+
+    pub fn lasts(&self, auto_s: u32, now_ms: u64) -> bool {
+        self.is_younger(u64::from(auto_s) * 1000 / 2, now_ms)
+    }
+
+    /// Whether it is time to renew it. Two more tries fit before it ends.
+    pub fn is_due(&self, auto_s: u32, now_ms: u64) -> bool {
+        !self.is_younger(u64::from(auto_s) * 1000 / 8, now_ms)
+    }
+
+    fn is_younger(&self, span_ms: u64, now_ms: u64) -> bool {
+        self.confirmed_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < span_ms)
+    }
+}
+
+/// A mirror's wait for the live device's answer to a challenge.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Vigil {
+    /// The turn of the challenge, and when this device first saw it.
+    seen: Option<(u64, u64)>,
+}
+
+impl Vigil {
+    /// Whether this device may take over in the present turn. `now_ms` must be read after the state.
+    pub fn is_over(&mut self, source: &Source, me: NodeId, now_ms: u64) -> bool {
+        let Mirrors { turn, is_challenged, .. } = *source.mirrors;
+        let is_same = |(then, _): &(u64, u64)| *then == turn || planted(Bug::OldChallengeCounts);
+        if is_challenged {
+            self.seen = self.seen.filter(is_same).or(Some((turn, now_ms)));
+        }
+        let waited = self.seen.filter(|_| is_challenged).zip(source.auto_s(me));
+        waited.is_some_and(|((_, since_ms), auto_s)| now_ms.saturating_sub(since_ms) >= u64::from(auto_s) * 1000)
+    }
+}

@@ -1,0 +1,146 @@
+use super::*;
+use crate::apply::{Outcome, Refusal, apply};
+use crate::command::Command;
+use crate::model::CheckpointKind;
+use crate::samples as s;
+
+const UNFIT: Outcome = Outcome::Refused(Refusal::State("the mirror"));
+
+/// The source `/srv/cloud` on `nas` with one backup, and a mirror of it at `/srv/copy` on `attic`.
+struct Two {
+    state: State,
+    nas: NodeId,
+    attic: NodeId,
+}
+
+impl Two {
+    fn new() -> Self {
+        let mut state = State::default();
+        s::all_done(&mut state, &[s::create_zone(), s::add_node(1), s::add_node(2), s::add_target(1, None)]);
+        let [nas, attic] = ["n1", "n2"].map(|name| state.device_called(name).unwrap());
+        let source = Source::new(s::source(1), b"/srv/cloud".to_vec(), vec![nas]);
+        s::all_done(&mut state, &[Command::PutSource { source }]);
+        let mut two = Self { state, nas, attic };
+        two.back_up(1);
+        assert_eq!(two.change(attic, Change::Put { path: b"/srv/copy".to_vec(), auto_s: None }), Outcome::Done);
+        two
+    }
+
+    fn back_up(&mut self, n: u8) {
+        s::all_done(&mut self.state, &s::backup(n, CheckpointKind::Incremental, 1, n == 1));
+    }
+
+    fn say(&mut self, node: NodeId, command: Command) -> Outcome {
+        let index = self.state.revision + 1;
+        let outcome = apply(&mut self.state, index, 1000 + index, node, &command).0;
+        let stored = serde_json::to_string(self.source()).unwrap();
+        assert_eq!(&serde_json::from_str::<Source>(&stored).unwrap(), self.source(), "after {command:?}");
+        outcome
+    }
+
+    fn change(&mut self, node: NodeId, change: Change) -> Outcome {
+        self.say(node, Command::Mirror { source: s::source(1), change })
+    }
+
+    fn source(&self) -> &Source {
+        self.state.source_ever(s::source(1)).unwrap()
+    }
+
+    fn update(&mut self, node: NodeId) {
+        let (holds, checked) = (self.state.newest_version(s::source(1)), Some(self.source().mirrors.turn));
+        let report = Report { holds, checked, ..Report::default() };
+        assert_eq!(self.change(node, Change::Report { report }), Outcome::Done);
+    }
+
+    fn move_in(&mut self, turn: u64, by: NodeId, how: How) -> Outcome {
+        self.say(by, Command::MoveSources { sources: vec![(s::source(1), turn)], to: self.attic, how })
+    }
+}
+
+#[test]
+fn a_switch_needs_the_live_device_the_newest_backup_and_the_present_turn() {
+    let mut two = Two::new();
+    let Two { nas, attic, .. } = two;
+    assert!(two.state.feature_level() == LEVEL && two.state.is_parallel());
+    assert_eq!(two.move_in(0, nas, How::Switch), UNFIT, "it is still filling");
+    two.update(attic);
+    two.back_up(2);
+    assert_eq!(two.move_in(0, nas, How::Switch), UNFIT, "it lacks the last backup");
+    two.update(attic);
+    assert_eq!(two.move_in(0, attic, How::Switch), UNFIT, "only the live device hands over");
+    assert_eq!([two.change(attic, Change::Hold {}), two.change(nas, Change::Hold {})], [UNFIT, Outcome::Done]);
+    assert_eq!([0, 1].map(|turn| two.move_in(turn, nas, How::Switch)), [UNFIT; 2], "nobody has looked in this turn");
+    two.update(attic);
+    assert_eq!(two.move_in(1, nas, How::Switch), Outcome::Done);
+    let source = two.source();
+    assert!(source.is_live_on(attic) && source.path == b"/srv/copy");
+    let old = source.mirror_on(nas).unwrap();
+    assert!(old.path == b"/srv/cloud" && two.state.is_current(source, old) && !two.state.is_ready(source, old));
+}
+
+#[test]
+fn a_takeover_sets_the_old_folder_apart_and_ends_its_backup() {
+    let mut two = Two::new();
+    let Two { nas, attic, .. } = two;
+    two.update(attic);
+    two.back_up(2);
+    let work = vec![crate::work::Work::Pack { checkpoint: s::checkpoint(3), source: s::source(1) }];
+    assert_eq!(two.say(nas, s::open_checkpoint(3, CheckpointKind::Incremental, &[1])), Outcome::Done);
+    assert_eq!(two.say(nas, Command::Claim { incarnation: 0, work }), Outcome::Done);
+    assert_eq!([two.move_in(0, nas, How::Takeover), two.move_in(0, attic, How::Auto)], [UNFIT; 2]);
+    assert_eq!(two.move_in(0, attic, How::Takeover), Outcome::Done);
+    assert!(two.state.leases.is_empty() && two.source().mirror_on(nas).is_none());
+    assert_eq!(two.source().mirrors.moves[0].seq, 1);
+    // The old device's own work is judged against its last backup, whatever it reports.
+    assert_eq!(two.change(nas, Change::Report { report: Report::default() }), Outcome::Done);
+    assert_eq!(two.state.mirrored().collect::<Vec<_>>(), [s::checkpoint(2)]);
+    assert_eq!([two.change(nas, Change::Hold {}), two.change(nas, Change::Rejoin {})], [UNFIT, Outcome::Done]);
+    assert!(two.source().mirror_on(nas).is_some());
+}
+
+#[test]
+fn a_mirror_takes_over_by_itself_only_after_the_permit_has_long_ended() {
+    let mut two = Two::new();
+    let Two { nas, attic, .. } = two;
+    let auto = |path: &[u8], seconds| Change::Put { path: path.to_vec(), auto_s: Some(seconds) };
+    two.update(attic);
+    assert!(matches!(two.change(attic, auto(b"/srv/copy", 9)), Outcome::Refused(Refusal::Range(_))));
+    two.change(attic, auto(b"/srv/copy", 10));
+    assert_eq!(two.change(attic, Change::Challenge {}), UNFIT, "the live device has not agreed");
+    two.change(nas, auto(b"/srv/cloud", 60));
+    let (mut permit, mut vigil) = (Permit::default(), Vigil::default());
+    permit.renew(1000, two.source(), nas);
+    assert_eq!(two.change(attic, Change::Challenge {}), Outcome::Done);
+    permit.renew(2000, two.source(), nas);
+    assert_eq!([30_999, 31_000].map(|now_ms| permit.lasts(60, now_ms)), [true, false]);
+    assert_eq!([5, 60_004, 60_005].map(|now_ms| vigil.is_over(two.source(), attic, now_ms)), [false, false, true]);
+    two.change(nas, Change::Hold {});
+    assert_eq!(two.move_in(1, attic, How::Auto), UNFIT, "the answer came first");
+    two.change(attic, Change::Challenge {});
+    assert!(!vigil.is_over(two.source(), attic, 70_000), "the wait begins anew");
+    assert_eq!(two.move_in(3, attic, How::Auto), Outcome::Done);
+}
+
+#[test]
+fn other_commands_neither_move_a_mirrored_source_nor_lose_its_folders() {
+    let mut two = Two::new();
+    let Two { nas, attic, .. } = two;
+    let plain = |node| Command::PutSource { source: Source::new(s::source(1), b"/srv/cloud".to_vec(), vec![node]) };
+    let mirrored = Outcome::Refused(Refusal::State("a source that has mirrors"));
+    assert_eq!([two.say(nas, plain(nas)), two.say(nas, plain(attic))], [Outcome::Done, mirrored.clone()]);
+    assert_eq!(two.say(nas, Command::SetWriteOnly { source: s::source(1), write_only: true, older: false }), mirrored);
+    assert_eq!(two.change(nas, Change::Remove { node: nas }), UNFIT);
+    two.change(nas, Change::Hold {});
+    assert_eq!(two.say(nas, Command::RemoveNode { node: attic }), Outcome::Done);
+    assert_eq!(two.change(nas, Change::Remove { node: nas }), Outcome::Done);
+    assert_eq!(*two.source().mirrors, Mirrors::default());
+}
+
+#[test]
+fn a_mirror_takes_over_from_a_device_that_was_removed() {
+    let mut two = Two::new();
+    two.update(two.attic);
+    assert_eq!(two.say(two.attic, Command::RemoveNode { node: two.nas }), Outcome::Done);
+    assert_eq!(two.move_in(0, two.attic, How::Takeover), Outcome::Done);
+    assert_eq!(Vec::from_iter(two.source().mirrors.folders.keys()), [&two.attic]);
+}

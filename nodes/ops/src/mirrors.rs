@@ -1,0 +1,122 @@
+//! Operations on mirrors: folders on other devices that follow a source, and can take its place (decision 0150).
+//!
+//! Each operation is about this device's own folder, so only the command line and the daemon's [`Keeper`] call them.
+
+mod keeper;
+mod moves;
+mod program;
+mod setup;
+mod update;
+mod view;
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use zoneward_actors::home::HomeError;
+use zoneward_actors::log::chain;
+use zoneward_actors::path_warnings::shorten;
+use zoneward_actors::restore::mirror::MirrorError;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::WHY_LEN_MAX;
+use zoneward_consensus::mirrors::{Change, Folder};
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::restore::Progress;
+
+pub use self::keeper::Keeper;
+pub use self::moves::{Moved, Takeover, switch, takeover};
+pub use self::setup::{AddMirror, SettingsChange, add, remove, set};
+pub use self::update::{divergence, rejoin, update};
+pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
+use crate::Context;
+use crate::errors::{Failure, table, typed};
+use crate::units::show_path;
+
+/// The pause between two looks at a lock or at the state.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// The link to whoever waits for an operation.
+pub struct Watch<'a> {
+    pub progress: &'a Progress,
+    /// Gets a line for each step that may take long.
+    pub say: &'a dyn Fn(String),
+}
+
+impl Watch<'_> {
+    fn pause(&self) -> Result<(), Failure> {
+        std::thread::sleep(LOOK);
+        match self.progress.stop.load(Ordering::Relaxed) {
+            true => Err(Failure::new(table::INTERRUPTED, "interrupted").help("zoneward mirror ls shows each folder")),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits for a lock. The daemon or another command holds it only while it works.
+    fn lock<T>(&self, take: impl Fn() -> Result<Option<T>, HomeError>) -> Result<T, Failure> {
+        let mut looks = 0u64;
+        loop {
+            if let Some(taken) = take()? {
+                return Ok(taken);
+            }
+            looks += 1;
+            if looks == 40 {
+                (self.say)("waiting for other work on this folder".into());
+            }
+            self.pause()?;
+        }
+    }
+}
+
+impl From<MirrorError> for Failure {
+    fn from(e: MirrorError) -> Self {
+        let kind = match e {
+            MirrorError::Zone(e) => return e.into(),
+            MirrorError::Unfit(why) => return refused(why),
+            MirrorError::Incomplete(ref report) if report.damage_count > 0 => table::DATA_DAMAGED,
+            MirrorError::Incomplete(ref report) if report.unreachable_count > 0 => table::DATA_UNREACHABLE,
+            MirrorError::Incomplete(_) | MirrorError::Io { .. } => table::MIRROR_FAILED,
+        };
+        Failure::new(kind, chain(&e)).help("the folder is as it was; mend the cause, then: zoneward mirror update")
+    }
+}
+
+fn refused(what: impl Into<String>) -> Failure {
+    Failure::new(table::MIRROR_REFUSED, what)
+}
+
+fn path_of(folder: &Folder) -> &Path {
+    Path::new(OsStr::from_bytes(&folder.path))
+}
+
+/// A source as a word of a command that is typed on its device.
+fn word(path: &[u8]) -> String {
+    typed(&show_path(path))
+}
+
+fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
+    state.sources.get(&id).ok_or_else(|| crate::sources::no_source(&id.to_string()))
+}
+
+/// The mirror of a source on this device. The failure says what the device has instead.
+fn own_mirror<'s>(state: &State, source: &'s Source, me: NodeId) -> Result<&'s Folder, Failure> {
+    source.mirror_on(me).ok_or_else(|| match source.mirrors.folders.get(&me) {
+        _ if source.is_live_on(me) => refused(format!("{} is live on this device", show_path(&source.path))),
+        Some(folder) => refused(format!("another device has taken over from {}", show_path(&folder.path)))
+            .help(format!("zoneward mirror rejoin {}", word(&folder.path))),
+        None => refused(format!("this device has no mirror of {}", show_path(&source.path)))
+            .help(format!("zoneward mirror add {} --to DIR", word(&state.full_name(source)))),
+    })
+}
+
+fn change(cx: &Context, source: SourceId, change: Change) -> Result<std::sync::Arc<State>, Failure> {
+    cx.propose(Command::Mirror { source, change })
+}
+
+/// A failure as the state keeps it.
+fn in_brief(failure: &Failure) -> String {
+    let text = failure.why.as_ref().map_or_else(|| failure.what.clone(), |why| format!("{}: {why}", failure.what));
+    shorten(text, WHY_LEN_MAX - 4)
+}

@@ -1,0 +1,424 @@
+//! The daemon's part: it updates this device's mirrors, and runs a source's program only while its folder is live.
+//!
+//! Each folder has three threads, because each job can block for long and none may hold up another. Above all, the
+//! program is stopped on time while the zone does not answer.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use tracing::{debug, info, warn};
+use zoneward_actors::clock::steady_ms;
+use zoneward_actors::heads::freshness::demand_newest;
+use zoneward_actors::home::mirrors::{Lock, Program, Records, Settings};
+use zoneward_actors::log::again;
+use zoneward_actors::node::Node;
+use zoneward_actors::restore::mirror::Trees;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::mirrors::{Change, How, Permit, Vigil};
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::restore::Progress;
+
+use super::program::{Commands, running};
+use super::{Watch, change, in_brief, known, path_of, switch, update};
+use crate::errors::{Failure, exit, table};
+use crate::{Asker, Context};
+
+const TICK: Duration = Duration::from_millis(100);
+/// The pause between two looks for new folders.
+const LOOK_FOR_FOLDERS: Duration = Duration::from_millis(500);
+/// The pauses after a failure: doubled up to the second.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The pause between two runs of `--check`, and between two questions to the live device.
+const PROBE: Duration = Duration::from_secs(5);
+/// Failures of `--check` in a row that cause a switch.
+const FAILED_CHECKS: u32 = 3;
+
+/// Works until it is dropped.
+pub struct Keeper {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Keeper {
+    pub fn start(node: &Arc<Node>, home: &Path) -> std::io::Result<Self> {
+        let stop = Arc::<AtomicBool>::default();
+        let (node, home, ends) = (node.clone(), home.to_owned(), stop.clone());
+        let thread =
+            std::thread::Builder::new().name("mirrors".into()).spawn(move || supervise(&node, &home, &ends))?;
+        Ok(Self { stop, thread: Some(thread) })
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::SeqCst);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            // A panic there was logged when it happened.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn supervise(node: &Arc<Node>, home: &Path, stop: &AtomicBool) {
+    std::thread::scope(|scope| {
+        let mut all = BTreeMap::<SourceId, (Arc<Post>, Vec<_>)>::new();
+        while !stop.load(Ordering::SeqCst) {
+            let state = node.cluster.view();
+            let has_folder =
+                |id: &SourceId| state.sources.get(id).is_some_and(|s| s.mirrors.folders.contains_key(&node.id()));
+            all.retain(|id, (post, threads)| {
+                if !has_folder(id) || threads.iter().any(std::thread::ScopedJoinHandle::is_finished) {
+                    post.progress.stop.store(true, Ordering::SeqCst);
+                }
+                !threads.iter().all(std::thread::ScopedJoinHandle::is_finished)
+            });
+            for source in state.sources.values().filter(|source| has_folder(&source.id)) {
+                all.entry(source.id).or_insert_with(|| {
+                    let post = Arc::new(Post::new(node, home, source));
+                    let spawn = |job: fn(&Post)| {
+                        let post = post.clone();
+                        scope.spawn(move || job(&post))
+                    };
+                    let threads = vec![spawn(Post::keep_files), spawn(Post::keep_program), spawn(Post::keep_in_touch)];
+                    (post, threads)
+                });
+            }
+            drop(state);
+            std::thread::park_timeout(LOOK_FOR_FOLDERS);
+        }
+        all.values().for_each(|(post, _)| post.progress.stop.store(true, Ordering::SeqCst));
+    });
+}
+
+/// The pause before failed work is tried again.
+struct Backoff {
+    pause: Duration,
+    not_before: Instant,
+}
+
+impl Backoff {
+    fn new() -> Self {
+        Self { pause: RETRY.0, not_before: Instant::now() }
+    }
+
+    fn run(&mut self, post: &Post, what: &'static str, work: impl FnOnce() -> Result<(), Failure>) {
+        if Instant::now() < self.not_before {
+            return;
+        }
+        match work() {
+            Ok(()) => *self = Self::new(),
+            Err(e) => {
+                // Without a majority, the work is due as soon as that is back.
+                let waits = [table::NO_LEADER, table::OUTCOME_UNKNOWN].iter().any(|kind| e.is(*kind));
+                self.not_before = Instant::now() + if waits { RETRY.0 } else { self.pause };
+                self.pause = if waits { self.pause } else { (self.pause * 2).min(RETRY.1) };
+                debug!(source = %post.id, work = what, error = e.what, "failed");
+                if !waits && e.exit != exit::INTERRUPTED && again((what, post.id), e.code).is_some() {
+                    warn!(source = %post.id, work = what, error = format!("ZW-{}", e.code), "failed, and is tried again");
+                }
+            }
+        }
+    }
+}
+
+/// This device's folder of one source.
+struct Post {
+    node: Arc<Node>,
+    home: PathBuf,
+    id: SourceId,
+    folder: PathBuf,
+    records: Records,
+    /// Its flag ends the threads.
+    progress: Progress,
+    permit: Mutex<Permit>,
+    /// The outcome of the last start or check, until the zone knows it.
+    untold: Mutex<Option<Option<String>>>,
+}
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Post {
+    fn new(node: &Arc<Node>, home: &Path, source: &Source) -> Self {
+        Self {
+            folder: source.mirrors.folders.get(&node.id()).map(path_of).map(Path::to_owned).unwrap_or_default(),
+            records: Records::of(home, source.id),
+            node: node.clone(),
+            home: home.to_owned(),
+            id: source.id,
+            progress: Progress::default(),
+            permit: Mutex::default(),
+            untold: Mutex::default(),
+        }
+    }
+
+    fn me(&self) -> NodeId {
+        self.node.id()
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context::of_node(&self.node, &self.home, Asker::Token(None), || Arc::new(self.node.reports()))
+    }
+
+    fn watch(&self) -> Watch<'_> {
+        Watch { progress: &self.progress, say: &drop }
+    }
+
+    fn commands<'a>(&'a self, settings: &'a Settings) -> Commands<'a> {
+        Commands { records: &self.records, settings, folder: &self.folder }
+    }
+
+    /// Calls `round` with the newest state until the threads end.
+    fn each_tick(&self, mut round: impl FnMut(&State, &Source)) {
+        while !self.progress.stop.load(Ordering::Relaxed) {
+            let state = self.node.cluster.view();
+            if let Some(source) = state.sources.get(&self.id) {
+                round(&state, source);
+            }
+            drop(state);
+            std::thread::sleep(TICK);
+        }
+    }
+
+    /// Updates the mirror. While the folder is live, it deletes the older versions and runs `--check`.
+    fn keep_files(&self) {
+        let (mut backoff, mut wanted, mut is_cleared) = (Backoff::new(), None, false);
+        let (mut ready_at, mut checked, mut failed_checks) = (None, Instant::now(), 0);
+        self.each_tick(|state, source| {
+            let is_started = source.is_live_on(self.me()) && source.mirrors.is_started;
+            (is_cleared, failed_checks) = if is_started { (is_cleared, failed_checks) } else { (false, 0) };
+            if let Some(mirror) = source.mirror_on(self.me()).filter(|_| ready_at != Some(state.revision)) {
+                let newest = state.newest_version(self.id).filter(|_| !state.is_ready(source, mirror));
+                let Some(newest) = newest else { return ready_at = Some(state.revision) };
+                if wanted.replace((newest.layer, source.mirrors.turn)) != wanted {
+                    backoff = Backoff::new();
+                }
+                backoff.run(self, "update a mirror", || self.update());
+            } else if is_started && !is_cleared {
+                backoff.run(self, "delete a mirror's older versions", || self.clear().map(|done| is_cleared = done));
+            }
+            if is_started && checked.elapsed() > PROBE {
+                self.check(state, source, &mut failed_checks);
+                checked = Instant::now();
+            }
+        });
+    }
+
+    fn update(&self) -> Result<(), Failure> {
+        // A command that holds the trees brings them forward itself.
+        let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(()) };
+        self.node.need_majority()?;
+        let (version, updated, told) = update::bring(&self.context(), &mut trees, self.id, None, &self.watch())?;
+        if updated.written.is_some() {
+            info!(source = %self.id, seq = version.seq, put_aside = updated.put_aside.count, "mirror updated");
+        }
+        if updated.untidy.is_some() && again(("untidy", self.id), ()).is_some() {
+            warn!(source = %self.id, "a mirror's older version is not tidied: zoneward mirror update says why");
+        }
+        told
+    }
+
+    /// `false` if the trees are busy.
+    fn clear(&self) -> Result<bool, Failure> {
+        let (cx, Some(mut trees)) = (self.context(), Trees::try_lock(&self.home, self.id)?) else { return Ok(false) };
+        cx.read_zone(|zone| Ok(trees.clear(zone, &self.progress)?))?;
+        update::tell_aside(&cx, &trees, self.id).map(|()| true)
+    }
+
+    fn check(&self, state: &State, source: &Source, failed: &mut u32) {
+        let Some(settings) = self.records.settings().ok().filter(|settings| settings.check.is_some()) else { return };
+        if self.records.program().ok().flatten() != Some(running()) {
+            return *failed = 0;
+        }
+        let Err(failure) = self.commands(&settings).check(&self.progress.stop) else {
+            if std::mem::take(failed) >= FAILED_CHECKS {
+                *lock(&self.untold) = Some(None);
+            }
+            return;
+        };
+        *failed = failed.saturating_add(1);
+        if *failed != FAILED_CHECKS {
+            return;
+        }
+        *lock(&self.untold) = Some(Some(in_brief(&failure)));
+        // A program that fails on both devices would go back and forth.
+        let came_so = source.mirrors.moves.last().is_some_and(|last| last.how == How::Check);
+        let is_fit =
+            |id: &&NodeId| state.nodes.contains_key(id) && source.auto_s(**id).is_some() && self.node.answers(&[**id]);
+        let Some(to) = source.mirrors.folders.keys().find(is_fit).filter(|_| !came_so) else { return };
+        match switch(&self.context(), (&[self.id], *to, How::Check), &self.watch()) {
+            Ok(_) => warn!(source = %self.id, "switched: the program's check failed"),
+            Err(e) => {
+                warn!(source = %self.id, error = format!("ZW-{}", e.code), "the program's check failed, and so did the switch")
+            }
+        }
+    }
+
+    /// Whether the program may run now. `known` gets the settings that this is judged by.
+    fn may_run(&self, known: &mut Settings) -> bool {
+        let now_ms = steady_ms();
+        // A disk that fails must not keep the program from being stopped.
+        if let Ok(settings) = self.records.settings() {
+            *known = settings;
+        }
+        if known.auto_s.is_none() {
+            lock(&self.permit).grant(now_ms);
+        }
+        let is_live = self.node.cluster.view().sources.get(&self.id).is_none_or(|s| s.is_live_on(self.me()));
+        is_live && known.auto_s.is_none_or(|auto_s| lock(&self.permit).lasts(auto_s, steady_ms()))
+    }
+
+    /// Starts the program when the folder is live, and stops it when it may no longer be.
+    fn keep_program(&self) {
+        let (mut settings, mut stops, mut starts) = (Settings::default(), Backoff::new(), Backoff::new());
+        // This home may have slept through a takeover that left it a majority of its own.
+        let mut is_in_doubt = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.is_live_on(self.me()));
+        let runs = running();
+        self.each_tick(|_, source| {
+            let may_run = self.may_run(&mut settings);
+            let program = self.records.program().unwrap_or(Some(Program::Unsure));
+            if !may_run && program.as_ref().is_some_and(|program| *program != Program::Stopped) {
+                stops.run(self, "stop a program", || self.stop(&settings));
+            } else if !source.is_live_on(self.me()) {
+                (starts, is_in_doubt, *lock(&self.untold)) = (Backoff::new(), false, None);
+            } else if program.as_ref() != Some(&runs) {
+                starts.run(self, "start a program", || self.start(&mut settings, &mut is_in_doubt));
+            } else if !source.mirrors.is_started {
+                lock(&self.untold).get_or_insert(None);
+            }
+        });
+        // Without the daemon, nothing would stop the program before a mirror takes over.
+        let is_followed = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.mirrors.folders.len() > 1);
+        let is_fenced = !self.may_run(&mut settings) || (is_followed && settings.auto_s.is_some());
+        if is_fenced && self.records.program().is_ok_and(|program| program.is_some_and(|p| p != Program::Stopped)) {
+            Backoff::new().run(self, "stop a program", || self.stop(&settings));
+        }
+    }
+
+    fn stop(&self, settings: &Settings) -> Result<(), Failure> {
+        // A command that holds the lock stops the program itself, or is done in a moment.
+        let lock = self.records.try_lock(Lock::Program);
+        if matches!(lock, Ok(None)) {
+            return Ok(());
+        }
+        self.commands(settings).stop()?;
+        info!(source = %self.id, "program stopped");
+        Ok(())
+    }
+
+    fn start(&self, settings: &mut Settings, is_in_doubt: &mut bool) -> Result<(), Failure> {
+        let Some(_lock) = self.records.try_lock(Lock::Program)? else { return Ok(()) };
+        let (cx, program) = (self.context(), self.records.program()?);
+        *settings = self.records.settings()?;
+        if program == Some(running()) {
+            return Ok(());
+        }
+        // Waiting for the zone may outlast the permit. If the program cannot be stopped, it is started all the same.
+        if settings.auto_s.is_some() && program == Some(Program::Unsure) {
+            Backoff::new().run(self, "stop a program", || self.commands(settings).stop());
+        }
+        if !self.hold(&cx)? {
+            return Ok(());
+        }
+        let started = self.prepare(&cx, is_in_doubt).and_then(|()| self.run_start(settings));
+        *lock(&self.untold) = Some(started.as_ref().err().map(in_brief));
+        started.inspect(|()| info!(source = %self.id, "program started"))
+    }
+
+    fn prepare(&self, cx: &Context, is_in_doubt: &mut bool) -> Result<(), Failure> {
+        if *is_in_doubt {
+            cx.with_zone(demand_newest)?;
+            *is_in_doubt = false;
+        }
+        Ok(self.watch().lock(|| Trees::try_lock(&self.home, self.id))?.go_live()?)
+    }
+
+    /// Runs `--start`, and gives it up when the program may no longer run.
+    fn run_start(&self, settings: &mut Settings) -> Result<(), Failure> {
+        let (own, give_up) = (settings.clone(), AtomicBool::new(false));
+        if !self.may_run(settings) {
+            return Err(ZoneError::from(CommandError::NoLeader).into());
+        }
+        std::thread::scope(|scope| {
+            let start = scope.spawn(|| self.commands(&own).start(&give_up));
+            while !start.is_finished() {
+                give_up
+                    .fetch_or(self.progress.stop.load(Ordering::Relaxed) || !self.may_run(settings), Ordering::SeqCst);
+                std::thread::sleep(TICK / 10);
+            }
+            start.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    /// Begins a new turn, and renews the permit by it. `false` if the folder is no longer live.
+    fn hold(&self, cx: &Context) -> Result<bool, Failure> {
+        let asked_ms = steady_ms();
+        let state = match change(cx, self.id, Change::Hold {}) {
+            Err(e) if e.refusal().is_some() => return Ok(false),
+            held => held?,
+        };
+        let source = known(&state, self.id)?;
+        lock(&self.permit).renew(asked_ms, source, self.me());
+        Ok(source.is_live_on(self.me()))
+    }
+
+    /// All that waits for the zone on behalf of the program: reports, the permit, challenges and takeovers.
+    fn keep_in_touch(&self) {
+        let (mut backoff, mut vigil, mut asked) = (Backoff::new(), Vigil::default(), Instant::now());
+        self.each_tick(|state, source| {
+            let is_over = vigil.is_over(source, self.me(), steady_ms());
+            let is_silent = |live| !self.node.answers(&[live]) && !self.node.answers(&[live]);
+            if source.is_live_on(self.me()) {
+                backoff.run(self, "tell of a program", || self.stay_live(source));
+            } else if is_over {
+                backoff.run(self, "take over", || self.take_over(state, source));
+            } else if source.auto_s(self.me()).is_some() && !source.mirrors.is_challenged && asked.elapsed() > PROBE {
+                if source.live_device().is_some_and(is_silent) {
+                    backoff.run(self, "take over", || change(&self.context(), self.id, Change::Challenge {}).map(drop));
+                }
+                asked = Instant::now();
+            }
+        });
+    }
+
+    fn stay_live(&self, source: &Source) -> Result<(), Failure> {
+        let (cx, asked_ms) = (self.context(), steady_ms());
+        // The shorter time counts while it is being changed.
+        let told_s = source.mirrors.folders.get(&self.me()).and_then(|own| own.auto_s);
+        let auto_s = told_s.into_iter().chain(self.records.settings()?.auto_s).min();
+        if source.mirrors.is_challenged {
+            self.hold(&cx)?;
+        } else if auto_s.is_some_and(|auto_s| lock(&self.permit).is_due(auto_s, asked_ms)) {
+            let state = cx.confirmed_state()?;
+            lock(&self.permit).renew(asked_ms, known(&state, self.id)?, self.me());
+        }
+        let Some(failure) = lock(&self.untold).clone() else { return Ok(()) };
+        if !source.mirrors.is_started
+            || source.mirrors.folders.get(&self.me()).is_some_and(|own| own.report.failure != failure)
+        {
+            change(&cx, self.id, Change::Started { failure: failure.clone() })?;
+        }
+        lock(&self.untold).take_if(|now| *now == failure);
+        Ok(())
+    }
+
+    fn take_over(&self, state: &State, source: &Source) -> Result<(), Failure> {
+        // The challenge began a turn, so the mirror has tried to get the newest backup since.
+        let has_tried =
+            source.mirror_on(self.me()).is_some_and(|m| state.is_ready(source, m) || m.report.failure.is_some());
+        let Some(trees) = Trees::try_lock(&self.home, self.id)?.filter(|_| has_tried) else { return Ok(()) };
+        trees.require_present()?;
+        let sources = vec![(self.id, source.mirrors.turn)];
+        self.context().propose(Command::MoveSources { sources, to: self.me(), how: How::Auto })?;
+        warn!(source = %self.id, "taken over: the live device is silent");
+        Ok(())
+    }
+}

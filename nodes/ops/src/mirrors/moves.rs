@@ -1,0 +1,318 @@
+//! Moves sources to their mirrors: by a switch on the live device, or by a takeover on the mirror's.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_actors::home::mirrors::{Lock, Records};
+use zoneward_actors::restore::mirror::Trees;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::mirrors::{Change, How, Version};
+use zoneward_consensus::model::{CheckpointKind, Source, Standing, State, TaskState};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+
+use super::program::{self, Commands};
+use super::setup::refuse_overlap;
+use super::update::{bring, newest, outcome};
+use super::{Watch, change, in_brief, is_heard, known, own_mirror, path_of, refused, word};
+use crate::errors::{Failure, exit, table};
+use crate::units::{plural, show_path};
+use crate::{Context, Outcome};
+
+/// A mirror may fail for so long before a switch gives up: it may have to wait for a copy on a target that it reaches.
+const FAILING: Duration = Duration::from_secs(30);
+/// The pause between two questions whether the other device is still there.
+const ASK: Duration = Duration::from_secs(3);
+
+/// One source at its new place.
+#[derive(Debug)]
+pub struct Moved {
+    pub source: SourceId,
+    pub path: Vec<u8>,
+    pub version: Version,
+}
+
+#[derive(Debug)]
+pub struct Takeover {
+    pub sources: Vec<SourceId>,
+    /// `None`: the newest that can be had.
+    pub checkpoint: Option<CheckpointId>,
+    /// Without it, the result only says what would be done.
+    pub apply: bool,
+}
+
+/// Whether a device answers. One question may go unanswered on a busy machine.
+fn answers(cx: &Context, node: NodeId) -> bool {
+    (0..3).any(|_| cx.reports().is_some_and(|reports| is_heard(&reports, node)))
+}
+
+fn not_moved(why: impl Into<String>) -> Failure {
+    Failure::new(table::NOT_MOVED, "nothing has moved").why(why)
+}
+
+/// Waits on the zone for the sources of one move, as long as their new device answers.
+struct Waiter<'a, 'c> {
+    cx: &'a Context<'c>,
+    watch: &'a Watch<'a>,
+    sources: &'a [SourceId],
+    to: NodeId,
+}
+
+impl Waiter<'_, '_> {
+    /// `Ok(Err)` says why it gave up.
+    fn until(
+        &self,
+        deadline: Option<Instant>,
+        mut is_done: impl FnMut(&State) -> Result<bool, Failure>,
+    ) -> Result<Result<Arc<State>, String>, Failure> {
+        let mut asked = Instant::now();
+        loop {
+            let state = self.cx.newest_state();
+            if is_done(&state)? {
+                return Ok(Ok(state));
+            }
+            if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+                return Ok(Err(format!("it took longer than {} s", program::LIMIT.as_secs())));
+            }
+            if asked.elapsed() > ASK {
+                if self.to != self.cx.me() && !answers(self.cx, self.to) {
+                    return Ok(Err(format!("{} does not answer", state.label(self.to))));
+                }
+                asked = Instant::now();
+            }
+            self.watch.pause()?;
+        }
+    }
+
+    /// Backs the sources up as they are from now on.
+    fn back_up(&self, deadline: Option<Instant>) -> Result<(Arc<State>, CheckpointId), Failure> {
+        let (checkpoint, sources) = (CheckpointId::random(), self.sources.to_vec());
+        let checkpoint_kind = CheckpointKind::Incremental;
+        let open = Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false };
+        let begin = |state: &State| {
+            if self.sources.iter().any(|id| state.obstacle(*id).is_some()) {
+                return Ok(false);
+            }
+            match self.cx.propose(open.clone()) {
+                // A schedule was quicker.
+                Err(e) if e.refusal() == Some(RefusalCode::State) => Ok(false),
+                opened => opened.map(|_| true),
+            }
+        };
+        self.until(deadline, begin)?.map_err(not_moved)?;
+        let has_ended = |state: &State| Ok(state.checkpoints.get(&checkpoint).is_none_or(|c| !c.is_running()));
+        let state = self.until(deadline, has_ended)?.map_err(not_moved)?;
+        let made = state.checkpoints.get(&checkpoint);
+        if let Some(refusal) = made.and_then(|c| c.refused.iter().find(|r| self.sources.contains(&r.source))) {
+            return Err(not_moved(&refusal.why));
+        }
+        let is_read = |id: &SourceId| made.and_then(|c| c.content_of(*id)).is_some_and(|t| t.state == TaskState::Done);
+        match self.sources.iter().all(is_read) {
+            true => Ok((state.clone(), checkpoint)),
+            false => Err(not_moved("the backup was given up meanwhile")),
+        }
+    }
+
+    /// Waits until all mirrors on the new device have the newest backup.
+    fn mirrors(&self, deadline: Option<Instant>) -> Result<Arc<State>, Failure> {
+        let mut failing_since = None;
+        let are_ready = |state: &State| {
+            let (mut is_ready, mut failure) = (true, None);
+            for id in self.sources {
+                let source = known(state, *id)?;
+                let mirror = source.mirror_on(self.to).ok_or_else(|| not_moved("the mirror was removed meanwhile"))?;
+                is_ready &= state.is_ready(source, mirror);
+                failure = failure.or(mirror.report.failure.as_ref());
+            }
+            failing_since = failure.map(|_| failing_since.unwrap_or_else(Instant::now));
+            match failure.filter(|_| failing_since.is_some_and(|since| since.elapsed() > FAILING)) {
+                Some(why) => Err(not_moved(format!("the mirror on {} is behind: {why}", state.label(self.to)))),
+                None => Ok(is_ready),
+            }
+        };
+        self.until(deadline, are_ready)?.map_err(not_moved)
+    }
+
+    /// Waits until the new device has run its `--start`.
+    fn started(&self) -> Result<(), Failure> {
+        let is_started = |state: &State| {
+            Ok(self.sources.iter().filter_map(|id| state.sources.get(id)).all(|s| s.mirrors.is_started))
+        };
+        let failure = match self.until(Some(Instant::now() + program::LIMIT + ASK), is_started)? {
+            Ok(state) => {
+                let failure = |id| state.sources.get(id)?.mirrors.folders.get(&self.to)?.report.failure.clone();
+                self.sources.iter().find_map(failure)
+            }
+            Err(why) => Some(why),
+        };
+        failure.map_or(Ok(()), |why| {
+            Err(Failure::new(table::PROGRAM_FAILED, "the source has moved, but its program is not known to run")
+                .why(why)
+                .help("its new device tries again by itself; zoneward mirror ls shows how that goes"))
+        })
+    }
+
+    fn moved(&self, state: &State) -> Vec<Moved> {
+        let one = |id: &SourceId| {
+            let mirror = state.sources.get(id)?.mirror_on(self.to)?;
+            Some(Moved { source: *id, path: mirror.path.clone(), version: mirror.report.holds? })
+        };
+        self.sources.iter().filter_map(one).collect()
+    }
+}
+
+/// Hands live sources of this device to their mirrors on another, with all their writes. Sources must be sorted.
+pub fn switch(
+    cx: &Context,
+    (sources, to, how): (&[SourceId], NodeId, How),
+    watch: &Watch,
+) -> Result<Outcome<Vec<Moved>>, Failure> {
+    let (state, waiter) = (cx.confirmed_state()?, Waiter { cx, watch, sources, to });
+    let mut all = Vec::new();
+    for id in sources {
+        let path = check_switch(cx, &state, known(&state, *id)?, to)?;
+        all.push((*id, path, Records::of(cx.home(), *id)));
+    }
+    let name = state.label(to);
+    if !answers(cx, to) {
+        return Err(not_moved(format!("{name} does not answer")));
+    }
+    // The slow steps come while the program still runs. Nobody can end those of a daemon.
+    let patience = (how == How::Check).then(|| Instant::now() + program::LIMIT);
+    (watch.say)(format!("bringing the mirror on {name} up to date"));
+    waiter.back_up(patience)?;
+    waiter.mirrors(patience)?;
+
+    let lock_trees =
+        || sources.iter().map(|id| watch.lock(|| Trees::try_lock(cx.home(), *id))).collect::<Result<Vec<_>, _>>();
+    // The daemon may still be deleting older versions.
+    lock_trees()?;
+    // Once these locks are free, the daemon starts each program whose source is still live here.
+    let programs = all.iter().map(|(.., r)| watch.lock(|| r.try_lock(Lock::Program))).collect::<Result<Vec<_>, _>>()?;
+    let mut warnings = Vec::new();
+    let mut hand_over = || {
+        (watch.say)("stopping the program, and bringing its last changes".into());
+        for (_, path, records) in &all {
+            let settings = records.settings()?;
+            if settings.stop.is_none() {
+                warnings.push(format!("{} has no --stop command, so nothing was stopped", path.display()));
+            }
+            Commands { records, settings: &settings, folder: path }.stop()?;
+        }
+        let (deadline, mut trees) = (Some(Instant::now() + program::LIMIT), lock_trees()?);
+        // The mirror looks at its files in each new turn, so an edit there does not become live.
+        sources.iter().try_for_each(|id| change(cx, *id, Change::Hold {}).map(drop))?;
+        let (state, checkpoint) = waiter.back_up(deadline)?;
+        for (id, path, _) in &all {
+            let Some(task) = state.checkpoints.get(&checkpoint).and_then(|c| c.content_of(*id)) else { continue };
+            if task.stats.unsteady > 0 {
+                return Err(not_moved(format!("something still writes in {}", path.display())));
+            }
+            let left = task.stats.excluded + task.stats.unread;
+            warnings.extend((left > 0).then(|| {
+                let left = plural(left, "path", "paths");
+                format!("excluded or unreadable, and so put aside on this device: {left} of {}", path.display())
+            }));
+        }
+        let state = waiter.mirrors(deadline)?;
+        let mut turns = Vec::new();
+        for ((id, path, _), trees) in all.iter().zip(&mut trees) {
+            trees.follow(path, state.newest_version(*id))?;
+            turns.push((*id, known(&state, *id)?.mirrors.turn));
+        }
+        cx.propose(Command::MoveSources { sources: turns, to, how })?;
+        Ok(waiter.moved(&state))
+    };
+    let moved = hand_over().map_err(|e: Failure| {
+        e.help("unless the source has moved, the daemon starts the program here again; zoneward mirror ls shows that")
+    })?;
+    drop(programs);
+    waiter.started()?;
+    Ok(Outcome::with_warnings(moved, warnings))
+}
+
+/// Returns the live folder, if it can become a mirror and the other one can become live.
+fn check_switch<'s>(
+    cx: &Context,
+    state: &State,
+    source: &'s Source,
+    to: NodeId,
+) -> Result<&'s std::path::Path, Failure> {
+    let shown = show_path(&source.path);
+    if !source.is_live_on(cx.me()) {
+        return Err(refused(format!("{shown} is not live on this device")).help(format!(
+            "type this on its device. If that is dead: zoneward mirror takeover {}",
+            word(&source.path)
+        )));
+    }
+    let takes_work = state.nodes.get(&to).is_some_and(|node| node.standing == Standing::Member);
+    let own = source.mirrors.folders.get(&cx.me()).filter(|_| takes_work && source.mirror_on(to).is_some());
+    let none =
+        || refused(format!("{} has no mirror of {shown}", state.label(to))).help("zoneward mirror ls lists them");
+    let path = path_of(own.ok_or_else(none)?);
+    refuse_overlap(cx, state, source, path)?;
+    if path.is_symlink() || !path.is_dir() {
+        return Err(refused(format!("{shown} cannot be a mirror")).why("it is a link, or is missing"));
+    }
+    Trees::prepare(path)?;
+    Ok(path)
+}
+
+/// Whether the last backup that looked at a source could not read it.
+fn is_unreadable(state: &State, id: SourceId) -> bool {
+    let ended = state.checkpoints.values().filter(|c| !c.is_running() && c.reads().any(|source| source == id));
+    ended.max_by_key(|c| c.seq).is_some_and(|c| c.refused.iter().any(|refusal| refusal.source == id))
+}
+
+/// Makes this device's mirrors live, because their live device is lost. Sources must be sorted.
+pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outcome<Vec<Moved>>, Failure> {
+    let (state, me) = (cx.confirmed_state()?, cx.me());
+    let (mut planned, mut turns) = (Vec::new(), Vec::new());
+    for id in &request.sources {
+        let source = known(&state, *id)?;
+        let path = own_mirror(&state, source, me)?.path.clone();
+        if let Some(live) = source.live_device().filter(|live| !is_unreadable(&state, *id) && answers(cx, *live)) {
+            let (live, me) = (state.label(live), crate::errors::typed(&state.label(me)));
+            return Err(refused(format!("{live} answers, and a takeover would lose its last work"))
+                .help(format!("on {live}: zoneward mirror switch {} --to {me}", word(&source.path))));
+        }
+        let version = match request.checkpoint.and_then(|id| state.checkpoints.get(&id)) {
+            None => newest(&state, source)?,
+            Some(c) => c.version_of(*id).ok_or_else(|| {
+                Failure::new(table::NO_SUCH_PATH, format!("backup {} does not hold {}", c.seq, show_path(&source.path)))
+            })?,
+        };
+        planned.push(Moved { source: *id, path, version });
+        turns.push((*id, source.mirrors.turn));
+    }
+    if !request.apply {
+        return Ok(Outcome::new(planned));
+    }
+    let (mut locked, mut warnings) = (Vec::new(), Vec::new());
+    for Moved { source, version, .. } in &planned {
+        let mut trees = watch.lock(|| Trees::try_lock(cx.home(), *source))?;
+        let may_stay = request.checkpoint.is_none() && trees.report().holds.is_some();
+        match bring(cx, &mut trees, *source, Some(*version), watch) {
+            Ok(done) => warnings.extend(outcome(done).warnings),
+            // The targets may have died with the live device.
+            Err(e) if may_stay && [exit::TARGET, exit::DAMAGE].contains(&e.exit) => {
+                warnings.push(format!(
+                    "backup {} cannot be fetched, so the files stay as they are: {}",
+                    version.seq,
+                    in_brief(&e)
+                ));
+            }
+            Err(e) => return Err(e),
+        }
+        locked.push(trees);
+    }
+    let waiter = Waiter { cx, watch, sources: &request.sources, to: me };
+    let moved = waiter.moved(&cx.newest_state());
+    cx.propose(Command::MoveSources { sources: turns, to: me, how: How::Takeover }).map_err(|e| match e.refusal() {
+        Some(RefusalCode::State) => not_moved("the live device has come back, or another mirror was quicker"),
+        _ => e,
+    })?;
+    drop(locked);
+    waiter.started()?;
+    Ok(Outcome::with_warnings(moved, warnings))
+}

@@ -1,0 +1,222 @@
+//! Adds, changes and removes a device's folder of a source.
+
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::home::mirrors::{Lock, Program, Records, Settings};
+use zoneward_actors::home::real;
+use zoneward_actors::restore::mirror::{Trees, work_path};
+use zoneward_actors::sources::allowed;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::{AUTO_S, HOOK_LEN_MAX};
+use zoneward_consensus::mirrors::Change;
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::homes;
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::{Watch, change, known, own_mirror, path_of, program, refused, word};
+use crate::errors::{Failure, table};
+use crate::sources::devices::demand_level;
+use crate::sources::paths::targets_met;
+use crate::units::show_path;
+use crate::{Context, Outcome};
+
+/// The settings that were named. An empty command, and 0 seconds, remove the setting.
+#[derive(Clone, Debug, Default)]
+pub struct SettingsChange {
+    pub keep: Option<u8>,
+    pub start: Option<String>,
+    pub stop: Option<String>,
+    pub check: Option<String>,
+    pub auto_s: Option<u32>,
+    pub as_stored: Option<bool>,
+}
+
+#[derive(Debug)]
+pub struct AddMirror {
+    pub source: SourceId,
+    pub to: PathBuf,
+    /// The folder may hold files. Those that the backup has are used, and the others are put aside.
+    pub adopt: bool,
+    pub settings: SettingsChange,
+}
+
+impl SettingsChange {
+    fn applied(&self, cx: &Context, old: &Settings) -> Result<Settings, Failure> {
+        let text = |new: &Option<String>, old: &Option<String>| new.clone().or(old.clone()).filter(|t| !t.is_empty());
+        let new = Settings {
+            keep: self.keep.unwrap_or(old.keep),
+            start: text(&self.start, &old.start),
+            stop: text(&self.stop, &old.stop),
+            check: text(&self.check, &old.check),
+            auto_s: self.auto_s.or(old.auto_s).filter(|seconds| *seconds > 0),
+            as_stored: self.as_stored.unwrap_or(old.as_stored),
+        };
+        let bad = |what: String| Err(Failure::new(table::BAD_COMMAND_LINE, what));
+        if [&new.start, &new.stop, &new.check].into_iter().flatten().any(|text| text.len() > HOOK_LEN_MAX) {
+            return bad(format!("a command may have {HOOK_LEN_MAX} bytes: put a longer one into a script"));
+        }
+        match new.auto_s {
+            None if new.check.is_some() => bad("--check works only with --auto".into()),
+            Some(seconds) if !AUTO_S.contains(&seconds) => {
+                bad(format!("--auto takes from {} to {} seconds", AUTO_S.start(), AUTO_S.end()))
+            }
+            Some(_) if new.stop.is_none() => {
+                bad("--auto needs --stop, or the program could run on both devices".into())
+            }
+            Some(_) if self.auto_s.is_some() && votes(cx)? < 3 => Err(refused("--auto needs three devices that vote")
+                .help("add a third one, or a witness: zoneward node invite --witness")),
+            _ => Ok(new),
+        }
+    }
+}
+
+fn votes(cx: &Context) -> Result<usize, Failure> {
+    let members = cx.read_zone(|zone| Ok(zone.members()?))?;
+    Ok(members.map_or(0, |members| members.into_values().filter(|votes| *votes).count()))
+}
+
+fn live_device(source: &Source) -> Result<NodeId, Failure> {
+    source.live_device().ok_or_else(|| {
+        refused(format!("{} cannot have a mirror", show_path(&source.path)))
+            .why("only a folder of one device can, and only if it is not write-only")
+    })
+}
+
+/// Refuses a folder that updates would share with a home, a target, another source or another mirror.
+pub(super) fn refuse_overlap(cx: &Context, state: &State, source: &Source, path: &Path) -> Result<(), Failure> {
+    let me = cx.me();
+    let own = [path.to_owned(), work_path(path)];
+    let meets = |other: &Path| own.iter().any(|own| own.starts_with(other) || other.starts_with(own));
+    let others = || state.sources.values().filter(|other| other.id != source.id);
+    let mut sources = others().filter_map(|other| state.folder_read_by(me, other));
+    let folders = others().filter_map(|other| other.mirrors.folders.get(&me)).map(path_of);
+    let mut mirrors = folders.flat_map(|other| [other.to_owned(), work_path(other)]);
+    let why = if let Some(home) = homes::around(path).or_else(|| Some(real(cx.home())).filter(|home| meets(home))) {
+        format!("it overlaps the home {}", home.display())
+    } else if let Some(target) = targets_met(state, path, |target| cx.reaches(target)).pop() {
+        format!("it overlaps the target {target}")
+    } else if let Some(other) = sources.find(|other| meets(&real(other))) {
+        format!("it overlaps the source {}", other.display())
+    } else if let Some(other) = mirrors.find(|other| meets(other)) {
+        format!("it overlaps the mirror {}", other.display())
+    } else {
+        return Ok(());
+    };
+    Err(refused(format!("{} cannot be a mirror", path.display())).why(why))
+}
+
+/// Makes a folder of this device follow a source. Returns its path. A daemon fills it.
+pub fn add(cx: &Context, request: &AddMirror, watch: &Watch) -> Result<Outcome<PathBuf>, Failure> {
+    let (state, me, path) = (cx.confirmed_state()?, cx.me(), real(&request.to));
+    let source = known(&state, request.source)?;
+    if live_device(source)? == me {
+        return Err(refused(format!("{} is live on this device", show_path(&source.path)))
+            .help("type this command on the device that is to have the mirror"));
+    }
+    let own = source.mirrors.folders.get(&me);
+    if let Some(own) = own.filter(|own| own.is_apart || path_of(own) != path || !request.adopt) {
+        own_mirror(&state, source, me)?;
+        return Err(refused(format!("this device has a mirror of that source already: {}", show_path(&own.path)))
+            .help("zoneward mirror set changes its settings; zoneward mirror remove ends it"));
+    }
+    if path.components().any(|part| part == std::path::Component::ParentDir) {
+        return Err(Failure::new(table::BAD_PATH, format!("{} is not a path", request.to.display())));
+    }
+    refuse_overlap(cx, &state, source, &path)?;
+    let is_empty = std::fs::read_dir(&path).map_or(path.symlink_metadata().is_err(), |mut all| all.next().is_none());
+    if !(is_empty || (request.adopt && path.is_dir())) {
+        return Err(refused(format!("{} is no empty folder", path.display()))
+            .help("--adopt uses the files in a folder, and puts aside those that the backup does not have"));
+    }
+    let (records, id) = (Records::of(cx.home(), source.id), source.id);
+    let old = if own.is_some() { records.settings()? } else { Settings::default() };
+    let settings = request.settings.applied(cx, &old)?;
+    let put = Change::Put { path: path.as_os_str().as_bytes().to_vec(), auto_s: settings.auto_s };
+    let put = Command::Mirror { source: id, change: put };
+    demand_level(cx, &state, &put, "the zone cannot have mirrors yet")?;
+
+    let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
+    Trees::prepare(&path)?;
+    trees.follow(&path, None)?;
+    records.set_settings(&settings)?;
+    records.set_program(&Program::Stopped)?;
+    // The folder is backed up once it is live.
+    cx.consent(&state).map(|consent| consent.allow(&path)).transpose()?;
+    cx.propose(put)?;
+    if own.is_some() {
+        change(cx, id, Change::Report { report: trees.report() })?;
+    }
+    Ok(Outcome::with_warnings(path, weaknesses(cx, &state, source)?))
+}
+
+/// What would keep this device from taking over.
+fn weaknesses(cx: &Context, state: &State, source: &Source) -> Result<Vec<String>, Failure> {
+    let (mut all, live) = (Vec::new(), live_device(source)?);
+    let name = state.label(live);
+    if votes(cx)? < 3 {
+        all.push("with fewer than three votes, a takeover may need zoneward zone recover-quorum first. A witness spares that: zoneward node invite --witness".into());
+    }
+    if !state.targets.keys().any(|target| cx.reaches(*target)) {
+        all.push(format!("this device reaches no target by itself: without {name}, it may be unable to back up"));
+    }
+    if allowed::first_not_allowed(cx.home(), source.id, &source.reading)?.is_some() {
+        all.push(format!(
+            "the source has commands for its backups. Check them, and allow them here: zoneward source allow {}",
+            word(&state.full_name(source))
+        ));
+    }
+    Ok(all)
+}
+
+/// Changes the settings of this device's folder, which may be the live one. Its program is taken to run.
+pub fn set(cx: &Context, id: SourceId, settings: &SettingsChange, watch: &Watch) -> Result<Outcome<()>, Failure> {
+    let (state, me) = (cx.confirmed_state()?, cx.me());
+    let source = known(&state, id)?;
+    let (own, is_live) = (source.mirrors.folders.get(&me), live_device(source)? == me);
+    let path = match own {
+        Some(own) => &own.path,
+        None if is_live => &source.path,
+        None => &own_mirror(&state, source, me)?.path,
+    };
+    let records = Records::of(cx.home(), id);
+    let old = if own.is_some() { records.settings()? } else { Settings::default() };
+    let new = settings.applied(cx, &old)?;
+    let put = Command::Mirror { source: id, change: Change::Put { path: path.clone(), auto_s: new.auto_s } };
+    demand_level(cx, &state, &put, "the zone cannot have mirrors yet")?;
+    let program = watch.lock(|| records.try_lock(Lock::Program))?;
+    if is_live && (own.is_none() || records.program()?.is_none()) {
+        records.set_program(&program::running())?;
+    }
+    // This device must stop its program before any mirror's wait is over, by the old time and by the new one.
+    let shorter = old.auto_s.into_iter().chain(new.auto_s).min();
+    records.set_settings(&Settings { auto_s: shorter, stop: new.stop.clone().or(old.stop), ..new.clone() })?;
+    drop(program);
+    let state = cx.propose(put)?;
+    records.set_settings(&new)?;
+    let folders = &known(&state, id)?.mirrors.folders;
+    let is_alone = new.auto_s.is_some() && folders.values().filter(|folder| folder.auto_s.is_some()).count() < 2;
+    let alone = is_alone.then(|| "--auto takes effect once it is set on the live device and on a mirror's".to_owned());
+    Ok(Outcome::with_warnings((), alone.into_iter().collect()))
+}
+
+/// Ends a device's mirror. Its files stay. Returns its path.
+pub fn remove(cx: &Context, id: SourceId, node: NodeId, watch: &Watch) -> Result<Outcome<PathBuf>, Failure> {
+    let state = cx.confirmed_state()?;
+    let source = known(&state, id)?;
+    let none = || refused(format!("{} has no mirror of {}", state.label(node), show_path(&source.path)));
+    let folder = source.mirrors.folders.get(&node).ok_or_else(|| none().help("zoneward mirror ls lists them"))?;
+    if source.is_live_on(node) && source.mirrors.folders.len() > 1 {
+        return Err(refused(format!("{} is the live folder", show_path(&folder.path)))
+            .help(format!("name the device of a mirror: zoneward mirror remove {} --node NAME", word(&folder.path))));
+    }
+    let records = Records::of(cx.home(), id);
+    let starts = node == cx.me() && source.is_live_on(node) && records.settings()?.start.is_some();
+    change(cx, id, Change::Remove { node })?;
+    if node == cx.me() {
+        watch.lock(|| Trees::try_lock(cx.home(), id))?.forget()?;
+        records.set_settings(&Settings::default())?;
+    }
+    let warning = starts.then(|| "Zoneward no longer starts the program: let it start by itself again".to_owned());
+    Ok(Outcome::with_warnings(path_of(folder).to_owned(), warning.into_iter().collect()))
+}

@@ -1,0 +1,135 @@
+//! Brings this device's mirror forward, also one that was live before a takeover.
+
+use zoneward_actors::backup::repack::readers::Reader;
+use zoneward_actors::home::mirrors::{Lock, Program, Records};
+use zoneward_actors::restore::mirror::{self, Divergence, Keep, Trees, UpdateRequest, Updated};
+use zoneward_consensus::mirrors::{Change, Folder, Report, Version};
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::retention_rules::sudden;
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::program::Commands;
+use super::setup::refuse_overlap;
+use super::{Watch, change, in_brief, known, own_mirror, path_of, refused};
+use crate::errors::{Failure, exit, table};
+use crate::troubles::THAT_WAS_ME;
+use crate::units::show_path;
+use crate::{Context, Outcome};
+
+pub(super) fn newest(state: &State, source: &Source) -> Result<Version, Failure> {
+    state.newest_version(source.id).ok_or_else(|| {
+        Failure::new(table::NO_SUCH_CHECKPOINT, format!("{} has no backup yet", show_path(&source.path)))
+            .help("the mirror is filled after the first one: zoneward backup")
+    })
+}
+
+/// The number of the first checkpoint with a sudden change that nobody has confirmed; 0 if there is none.
+fn first_sudden(state: &State, source: SourceId) -> u64 {
+    let is_confirmed = |seq| state.checkpoints.values().any(|c| c.seq == seq && c.tags.contains(THAT_WAS_ME));
+    sudden(state).iter().find(|change| change.source == source && !is_confirmed(change.seq)).map_or(0, |c| c.seq)
+}
+
+/// Brings the mirror to the newest backup, and repairs what somebody changed in it. For the live folder the result is
+/// `None`, and only its list of files put aside is renewed.
+pub fn update(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<Option<(Version, Updated)>>, Failure> {
+    let state = cx.newest_state();
+    let source = known(&state, id)?;
+    let is_live = source.is_live_on(cx.me()) && !source.mirrors.is_empty();
+    if !is_live {
+        own_mirror(&state, source, cx.me())?;
+    }
+    let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
+    if is_live {
+        return tell_aside(cx, &trees, id).map(|()| Outcome::new(None));
+    }
+    let Outcome { value, warnings } = outcome(bring(cx, &mut trees, id, None, watch)?);
+    Ok(Outcome::with_warnings(Some(value), warnings))
+}
+
+pub(super) fn tell_aside(cx: &Context, trees: &Trees, id: SourceId) -> Result<(), Failure> {
+    let (state, Report { put_aside, .. }) = (cx.state(), trees.report());
+    if known(&state, id)?.mirrors.folders.get(&cx.me()).is_some_and(|own| own.report.put_aside != put_aside) {
+        change(cx, id, Change::Report { report: Report { put_aside, ..Report::default() } })?;
+    }
+    Ok(())
+}
+
+/// A finished update, and whether the zone could be told of it.
+type Brought = (Version, Updated, Result<(), Failure>);
+
+pub(super) fn outcome((version, updated, told): Brought) -> Outcome<(Version, Updated)> {
+    let untold = told.err().map(|e| format!("the zone is told of the update later: {}", e.what));
+    let untidy = updated.untidy.as_ref().map(|why| format!("an older version is not tidied yet: {why}"));
+    Outcome::with_warnings((version, updated), untold.into_iter().chain(untidy).collect())
+}
+
+/// Brings the mirror to a version, or else to the newest, and tells the zone how that went.
+pub(super) fn bring(
+    cx: &Context,
+    trees: &mut Trees,
+    id: SourceId,
+    version: Option<Version>,
+    watch: &Watch,
+) -> Result<Brought, Failure> {
+    let (_reader, state) = (Reader::in_home(cx.home()), cx.newest_state());
+    let source = known(&state, id)?;
+    let before = &own_mirror(&state, source, cx.me())?.report;
+    let version = version.map_or_else(|| newest(&state, source), Ok)?;
+    let done = Records::of(cx.home(), id).settings().map_err(Failure::from).and_then(|settings| {
+        let keep = Keep { newest: settings.keep.into(), before_seq: first_sudden(&state, id) };
+        cx.read_zone(|zone| {
+            let threads = zone.pace().threads(crate::machine::threads());
+            let request = UpdateRequest { version, keep, as_stored: settings.as_stored, threads };
+            Ok(trees.update(zone, &request, watch.progress)?)
+        })
+    });
+    let report = match &done {
+        Err(e) if e.exit == exit::INTERRUPTED => return Err(e.clone()),
+        // Without its disk, nothing is known of the files that were put aside.
+        Err(e) => {
+            let put_aside = before.put_aside.clone();
+            Report { failure: Some(in_brief(e)), put_aside, ..trees.report() }
+        }
+        Ok(_) => Report { checked: Some(source.mirrors.turn), ..trees.report() },
+    };
+    let told = if report == *before { Ok(()) } else { change(cx, id, Change::Report { report }).map(drop) };
+    Ok((version, done?, told))
+}
+
+fn apart(source: &Source, me: NodeId) -> Result<&Folder, Failure> {
+    source.mirrors.folders.get(&me).filter(|folder| folder.is_apart).ok_or_else(|| {
+        refused(format!("no other device has taken over {} from this one", show_path(&source.path)))
+            .help("zoneward mirror ls shows each folder")
+    })
+}
+
+/// The files that [`rejoin`] would put aside or replace.
+pub fn divergence(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<Divergence>, Failure> {
+    let (_reader, state) = (Reader::in_home(cx.home()), cx.confirmed_state()?);
+    let source = known(&state, id)?;
+    let (folder, newest) = (apart(source, cx.me())?, newest(&state, source)?);
+    refuse_overlap(cx, &state, source, path_of(folder))?;
+    let versions = (folder.report.holds.unwrap_or(newest), newest);
+    cx.read_zone(|zone| Ok(Outcome::new(mirror::divergence(zone, id, path_of(folder), versions, watch.progress)?)))
+}
+
+/// Makes a folder that is apart a mirror. Its own changes are put aside.
+pub fn rejoin(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<(Version, Updated)>, Failure> {
+    let state = cx.confirmed_state()?;
+    let source = known(&state, id)?;
+    let (folder, records) = (apart(source, cx.me())?, Records::of(cx.home(), id));
+    let path = path_of(folder);
+    refuse_overlap(cx, &state, source, path)?;
+    if !path.is_dir() {
+        return Err(refused(format!("{} is missing: is the right disk mounted?", path.display()))
+            .help("if its disk is a new one, make the folder, and type this again"));
+    }
+    let _program = watch.lock(|| records.try_lock(Lock::Program))?;
+    if records.program()? != Some(Program::Stopped) {
+        Commands { records: &records, settings: &records.settings()?, folder: path }.stop()?;
+    }
+    let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
+    trees.follow(path, folder.report.holds)?;
+    change(cx, id, Change::Rejoin {})?;
+    bring(cx, &mut trees, id, None, watch).map(outcome)
+}

@@ -1,0 +1,191 @@
+//! The folders of a source and its moves, as all fronts show them.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::node::NodeReport;
+use zoneward_consensus::levels::SILENT_MS;
+use zoneward_consensus::mirrors::{Folder, Move};
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_sectors::ids::NodeId;
+
+use crate::units::{local_time, show_path, utc_time};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = MirrorState)]
+pub enum FolderState {
+    /// It has no whole version yet.
+    Filling,
+    /// It holds the newest backup.
+    Current,
+    /// It holds an older one, and the next is being built.
+    Updating,
+    /// It holds an older one, and `why` says why.
+    Behind,
+    /// It is the source.
+    Live,
+    /// It was live when another took over, and is neither read nor written.
+    Apart,
+}
+
+impl FolderState {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Filling => "filling",
+            Self::Current => "current",
+            Self::Updating => "updating",
+            Self::Behind => "behind",
+            Self::Live => "live",
+            Self::Apart => "apart",
+        }
+    }
+}
+
+/// One folder of a source: the live one, or a mirror.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Mirror)]
+pub struct MirrorView {
+    /// The source's present name.
+    pub source: String,
+    pub device: String,
+    pub path: String,
+    pub state: FolderState,
+    /// Why it gets no update. For the live folder: why its program does not work.
+    pub why: Option<String>,
+    /// The number of the checkpoint that it holds. For a folder that is live or apart: of its last backup.
+    pub seq: Option<u64>,
+    /// The moment that this checkpoint is of.
+    #[schema(format = DateTime)]
+    pub as_of: Option<String>,
+    #[serde(skip)]
+    pub as_of_ms: Option<u64>,
+    /// Older versions on the same device, newest first.
+    pub kept: Vec<KeptView>,
+    /// Folders on that device with files that were in no backup.
+    pub put_aside: Vec<String>,
+    /// The time of `--auto` on that device.
+    pub auto_seconds: Option<u32>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = KeptVersion)]
+pub struct KeptView {
+    pub seq: u64,
+    pub path: String,
+}
+
+/// One move of a source to a mirror.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Move)]
+pub struct MoveView {
+    /// The source's present name.
+    pub source: String,
+    #[schema(format = DateTime)]
+    pub at: String,
+    #[serde(skip)]
+    pub at_ms: u64,
+    pub from: String,
+    pub to: String,
+    /// `switch`, `check` (a switch after `--check` had failed), `takeover`, or `auto` (a takeover without a person).
+    pub how: String,
+    /// The number of the checkpoint that the new folder held.
+    pub seq: u64,
+}
+
+/// Whether a device has just answered.
+pub fn is_heard(reports: &BTreeMap<NodeId, NodeReport>, node: NodeId) -> bool {
+    reports.get(&node).is_some_and(|report| now_ms().saturating_sub(report.at_ms) < SILENT_MS)
+}
+
+/// When the first backup ended that a mirror lacks.
+pub fn behind_since(state: &State, source: &Source, folder: &Folder) -> Option<u64> {
+    let is_lacking = |seq, layer| folder.report.holds.is_none_or(|holds| seq > holds.seq && layer != holds.layer);
+    let all = state.checkpoints.values();
+    let lacking = all.filter(|c| c.version_of(source.id).is_some_and(|version| is_lacking(version.seq, version.layer)));
+    lacking.filter_map(|c| c.finished_ms).min().filter(|_| !state.is_current(source, folder))
+}
+
+impl MirrorView {
+    /// All folders of a source, the live one first.
+    pub fn all(state: &State, source: &Source, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<Self> {
+        let folders = source.mirrors.folders.iter();
+        let mut all: Vec<Self> =
+            folders.map(|(node, folder)| Self::of(state, source, *node, folder, is_heard(*node))).collect();
+        all.sort_by_key(|view| (view.state != FolderState::Live, view.device.clone()));
+        all
+    }
+
+    pub fn of(state: &State, source: &Source, node: NodeId, folder: &Folder, is_heard: bool) -> Self {
+        let (report, device, is_live) = (&folder.report, state.label(node), source.is_live_on(node));
+        let is_current = state.is_current(source, folder);
+        let is_due = source.mirror_on(node).is_some() && !is_current;
+        let off = (is_due && !is_heard).then(|| format!("{device} does not answer"));
+        let why = off.or_else(|| report.failure.clone());
+        let shown = match report.holds {
+            _ if is_live => FolderState::Live,
+            _ if folder.is_apart => FolderState::Apart,
+            None => FolderState::Filling,
+            Some(_) if why.is_some() => FolderState::Behind,
+            Some(_) if is_current => FolderState::Current,
+            Some(_) => FolderState::Updating,
+        };
+        // A backup without changes makes no version, and the files are as good for its moment.
+        let holds = if is_live { state.newest_version(source.id) } else { report.holds };
+        let has_layer = |c: &&Checkpoint| holds.zip(c.version_of(source.id)).is_some_and(|(a, b)| a.layer == b.layer);
+        let last = state.checkpoints.values().filter(has_layer).max_by_key(|c| c.seq).filter(|_| !folder.is_apart);
+        let last = last.or_else(|| state.checkpoints.get(&holds?.checkpoint));
+        let as_of_ms = last.and_then(|c| c.content_of(source.id)).map(|task| task.as_of_ms);
+        Self {
+            source: show_path(&state.full_name(source)),
+            path: show_path(&folder.path),
+            state: shown,
+            seq: last.map(|c| c.seq).or(holds.map(|version| version.seq)),
+            as_of: as_of_ms.map(utc_time),
+            kept: report.kept.iter().map(|(version, path)| KeptView { seq: version.seq, path: path.clone() }).collect(),
+            put_aside: report.put_aside.clone(),
+            auto_seconds: folder.auto_s,
+            device,
+            why,
+            as_of_ms,
+        }
+    }
+}
+
+impl MoveView {
+    /// The last moves of a source, newest first.
+    pub fn all(state: &State, source: &Source) -> Vec<Self> {
+        let view = |m: &Move| Self {
+            source: show_path(&state.full_name(source)),
+            at: utc_time(m.at_ms),
+            at_ms: m.at_ms,
+            from: state.label(m.from),
+            to: state.label(m.to),
+            how: m.how.name().into(),
+            seq: m.seq,
+        };
+        source.mirrors.moves.iter().rev().map(view).collect()
+    }
+}
+
+/// One line for each folder that is not live, and one for each source's last move.
+pub fn status_lines(state: &State, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for source in state.sources.values() {
+        let folders = MirrorView::all(state, source, is_heard).into_iter().filter(|m| m.state != FolderState::Live);
+        lines.extend(folders.map(
+            |MirrorView { source, device, state, as_of_ms, .. }| match as_of_ms.map(local_time) {
+                Some(time) => {
+                    format!("the mirror of {source} on {device} is {}, with the files of {time}", state.name())
+                }
+                None => format!("the mirror of {source} on {device} has no files yet"),
+            },
+        ));
+        lines.extend(MoveView::all(state, source).first().map(|MoveView { source, from, to, at_ms, .. }| {
+            format!("{source} moved from {from} to {to} on {}", local_time(*at_ms))
+        }));
+    }
+    lines
+}

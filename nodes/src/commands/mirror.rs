@@ -1,0 +1,263 @@
+//! `mirror`: finds what a typed path means, and shows the results of the operations on mirrors.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use serde_json::{Value, json};
+use zoneward_actors::home::real;
+use zoneward_actors::restore::mirror::{Divergence, Names, Updated, work_path};
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::mirrors::{How, Version};
+use zoneward_consensus::model::{Source, State};
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::mirrors::{self, AddMirror, MirrorView, MoveView, Moved, SettingsChange, Takeover, Watch};
+use zoneward_ops::status::Status;
+use zoneward_ops::units::{bytes, count, local_time, plural, show_path, shown};
+use zoneward_ops::{Context, Outcome};
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::restore::Progress;
+
+use super::restore::limits;
+use super::{Purpose, damage, node, node_by_name, open, open_for, operate, serving, source};
+use crate::cli::{Global, MirrorCommand, MirrorSettings};
+use crate::columns::{left, listed, word};
+use crate::output::{Out, show_failure};
+use crate::progress::{Display, Meter};
+
+/// Names of one list that a person is shown.
+const NAMES_SHOWN: usize = 40;
+
+pub fn mirror(g: &Global, out: Out, command: MirrorCommand) -> Result<i32, Failure> {
+    let zone = &mut if matches!(command, MirrorCommand::Ls) { open_for(g, Purpose::Report)? } else { open(g)? };
+    match command {
+        MirrorCommand::Ls => return list(g, out, zone),
+        MirrorCommand::Update { sources } => return update(g, out, zone, &sources),
+        MirrorCommand::Add { source, to, adopt, settings } => {
+            let request = AddMirror { source: find(zone, &source)?, to, adopt, settings: change(settings) };
+            let path = watched(g, zone, |cx, watch| mirrors::add(cx, &request, watch))?;
+            out.say(format!(
+                "{} follows the source from now on. Its files are not encrypted. To wait until it is filled: zoneward mirror update",
+                shown(&path)
+            ));
+        }
+        MirrorCommand::Set { source, settings } => {
+            let (id, settings) = (find(zone, &source)?, change(settings));
+            watched(g, zone, |cx, watch| mirrors::set(cx, id, &settings, watch))?;
+            out.say("the settings are changed");
+        }
+        MirrorCommand::Remove { source, node } => {
+            let node = node.map_or(Ok(zone.node()), |name| node_by_name(zone.state(), &name))?;
+            let id = find(zone, &source)?;
+            let path = watched(g, zone, |cx, watch| mirrors::remove(cx, id, node, watch))?;
+            out.say(format!(
+                "the files stay in {}, and their older versions in {}",
+                shown(&path),
+                shown(&work_path(&path))
+            ));
+        }
+        MirrorCommand::Switch { sources, to } => {
+            let (sources, to) = (find_all(zone, &sources)?, node_by_name(zone.state(), &to)?);
+            let moved = watched(g, zone, |cx, watch| mirrors::switch(cx, (&sources, to, How::Switch), watch))?;
+            return Ok(tell_moved(out, zone.state(), &moved, to, true));
+        }
+        MirrorCommand::Takeover { sources, checkpoint, apply } => {
+            let checkpoint = checkpoint.map(|text| zone.state().find_checkpoint(&text).map(|c| c.id)).transpose()?;
+            let request = Takeover { sources: find_all(zone, &sources)?, checkpoint, apply };
+            let moved = watched(g, zone, |cx, watch| mirrors::takeover(cx, &request, watch))?;
+            return Ok(tell_moved(out, zone.state(), &moved, zone.node(), apply));
+        }
+        MirrorCommand::Rejoin { source, apply } => {
+            let id = find(zone, &source)?;
+            if apply {
+                let updated = watched(g, zone, |cx, watch| mirrors::rejoin(cx, id, watch))?;
+                out.json(
+                    &json!({"schema": "zoneward.mirror-update/1", "mirrors": [tell_updated(out, zone, id, &updated)]}),
+                );
+            } else {
+                tell_divergence(out, &watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?);
+            }
+            return Ok(exit::OK);
+        }
+    }
+    if out.json { list(g, out, zone) } else { Ok(exit::OK) }
+}
+
+fn change(MirrorSettings { keep, start, stop, auto, check, as_stored }: MirrorSettings) -> SettingsChange {
+    SettingsChange { keep, start, stop, check, auto_s: auto, as_stored: as_stored.then_some(true) }
+}
+
+/// A source by this device's folder of it, by its own name, or by its folder on another device.
+fn find(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
+    let with_folder = |path: &[u8], is_meant: &dyn Fn(NodeId) -> bool| {
+        let has = |s: &&Source| s.mirrors.folders.iter().any(|(node, folder)| is_meant(*node) && folder.path == path);
+        let mut all = zone.state().sources.values().filter(has);
+        all.next().filter(|_| all.next().is_none()).map(|s| s.id)
+    };
+    if let Some(own) = with_folder(real(Path::new(text)).as_os_str().as_bytes(), &|node| node == zone.node()) {
+        return Ok(own);
+    }
+    let (device, path) = super::stored_names::typed(zone, Path::new(text))?;
+    source::find_source(zone, text).or_else(|e| with_folder(&path, &|node| device.is_none_or(|d| d == node)).ok_or(e))
+}
+
+/// Sorted, so that two commands take their locks in one order.
+fn find_all(zone: &Zone, texts: &[OsString]) -> Result<Vec<SourceId>, Failure> {
+    Ok(texts.iter().map(|text| find(zone, text)).collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect())
+}
+
+/// Runs an operation with its progress shown.
+fn watched<T>(
+    g: &Global,
+    zone: &mut Zone,
+    operation: impl FnOnce(&Context, &Watch) -> Result<Outcome<T>, Failure>,
+) -> Result<T, Failure> {
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
+    let (seen, meter) = (progress.clone(), Arc::new(Meter { bytes: true.into(), ..Meter::default() }));
+    let refresh = move |m: &Meter| m.done.store(seen.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
+    let done = operate(g, zone, |cx| {
+        // In JSON, the result is the only line.
+        let display = (!g.json).then(|| Display::start(g, meter, refresh));
+        let say = |line: String| {
+            display.iter().for_each(Display::clear);
+            g.out().say(line);
+        };
+        operation(cx, &Watch { progress: &progress, say: &say })
+    });
+    damage::record(g, zone);
+    done
+}
+
+fn update(g: &Global, out: Out, zone: &mut Zone, named: &[OsString]) -> Result<i32, Failure> {
+    let own = zone.state().sources.values().filter(|s| s.mirror_on(zone.node()).is_some()).map(|s| s.id);
+    let sources = if named.is_empty() { own.collect() } else { find_all(zone, named)? };
+    if sources.is_empty() {
+        return Err(
+            Failure::new(table::MIRROR_REFUSED, "this device has no mirror").help("zoneward mirror ls lists them")
+        );
+    }
+    let (mut all, mut failures) = (Vec::new(), Vec::new());
+    for id in sources {
+        match watched(g, zone, |cx, watch| mirrors::update(cx, id, watch)) {
+            Ok(Some(updated)) => all.push(tell_updated(out, zone, id, &updated)),
+            Ok(None) => out.say("this folder is live, and takes no update"),
+            Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
+            Err(e) => failures.push(e),
+        }
+    }
+    let last = failures.pop();
+    failures.iter().for_each(|failure| show_failure(failure, out.json));
+    if last.is_none() || !all.is_empty() {
+        out.json(&json!({"schema": "zoneward.mirror-update/1", "mirrors": all}));
+    }
+    last.map_or(Ok(exit::OK), Err)
+}
+
+fn names(names: &Names) -> Value {
+    json!({"count": names.count, "paths": names.first.iter().map(|path| show_path(path)).collect::<Vec<_>>()})
+}
+
+/// Prints an update, and returns its JSON.
+fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Version, Updated)) -> Value {
+    let folder = zone.state().sources.get(&id).and_then(|s| s.mirrors.folders.get(&zone.node()));
+    let (path, seq) = (folder.map(|folder| show_path(&folder.path)).unwrap_or_default(), version.seq);
+    let aside = &updated.put_aside;
+    out.warn_some(aside.first.iter().map(|to| format!("in no backup, and put aside: {}", show_path(to))), aside.count);
+    let (files, written) = updated.written.as_ref().map_or((0, 0), |r| (r.files, r.bytes));
+    if let Some(r) = &updated.written {
+        out.warn_some(r.flaws.iter().map(|(at, why)| format!("{}: {why}", show_path(at))), r.flaws_count);
+        limits::tell_by(out, r, &show_path);
+        out.say(format!(
+            "{path} holds backup {seq} now: {} written, {}",
+            plural(files, "file", "files"),
+            bytes(written)
+        ));
+    } else {
+        out.say(format!("{path} holds backup {seq} already"));
+    }
+    json!({"path": path, "seq": seq, "changed": updated.written.is_some(), "files": files, "bytes": written, "put_aside": names(aside)})
+}
+
+fn tell_moved(out: Out, state: &State, moved: &[Moved], to: NodeId, applied: bool) -> i32 {
+    let (device, mut all) = (state.label(to), Vec::new());
+    for Moved { source, path, version } in moved {
+        let task = state.checkpoints.get(&version.checkpoint).and_then(|c| c.content_of(*source));
+        let (path, seq, as_of_ms) = (show_path(path), version.seq, task.map_or(0, |task| task.as_of_ms));
+        let time = local_time(as_of_ms);
+        out.say(match applied {
+            true => format!("{path} is live on {device}, with the files of {time} (backup {seq})"),
+            false => format!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
+        });
+        all.push(json!({"path": path, "seq": seq, "as_of": zoneward_ops::units::utc_time(as_of_ms)}));
+    }
+    if !applied {
+        out.say("later work stays on the other device. Make sure that it is off, then add --apply");
+    }
+    out.json(&json!({"schema": "zoneward.move/1", "applied": applied, "device": device, "sources": all}));
+    exit::OK
+}
+
+fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
+    for (title, list) in [
+        (format!("changed on both devices: {}", count(both.count)), both),
+        (format!("changed only on this device: {}", count(here.count)), here),
+        (format!("changed only on the live device: {}", count(there.count)), there),
+    ] {
+        out.row(title);
+        list.first.iter().take(NAMES_SHOWN).for_each(|path| out.answer(format!("  {}", one_line(&show_path(path)))));
+        if list.count > NAMES_SHOWN as u64 {
+            out.answer("  …");
+        }
+    }
+    out.say(
+        "with --apply, this device's changes are put aside, and the folder follows the live one. Nothing is merged",
+    );
+    out.json(&json!({"schema": "zoneward.rejoin/1", "here": names(here), "there": names(there), "both": names(both)}));
+}
+
+/// Whether a device answers, by a daemon's report.
+pub(super) fn hearing(served: Option<&Status>) -> impl Fn(NodeId) -> bool {
+    move |node| served.is_some_and(|status| mirrors::is_heard(&status.reports, node))
+}
+
+pub(super) fn folders(state: &State, served: Option<&Status>) -> Vec<MirrorView> {
+    state.sources.values().flat_map(|source| MirrorView::all(state, source, &hearing(served))).collect()
+}
+
+fn list(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
+    let served = serving(g).map(|client| client.status()).transpose().map_err(node::client_failed)?;
+    zone.refresh();
+    let state = zone.state();
+    let (all, moves) = (folders(state, served.as_ref()), state.sources.values().flat_map(|s| MoveView::all(state, s)));
+    let moves: Vec<MoveView> = moves.collect();
+    out.json(&json!({"schema": "zoneward.mirrors/1", "mirrors": all, "moves": moves}));
+    if all.is_empty() {
+        out.say("there is no mirror. On the device that is to have one: zoneward mirror add SOURCE --to DIR");
+    }
+    for folder in &all {
+        let time = folder.as_of_ms.map_or_else(|| "-".to_owned(), local_time);
+        let seq = folder.seq.map_or_else(|| "-".to_owned(), |seq| seq.to_string());
+        let state = left(&word(folder.state.name()), 9);
+        out.answer(format!(
+            "{state}{} {} {}  {}",
+            left(&folder.device, 12),
+            left(&seq, 6),
+            left(&time, 19),
+            folder.path
+        ));
+        let note = |text: String| out.answer(format!("  {}", listed(&one_line(&text))));
+        folder.why.iter().cloned().for_each(note);
+        folder.auto_seconds.iter().for_each(|seconds| note(format!("--auto {seconds}")));
+        folder.kept.iter().for_each(|kept| note(format!("backup {} is kept in {}", kept.seq, typed(&kept.path))));
+        folder.put_aside.iter().for_each(|path| note(format!("in no backup, and put aside: {}", typed(path))));
+    }
+    for MoveView { source, from, to, at_ms, how, .. } in &moves {
+        let moved = format!("{source} moved from {from} to {to} on {}", local_time(*at_ms));
+        out.answer(format!("{} ({})", listed(&moved), word(how)));
+    }
+    Ok(exit::OK)
+}
