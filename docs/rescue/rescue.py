@@ -928,7 +928,7 @@ class State:
                 self.zone = value
             elif key == "nodes":
                 self.nodes[hex_id(value, "id")] = need(value, "name", str)
-                self.full.update([value["id"]] * (value.get("standing") != "faulty"))
+                self.full.update([value["id"]] * (not value.get("wipe")))
             elif key == "copies" and len(self.nodes) > 1:
                 self.files.add(hex_id(value, "id"))
             elif key in ("sources", "former_sources"):
@@ -956,14 +956,18 @@ class State:
     def items(self):
         return JsonStream(self.sector.tar(*self.range, MAX_STATE)).items()
 
-    def adopt(self, record: "Record") -> int:
+    def adopt(self, record: "Record", tell: "Tell") -> int:
         """Lays a side backup over the state, and returns its number. An older reading does not become the newest."""
         seats = (self.zone.get("roster") or {}).get("seats")
         is_seated = seats is None or any(s["node"] == record.signer and s["role"] == "full" for s in seats)
         check(record.signer in self.full and is_seated, "its device does not belong to the zone")
         own = {need(task, "source", str): task for task in need(record.checkpoint, "tasks", list)}
         sources = {name: self.sources.get(name) or record.sources.get(name) or {} for name in own}
-        check(all(devices(s) == [record.signer] for s in sources.values()), "it has a source of another device")
+        moved = [name for name, source in sources.items() if devices(source) != [record.signer]]
+        check(not moved or len(moved) < len(own), "it has a source of another device")
+        for name in moved:
+            del own[name], sources[name]
+            tell.warn("a side backup counts without source %s, which another device reads" % shown(name.encode()))
         known = {task["source"]: dict(task, state="carried") for task in (self.newest or {}).get("tasks", [])}
         newer = {name: task for name, task in own.items() if name not in known or order(known[name]) < record.order}
         seq, name = max((c[0] for c in self.checkpoints), default=0) + 1, record.checkpoint["id"]
@@ -1086,7 +1090,7 @@ def side_backups(state: State, sectors: Sectors, tell: "Tell") -> "list[Record]"
         told = "side backup of %s, made %s" % (state.label(record.signer), day(record.checkpoint.get("started_ms")))
         try:
             if all(record.id != name for _, name, _ in state.checkpoints):
-                tell.say("checkpoint %d is a %s" % (state.adopt(record), told))
+                tell.say("checkpoint %d is a %s" % (state.adopt(record, tell), told))
             taken.append(record)
         except Bad as e:
             tell.warn("a %s, is left out: %s" % (told, e))

@@ -11,7 +11,7 @@ use zoneward_consensus::Outcome;
 use zoneward_consensus::apply::apply;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::export::{export_state, import_state};
-use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_consensus::model::{Copy, CopyState, Source, State};
 use zoneward_consensus::side::adoption::{admit, commands};
 use zoneward_consensus::side::{leftovers, record};
 use zoneward_consensus::store::StoreError;
@@ -132,9 +132,15 @@ impl<'a> Adoption<'a> {
         let time_ms = state.checkpoints.values().map(|c| c.started_ms.min(now_ms())).max().unwrap_or(0);
         let refused = match admit(&self.state, sealer, &state) {
             Err(why) => Some(why.to_string()),
-            Ok(_) => match self.take(state, self.keys, &[file]) {
+            Ok(own) => match self.take(own, self.keys, &[file]) {
                 Ok(false) => return Ok(()),
-                Ok(true) => None,
+                Ok(true) => {
+                    let is_moved = |s: &&Source| self.state.source_ever(s.id).is_some_and(|s| !s.is_only_on(sealer));
+                    for moved in state.sources.values().filter(is_moved) {
+                        warn!(node = device, source = %moved.id, "a side backup is adopted without a source that has moved");
+                    }
+                    None
+                }
                 // One record that is wrong must not keep the others out.
                 Err(e) if e.is_refusal() => Some(chain(&e)),
                 Err(e) => return Err(e),
@@ -175,7 +181,13 @@ impl<'a> Adoption<'a> {
         if let Some(private) = side_state::read(home)? {
             // The target with their records may be away.
             for checkpoint in private.side_backups().into_iter().filter(|c| c.is_complete()) {
+                let is_own = |c: &&Copy| private.sectors.get(&c.sector).is_some_and(|s| s.checkpoint == checkpoint.id);
+                let mut on = private.copies.values().filter(is_own).map(|c| c.target).peekable();
+                let is_gone = on.peek().is_some() && on.all(|id| !self.state.targets.contains_key(&id));
                 match self.take(record(&private, checkpoint), self.keys, &[]) {
+                    Ok(false) if is_gone && !self.state.checkpoints.contains_key(&checkpoint.id) => {
+                        warn!(checkpoint = %checkpoint.id, "a side backup is not adopted, because its target was removed");
+                    }
                     Err(e) if e.is_refusal() => warn!(error = chain(&e), "a side backup is not adopted"),
                     taken => drop(taken?),
                 }

@@ -51,8 +51,13 @@ pub(crate) fn has_kept(home: &Home) -> bool {
 
 /// The home's private state, if it has one. A damaged one counts as none: the records on the targets have its backups.
 pub(crate) fn read(home: &Home) -> Result<Option<State>, ZoneError> {
+    let is_damage = |e: &StoreError| match e {
+        // The file is shorter than its header.
+        StoreError::Open { source, .. } => source.kind() == std::io::ErrorKind::UnexpectedEof,
+        e => matches!(e, StoreError::Damaged(_)),
+    };
     match exists(home).then(|| Store::read_only(&files::SIDE_STATE.path(home.dir()))) {
-        Some(Err(e @ StoreError::Damaged(_))) => {
+        Some(Err(e)) if is_damage(&e) => {
             tracing::warn!(error = %e, "the state of the side backups is damaged, and is begun again");
             Ok(None)
         }

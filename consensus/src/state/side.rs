@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{LayerId, NodeId, SectorId, SourceId};
 
+use crate::apply::checkpoints::carried;
 use crate::model::{Checkpoint, CheckpointKind, Copy, CopyState, Node, Source, Standing, State, Task, TaskState};
 use crate::planted::{Bug, planted};
 use crate::roster::Role;
@@ -139,12 +140,20 @@ pub fn unheld(state: &State) -> BTreeSet<SectorId> {
 
 /// The chains that a rewrite must leave as they are, each with its device: these absent devices may be building on them.
 pub fn held_chains(state: &State, me: NodeId, absent: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<LayerId>)> {
-    if !state.older_devices(me).is_empty() || planted(Bug::HoldPruned) {
+    if planted(Bug::HoldPruned) {
         return Vec::new();
     }
+    // A device that knows of an older one makes no side backups. It may have left before that one joined.
+    let older_since_ms = state.older_devices(me).iter().map(|n| n.joined_ms).min();
+    let complete = state.complete();
+    let may_build_on = |s: &&Source| {
+        carried(&complete, s.id).is_some_and(|read| older_since_ms.is_none_or(|since| read.as_of_ms < since))
+    };
     let is_waited_for = |id: &&NodeId| state.takes_records_of(**id);
     let of = |id: &NodeId| {
-        let own = state.sources.values().filter(|s| s.is_only_on(*id));
+        // It does not know that a source was removed.
+        let own =
+            state.sources.values().chain(state.former.values()).filter(|s| s.is_only_on(*id)).filter(may_build_on);
         own.map(|s| (*id, state.base_chain(s.id, CheckpointKind::Incremental))).collect::<Vec<_>>()
     };
     absent.iter().filter(is_waited_for).flat_map(of).filter(|(_, chain)| !chain.is_empty()).collect()

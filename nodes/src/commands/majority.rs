@@ -36,8 +36,14 @@ pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
 pub(super) fn adopt_for(g: &Global, command: &Command) {
     use NodeCommand as N;
     let shuts_out = matches!(command, Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. }));
-    let needs = shuts_out
-        || matches!(command, Command::Find(_) | Command::Restore(_) | Command::Mirror(MirrorCommand::Takeover { .. }));
+    let needs = match command {
+        Command::Find(_) | Command::Restore(_) => true,
+        Command::Mirror(c) => matches!(c, MirrorCommand::Takeover { .. }),
+        Command::Prune(a) => a.apply,
+        Command::Source(SourceCommand::Set(a)) => a.shared || !a.node.is_empty(),
+        Command::Target(c) => matches!(c, TargetCommand::Evacuate { undo: false, .. } | TargetCommand::Remove { .. }),
+        _ => shuts_out,
+    };
     match needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
         Some(Err(e)) => {
             g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));

@@ -203,6 +203,17 @@ fn with_lost_laptop(prepare: impl FnOnce(&mut Zone)) -> (Zone, String) {
 }
 
 #[test]
+fn an_emptied_state_of_side_backups_stops_nothing() {
+    let (mut zone, made) = with_lost_laptop(|_| {});
+    fs::write(zone.home(1).join("side.redb"), "").unwrap();
+    assert_eq!(checkpoints(&zone, 1).len(), 1);
+    (0..2).for_each(|i| zone.start(i));
+    knows(&zone, 1, std::slice::from_ref(&made));
+    until("it is deleted", || (!zone.home(1).join("side.redb").exists()).then_some(()));
+    restores(&zone, 1, &made, 2);
+}
+
+#[test]
 fn an_adoption_that_is_cut_goes_on() {
     // The first piece has the backup, and the second one the record's file.
     for point in ["adopt:before:1", "adopt:before:2"] {
@@ -248,6 +259,134 @@ fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
     let done = recover.env("ZONEWARD_PASSPHRASE", words_in(&zone.home(0).join("recovery-kit.html"))).output().unwrap();
     assert!(done.status.success(), "{}", text(&done));
     is_day(&zone, 2, Path::new(&to));
+}
+
+/// The laptop does something alone, and is lost. The NAS stands still meanwhile, so nothing makes it search afterwards.
+fn unnoticed(zone: &mut Zone, alone: impl FnOnce(&Zone) -> String) -> String {
+    zone.kill(1);
+    // It has seen the laptop go, and has made its search.
+    zone.kill(0);
+    zone.start(0);
+    zone.run(0, &["find", "nothing"]);
+    signal(zone, &[0], Signal::STOP);
+    zone.start(1);
+    let made = alone(zone);
+    zone.kill(1);
+    signal(zone, &[0], Signal::CONT);
+    made
+}
+
+fn aside(zone: &Zone, args: &[&str]) -> String {
+    let done = zone.run(1, &[&["--json", "backup"], args].concat());
+    assert!(done.status.code() == Some(3) && text(&done).contains("do not know it yet"), "{}", text(&done));
+    last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
+}
+
+/// A folder with one file.
+fn folder(zone: &Zone, name: &str) -> String {
+    fs::create_dir(zone.path(name)).unwrap();
+    fs::write(zone.path(name).join("file"), name).unwrap();
+    path(zone, name)
+}
+
+/// Gives the folders that the rescue script and `recover` fill from a copy of the target.
+fn after_a_fire(zone: &Zone, home: usize) -> Vec<std::path::PathBuf> {
+    let words = words_in(&zone.home(0).join("recovery-kit.html"));
+    let [disk, rescued, recovered] = ["disk", "rescued", "recovered"].map(|name| zone.path(&format!("{name}{home}")));
+    copy_all(&zone.path("target"), &disk);
+    let mut recover = zone.command(home, &["recover", "--only-this-target"]);
+    recover.env("ZONEWARD_PASSPHRASE", &words);
+    let ways = rescue_script().map(|script| (script, rescued)).into_iter().chain([(recover, recovered)]);
+    ways.map(|(mut way, to)| {
+        let done = way.arg("--target").arg(&disk).arg("--to").arg(&to).env("ZONEWARD_WORDS", &words).output().unwrap();
+        assert!(done.status.success(), "{}", text(&done));
+        to
+    })
+    .collect()
+}
+
+#[test]
+fn a_first_backup_that_is_made_away_is_adopted_before_its_device_is_removed() {
+    let mut zone = Zone::new();
+    zone.ok(0, &["backup", &folder(&zone, "other")]);
+    zone.join(1, "laptop");
+    zone.catch_up(1, 0);
+    work(&zone, 1);
+    let made = unnoticed(&mut zone, |zone| aside(zone, &[&path(zone, "source")]));
+    zone.ok(0, &["node", "remove", "laptop", "--yes"]);
+    restores(&zone, 0, &made, 1);
+}
+
+#[test]
+fn side_backups_are_adopted_before_their_target_is_removed() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    zone.ok(0, &["target", "add", &path(&zone, "second"), "--name", "second"]);
+    backs_up(&zone, 1, 1);
+    work(&zone, 2);
+    let made = unnoticed(&mut zone, |zone| aside(zone, &[]));
+    // It may be refused, now that the target has more.
+    zone.run(0, &["target", "remove", "first"]);
+    assert!(checkpoints(&zone, 0).iter().any(|c| c["id"] == *made));
+    restores(&zone, 0, &made, 2);
+}
+
+#[test]
+fn a_source_that_has_moved_takes_no_side_backup_of_another_one_with_it() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    let photos = folder(&zone, "photos");
+    zone.ok(1, &["backup", &photos]);
+    backs_up(&zone, 1, 1);
+    zone.kill(1);
+    let nas = zone.nodes(0).into_iter().find(|n| n["name"] != "laptop").unwrap();
+    zone.ok(0, &["source", "set", &photos, "--node", nas["name"].as_str().unwrap()]);
+    zone.ok(0, &["backup", &photos]);
+    zone.kill(0);
+    zone.start(1);
+    fs::write(zone.path("photos/false"), "not the laptop's any more").unwrap();
+    let made = backs_up_aside(&zone, 1, 2);
+    zone.kill(1);
+    for to in after_a_fire(&zone, 7) {
+        is_day(&zone, 2, &to);
+        assert_eq!(fs::read_dir(to.join(&photos[1..])).unwrap().count(), 1);
+    }
+    zone.start(0);
+    knows(&zone, 0, std::slice::from_ref(&made));
+    restores(&zone, 0, &made, 2);
+}
+
+#[test]
+fn a_recovery_has_the_side_backups_of_a_source_that_no_head_tells_of() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    let other = folder(&zone, "other");
+    zone.ok(1, &["backup", &other]);
+    work(&zone, 1);
+    zone.ok(1, &["source", "add", &path(&zone, "source")]);
+    // So the source is older than the last thing that the laptop hears.
+    zone.ok(1, &["source", "set", &other, "--priority", "1"]);
+    zone.kill(0);
+    aside(&zone, &[]);
+    fs::write(zone.path("other/later"), "later").unwrap();
+    aside(&zone, &[&other]);
+    zone.kill(1);
+    after_a_fire(&zone, 7).iter().for_each(|to| is_day(&zone, 1, to));
+}
+
+#[test]
+fn the_side_backups_of_a_device_that_counts_as_broken_are_found() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    backs_up(&zone, 1, 1);
+    zone.kill(1);
+    zone.ok(0, &["node", "mark-faulty", "laptop"]);
+    zone.ok(0, &["backup", &folder(&zone, "other")]);
+    zone.kill(0);
+    zone.start(1);
+    backs_up_aside(&zone, 1, 2);
+    zone.kill(1);
+    after_a_fire(&zone, 7).iter().for_each(|to| is_day(&zone, 2, to));
 }
 
 #[test]

@@ -53,9 +53,9 @@ impl Node {
         self.parts.as_ref().is_some_and(|parts| parts.home.makes_side_backup())
     }
 
-    /// The other devices that have sources of their own.
+    /// The other devices that may make side backups. One without a source can name its first one while it is away.
     fn owners(&self, state: &State) -> Vec<NodeId> {
-        let owns = |id: &NodeId| *id != self.id() && state.sources.values().any(|s| s.is_only_on(*id));
+        let owns = |id: &NodeId| *id != self.id() && state.takes_records_of(*id);
         state.nodes.keys().copied().filter(owns).collect()
     }
 

@@ -122,6 +122,10 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
     if pending(home)?.is_some() {
         return Ok(false);
     }
+    // A side backup may build on a chain that is no longer the newest. The prune spares it once the zone knows that backup.
+    if let Err(e) = node.adopt_now() {
+        tracing::warn!(error = %crate::log::chain(&e), "a silent device may have made backups that the zone does not know");
+    }
     let state = node.view();
     for c in waiting(&state, node.no_room()).into_iter().filter(|_| !state.is_parallel()) {
         began(node, Command::AbandonCheckpoint { checkpoint: c.id })?;

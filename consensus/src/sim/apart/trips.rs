@@ -2,6 +2,7 @@
 //!
 //! - X4: each side backup is whole after its adoption, and is adopted once. The newest checkpoint has the newest reading.
 //! - X5: no record of a removed device, or for another's source, is admitted.
+//! - X7: a history that adopts another one has the backups of both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 use super::{Failure, demand};
 use crate::apply::{Outcome, apply};
 use crate::command::Command;
-use crate::model::{CheckpointKind, CopyState, Forgotten, Part, Rebased, State, TaskStats};
+use crate::model::{CheckpointKind, CopyState, Forgotten, Part, Rebased, State, TaskState, TaskStats};
 use crate::samples as s;
 use crate::side::adoption::{admit, commands};
 use crate::side::{depart, held_chains, record, unheld};
@@ -67,7 +68,21 @@ pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
     // A target that was away still has all files.
     records.iter().try_for_each(|(_, record)| trip.adopt(&mut home, record))?;
     demand(home.checkpoints.keys().eq(&before), "X4", "a forgotten side backup is adopted again")?;
+    reunite(&mut trip, home)?;
     Ok(records.len() as u64)
+}
+
+/// Both histories back up, and the one that counts adopts the other's backups.
+fn reunite(trip: &mut Trip<'_>, mut kept: State) -> Result<(), Failure> {
+    let mut other = kept.clone();
+    let own = trip.back_up(&mut kept, 1 + trip.dice.roll(2));
+    let theirs: Vec<_> = (0..=trip.dice.roll(3)).map(|_| trip.back_up(&mut other, 1 + trip.dice.roll(2))).collect();
+    theirs.iter().try_for_each(|id| trip.adopt(&mut kept, &record(&other, &other.checkpoints[id])))?;
+    let is_whole = |id: &CheckpointId| {
+        let layers = kept.checkpoints.get(id).map(|c| c.tasks.iter().flat_map(|t| &t.layers));
+        layers.is_some_and(|layers| kept.needed_by(layers).0.is_subset(&kept.sectors_on(|_| true)))
+    };
+    demand(theirs.iter().chain([&own]).all(is_whole), "X7", "a reunion loses a backup")
 }
 
 fn forgeries(trip: &mut Trip<'_>, home: &State, private: &State, true_one: &State) -> Result<(), Failure> {
@@ -78,7 +93,13 @@ fn forgeries(trip: &mut Trip<'_>, home: &State, private: &State, true_one: &Stat
     demand(admit(&without, n(LAPTOP), true_one).is_err(), "X5", "a record of a removed device counts")?;
     let checkpoint = trip.back_up(&mut stolen, NAS);
     let forged = record(&stolen, &stolen.checkpoints[&checkpoint]);
-    demand(admit(home, n(LAPTOP), &forged).is_err(), "X5", "a record counts for the source of another device")
+    demand(admit(home, n(LAPTOP), &forged).is_err(), "X5", "a record counts for the source of another device")?;
+    let mut mixed = stolen.checkpoints[&checkpoint].clone();
+    mixed.tasks.iter_mut().for_each(|t| t.state = TaskState::Done);
+    let admitted = admit(home, n(LAPTOP), &record(&stolen, &mixed));
+    let read: Vec<_> = admitted.iter().flat_map(|a| a.checkpoints.values()).flat_map(|c| &c.tasks).collect();
+    let is_own = read.iter().map(|t| t.source).eq([zone::own_source(LAPTOP)]);
+    demand(is_own, "X5", "a record with two sources does not count for the own one alone")
 }
 
 impl Trip<'_> {
@@ -205,5 +226,29 @@ impl Trip<'_> {
             demand(outcome == Outcome::Done, "X4", format!("an adoption is refused: {outcome:?}"))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::net::FAIR;
+
+    #[test]
+    fn the_chain_of_an_absent_device_stays_held_whatever_it_does_not_know() {
+        let dice = Net::new(1, FAIR);
+        let mut trip = Trip { dice: &dice, tick: 1000, deleted: BTreeSet::new(), content: BTreeMap::new() };
+        let (mut home, source) = (trip.found(), zone::own_source(LAPTOP));
+        let held = |home: &State| held_chains(home, n(NAS), &[n(LAPTOP)].into());
+        let before = held(&home);
+        assert_eq!(before, [(n(LAPTOP), home.base_chain(source, CheckpointKind::Incremental))]);
+        let mut without = home.clone();
+        trip.say(&mut without, NAS, Command::RemoveSource { source });
+        assert_eq!(held(&without), before);
+        // It has not started yet, so it counts as one of an older release.
+        trip.say(&mut home, NAS, zone::add_node(3));
+        assert_eq!(held(&home), before);
+        trip.back_up(&mut home, LAPTOP);
+        assert!(held(&home).is_empty());
     }
 }

@@ -48,8 +48,9 @@ pub enum Foreign {
     Form,
 }
 
-/// Checks a record that this node sealed, and returns its checkpoint.
-pub fn admit<'a>(zone: &State, sealer: NodeId, record: &'a State) -> Result<&'a Checkpoint, Foreign> {
+/// Checks a record that this node sealed, and returns the part that counts. That lacks the sources which the node does not
+/// read alone: one that has moved to another device must not take the backups of the others with it.
+pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, Foreign> {
     let id = |state: &State| state.zone.as_ref().map(|z| z.id);
     let is_own = record.departure().is_some_and(|d| d.device == sealer) && id(zone) == id(record);
     let only =
@@ -57,11 +58,13 @@ pub fn admit<'a>(zone: &State, sealer: NodeId, record: &'a State) -> Result<&'a 
     let checkpoint = only.ok_or(Foreign::Form)?;
     let is_own =
         |t: &Task| zone.source_ever(t.source).or(record.sources.get(&t.source)).is_some_and(|s| s.is_only_on(sealer));
+    let mut own = checkpoint.clone();
+    own.tasks.retain(is_own);
     match () {
-        () if planted(Bug::AnyRecordAdopted) => Ok(checkpoint),
+        () if planted(Bug::AnyRecordAdopted) => Ok(record.clone()),
         () if !zone.takes_records_of(sealer) => Err(Foreign::Device),
-        () if !checkpoint.tasks.iter().all(is_own) => Err(Foreign::Source),
-        () => Ok(checkpoint),
+        () if own.tasks.is_empty() && !checkpoint.tasks.is_empty() => Err(Foreign::Source),
+        () => Ok(super::record(record, &own)),
     }
 }
 
@@ -84,7 +87,10 @@ pub fn commands(zone: &State, record: &State, leftovers: &[Copy], repeat: Checkp
         let is_new = |l: &&Layer| l.checkpoint == checkpoint.id || !zone.layers.contains_key(&l.id);
         let layers = record.layers.values().filter(is_new).cloned().collect();
         let unknown = record.sources.values().filter(|s| zone.source_ever(s.id).is_none()).cloned();
-        let (sources, former) = unknown.partition(|s| record.departure().is_none_or(|d| s.added_ms >= d.at_ms));
+        // The state of a recovery may be older than the departure. It has removed nothing since then.
+        let is_new =
+            |s: &Source| record.departure().is_none_or(|d| s.added_ms >= d.at_ms || zone.revision < d.revision);
+        let (sources, former) = unknown.partition(is_new);
         let backup = Some(Backup { checkpoint, layers, sources, former, repeat });
         let last = if parcels.len() > first { parcels.pop() } else { None }.unwrap_or_default();
         parcels.push(Parcel { backup, ..last });
