@@ -1,6 +1,7 @@
 //! The kind of source that is a Compose project, or else a volume of Docker.
 
 pub(crate) mod client;
+mod disks;
 mod passes;
 pub mod pause;
 pub(crate) mod project;

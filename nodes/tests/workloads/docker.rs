@@ -160,6 +160,56 @@ fn what_ran_runs_again_after_each_failure_and_kill() {
 }
 
 #[test]
+fn what_ran_runs_again_after_the_engine_or_the_container_has_died() {
+    let sh = Shell::new(None);
+    let Some(docker) = Docker::new(&sh) else { return };
+    docker.types("project");
+    docker.runs();
+    docker.types("zoneward backup docker://$NAME; touch src/file; zoneward source add src");
+    let good = docker.stored_count();
+    for (moment, is_stopped, is_read) in [
+        ("before volume", false, false),
+        ("before stop", false, false),
+        ("after stop", true, false),
+        ("before start", true, true),
+    ] {
+        docker.runs();
+        let lines = docker.lines(&format!("engine_ends {moment} zoneward backup docker://$NAME"));
+        let done = sh.script(&lines).output().unwrap();
+        assert_eq!(done.status.code(), Some(if is_read { 3 } else { 8 }), "{moment}: {}", text(&done));
+        assert_eq!(docker.types("running").is_empty(), is_stopped, "{moment}");
+        assert!(!is_stopped || text(&done).contains("do not run again"), "{moment}: {}", text(&done));
+        assert_eq!(docker.stored_count() != good, is_read, "{moment}");
+        sh.expect(0, &["backup", "src"]);
+    }
+    docker.runs();
+    let backup = docker.stopping_backup();
+    docker.types("docker kill $(running); rm outside/hold");
+    let done = backup.wait_with_output();
+    assert!(done.status.success(), "{}", text(&done));
+    docker.runs();
+    docker.stored_count();
+}
+
+#[test]
+fn a_project_whose_disk_is_not_mounted_keeps_its_last_backup() {
+    for place in ["deep", "deep/files", "deep/files/photos"] {
+        let sh = Shell::new(None);
+        let Some(docker) = Docker::new(&sh) else { return };
+        let Some(disk) = Disk::named("/usb", &sh.path(&format!("{}/{place}", docker.name))) else { return };
+        docker.types("project; mkdir -p $NAME/deep/files/photos; echo cat >$NAME/deep/files/photos/one");
+        docker.runs();
+        docker.types("zoneward backup docker://$NAME");
+        drop(disk);
+        // Docker makes the folders of mounts anew.
+        docker.types("mkdir -p $NAME/deep/files");
+        sh.says(4, &["backup"], &format!("{place} was a mounted file system"));
+        assert_eq!(docker.types("zoneward cat latest docker://$NAME/project/deep/files/photos/one"), "cat");
+        docker.types("zoneward backup docker://$NAME --allow-empty; zoneward backup");
+    }
+}
+
+#[test]
 fn a_project_on_btrfs_is_read_from_a_snapshot() {
     let sh = Shell::new(None);
     let Some(docker) = Docker::new(&sh) else { return };

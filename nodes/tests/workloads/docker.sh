@@ -45,6 +45,21 @@ END
 at() { docker volume inspect -f '{{.Mountpoint}}' "$NAME$1"; }
 running() { docker ps -q --filter "ancestor=$NAME"; }
 
+# engine_ends before|after WORD COMMAND...: runs a command for which Docker's engine is gone from the call `docker WORD` on.
+engine_ends() {
+  rm -rf engine
+  mkdir engine
+  cat >engine/docker <<END
+#!/bin/sh
+[ "before \$1" != "$1 $2" ] || touch "$PWD/engine/gone"
+[ ! -e "$PWD/engine/gone" ] || { echo 'Cannot connect to the Docker daemon' >&2; exit 1; }
+[ "after \$1" != "$1 $2" ] || touch "$PWD/engine/gone"
+exec "$(command -v docker)" "\$@"
+END
+  chmod +x engine/docker
+  PATH=$PWD/engine:$PATH "${@:3}"
+}
+
 remove() {
   docker ps -aq --filter "ancestor=$NAME" | xargs -r docker rm -f
   docker volume ls -q --filter "name=$NAME" | xargs -r docker volume rm

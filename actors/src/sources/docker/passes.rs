@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_consensus::model::{CheckpointKind, Source, SourceMounts};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::database::Databases;
 use zoneward_sectors::diff::{Change, Counts, Differ, Made};
@@ -18,6 +18,7 @@ use zoneward_sectors::pack::Task;
 use zoneward_sectors::walk::{Found, LOOK_AT};
 
 use super::client::{self, Container};
+use super::disks::checked_ground;
 use super::pause::Pause;
 use super::project::{FOLDER, Project, can_stop};
 use crate::log::chain;
@@ -50,6 +51,7 @@ pub(super) struct Passes {
     home: PathBuf,
     patience: Patience,
     project: Project,
+    ground: SourceMounts,
     /// The rules of each root.
     rules: Vec<Rules>,
     stage: Stage,
@@ -63,6 +65,7 @@ pub(super) struct Passes {
 
 impl Passes {
     pub fn new(pass: Pass<'_>, source: &Source, prepared: Prepared, project: Project) -> Result<Self, ZoneError> {
+        let ground = checked_ground(pass, source, &project.roots)?;
         if !pass.allow_empty {
             refuse_emptied(pass, source, &project)?;
         }
@@ -82,6 +85,7 @@ impl Passes {
             home,
             patience,
             project,
+            ground,
             rules,
             stage,
             pause: None,
@@ -254,7 +258,10 @@ impl Shape for Passes {
     fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
         match self.stage {
             Stage::Unread => self.stage = Stage::FirstPass,
-            Stage::FirstPass => self.stop_containers().map_err(|e| e.of(&self.source.path))?,
+            Stage::FirstPass => self.stop_containers().map_err(|e| {
+                // Containers that stay stopped are the more urgent news.
+                self.pause.take().and_then(|mut pause| pause.end().err()).unwrap_or(e).of(&self.source.path)
+            })?,
             _ => {}
         }
         let (mut survey, _) =
@@ -264,7 +271,7 @@ impl Shape for Passes {
             .take()
             .map(|kept| self.with_made(Box::new(kept.into_iter().map(Ok))).collect())
             .transpose()?;
-        Ok(Survey { changes, any_change: true, live: source_path(&self.source), ..survey })
+        Ok(Survey { changes, any_change: true, live: source_path(&self.source), ground: self.ground.clone(), ..survey })
     }
 
     fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {

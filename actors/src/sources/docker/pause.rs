@@ -60,8 +60,12 @@ impl Pause {
         guard.args([DOCKER_S, stay.as_secs()].map(|s| s.to_string())).args(record.containers.iter().map(|(_, id)| id));
         let mut guard = guard.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let has_stopped = guard.stdout.take().is_some_and(|mut out| out.read_exact(&mut [0]).is_ok());
-        let pause = Self { guard: Some(guard), record, file, lock };
-        if has_stopped { Ok(pause) } else { Err(WorkloadError::Failed("Docker did not stop its containers".into())) }
+        let mut pause = Self { guard: Some(guard), record, file, lock };
+        if has_stopped {
+            return Ok(pause);
+        }
+        pause.end()?;
+        Err(WorkloadError::Failed("Docker did not stop its containers".into()))
     }
 
     /// Starts the containers. After a failure the record stays, and they are tried again.

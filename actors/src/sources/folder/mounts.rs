@@ -84,6 +84,12 @@ pub(crate) fn is_on_share(ground: &SourceMounts, share: &str) -> bool {
     RootMount::parse(share).identity.is_some_and(|identity| RootMount::of(ground).identity == Some(identity))
 }
 
+/// All places where something is mounted that lasts, as text.
+pub(crate) fn lasting_points() -> BTreeSet<String> {
+    let all = mounts().unwrap_or_default();
+    all.iter().filter(|m| lasts(m) && !m.repeats(&all)).map(|m| text(&m.point)).collect()
+}
+
 /// Where something is mounted inside a directory, or on it if that is asked for.
 pub(crate) fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
     let points = mounts()?.into_iter().map(|m| m.point);
