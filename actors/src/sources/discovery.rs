@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -104,7 +105,9 @@ fn listeners(unix: &str, tcp: &str, is_own: impl Fn(&str) -> bool) -> Vec<Addres
     };
     let port = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         [_, local, _, "0A", _, _, _, _, _, inode, ..] if is_own(inode) => {
-            u16::from_str_radix(local.rsplit(':').next()?, 16).ok()
+            let (ip, port) = local.split_once(':')?;
+            let ip = ip_of(ip)?;
+            Some((u16::from_str_radix(port, 16).ok()?, !ip.is_loopback() && !ip.is_unspecified(), ip))
         }
         _ => None,
     };
@@ -114,8 +117,18 @@ fn listeners(unix: &str, tcp: &str, is_own: impl Fn(&str) -> bool) -> Vec<Addres
     sockets
         .into_iter()
         .map(Address::Socket)
-        .chain(ports.into_iter().map(|port| Address::Tcp("127.0.0.1".into(), port)))
+        .chain(ports.into_iter().map(|(port, _, ip)| Address::Tcp(ip.to_string(), port)))
         .collect()
+}
+
+/// The kernel prints an address as one or four numbers, in this machine's order of bytes.
+fn ip_of(hex: &str) -> Option<IpAddr> {
+    let word = |n: usize| Some(u32::from_str_radix(hex.get(n * 8..n * 8 + 8)?, 16).ok()?.to_ne_bytes());
+    if hex.len() == 8 {
+        return Some(IpAddr::from(word(0)?));
+    }
+    let bytes: [u8; 16] = [word(0)?, word(1)?, word(2)?, word(3)?].concat().try_into().ok()?;
+    Some(IpAddr::from(bytes).to_canonical())
 }
 
 /// The path on this device of a container's folder, and the names of Docker sources that would store it.
@@ -132,7 +145,11 @@ fn on_host(container: &Container, inside: &Path) -> Option<(PathBuf, Vec<String>
 impl Running {
     /// The text for `--from`.
     pub fn from(&self) -> String {
-        self.addresses[0].to_string()
+        match &self.addresses[0] {
+            Address::Tcp(host, port) if host == "0.0.0.0" => Address::Tcp("127.0.0.1".into(), *port).to_string(),
+            Address::Tcp(host, port) if host == "::" => Address::Tcp("::1".into(), *port).to_string(),
+            address => address.to_string(),
+        }
     }
 
     /// A name for its source that the zone does not have. It differs from those of this device's other servers.
@@ -181,8 +198,16 @@ fn leads_to(typed: &Address, own: &Address) -> bool {
             let [typed, own] = [typed, own].map(|path| crate::home::real(path.as_ref()));
             own == typed || own == typed.join(".s.PGSQL.5432")
         }
-        (Address::Tcp(host, port), Address::Tcp(_, own)) => {
-            port == own && ["localhost", "127.0.0.1", "::1"].contains(&&**host)
+        (Address::Tcp(host, port), Address::Tcp(bound, own)) => {
+            // No other name is looked up, because that may wait for the network.
+            let meant: Vec<IpAddr> = match &**host {
+                "localhost" => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+                _ => host.parse::<IpAddr>().into_iter().collect(),
+            };
+            let is_of_device = |ip: &IpAddr| ip.is_loopback() || UdpSocket::bind((*ip, 0)).is_ok();
+            let answers_at =
+                |bound: IpAddr| meant.iter().any(|ip| *ip == bound || (bound.is_unspecified() && is_of_device(ip)));
+            port == own && bound.parse::<IpAddr>().is_ok_and(answers_at)
         }
         _ => typed == own,
     }
@@ -194,4 +219,28 @@ pub fn uncovered_projects(state: &State, me: NodeId) -> BTreeSet<String> {
     let names =
         all.iter().filter(|c| c.state.running).filter_map(|c| c.label(PROJECT)).map(|name| format!("docker://{name}"));
     names.filter(|name| state.source_on(me, name.as_bytes()).is_none()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn a_server_is_advised_and_covered_at_the_address_that_it_is_bound_to() {
+        let (any, one) = ("0".repeat(32), format!("{}01000000", "0".repeat(24)));
+        for (bound, advised, covering, other) in [
+            (vec!["0200007F"], "127.0.0.2:6379", "127.0.0.2", "localhost"),
+            (vec!["0500000A", "0100007F"], "127.0.0.1:6379", "10.0.0.5", "10.0.0.6"),
+            (vec![&*any, "00000000"], "127.0.0.1:6379", "localhost", "db.example"),
+            (vec![&*one], "[::1]:6379", "localhost", "127.0.0.1"),
+        ] {
+            let list = String::from_iter(bound.iter().map(|ip| format!("0: {ip}:18EB 0:0 0A 0:0 0:0 0 0 0 7\n")));
+            let addresses = listeners("", &list, |inode| inode == "7");
+            let server = Running { scheme: "redis", addresses, folder: None, holders: Vec::new() };
+            let covers =
+                |host: &str| server.addresses.iter().any(|own| leads_to(&Address::Tcp(host.into(), 6379), own));
+            assert_eq!((&*server.from(), covers(covering), covers(other)), (advised, true, false));
+        }
+    }
 }
