@@ -75,6 +75,7 @@ fn a_schedule_drills_on_another_device_once_that_allows_it() {
     zone.join(1, "second");
     zone.ok(0, &["source", "add", "redis://main", "--from", &live.socket]);
     zone.ok(0, &["backup"]);
+    let socket = live.socket.clone();
     drop(live);
     let set = zone.run(0, &["schedule", "set", "often", "--kind", "drill", "--node", "second", "--cron", "* * * * *"]);
     assert!(text(&set).contains("zoneward source allow redis://main"), "{}", text(&set));
@@ -85,7 +86,7 @@ fn a_schedule_drills_on_another_device_once_that_allows_it() {
     };
     assert_eq!(drill(false)["proven"], Value::Null);
     assert!(zone.ok(0, &["status"]).contains("nobody has allowed redis://main on second"));
-    assert_eq!(zone.run(1, &["source", "add", "redis://main"]).status.code(), Some(4));
+    assert_eq!(zone.run(1, &["source", "add", "redis://main", "--from", &socket]).status.code(), Some(4));
     zone.ok(1, &["source", "allow", "redis://main"]);
     assert_eq!(drill(true)["device"], "second");
     assert_eq!(zone.json(0, &["status"])["checkpoints"], 1);

@@ -40,7 +40,13 @@ fn a_command_that_fails_makes_no_backup_and_stops_no_other_source() {
     sh.types("zoneward source add src");
     for with_daemon in [false, true] {
         let _daemon = with_daemon.then(|| daemon(&sh));
-        for (code, make) in [(8, "exit 1"), (8, "head -c 5M next; kill -9 $$"), (8, "cat next; exit 1"), (4, "true")] {
+        for (code, make) in [
+            (8, "kill -9 $$"),
+            (8, "head -c 5M next; kill -9 $$"),
+            (8, "cat next; kill -9 $$"),
+            (8, "cat next; exit 1"),
+            (4, "true"),
+        ] {
             fs::write(sh.path("make"), make).unwrap();
             fs::write(sh.path("src/file"), make).unwrap();
             sh.says(code, &["backup"], "stream://dump");
@@ -109,17 +115,19 @@ fn a_stream_that_shifts_stores_little_also_after_a_prune_and_without_an_index() 
 fn settings_that_do_not_fit_are_refused_and_no_password_is_repeated() {
     let sh = Shell::new(None);
     for line in [
-        "source add postgres://ann:hunter2@127.0.0.1/shop",
-        "source add postgres://main --from ann:hunter2@127.0.0.1:1",
-        "source add postgres://main --command true",
-        "source add redis://main --exclude 1",
+        "source add postgres://ann:hunter2@db/shop --from SOCKET",
+        "source add postgres://main --from ann:hunter2@SOCKET",
+        "source add postgres://main --from SOCKET --command true",
+        "source add redis://main --from SOCKET --exclude 1",
         "source add stream://a --shared",
         "source add stream://a --drill true",
         "source add docker://--all",
-        "source add src --from /socket",
+        "source add src --from SOCKET",
         "backup src --stdin",
         "check --drill",
     ] {
+        // If a rule fails, no server of this machine may be called.
+        let line = line.replace("SOCKET", &sh.arg("none"));
         let said = sh.expect(2, &Vec::from_iter(line.split(' ')));
         assert!(said.contains("ZW-1432") && !said.contains("hunter2"), "{line}: {said}");
     }
