@@ -335,7 +335,8 @@ fn pack_group(
             p.survey.scanned = again;
         }
         if p.survey.any_change {
-            dropped("keep the block hashes of a file", packed.untracked_why.take().map_or(Ok(()), Err));
+            // Where patches are stored, the report tells of it.
+            dropped("keep the block hashes of a file", packed.untracked_why.take_if(|_| !patches).map_or(Ok(()), Err));
             tracked.insert(p.source.id, [&packed.tracked[..], &p.survey.scanned.large_kept].concat());
         }
         if p.ready.needs_second_pass() {

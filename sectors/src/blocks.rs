@@ -21,6 +21,8 @@ const BLOCK_LEN: u64 = 4096;
 pub(crate) type BlockHash = [u8; 12];
 /// Bytes that are written at once.
 const WRITE_LEN: usize = 64 << 10;
+/// The hashes of a file leave as many bytes free as they take, and at least so many. The state and the catalogs need them more.
+const ROOM_MIN: u64 = 64 << 20;
 
 /// The blocks of `len` bytes that begin at `at` in their file, as ranges of these bytes.
 pub(crate) fn blocks(at: u64, len: u64) -> impl ExactSizeIterator<Item = Range<usize>> {
@@ -99,6 +101,11 @@ impl NewHashes {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        // Some file systems tell no size.
+        let disk = rustix::fs::fstatvfs(&self.file).ok().filter(|disk| disk.f_blocks > 0);
+        if disk.is_some_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < self.written.max(ROOM_MIN)) {
+            return Err(rustix::io::Errno::NOSPC.into());
+        }
         fsx::write_all_at(&self.file, &self.waiting, self.written)?;
         self.written += self.waiting.len() as u64;
         self.waiting.clear();

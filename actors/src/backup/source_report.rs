@@ -76,6 +76,12 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         p.ready.finish(has_failed, &mut p.survey.scanned.counts);
     notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
     notes.extend(own_files);
+    notes.extend(packed.untracked_why.iter().map(|e| {
+        told(
+            &p.source.path,
+            &format!("changes in its large files take more room, because the home cannot keep their block hashes: {e}"),
+        )
+    }));
     notes.extend(packed.untold.iter().map(|u| {
         let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
         let first = if u.first.is_empty() { &p.source.path } else { &u.first };
