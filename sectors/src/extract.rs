@@ -134,6 +134,8 @@ pub struct ExtractRoot {
     stored: RwLock<HashMap<Vec<u8>, Meta>>,
     /// Files with several names of which one was replaced, because a checkpoint holds them: by inode, size and time.
     shared: RwLock<HashMap<u64, (u64, Stamp)>>,
+    /// The paths of files that are not kept, but lend their content to the files that replace them.
+    lent: RwLock<std::collections::HashSet<Vec<u8>>>,
     indirect_dirs: indirect_dirs::IndirectDirs,
     ways: Arc<LinkPolicy>,
     others: names::OtherNames,
@@ -185,6 +187,7 @@ impl ExtractRoot {
             tops: Vec::new(),
             stored: RwLock::default(),
             shared: RwLock::default(),
+            lent: RwLock::default(),
             indirect_dirs: Default::default(),
             ways: Default::default(),
             others: Default::default(),

@@ -1,12 +1,17 @@
 //! A small change in a large file costs little, and every way out gives the same bytes.
 
+use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::hashing::recover_golden;
 use crate::retention::{level, mend, trouble};
 use crate::support::{
-    Bench, Zone, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled, text, tree, until,
+    Bench, Disk, Zone, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled, text, tree,
+    until,
 };
 
 const LEN: usize = 24 << 20;
@@ -130,6 +135,52 @@ fn a_home_that_cannot_keep_block_hashes_still_backs_up() {
 }
 
 #[test]
+fn block_hashes_do_not_take_the_last_room_of_the_home_and_a_backup_says_so() {
+    let b = with_image();
+    let Some(disk) = Disk::small(&b.path("zone/blocks"), "8m") else { return };
+    b.expect(0, &["backup", "src"]);
+    fs::File::options().write(true).open(b.path("src/disk.img")).unwrap().write_all_at(b"news", 1 << 20).unwrap();
+    let said = b.expect(0, &["backup"]);
+    assert!(said.contains("cannot keep their block hashes: No space left"), "{said}");
+    assert_eq!(files_below(disk.path()).len(), 0);
+}
+
+#[test]
+fn overwrite_always_gives_up_the_older_file_first_where_both_do_not_fit() {
+    let b = with_image();
+    let Some(_disk) = Disk::small(&b.path("out"), "30m") else { return };
+    b.expect(0, &["backup", "src"]);
+    b.restores("out", &[]);
+    day(&b, 1);
+    b.restores("out", &["--overwrite", "always"]);
+}
+
+#[test]
+fn a_restore_does_not_hold_all_files_open_whose_content_lies_in_several_places() {
+    let b = Bench::new();
+    let write = |n: u32| {
+        let file = fs::File::create(b.path(&format!("src/{n}"))).unwrap();
+        file.write_all_at(&noise(0, 4096), 0).unwrap();
+        file.write_all_at(&n.to_le_bytes(), 512 << 10).unwrap();
+    };
+    b.expect(0, &["init", "--target", "target"]);
+    write(0);
+    b.expect(0, &["backup", "src"]);
+    // They all begin with content of the first backup.
+    (1..600).for_each(write);
+    b.expect(0, &["backup"]);
+    let (plain, mut limited) = (b.command(&["restore", "latest", "--to", "out"]), Command::new("sh"));
+    // On one core, because a second thread would complete files meanwhile.
+    let core = r"$(sed -n 's/^Cpus_allowed_list:\s*\([0-9]*\).*/\1/p' /proc/self/status)";
+    limited.args(["-c", &format!(r#"ulimit -n 512 && exec taskset -c "{core}" "$@""#), "sh"]);
+    limited.arg(plain.get_program()).args(plain.get_args());
+    limited.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(b.dir.path());
+    let done = limited.output().unwrap();
+    assert!(done.status.success(), "{}", text(&done));
+    assert_eq!(files_below(&b.restored("out")).len(), 600);
+}
+
+#[test]
 fn a_prune_merges_no_sector_that_is_lost() {
     let b = Bench::new();
     b.init();
@@ -146,7 +197,40 @@ fn a_prune_merges_no_sector_that_is_lost() {
     b.restores("out", &[]);
 }
 
-/// `ZONEWARD_SEEDS` gives the number of seeds.
+/// The kinds of mischief that [`change`] knows.
+const KINDS: usize = 8;
+
+/// Writes into the image, and does one more thing to it or to the caches of the home.
+fn change(b: &Bench, kind: usize, roll: &mut dyn FnMut(usize) -> usize) {
+    let path = b.path("src/disk.img");
+    let (file, len) = (fs::File::options().write(true).open(&path).unwrap(), path.metadata().unwrap().len() as usize);
+    let (at, some) = (roll(len), noise(roll(1 << 20) as u64, 1 + roll(200_000)));
+    let hashes = files_below(&b.path("zone/blocks"));
+    match kind % KINDS {
+        0 => file.set_len((len - roll(1 << 20)) as u64).unwrap(),
+        1 => file.set_len((len + roll(1 << 20)) as u64).unwrap(),
+        2 => {
+            let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            fallocate(&file, hole, at as u64, 8192 + some.len() as u64).unwrap();
+        }
+        3 => file.write_all_at(&[&some[..], &fs::read(&path).unwrap()[at..]].concat(), at as u64).unwrap(),
+        4 => file.write_all_at(&vec![0; some.len()], at as u64).unwrap(),
+        5 => hashes.iter().for_each(|file| fs::remove_file(file).unwrap()),
+        6 => hashes
+            .iter()
+            .for_each(|file| fs::write(file, fs::read(file).unwrap().get(12..).unwrap_or_default()).unwrap()),
+        _ => {
+            let caches = ["zone/index", "zone/catalogs"].map(|dir| files_below(&b.path(dir)));
+            caches.iter().flatten().for_each(|file| fs::remove_file(file).unwrap());
+        }
+    }
+    for _ in 0..20 {
+        file.write_all_at(&noise(roll(1 << 20) as u64, 1 + roll(30_000)), roll(len / 512) as u64 * 512).unwrap();
+    }
+    settled(&path);
+}
+
+/// `ZONEWARD_SEEDS` gives the number of seeds. Each seed meets every kind of change, and every point of a backup.
 #[test]
 fn every_version_survives_backups_and_prunes_that_are_killed() {
     const POINTS: [&str; 6] = [
@@ -157,36 +241,52 @@ fn every_version_survives_backups_and_prunes_that_are_killed() {
         "system:before",
         "publish:before",
     ];
+    const _: () = assert!(KINDS <= 2 * POINTS.len());
     for seed in 0..std::env::var("ZONEWARD_SEEDS").map_or(1, |seeds| seeds.parse().unwrap()) {
-        let (b, mut dice) = (with_image(), noise(seed, 1 << 12).into_iter().map(usize::from));
-        let mut roll = |bound: usize| (dice.next().unwrap() << 8 | dice.next().unwrap()) % bound;
-        let (path, mut versions) = (b.path("src/disk.img"), Vec::new());
-        let change = |roll: &mut dyn FnMut(usize) -> usize| {
-            let file = fs::File::options().write(true).open(&path).unwrap();
-            (0..20).for_each(|i| file.write_all_at(&noise(i, 1 + roll(30_000)), roll(LEN / 512) as u64 * 512).unwrap());
-            settled(&path);
+        let (b, dice) = (with_image(), noise(seed, 1 << 14));
+        let mut dice = dice.chunks(4).map(|four| u32::from_le_bytes(four.try_into().unwrap()) as usize);
+        let mut roll = |bound: usize| dice.next().unwrap() % bound;
+        let (image, first_kind) = (b.arg("src/disk.img"), roll(KINDS));
+        fs::File::options().write(true).open(&image).unwrap().set_len(14 << 20).unwrap();
+        let digest = |bytes: &[u8]| zoneward_sectors::crypto::sha256(&[bytes]).to_string();
+        let now = || digest(&fs::read(&image).unwrap());
+        let mut models = HashMap::<String, String>::new();
+        // A backup that was not seen before must have one of these contents, and keep it from then on.
+        let mut check = |new: &[String], step: usize| {
+            let all = b.json(&["checkpoints"]);
+            for kept in all["checkpoints"].as_array().unwrap().iter().filter(|kept| kept["complete"] == true) {
+                let id = kept["id"].as_str().unwrap();
+                let cat = b.run(&["cat", id, &image]);
+                let read = digest(&cat.stdout);
+                let is_right =
+                    models.insert(id.into(), read.clone()).map_or(new.contains(&read), |model| model == read);
+                assert!(cat.status.success() && is_right, "seed {seed}, step {step}: {kept}");
+            }
         };
         b.expect(0, &["backup", "src"]);
+        check(&[now()], 0);
         for step in 0..POINTS.len() {
             let killed = |args: &[&str], n: usize| {
                 let point = format!("{}:1", POINTS[n % POINTS.len()]);
                 b.command(args).env("ZONEWARD_POINT", point).output().unwrap().status.code().is_none()
             };
-            change(&mut roll);
+            change(&b, first_kind + 2 * step, &mut roll);
+            let then = now();
             assert!(killed(&["backup"], step), "seed {seed}, step {step}");
-            change(&mut roll);
+            change(&b, first_kind + 2 * step + 1, &mut roll);
             // The first one finishes the backup that was killed.
             b.expect(0, &["backup"]);
-            let made = b.json(&["backup"]);
-            versions.push((made["checkpoint"].as_str().unwrap().to_owned(), fs::read(&path).unwrap()));
-            versions.drain(..versions.len().saturating_sub(2));
+            b.expect(0, &["backup"]);
+            cats(&b, "latest", &fs::read(&image).unwrap());
+            check(&[then, now()], step);
             if step % 2 == 1 {
                 b.expect(0, &["forget", "--keep-last", "4", "--now", "--apply", "--owner"]);
                 let prune = ["prune", "--apply", "--owner", "--max-waste", "0"];
                 assert!(killed(&prune, roll(POINTS.len())), "seed {seed}, step {step}");
                 b.expect(0, &prune);
+                check(&[now()], step);
             }
-            versions.iter().for_each(|(checkpoint, content)| cats(&b, checkpoint, content));
+            b.restores("out", &["--overwrite", "always"]);
         }
         b.expect(0, &["check", "--read-data"]);
     }

@@ -2,13 +2,13 @@
 //!
 //! If old files are not kept, the old one is removed first. Otherwise the new one is made beside it and renamed when it
 //! is complete, so a failed or interrupted restore leaves the old one. An old file that is stored is then replaced. Any
-//! other is put aside.
+//! other is put aside. An old file that lends its content to the new one stays until then too, where there is room.
 
 use std::borrow::Cow;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
-use rustix::fs::{AtFlags, fstat, renameat, statat, unlinkat};
+use rustix::fs::{AtFlags, fstat, fstatvfs, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
 use super::dirs::Dir;
@@ -91,6 +91,12 @@ impl ExtractRoot {
     /// Forgets these notes.
     pub fn forget_stored(&self) {
         self.stored.write().unwrap_or_else(|e| e.into_inner()).clear();
+        self.lent.write().unwrap_or_else(|e| e.into_inner()).clear();
+    }
+
+    /// Whether the file at `path` stays only to be read, and goes when the new one is complete.
+    pub(crate) fn is_lent(&self, path: &[u8]) -> bool {
+        self.lent.read().unwrap_or_else(|e| e.into_inner()).contains(path)
     }
 
     /// Notes that the hard links of a replaced file are stored too, although losing a link changes their metadata.
@@ -145,6 +151,23 @@ pub(super) fn standing(dir: &Dir, name: &[u8]) -> Result<Option<Option<Meta>>, E
 }
 
 impl Extractor<'_> {
+    /// Lets the file at `path` stay until the new one is complete. One that is not kept anyway stays only if its disk has
+    /// room for `len` more bytes, and a quarter to spare.
+    pub(crate) fn keep_until_replaced(&mut self, path: &[u8], len: u64) -> bool {
+        if self.root.keeps() {
+            return true;
+        }
+        let Ok((dir, name)) = self.dir_of(path) else { return false };
+        // A cut run may have left one, which takes room.
+        let _ = unlinkat(&dir.fd, &beside(&name)[..], AtFlags::empty());
+        let needed = len.saturating_add(len / 4);
+        let has_room = fstatvfs(&dir.fd).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= needed);
+        if has_room {
+            self.root.lent.write().unwrap_or_else(|e| e.into_inner()).insert(path.to_vec());
+        }
+        has_room
+    }
+
     /// Makes something at `path`, where something stands. `mtime` is its time, if the rule asks for that.
     pub(super) fn make_over<T>(
         &mut self,
@@ -159,7 +182,7 @@ impl Extractor<'_> {
         self.may_replace(&dir, name, mtime)?;
         self.root.refuse_needed(&dir, name)?;
         let mut made = Err(Errno::EXIST);
-        if self.root.keeps() {
+        if self.root.keeps() || self.root.is_lent(path) {
             let now = beside(name);
             for _ in 0..=CLEAR_MAX {
                 made = op(&dir, &now);
@@ -212,6 +235,10 @@ impl Extractor<'_> {
         let what = "put it in its place";
         for _ in 0..=CLEAR_MAX {
             match standing(dir, &names.then)? {
+                Some(Some(now)) if now.kind == Kind::File && self.root.is_lent(path) => {
+                    gate(Call::Rename).map_err(ExtractError::of(what))?;
+                    return renameat(&dir.fd, &names.now[..], &dir.fd, &names.then[..]).map_err(ExtractError::of(what));
+                }
                 Some(Some(now)) if self.root.is_stored(path, &now) => {
                     gate(Call::Rename).map_err(ExtractError::of(what))?;
                     self.root.note_further_names(&now);

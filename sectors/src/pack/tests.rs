@@ -120,6 +120,10 @@ impl Shelf {
         }
     }
 
+    fn next_layer(&self) -> LayerId {
+        LayerId((self.parts.len() as u128 + 1).to_be_bytes())
+    }
+
     /// The catalog of the layers in this order.
     fn entries(&self, layers: &[LayerId]) -> Vec<Entry> {
         let all = layers.iter().map(|layer| {
@@ -250,7 +254,7 @@ fn pack_as(
     let changes = Differ::new(Walk::start(src, options).unwrap(), entries, false, whole.is_some());
     let changes: Vec<_> = changes.without(Arc::new(whole.unwrap_or_default().iter().copied().collect())).collect();
     meanwhile();
-    let layer = LayerId([shelf.parts.len() as u8 + 1; 16]);
+    let layer = shelf.next_layer();
     let task = Task { databases: shelf.writer.clone().map(|w| w as Arc<dyn Databases>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() { Settings::of_live(2, 2, 0) } else { Settings::of_stored(2, 2) };

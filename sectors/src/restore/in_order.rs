@@ -1,6 +1,9 @@
 //! Reads the content of one file from its start to its end, several windows ahead.
 //!
 //! A window is read in the order in which its content is stored, so a frame with many short extents is opened once.
+//!
+//! Patches may lie in more sectors than [`Borders`] can keep segments of. Then each window fetches them again, however short
+//! it is. So one long window takes the memory of all others and of the borders.
 
 mod borders;
 
@@ -23,7 +26,7 @@ use crate::frames::FrameReader;
 use crate::limits::SEGMENT_LEN;
 use crate::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 
-/// Bytes of a window, for each sector that it needs: each costs at least a segment.
+/// Bytes of a piece, for each sector that its window needs: each costs at least a segment.
 const WINDOW_LEN: u64 = 4 << 20;
 const WINDOW_LEN_MAX: u64 = 16 << 20;
 /// Windows that are read at once from a near target. More would only take memory.
@@ -31,8 +34,8 @@ const NEAR_WINDOWS: usize = 3;
 /// Sectors of which a window fetches segments at the same time.
 const SECTORS_AT_ONCE: usize = 8;
 
-/// The bytes of a window up to the first extent that cannot be had, the reason for that, and the room that read it.
-type Window = (Vec<u8>, Option<NoCopy>, Room);
+/// The pieces of a window up to the first extent that cannot be had, the reason for that, and the room that read it.
+type Window = (Vec<Vec<u8>>, Option<NoCopy>, Room);
 
 /// The pieces of a file. Each extent is compared with its fingerprint before it is handed out.
 pub struct InOrder {
@@ -43,6 +46,8 @@ pub struct InOrder {
     /// The windows that are being read, and their lengths.
     windows: VecDeque<(JoinHandle<Window>, u64)>,
     ahead: u64,
+    /// The pieces that are read, and the failure that comes after them.
+    ready: VecDeque<Vec<u8>>,
     failure: Option<NoCopy>,
     /// Buffers are used again, because new pages cost more than decrypting does.
     rooms: Vec<Room>,
@@ -59,11 +64,11 @@ struct Source {
 
 impl Source {
     /// Prepares the reading of stretches of one sector. A near one is simply read again where windows meet.
-    fn claim(&self, reader: Option<&SectorReader>, all: &[Stretch]) -> Claim {
+    fn claim(&self, reader: Option<&SectorReader>, all: &[Stretch], is_scattered: bool) -> Claim {
         let Some(reader) = reader.filter(|reader| reader.is_distant()) else { return Claim::default() };
         self.is_distant.store(true, Ordering::Relaxed);
         let segments: BTreeSet<u64> = all.iter().flat_map(|s| reader.segments_of(s.range())).collect();
-        self.borders.claim(reader, all[0].sector, &Vec::from_iter(segments))
+        self.borders.claim(reader, all[0].sector, &Vec::from_iter(segments), !is_scattered)
     }
 }
 
@@ -106,13 +111,18 @@ impl InOrder {
     pub fn new(sectors: Arc<dyn OpenSectors + Send>, key: [u8; 32], extents: Extents, ahead: u64) -> Self {
         let (borders, mut later) = (Borders::new(ahead as usize / SEGMENT_LEN), extents.into_iter());
         let source = Arc::new(Source { sectors, key, is_distant: false.into(), borders });
-        let (windows, failure, rooms) = Default::default();
-        Self { source, next: later.next(), later, windows, ahead, failure, rooms, dropped: unbounded() }
+        let (windows, ready, failure, rooms) = Default::default();
+        Self { source, next: later.next(), later, windows, ahead, ready, failure, rooms, dropped: unbounded() }
     }
 
-    fn begin_window(&mut self) -> Result<(), NoCopy> {
-        let (mut stretches, mut sectors, mut len) = (Vec::new(), HashSet::new(), 0);
-        let mut out = self.dropped.1.try_recv().unwrap_or_default();
+    /// Takes the extents of a window's next piece. Returns a buffer in which its holes are zeros, and its length.
+    fn plan_piece(
+        &mut self,
+        piece: usize,
+        stretches: &mut Vec<Stretch>,
+        sectors: &mut HashSet<u32>,
+    ) -> Result<(Vec<u8>, u64), NoCopy> {
+        let (mut out, mut len) = (self.dropped.1.try_recv().unwrap_or_default(), 0);
         while len < (WINDOW_LEN * sectors.len() as u64).clamp(WINDOW_LEN, WINDOW_LEN_MAX)
             && let Some(extent) = self.next.take()
         {
@@ -125,16 +135,32 @@ impl InOrder {
                 }
                 Extent::Data { sector, offset, len: n, fingerprint } => {
                     sectors.insert(sector);
-                    stretches.push(Stretch { sector, offset, len: n, fingerprint, at: len as usize });
+                    stretches.push(Stretch { sector, offset, len: n, fingerprint, piece, at: len as usize });
                     n
                 }
             };
             self.next = self.next.take().or_else(|| self.later.next());
         }
+        Ok((out, len))
+    }
+
+    fn begin_window(&mut self) -> Result<(), NoCopy> {
+        let (mut stretches, mut sectors, mut pieces, mut len) = (Vec::new(), HashSet::new(), Vec::new(), 0u64);
+        let mut is_scattered = false;
+        while pieces.is_empty() || (is_scattered && self.next.is_some() && len < self.ahead.saturating_mul(2)) {
+            let piece = self.plan_piece(pieces.len(), &mut stretches, &mut sectors)?;
+            len += piece.1;
+            pieces.push(piece);
+            is_scattered = !self.source.borders.can_keep(sectors.len());
+        }
         let (source, mut room) = (self.source.clone(), self.rooms.pop().unwrap_or_default());
         let read = move || {
-            out.resize(len as usize, 0);
-            let failure = room.read_window(&source, stretches, &mut out);
+            let sized = |(mut bytes, len): (Vec<u8>, u64)| {
+                bytes.resize(len as usize, 0);
+                bytes
+            };
+            let mut out: Vec<Vec<u8>> = pieces.into_iter().map(sized).collect();
+            let failure = room.read_window(&source, stretches, is_scattered, &mut out);
             (out, failure, room)
         };
         let thread = std::thread::Builder::new().name("content".into()).spawn(read);
@@ -163,10 +189,13 @@ impl Iterator for InOrder {
     type Item = Result<Piece, NoCopy>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(bytes) = self.ready.pop_front() {
+            return Some(Ok(Piece { bytes, back: self.dropped.0.clone() }));
+        }
         if let Some(failure) = self.failure.take() {
             return Some(Err(failure));
         }
-        let (bytes, failure, room) =
+        let (pieces, failure, room) =
             self.next_window().unwrap_or_else(|e| Some((Vec::new(), Some(e), Room::default())))?;
         self.rooms.push(room);
         if failure.is_some() {
@@ -174,16 +203,18 @@ impl Iterator for InOrder {
             self.windows.clear();
         }
         self.failure = failure;
-        if bytes.is_empty() { self.next() } else { Some(Ok(Piece { bytes, back: self.dropped.0.clone() })) }
+        self.ready.extend(pieces.into_iter().filter(|bytes| !bytes.is_empty()));
+        self.next()
     }
 }
 
-/// An extent, and where it begins in its window.
+/// An extent, the piece of its window that has it, and where it begins there.
 struct Stretch {
     sector: u32,
     offset: u64,
     len: u64,
     fingerprint: [u8; 32],
+    piece: usize,
     at: usize,
 }
 
@@ -206,7 +237,13 @@ struct Room {
 
 impl Room {
     /// Fills `out`, and cuts it off at the first stretch that cannot be had.
-    fn read_window(&mut self, source: &Source, mut stretches: Vec<Stretch>, out: &mut Vec<u8>) -> Option<NoCopy> {
+    fn read_window(
+        &mut self,
+        source: &Source,
+        mut stretches: Vec<Stretch>,
+        is_scattered: bool,
+        out: &mut Vec<Vec<u8>>,
+    ) -> Option<NoCopy> {
         stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
         let (of_sectors, mut failure) = (Vec::from_iter(stretches.chunk_by(|a, b| a.sector == b.sector)), None);
         for some in of_sectors.chunks(SECTORS_AT_ONCE) {
@@ -217,17 +254,20 @@ impl Room {
                     return Some(local(e.to_string()));
                 }
             };
+            let opened = readers.iter().map(|reader| reader.as_deref().ok());
             let claims: Vec<Claim> =
-                readers.iter().zip(some).map(|(reader, all)| source.claim(reader.as_deref().ok(), all)).collect();
+                opened.zip(some).map(|(reader, all)| source.claim(reader, all, is_scattered)).collect();
             for ((mut reader, claim), all) in readers.into_iter().zip(claims).zip(some) {
                 self.raw.forget();
                 (self.frame, self.claim) = (None, claim);
                 for s in *all {
-                    let Some(to) = out.get_mut(s.at..s.at + s.len as usize) else { continue };
+                    let range = s.at..s.at + s.len as usize;
+                    let Some(to) = out.get_mut(s.piece).and_then(|piece| piece.get_mut(range)) else { continue };
                     if let Err(no) =
                         reader.as_mut().map_err(|no| no.clone()).and_then(|r| self.read_any(source, r, s, to))
                     {
-                        out.truncate(s.at);
+                        out.truncate(s.piece + 1);
+                        out[s.piece].truncate(s.at);
                         failure = Some(no);
                     }
                 }

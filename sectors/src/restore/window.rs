@@ -368,17 +368,23 @@ impl Run<'_, '_> {
         }
     }
 
-    /// Writes a stretch; `false` if it is not what its fingerprint says.
-    fn write(&self, extractor: &mut Extractor<'_>, s: &Stretch, data: &[u8]) -> bool {
+    /// Writes stretches that follow each other in one file. `false`: one is not what its fingerprint says, and none is
+    /// written.
+    fn write(&self, extractor: &mut Extractor<'_>, run: &[Stretch], data: &[u8]) -> bool {
+        let Some(s) = run.first() else { return true };
         let Some(w) = self.window.files.get(s.file as usize) else { return true };
         if w.failed.load(Ordering::SeqCst) {
-            self.one_less(extractor, w);
+            run.iter().for_each(|_| self.one_less(extractor, w));
             return true;
         }
-        if *blake3::keyed_hash(&self.settings.fingerprint_key, data).as_bytes() != s.fingerprint {
+        let is_whole = |part: &Stretch| {
+            let content = &data[(part.file_offset - s.file_offset) as usize..][..part.len as usize];
+            *blake3::keyed_hash(&self.settings.fingerprint_key, content).as_bytes() == part.fingerprint
+        };
+        if !run.iter().all(is_whole) {
             return false;
         }
-        self.progress.bytes.fetch_add(s.len, Ordering::Relaxed);
+        self.progress.bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
         self.progress.current.tell(&w.at);
         if s.file_offset == 0 {
             w.database.store(database::begins_one(data), Ordering::SeqCst);
@@ -395,7 +401,7 @@ impl Run<'_, '_> {
         {
             self.placed(&w.wish.entry, &w.at, Err(e));
         }
-        self.one_less(extractor, w);
+        run.iter().for_each(|_| self.one_less(extractor, w));
         true
     }
 
@@ -458,7 +464,8 @@ impl Run<'_, '_> {
             return;
         }
         let done = self.file(extractor, w).and_then(|f| {
-            let way = extractor.is_under_way(&w.at, &f).and_then(|()| self.make_way(extractor, w, f.is_beside()));
+            let keeps_old = f.is_beside() && !self.root.is_lent(&w.at);
+            let way = extractor.is_under_way(&w.at, &f).and_then(|()| self.make_way(extractor, w, keeps_old));
             if let Err(e) = way {
                 // The first failure tells more.
                 let _ = extractor.give_up(&w.at, &f);

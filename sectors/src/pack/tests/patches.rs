@@ -6,6 +6,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use super::*;
 use crate::extents::{Extents, Overflow};
+use crate::extract::Overwrite;
 use crate::restore::InOrder;
 
 const MIB: usize = 1 << 20;
@@ -89,7 +90,7 @@ impl History {
         }
     }
 
-    /// Empties the chosen sectors, newest version first. Returns the bytes that were alive in them, and those written.
+    /// Empties the chosen sectors, oldest version first. Returns the bytes that were alive in them, and those written.
     fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
         let (old, table, mut alive) = (self.sealed(), self.shelf.table.clone(), Alive::default());
         let leaves: HashSet<u32> = old.sectors.keys().filter(|_| chosen()).map(|id| table.number(*id)).collect();
@@ -100,9 +101,9 @@ impl History {
         let (settings, progress) =
             (Settings { patches: true, bounds: self.shelf.bounds, ..Settings::of_stored(2, 2) }, Progress::default());
         let index = ChunkIndex::temporary(self.dir.path(), &table);
-        for (layer, _) in self.kept.iter_mut().rev() {
+        for (layer, _) in &mut self.kept {
             let lines = self.shelf.entries(&[*layer]).into_iter().map(|entry| Ok(Line::Entry(entry)));
-            *layer = LayerId([self.shelf.parts.len() as u8 + 1; 16]);
+            *layer = self.shelf.next_layer();
             let mut packer = Packer::new(&settings, &index, &table, &[1; 256], KEY, &mut self.shelf).unwrap();
             let report = packer.run_moving(&task(Path::new(""), *layer), lines, moving, 0, &progress).unwrap();
             assert_eq!(report.unmoved_why, None);
@@ -111,6 +112,12 @@ impl History {
         let gone = old.sectors.iter().filter(|(id, _)| leaves.contains(&table.number(**id)));
         gone.for_each(|(_, (_, _, bytes))| bytes.0.lock().unwrap().clear());
         (live, progress.stored.into_inner())
+    }
+
+    /// Reads the newest version.
+    fn read(&self) -> Vec<u8> {
+        let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20);
+        pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat()
     }
 
     /// Reads each version in order, and restores it over the one before.
@@ -175,9 +182,16 @@ fn every_kept_version_equals_its_model() {
                     let from = other.len().min(12 * roll(2));
                     hashes.iter().for_each(|file| fs::write(file, &other[from..]).unwrap());
                 }
+                3 => hashes.iter().for_each(|file| {
+                    let mut bytes = fs::read(file).unwrap();
+                    bytes.truncate(1 + roll(2 * bytes.len() + 1));
+                    bytes.iter_mut().skip(roll(100)).step_by(1 + roll(500)).for_each(|byte| *byte ^= 1);
+                    fs::write(file, bytes).unwrap();
+                }),
                 _ => {}
             }
             h.back_up();
+            assert!(h.read() == fs::read(h.path()).unwrap(), "seed {seed}, step {step}");
             match roll(8) {
                 // The backup was killed after it had written its hashes.
                 0 => drop(h.kept.pop()),
@@ -280,13 +294,26 @@ impl SectorIn for Far {
     }
 }
 
+impl Distant {
+    /// All sectors of a shelf. Their reads count from here on.
+    fn of(shelf: &Shelf) -> Arc<Self> {
+        let open = |(id, (header, dek, bytes)): (&SectorId, &(Header, Secret32, Arc<Bytes>))| {
+            let input = Arc::new(Far(bytes.clone()));
+            let reader = SectorReader::open(input, header, &owner().public_key(), dek, &Expected::default());
+            bytes.1.store(0, Ordering::SeqCst);
+            (shelf.table.number(*id), Arc::new(reader.unwrap()))
+        };
+        Arc::new(Self(shelf.sectors.iter().map(open).collect()))
+    }
+}
+
 impl OpenSectors for Distant {
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy> {
         Ok(self.0[&sector].clone())
     }
 
     fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
-        panic!("{why}")
+        Err(NoCopy { why: why.to_string(), damage: true, owner_only: false })
     }
 }
 
@@ -298,14 +325,7 @@ fn reading_in_order_fetches_no_distant_segment_twice() {
         (0..40).for_each(|i| h.write(i * MIB + day * 65536, &noise((day * 100 + i) as u64, 8192)));
         h.back_up();
     }
-    let open = |(id, (header, dek, bytes)): (&SectorId, &(Header, Secret32, Arc<Bytes>))| {
-        let reader =
-            SectorReader::open(Arc::new(Far(bytes.clone())), header, &owner().public_key(), dek, &Expected::default());
-        bytes.1.store(0, Ordering::SeqCst);
-        (h.shelf.table.number(*id), Arc::new(reader.unwrap()))
-    };
-    let (distant, (layer, model)) =
-        (Arc::new(Distant(h.shelf.sectors.iter().map(open).collect())), h.kept.last().unwrap());
+    let (distant, (layer, model)) = (Distant::of(&h.shelf), h.kept.last().unwrap());
     let pieces = InOrder::new(distant.clone(), KEY, h.extents(*layer), 32 << 20);
     assert!(pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model);
     for (id, (_, _, bytes)) in &h.shelf.sectors {
@@ -344,4 +364,119 @@ fn a_restore_over_an_older_file_reads_only_the_sector_of_the_difference() {
     let (layer, model) = &h.kept[1];
     let report = bring_back(&h.shelf, &[*layer], out.path(), false);
     assert!(report.failed_count == 0 && fs::read(&older).unwrap() == *model, "{report:?}");
+}
+
+#[test]
+fn a_restore_that_keeps_no_older_file_still_reads_it() {
+    let (mut h, out) = (History::new("disk.img"), tempfile::tempdir().unwrap());
+    bring_back(&h.shelf, &[h.kept[0].0], out.path(), true);
+    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().unwrap().clear());
+    (0..LEN).step_by(100 << 10).for_each(|at| h.write(at, b"x"));
+    h.back_up();
+    let restore = |shelf: &Shelf, layer: LayerId| {
+        let settings = restore::Settings { threads: 2, verify: true, fresh: false, fingerprint_key: KEY };
+        let place = ExtractRoot::open(out.path()).unwrap().with_overwrite(Overwrite::Always);
+        let entries = shelf.entries(&[layer]).into_iter().map(Ok);
+        let report =
+            restore::restore(entries, b"src", &place, shelf, &settings, &restore::Progress::default()).unwrap();
+        assert_eq!(fs::read_dir(out.path().join("src")).unwrap().count(), 1);
+        (report.failed_count, fs::read(out.path().join("src/disk.img")).unwrap())
+    };
+    h.shelf.away = Some(io::ErrorKind::TimedOut);
+    assert!(restore(&h.shelf, h.kept[1].0) == (1, h.kept[0].1.clone()), "without the target, the older file stays");
+    h.shelf.away = None;
+    assert!(restore(&h.shelf, h.kept[1].0) == (0, h.kept[1].1.clone()));
+}
+
+/// A block in each of `count` sectors, as so many backups leave them: the entry of one, their extents, and their content.
+fn blocks_in_sectors(count: u64) -> (Shelf, Entry, Vec<Extent>, Vec<u8>) {
+    let (mut shelf, src, mut content) = (Shelf::new(20), tempfile::tempdir().unwrap(), Vec::new());
+    let store = |i| {
+        content.extend(noise(i, 4096));
+        fs::write(src.path().join("file"), noise(i, 4096)).unwrap();
+        let (layer, _) = pack(&mut shelf, src.path(), &[], || {});
+        shelf.entries(&[layer]).pop().unwrap()
+    };
+    let mut entries: Vec<Entry> = (0..count).map(store).collect();
+    let extents = entries.iter().map(|entry| entry.extents.first().unwrap()).collect();
+    (shelf, entries.pop().unwrap(), extents, content)
+}
+
+#[test]
+fn patches_in_very_many_sectors_are_fetched_once_for_each_long_window() {
+    const ROUND: usize = 4 * MIB;
+    let (shelf, _, mut round, mut content) = blocks_in_sectors(40);
+    round.push(Extent::Hole((ROUND - content.len()) as u64));
+    content.resize(ROUND, 0);
+    let read = |extents: Vec<Extent>| {
+        let (mut len, mut failed) = (0, false);
+        for piece in InOrder::new(Distant::of(&shelf), KEY, extents.into(), 32 << 20) {
+            assert!(!std::mem::replace(&mut failed, piece.is_err()), "nothing comes after a failure");
+            for some in piece.iter().flat_map(|piece| piece.chunks(4096)) {
+                assert!(some == &content[len % ROUND..][..4096], "at {len}");
+                len += some.len();
+            }
+        }
+        (len, failed)
+    };
+    let mut extents = round.repeat(32);
+    assert_eq!(read(extents.clone()), (32 * ROUND, false));
+    assert_eq!(shelf.sectors.values().map(|(_, _, bytes)| bytes.1.load(Ordering::SeqCst)).sum::<u64>(), 2 * 40);
+    // In the second piece of the first window.
+    let Extent::Data { fingerprint, .. } = &mut extents[5 * round.len() + 7] else { panic!("it is no hole") };
+    fingerprint[0] ^= 1;
+    assert_eq!(read(extents), (5 * ROUND + 7 * 4096, true));
+}
+
+/// Counts the most sectors that are open at once.
+struct Counted<'a>(&'a Shelf, Mutex<(Vec<std::sync::Weak<SectorReader>>, usize)>);
+
+impl OpenSectors for Counted<'_> {
+    fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy> {
+        let (reader, mut counts) = (OpenSectors::open(self.0, sector)?, self.1.lock().unwrap());
+        counts.0.retain(|open| open.strong_count() > 0);
+        counts.0.push(Arc::downgrade(&reader));
+        counts.1 = counts.1.max(counts.0.len());
+        Ok(reader)
+    }
+
+    fn after_failure(
+        &self,
+        n: u32,
+        of: &Arc<SectorReader>,
+        why: &SectorReadError,
+    ) -> Result<Arc<SectorReader>, NoCopy> {
+        self.0.after_failure(n, of, why)
+    }
+}
+
+#[test]
+fn a_restore_does_not_hold_the_sectors_of_all_patches_open() {
+    let ((shelf, mut entry, extents, content), out) = (blocks_in_sectors(150), tempfile::tempdir().unwrap());
+    (entry.extents, entry.meta.size) = (extents.into(), content.len() as u64);
+    let mut entries = shelf.entries(&[shelf.parts[0].1.layer]);
+    entries[1] = entry;
+    let settings = restore::Settings { threads: 2, verify: true, fresh: true, fingerprint_key: KEY };
+    let (place, counted) = (ExtractRoot::open(out.path()).unwrap(), Counted(&shelf, Mutex::default()));
+    let progress = restore::Progress::default();
+    restore::restore(entries.into_iter().map(Ok), b"src", &place, &counted, &settings, &progress).unwrap();
+    assert!(fs::read(out.path().join("src/file")).unwrap() == content);
+    assert_eq!(counted.1.lock().unwrap().1, 128);
+}
+
+#[test]
+fn a_wrong_extent_among_those_that_are_written_together_fails_its_file() {
+    let (mut h, out) = (History::new("disk.img"), tempfile::tempdir().unwrap());
+    (0..LEN).step_by(100 << 10).for_each(|at| h.write(at, b"x"));
+    h.back_up();
+    h.kept.remove(0);
+    h.prune(|| true);
+    let (mut entries, mut extents) = (h.shelf.entries(&[h.kept[0].0]), h.newest());
+    let Extent::Data { fingerprint, .. } = &mut extents[3] else { panic!("it has no hole") };
+    fingerprint[0] ^= 1;
+    entries[1].extents = extents.into();
+    let settings = restore::Settings { threads: 2, verify: false, fresh: true, fingerprint_key: KEY };
+    let (place, progress) = (ExtractRoot::open(out.path()).unwrap(), restore::Progress::default());
+    let report = restore::restore(entries.into_iter().map(Ok), b"src", &place, &h.shelf, &settings, &progress).unwrap();
+    assert_eq!((report.damage_count, fs::read_dir(out.path().join("src")).unwrap().count()), (1, 0));
 }

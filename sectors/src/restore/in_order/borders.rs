@@ -30,15 +30,21 @@ impl Borders {
         Self { all: Mutex::default(), count_max }
     }
 
-    /// Announces those of these ascending segments that no other window fetches or has fetched.
-    pub fn claim(&self, reader: &SectorReader, sector: u32, segments: &[u64]) -> Claim {
+    /// Whether there is room for a segment of each of so many sectors.
+    pub fn can_keep(&self, sectors: usize) -> bool {
+        sectors <= self.count_max
+    }
+
+    /// Announces those of these ascending segments that no other window fetches or has fetched. With `keeps`, their borders
+    /// stay for later windows.
+    pub fn claim(&self, reader: &SectorReader, sector: u32, segments: &[u64], keeps: bool) -> Claim {
         let (mut all, mut kept, mut new) =
             (self.all.lock().unwrap_or_else(PoisonError::into_inner), Vec::new(), Vec::new());
         for run in segments.chunk_by(|a, b| a + 1 == *b) {
             for (i, segment) in run.iter().copied().enumerate() {
                 let known = all.iter().position(|(place, _)| *place == (sector, segment)).and_then(|at| all.remove(at));
                 new.extend(known.is_none().then_some(segment));
-                let is_border = i == 0 || i + 1 == run.len();
+                let is_border = keeps && (i == 0 || i + 1 == run.len());
                 if let Some((place, bytes)) = known.or_else(|| is_border.then(|| ((sector, segment), Kept::default())))
                 {
                     kept.push((segment, bytes.clone()));

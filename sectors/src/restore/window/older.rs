@@ -8,17 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{Mode, OFlags};
 
-use super::reading::Stretch;
+use super::reading::{Stretch, is_spread};
 use super::{Run, Wanted};
 use crate::beneath::open_beneath;
 use crate::entry::{Kind, Meta};
-use crate::extract::{Extractor, Overwrite};
+use crate::extract::Extractor;
 use crate::fsx;
 use crate::restore::RestoreError;
 
 /// Files that are incomplete at once, and their bytes. Each is open, and takes room beside its older one.
 const BATCH_FILES: usize = 64;
 const BATCH_LEN: u64 = 1 << 30;
+/// New files that are open at once, because their content lies in several places.
+const SPREAD_FILES: usize = 256;
 /// Stretches that one task looks for.
 const TASK_STRETCHES: usize = 32;
 
@@ -28,32 +30,47 @@ impl Run<'_, '_> {
         let (files, mut extractor) = (&self.window.files, self.root.worker());
         let wanted = (0..files.len()).filter(|i| !files[*i].kept.load(Ordering::SeqCst));
         let (older, new): (Vec<usize>, Vec<usize>) = wanted.partition(|i| self.has_older(&mut extractor, &files[*i]));
-        self.in_batches(&new, |all| self.read_content(all))?;
-        let with_older = |files: &[usize]| self.in_batches(files, |all| self.read_content(self.take_from_older(all)?));
+        let mut start = 0;
+        let spread = (0..new.len()).filter(|n| is_spread(&files[new[*n]].wish.entry.extents));
+        for end in spread.step_by(SPREAD_FILES).skip(1).chain([new.len()]) {
+            self.in_batches(&new[start..end], |all| self.read_content(all))?;
+            start = end;
+        }
         // A file of one extent is never incomplete.
         let (short, older): (Vec<usize>, Vec<usize>) =
             older.iter().partition(|i| files[**i].wish.entry.extents.len() == 1);
-        with_older(&short)?;
+        self.with_older(&short)?;
         let (mut batch, mut len) = (Vec::new(), 0u64);
         for (n, i) in older.iter().enumerate() {
             batch.push(*i);
             len = len.saturating_add(files[*i].wish.entry.meta.size);
             if batch.len() == BATCH_FILES || len >= BATCH_LEN || n + 1 == older.len() {
-                with_older(&std::mem::take(&mut batch))?;
+                self.with_older(&std::mem::take(&mut batch))?;
                 len = 0;
             }
         }
         Ok(())
     }
 
+    /// Restores files that have an older one. That is only read if it can stay until the new one is complete.
+    fn with_older(&self, batch: &[usize]) -> Result<(), RestoreError> {
+        let (mut extractor, mut len) = (self.root.worker(), 0u64);
+        let (stay, go): (Vec<usize>, Vec<usize>) = batch.iter().partition(|i| {
+            let wanted = &self.window.files[**i];
+            len = len.saturating_add(wanted.wish.entry.extents.sums().data_len);
+            self.root.older.is_some() || extractor.keep_until_replaced(&wanted.at, len)
+        });
+        self.in_batches(&stay, |all| self.read_content(self.take_from_older(all)?))?;
+        self.in_batches(&go, |all| self.read_content(all))
+    }
+
     fn has_older(&self, extractor: &mut Extractor<'_>, wanted: &Wanted) -> bool {
         if let Some(dir) = &self.root.older {
             return is_file_in(dir, &wanted.at);
         }
-        // With `Always`, the older file must give up its room first. And one of a single extent was compared already.
-        let may_read = !self.settings.fresh && self.root.overwrite() != Overwrite::Always;
         let is_file = |seen| matches!(seen, Ok(Some(Some(Meta { kind: Kind::File, size: 1.., .. }))));
-        may_read && wanted.wish.entry.extents.len() > 1 && is_file(extractor.seen(&wanted.at))
+        // A file of a single extent was compared already.
+        !self.settings.fresh && wanted.wish.entry.extents.len() > 1 && is_file(extractor.seen(&wanted.at))
     }
 
     /// The older file and its size. One that cannot be read is no failure: the target has all of it.
@@ -87,7 +104,8 @@ impl Run<'_, '_> {
             let from_end = size.checked_sub(wanted.wish.entry.meta.size.saturating_sub(stretch.file_offset));
             let mut places =
                 std::iter::once(stretch.file_offset).chain(from_end.filter(|at| *at != stretch.file_offset));
-            let has = |at| fsx::read_exact_at(&file, &mut room, at).is_ok() && self.write(extractor, stretch, &room);
+            let run = std::slice::from_ref(stretch);
+            let has = |at| fsx::read_exact_at(&file, &mut room, at).is_ok() && self.write(extractor, run, &room);
             is_done.store(places.any(has), Ordering::SeqCst);
         }
     }

@@ -12,9 +12,10 @@ use super::Run;
 use super::lanes::{self, Lanes};
 use crate::catalog::CatalogError;
 use crate::entry::Extent;
+use crate::extents::Extents;
 use crate::extract::Extractor;
 use crate::frames::FrameReader;
-use crate::limits::FRAME_TAR_MAX;
+use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
 use crate::restore::{Cause, NoCopy, RestoreError, WINDOW_EXTENTS};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
@@ -22,6 +23,8 @@ use crate::sector_reader::{SectorReadError, SectorReader};
 const TASK_TAR: u64 = 4 << 20;
 /// Tar bytes between two stretches that are still read together, such as the headers between patches.
 const TASK_GAP: u64 = 64 << 10;
+/// Sectors that are open at once. Each holds a file, and every backup since the last prune may have left a patch in one.
+const OPEN_SECTORS: usize = 128;
 
 /// A stretch of content and where it goes.
 #[derive(Clone, Copy)]
@@ -32,6 +35,27 @@ pub(super) struct Stretch {
     pub fingerprint: [u8; 32],
     pub file: u32,
     pub file_offset: u64,
+}
+
+impl Stretch {
+    /// Whether `next` goes on where this one ends, in the sector and in the file, so that one write can take both.
+    /// Such a write stays about as short as a chunk, and its bytes in the processor's cache.
+    fn is_joined_by(&self, next: &Self) -> bool {
+        (self.file, self.offset + self.len, self.file_offset + self.len) == (next.file, next.offset, next.file_offset)
+            && self.file_offset / CHUNK_MIN as u64 == next.file_offset / CHUNK_MIN as u64
+    }
+}
+
+/// Whether a file's content lies in several places. Then it stays open while the content of others is read.
+pub(super) fn is_spread(extents: &Extents) -> bool {
+    let Some(all) = extents.as_slice() else { return true };
+    let mut last: Option<(u32, u64)> = None;
+    all.iter().any(|extent| {
+        let Extent::Data { sector, offset, len, .. } = *extent else { return false };
+        let follows =
+            |(of, end): (u32, u64)| of == sector && offset.checked_sub(end).is_some_and(|gap| gap <= TASK_GAP);
+        last.replace((sector, offset.saturating_add(len))).is_some_and(|last| !follows(last))
+    })
 }
 
 /// Stretches of neighbouring frames of one sector.
@@ -47,9 +71,20 @@ impl Run<'_, '_> {
     /// Reads and writes these stretches.
     pub(super) fn read_content(&self, mut stretches: Vec<Stretch>) -> Result<(), RestoreError> {
         stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
-        let (tasks, readers) = self.tasks(&stretches)?;
+        let mut rest = &stretches[..];
+        while !rest.is_empty() {
+            let count = rest.chunk_by(|a, b| a.sector == b.sector).take(OPEN_SECTORS).map(<[Stretch]>::len).sum();
+            let (some, later) = rest.split_at(count);
+            self.read_sorted(some)?;
+            rest = later;
+        }
+        Ok(())
+    }
+
+    fn read_sorted(&self, stretches: &[Stretch]) -> Result<(), RestoreError> {
+        let (tasks, readers) = self.tasks(stretches)?;
         let (far, near): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|t| readers[&t.sector].is_distant());
-        self.parallel(near.len(), |extractor, i| self.task(extractor, &near[i], &readers, &stretches))?;
+        self.parallel(near.len(), |extractor, i| self.task(extractor, &near[i], &readers, stretches))?;
         let reads = far.iter().map(|task| {
             let (reader, (start, end)) = (&*readers[&task.sector], bounds(&stretches[task.stretches.clone()]));
             (reader, reader.segments_of(start..end))
@@ -61,7 +96,7 @@ impl Run<'_, '_> {
             {
                 // A segment stays in memory until each task that announced it has read it.
                 RAW_BUFFER.with_borrow_mut(|raw| raw.forget());
-                self.task(extractor, &far[i], &readers, &stretches);
+                self.task(extractor, &far[i], &readers, stretches);
             }
         })
     }
@@ -164,10 +199,13 @@ impl Run<'_, '_> {
         (tar, start): (Vec<u8>, u64),
     ) {
         let mut wrong = Vec::new();
-        for s in some {
-            let from = (s.offset - start) as usize;
-            if !self.write(extractor, s, &tar[from..from + s.len as usize]) {
-                wrong.push(*s);
+        let mut write = |run: &[Stretch]| {
+            let (from, to) = bounds(run);
+            self.write(extractor, run, &tar[(from - start) as usize..(to - start) as usize])
+        };
+        for run in some.chunk_by(Stretch::is_joined_by) {
+            if !write(run) {
+                wrong.extend(run.chunks(1).filter(|one| run.len() == 1 || !write(one)).map(|one| one[0]));
             }
         }
         TAR_BUFFER.with(|b| *b.borrow_mut() = tar);
