@@ -128,6 +128,11 @@ trait Engine: Sync {
     fn remove(&self, server: &Server, database: &str) -> Result<()> {
         if self.databases(server)?.contains(database) { Err(WorkloadError::Exists(database.into())) } else { Ok(()) }
     }
+
+    /// Removes the users that a failed load has made, if they can go only after their databases.
+    fn remove_users(&self, _: &Server, _: &[String]) -> Result<()> {
+        Ok(())
+    }
 }
 
 fn engine_of(source: &Source) -> Result<&'static dyn Engine> {

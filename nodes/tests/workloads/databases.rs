@@ -197,7 +197,21 @@ fn one_database_brings_back_the_members_of_its_roles_and_no_strangers() {
 }
 
 #[test]
-fn a_load_that_meets_damage_removes_its_database() {
+fn one_database_brings_back_those_with_a_right_by_pattern_on_a_column_or_on_a_routine() {
+    for kind in [MARIADB, MYSQL] {
+        let Some(sh) = kind.shell() else { continue };
+        let live = Server::filled(&sh, kind, "live");
+        let main = live.add_as("main");
+        live.types(&format!(
+            "sql shop 'create user a, b, c, d; grant select on `sh%`.* to a; grant select(id) on orders to b;
+            grant execute on function twice to c; grant select on `z%`.* to d'; zoneward backup; sql shop 'drop user a, b, c, d'
+            zoneward restore latest:{main}/shop --into {main}/old; sql shop 'drop user a, b, c; create user d'"
+        ));
+    }
+}
+
+#[test]
+fn a_load_that_meets_damage_removes_its_database_and_its_users() {
     for kind in [POSTGRES, MARIADB] {
         let Some(sh) = kind.shell() else { continue };
         let live = Server::filled(&sh, kind, "live");
@@ -205,11 +219,43 @@ fn a_load_that_meets_damage_removes_its_database() {
         let rows = if kind.family == "postgres" { "generate_series(1, 400000) seq" } else { "seq_1_to_400000" };
         live.types(&format!("sql shop 'create table noise as select md5(concat(seq)) s from {rows}'"));
         let main = live.add_as("main");
-        sh.expect(0, &["backup"]);
+        live.types("sql shop 'create user app; grant clerk to app'; zoneward backup; sql shop 'drop user app'");
         sh.damage_largest_sector();
         sh.expect(5, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/half")]);
         assert!(!sh.succeeds(&kind.lines(&live.socket, "sql half 'select 1'")));
+        live.types("sql shop 'create user app'");
         sh.says(5, &["check", "--drill"], "ZW-1433");
+    }
+}
+
+#[test]
+fn a_flushed_redis_gets_its_keys_back_and_keeps_its_functions() {
+    for kind in [REDIS, VALKEY] {
+        let Some(sh) = kind.shell() else { continue };
+        let live = Server::filled(&sh, kind, "live");
+        let (main, wanted) = (live.add_as("main"), live.types("facts 0"));
+        live.types(&format!(
+            r#"more() {{ cli function load replace $'#!lua name='"$1"$'\n'"redis.register_function('$1', function() return $2 end)"; }}
+            more lost 1; more changed 2; zoneward backup; more changed 3; cli function delete lost; empty
+            zoneward restore latest:{main} --into {main}"#
+        ));
+        assert_eq!(live.types("facts 0; cli fcall lost 0; cli fcall changed 0"), wanted + "\n1\n3");
+    }
+}
+
+#[test]
+fn a_user_from_whom_the_server_hides_triggers_is_told_so() {
+    for kind in [MARIADB, MYSQL] {
+        let Some(sh) = kind.shell() else { continue };
+        let (live, main) = (Server::filled(&sh, kind, "live"), kind.source("main"));
+        live.types(
+            "sql mysql 'create user own; grant select, show view, event on *.* to own; grant all on zoo.* to own'",
+        );
+        sh.expect(0, &["source", "add", &main, "--from", &format!("own@{}", live.socket)]);
+        sh.says(0, &["backup"], "lacks these rights on *.*: TRIGGER");
+        live.types("sql mysql 'grant trigger on *.* to own'");
+        assert!(!sh.expect(0, &["backup"]).contains("lacks these rights"));
+        sh.types(&format!("zoneward cat latest {main}/databases.sql | grep -i 'trigger.*after insert'"));
     }
 }
 

@@ -100,6 +100,9 @@ pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Serv
     let Err(e) = engine.load(&mut load) else { return Ok(load.done) };
     let server = server.to_clean_up();
     let left: Vec<_> = load.done.made.iter().filter(|name| engine.remove(&server, name).is_err()).collect();
+    if !load.done.users.is_empty() {
+        crate::log::dropped("remove the users of a failed load", engine.remove_users(&server, &load.done.users));
+    }
     if left.is_empty() {
         return Err(e);
     }

@@ -76,6 +76,15 @@ fn all_tables(server: &Server, databases: &BTreeSet<String>) -> Result<Vec<[Stri
     Ok(rows::<[String; 4]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0])).collect())
 }
 
+/// The rights that a dump needs on all databases, and that these grants do not give. One on a single database says nothing
+/// of the others.
+fn lacking_rights(grants: &str) -> Vec<&'static str> {
+    let on_all = grants.lines().filter_map(|line| line.strip_prefix(r"GRANT ")?.split_once(r" ON *.* TO "));
+    let given = BTreeSet::from_iter(on_all.flat_map(|(rights, _)| rights.split(',')).map(str::trim));
+    let needed = [r"SELECT", r"SHOW VIEW", r"TRIGGER", r"EVENT"].into_iter();
+    needed.filter(|right| !given.contains(right) && !given.contains(r"ALL PRIVILEGES")).collect()
+}
+
 impl Engine for Mariadb {
     fn usual(&self) -> &'static Usual {
         &Usual {
@@ -117,16 +126,19 @@ impl Engine for Mariadb {
         {
             about.databases.insert(name, Database { options: format!(r"collate {collation}"), ..Database::default() });
         }
-        for [database, user] in rows::<[String; 2]>(server, include_str!("mariadb/users_of.sql"))? {
-            about.databases.entry(database.replace('\\', "")).and_modify(|database| database.users.extend([user]));
-        }
+        let mut own_users = rows::<[String; 2]>(server, include_str!("mariadb/users_of.sql"))?;
         if users::are_readable(server)? {
+            let query = r"select json_array(db, concat(user, '@', host)) from mysql.procs_priv";
+            own_users.extend(rows::<[String; 2]>(server, query)?);
             about.facts.insert(HAS_USERS.into(), USERS.into());
         } else {
             about.warnings.push(
                 "this user may not read mysql.user, so no users are stored, and only the databases that they can see"
                     .into(),
             );
+        }
+        for [database, user] in own_users {
+            about.databases.entry(database).and_modify(|database| database.users.extend([user]));
         }
         let tables = all_tables(server, databases)?;
         let named = |column: usize, value: &str| {
@@ -149,9 +161,11 @@ impl Engine for Mariadb {
                 .filter(|names| !names.is_empty())
                 .map(|names| format!("the server gives only six digits of the FLOAT values in these tables: {names}")),
         );
-        let rights = sql(server, r"show grants")?;
-        if !rights.contains(r"ALL PRIVILEGES") && !rights.contains("TRIGGER") {
-            about.warnings.push("this user lacks the right TRIGGER, so no triggers are stored".into());
+        let lacking = lacking_rights(&sql(server, r"show grants")?).join(", ");
+        if !lacking.is_empty() {
+            about.warnings.push(format!(
+                "the server may hide databases, tables or triggers from this user, who lacks these rights on *.*: {lacking}"
+            ));
         }
         Ok(about)
     }

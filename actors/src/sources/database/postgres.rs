@@ -237,4 +237,9 @@ impl Engine for Postgres {
             where datname = :'name' and application_name = 'zoneward'; drop database :"name""#;
         psql(server, BUILT_IN, database, script).map(drop)
     }
+
+    fn remove_users(&self, server: &Server, users: &[String]) -> Result<()> {
+        let names = Vec::from_iter(users.iter().map(|name| quoted(name, "\"")));
+        psql(server, BUILT_IN, "", &format!(r"drop role {}", names.join(","))).map(drop)
+    }
 }

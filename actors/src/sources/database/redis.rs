@@ -65,6 +65,22 @@ fn if_permitted(server: &Server, command: &[&str]) -> Result<Option<String>> {
         .filter(|text| !text.starts_with("ERR ") && !text.starts_with("NOPERM ")))
 }
 
+/// The names of the server's libraries of functions.
+fn libraries(server: &Server) -> Result<BTreeSet<String>> {
+    let list = if_permitted(server, &["function", "list"])?.unwrap_or_default();
+    let lines = Vec::from_iter(list.lines());
+    Ok(lines.windows(3).filter(|l| l[0] == "library_name" && l[2] == "engine").map(|l| l[1].to_owned()).collect())
+}
+
+/// Removes from a private copy the libraries that a server has: they outlive its keys. Returns whether any are left.
+fn keep_missing_libraries(copy: &Server, server: &Server) -> Result<bool> {
+    let (stored, there) = (libraries(copy)?, libraries(server)?);
+    for name in stored.intersection(&there) {
+        client(copy)?.args(["-e", "function", "delete"]).arg(name).text()?;
+    }
+    Ok(!stored.is_subset(&there))
+}
+
 /// A command in the server's protocol.
 fn encoded<'a>(words: impl Iterator<Item = &'a str> + Clone) -> String {
     format!("*{}\r\n", words.clone().count())
@@ -204,9 +220,7 @@ impl Engine for Redis {
             });
             to.clone().args(["-n", new, "--pipe", "--pipe-timeout", "0"]).feed(Joined::new(pages))?;
         }
-        if load.is_whole
-            && if_permitted(&copy.server, &["function", "list"])?.is_some_and(|list| !list.trim().is_empty())
-        {
+        if load.is_whole && keep_missing_libraries(&copy.server, load.server)? {
             let functions = from.args(["function", "dump"]).output()?.bytes()?;
             to.clone().args(["-x", "function", "restore"]).feed(functions.strip_suffix(b"\n").unwrap_or(&functions))?;
         }

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use super::quoted;
 use crate::sources::database::stored::Joined;
-use crate::sources::tool::ANSWER_LEN_MAX;
+use crate::sources::tool::{ANSWER_LEN_MAX, unexpected};
 
 /// Bytes of a row's line that are passed on together.
 const PIECE_LEN: u64 = 64 << 10;
@@ -30,11 +30,12 @@ impl Rename<'_> {
         let (switches, own_switch) = (Vec::from_iter(all.iter().map(|name| switch(name))), switch(self.old));
         // The lines before the first database set up the session.
         let (mut is_wanted, mut is_line_start, mut is_program, mut sections) = (true, true, false, 0);
-        let mut last_word = Vec::new();
+        // The lines of a program are renamed together, because a text or a comment may span them.
+        let (mut last_word, mut held) = (Vec::new(), Vec::new());
         let mut next = move || -> io::Result<Option<Vec<u8>>> {
             let mut piece = Vec::new();
             if (&mut dump).take(PIECE_LEN).read_until(b'\n', &mut piece)? == 0 {
-                return Ok(None);
+                return if is_program { Err(unexpected("mariadb-dump").into()) } else { Ok(None) };
             }
             let is_row = !is_program && (piece.starts_with(b"INSERT INTO ") || piece.starts_with(b"("));
             if is_line_start && !is_row {
@@ -42,11 +43,19 @@ impl Rename<'_> {
                     (&mut dump).take(ANSWER_LEN_MAX).read_until(b'\n', &mut piece)?;
                 }
                 if switches.contains(&piece) || piece.starts_with(b"CREATE DATABASE /*!32312 ") {
+                    if is_program {
+                        return Err(unexpected("mariadb-dump").into());
+                    }
                     sections += usize::from(piece == own_switch);
                     is_wanted = piece == own_switch && (self.with_views || sections == 1);
                 } else if let Some(delimiter) = piece.strip_prefix(b"DELIMITER ") {
                     is_program = delimiter != b";\n";
                 }
+                held.append(&mut piece);
+                if is_program {
+                    return Ok(Some(Vec::new()));
+                }
+                piece = std::mem::take(&mut held);
                 if self.old != self.new {
                     piece = self.renamed(&piece, &mut last_word);
                 }
@@ -57,12 +66,13 @@ impl Rename<'_> {
         Joined::new(std::iter::from_fn(move || next().transpose()).map(|piece| Ok(Cursor::new(piece?))))
     }
 
-    /// A line of a definition, with the new name. `last_word` is carried from line to line.
+    /// A program or a line of a definition, with the new name. `last_word` is carried from line to line.
     fn renamed(&self, line: &[u8], last_word: &mut Vec<u8>) -> Vec<u8> {
         let (all, mut out) = (tokens(line), Vec::new());
         for (at, token) in all.iter().enumerate() {
             let follows = |words: &[&str]| words.iter().any(|word| last_word.eq_ignore_ascii_case(word.as_bytes()));
-            let is_database = || match all[at + 1..] {
+            let is_database = || match Vec::from_iter(all[at + 1..].iter().copied().filter(|t| !is_blank(t)).take(3))[..]
+            {
                 _ if follows(&["."]) => false,
                 [b".", _, b"." | b"(", ..] => true,
                 [b".", object, ..] => follows(&BEFORE_OBJECT) || self.tables.contains(&unquoted(object)),
@@ -76,7 +86,7 @@ impl Rename<'_> {
             } else {
                 out.extend(*token);
             }
-            if !matches!(token.trim_ascii(), b"" | b"(") {
+            if !is_blank(token) && *token != b"(" {
                 *last_word = token.to_vec();
             }
         }
@@ -84,12 +94,28 @@ impl Rename<'_> {
     }
 }
 
-/// Splits a line into words, quoted texts and single signs. A quotation mark without its partner is a sign.
+/// The length of the comment that a text begins with. Those with `!` hold statements.
+fn comment_len(text: &[u8]) -> Option<usize> {
+    let line_len = || text.iter().take_while(|b| **b != b'\n').count();
+    match text {
+        [b'#', ..] => Some(line_len()),
+        [b'-', b'-', next, ..] if next.is_ascii_whitespace() => Some(line_len().max(3)),
+        [b'/', b'*', b'!', ..] | [b'/', b'*', b'M', b'!', ..] => None,
+        [b'/', b'*', rest @ ..] => rest.windows(2).position(|pair| pair == b"*/").map(|at| at + 4),
+        _ => None,
+    }
+}
+
+fn is_blank(token: &[u8]) -> bool {
+    token.trim_ascii().is_empty() || comment_len(token).is_some()
+}
+
+/// Splits lines into words, quoted texts, comments and single signs. A quotation mark without its partner is a sign.
 fn tokens(mut line: &[u8]) -> Vec<&[u8]> {
     let is_of_word = |b: &&u8| b.is_ascii_alphanumeric() || !b.is_ascii() || b"_$".contains(b);
     let mut all = Vec::new();
     while let [first, ..] = line {
-        let mut len = line.iter().take_while(is_of_word).count().max(1);
+        let mut len = comment_len(line).unwrap_or_else(|| line.iter().take_while(is_of_word).count().max(1));
         while b"`'\"".contains(first) {
             match &line[len..] {
                 [a, b, ..] if (a == first && b == first) || (*a == b'\\' && *first != b'`') => len += 2,
@@ -138,7 +164,9 @@ mod tests {
         let long = format!("select {}from @.t", " ".repeat(PIECE_LEN as usize));
         for text in [
             "create TRIGGER\n@.tr before update\non @.t",
-            "DELIMITER ;;\nINSERT INTO @.t\n(select @.f(1))",
+            "DELIMITER ;;\nINSERT INTO @.t\n(select @.f(1));;\nDELIMITER ;\n",
+            "DELIMITER ;;\nselect 'one\nfrom a.t', @.f('x'); # it's\ncall @.p; -- it's\ncall @.p('y');;\nDELIMITER ;\n",
+            "/* it's */ insert into /* a.t */ @.v select '4' from @ . t",
             "select a.id, @.a.id, b.a.t from ((@.v join b.t a on a.id = 1))",
             r"c enum('a.t', 'it''s a.t', '\' a.t') default nextval(@.t)",
             "/* it's */ call @.p",
