@@ -66,9 +66,12 @@ pub struct Home {
     _lock: Option<Locked>,
 }
 
-/// A path with the links in it followed as far as it exists.
+/// A path with the links in it followed as far as it exists, and as far as its file systems answer.
 pub fn real(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    if let Some(unanswered) = crate::mounts::probe::behind_silence(&path) {
+        return unanswered;
+    }
     let known = path.ancestors().find_map(|a| a.canonicalize().ok().map(|real| (a, real)));
     match known {
         // Nothing joined would end it with a slash.

@@ -3,10 +3,10 @@
 //! A call to a network share whose server is gone may never come back, and a thread that waits for it cannot be ended. So a
 //! child looks first and has a limited time. One that hangs is left alone: it ends when the kernel lets it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,6 +26,14 @@ const AT_ONCE: usize = 32;
 const AUTOMOUNT: &str = "autofs";
 /// How often is looked whether the children have ended.
 const LOOK: Duration = Duration::from_millis(5);
+
+/// How long [`behind_silence`] believes a share's answer, and its silence.
+const BELIEVED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// Links on one way; the kernel follows as many.
+const LINKS_MAX: usize = 40;
+
+/// Whether each share answered when it was last asked, and the time of that.
+static ANSWERS: Mutex<BTreeMap<PathBuf, (bool, Instant)>> = Mutex::new(BTreeMap::new());
 
 /// Children that hang, with what they look at.
 static HANGING: Mutex<Vec<(PathBuf, Child)>> = Mutex::new(Vec::new());
@@ -90,6 +98,56 @@ pub(crate) fn is_silent(path: &Path) -> bool {
     asks && !matches!(first_silent(&[path.to_owned()], LIMIT, &AtomicBool::new(false)), Ok(None))
 }
 
+/// The path that stands for the share under a path. `None` if its file system cannot hang.
+fn share_of(mounts: &[Mount], path: &Path) -> Option<PathBuf> {
+    let mount = mount_of(mounts, path).filter(Mount::may_hang)?;
+    // An automount answers by itself, and mounts what is asked for.
+    Some(if mount.fs_type == AUTOMOUNT { path.to_owned() } else { mount.point })
+}
+
+fn note_answers(paths: &[PathBuf], answers: bool) {
+    let (mounts, mut all) = (mounts().unwrap_or_default(), ANSWERS.lock().unwrap_or_else(PoisonError::into_inner));
+    all.retain(|_, (_, at)| at.elapsed() < BELIEVED.1);
+    all.extend(paths.iter().filter_map(|path| share_of(&mounts, path)).map(|share| (share, (answers, Instant::now()))));
+}
+
+/// Whether a share answers. It is asked again only if its last answer is old.
+fn answers_lately(share: PathBuf) -> bool {
+    let known = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner).get(&share).copied();
+    match known.filter(|(answers, at)| at.elapsed() < if *answers { BELIEVED.0 } else { BELIEVED.1 }) {
+        Some((answers, _)) => answers,
+        None => matches!(first_silent(&[share], LIMIT, &AtomicBool::new(false)), Ok(None)),
+    }
+}
+
+/// Finds out whether an absolute path leads to a share that does not answer. If so, returns the path with the links before
+/// that share followed.
+pub(crate) fn behind_silence(path: &Path) -> Option<PathBuf> {
+    let mounts = mounts().unwrap_or_default();
+    if !any_may_hang(&mounts) {
+        return None;
+    }
+    let (mut at, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
+    while links <= LINKS_MAX {
+        let mut names = rest.components();
+        let (name, mut after) = (names.next()?, names.as_path().to_owned());
+        if name == Component::ParentDir {
+            at.pop();
+        } else {
+            at.push(name);
+            if share_of(&mounts, &at).is_some_and(|share| !answers_lately(share)) {
+                return Some(at.components().chain(after.components()).collect());
+            }
+            if let Ok(to) = std::fs::read_link(&at) {
+                at.pop();
+                (after, links) = (to.join(after), links + 1);
+            }
+        }
+        rest = after;
+    }
+    None
+}
+
 /// Whether a path lies on a file system that may stop answering. That must not be silent now.
 pub(crate) fn may_hang(path: &Path) -> bool {
     let mounts = mounts().unwrap_or_default();
@@ -141,9 +199,7 @@ impl Shares {
 
     /// Whether a path may be looked at. No folder above it may be a link.
     pub fn answer_at(&mut self, path: &Path) -> Result<bool, ProbeError> {
-        let Some(mount) = mount_of(&self.mounts, path).filter(Mount::may_hang) else { return Ok(true) };
-        // An automount answers by itself, and mounts what is asked for.
-        let asked = if mount.fs_type == AUTOMOUNT { path.to_owned() } else { mount.point };
+        let Some(asked) = share_of(&self.mounts, path) else { return Ok(true) };
         if let Some(known) = self.answers.get(&asked) {
             return Ok(*known);
         }
@@ -185,6 +241,7 @@ fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result
         asked.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
         let stopped = stop.load(Ordering::Relaxed);
         if asked.is_empty() && !stopped {
+            note_answers(paths, true);
             return Ok(None);
         }
         if stopped || begun.elapsed() >= limit {
@@ -198,7 +255,11 @@ fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result
         let _ = child.kill();
     }
     HANGING.lock().unwrap_or_else(PoisonError::into_inner).append(&mut asked);
-    if stop.load(Ordering::Relaxed) { Err(ProbeError::Interrupted) } else { Ok(silent) }
+    if stop.load(Ordering::Relaxed) {
+        return Err(ProbeError::Interrupted);
+    }
+    note_answers(silent.as_slice(), false);
+    Ok(silent)
 }
 
 #[cfg(test)]

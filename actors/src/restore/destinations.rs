@@ -1,7 +1,8 @@
 //! Chooses the destination of each source of a checkpoint.
 //!
 //! A restore in place follows links above a source, as the backup did. If a newer link would merge two sources that
-//! were separate, one of them is left unchanged and reported. So is one behind a link that a restore made.
+//! were separate, one of them is left unchanged and reported. So is one behind a link that a restore made, and one
+//! on a share that does not answer.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -16,6 +17,7 @@ use zoneward_sectors::shown::show_path;
 
 use super::{Held, RestoreRequest, in_place, place_here, place_of, sources_of};
 use crate::log::chain;
+use crate::mounts::probe::behind_silence;
 use crate::restore::tree::{below, join};
 use crate::sources::folder::link::follow;
 use crate::sources::live_path;
@@ -58,8 +60,11 @@ pub(super) fn places(
         names::inside(place.as_os_str().as_bytes())
     };
     let near = |held: Held| {
-        let (at, by_name) = (place_of(zone, request, &held), by_name(&held));
-        Destination { held, at, stays: None, by_name, led_ms: None }
+        let by_name = by_name(&held);
+        let silent = request.to.is_none().then(|| behind_silence(&Path::new("/").join(OsStr::from_bytes(&by_name))));
+        let stays = silent.flatten().map(|path| chain(&ZoneError::SourceSilent { path, what: String::new() }));
+        let at = if stays.is_some() { Ok(by_name.clone()) } else { place_of(zone, request, &held) };
+        Destination { held, at, stays, by_name, led_ms: None }
     };
     let held = match request.to {
         Some(_) => sources_of(zone, checkpoint),

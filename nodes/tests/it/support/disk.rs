@@ -1,8 +1,11 @@
 //! File systems that a test mounts in its own folder.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use crate::support::{Running, until};
 
 /// A mount that lasts as long as this value. Its constructors answer `None` where this user or machine cannot mount.
 pub struct Disk(PathBuf);
@@ -29,6 +32,19 @@ impl Disk {
         fs::File::create(&image).unwrap().set_len(512 << 20).unwrap();
         run_or_skip(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image))?;
         Self::mount(&["-t", kind, "-o", "loop", image.to_str().unwrap()], at)
+    }
+
+    /// Shows a folder in a second place through a server, which a test can stop. The server must end first.
+    pub fn share(folder: &Path, at: &Path) -> Option<(Running, Self)> {
+        fs::create_dir_all(at).unwrap();
+        let mut serve = Command::new("bindfs");
+        serve.args(["-o", "attr_timeout=0,entry_timeout=0"]).args([folder, at]);
+        run_or_skip(&mut serve)?;
+        drop(Self(at.to_owned()));
+        let share = (Running(serve.arg("-f").spawn().unwrap()), Self(at.to_owned()));
+        let device = |path: &Path| path.metadata().unwrap().dev();
+        until("the share is mounted", || (device(at) != device(folder)).then_some(()));
+        Some(share)
     }
 
     pub fn path(&self) -> &Path {
