@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::{chain, dropped};
 use zoneward_actors::restore::history::{History, Watch};
 use zoneward_actors::work::checkpoint::BackupReport;
@@ -147,7 +148,8 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     if !a.dry_run && !a.synthetic && !zone.state().targets.is_empty() {
         zone = side::unless_majority(g, out, zone, a)?;
     }
-    for u in zone.unreachable() {
+    let is_excused = |id| zone.state().targets.get(&id).is_some_and(|t| zone.state().is_excused(t, now_ms()));
+    for u in zone.unreachable().iter().filter(|u| !is_excused(u.target)) {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
     zone.borrowed_lines().into_iter().for_each(|line| out.say(line));

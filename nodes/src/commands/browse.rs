@@ -15,6 +15,7 @@ use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Tas
 use zoneward_consensus::retention_rules::grace_is_over;
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::sources::patterns;
+use zoneward_ops::targets::alone::disks_needed;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
@@ -78,7 +79,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         "schema": "zoneward.checkpoints/1",
         "checkpoints": shown.iter().map(|c| checkpoint_json(&zone, c)).collect::<Vec<_>>(),
     }));
-    for c in &shown {
+    for (c, disks) in shown.iter().zip(disks_needed(zone.state(), &shown)) {
         let unread: u64 = c.tasks.iter().map(|t| t.stats.unread + t.stats.unsteady).sum();
         let note = match (c.state, unread) {
             (CheckpointState::Stored, _) => format!("  {}", listed("not published yet")),
@@ -94,7 +95,8 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         });
         let gone = gone.unwrap_or_default();
         let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.started_ms));
-        out.answer(format!("{head}{kind}{tags}{gone}{note}"));
+        let disks = disks.map_or_else(String::new, |disks| format!("  {}", listed(&disks)));
+        out.answer(format!("{head}{kind}{tags}{gone}{note}{disks}"));
         for t in &c.tasks {
             let Some(s) = zone.state().source_ever(t.source) else { continue };
             let as_of = if has_own_date(t.state, t.as_of_ms, c.started_ms) {

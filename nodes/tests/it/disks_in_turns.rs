@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 use serde_json::Value;
 
@@ -67,8 +68,12 @@ fn restores_alone(b: &Bench, disk: &str, others: &[&str], to: &str) {
 fn ten_weeks_of_two_disks_with_rules_and_prune() {
     let b = zone(&["a", "b"]);
     let mut image = noise(100, 12 * MIB);
-    write(&b, "src/image", &image);
-    b.expect(0, &["backup", "src"]);
+    write(&b, "src/disk.img", &image);
+    let mut dump = noise(200, MIB / 8);
+    write(&b, "dump", &dump);
+    b.expect(0, &["source", "add", "stream://dump", "--command", &format!("cat {}", b.arg("dump"))]);
+    b.expect(0, &["source", "add", "src"]);
+    b.expect(0, &["backup"]);
     b.expect(0, &["retention", "set", "--keep-last", "1"]);
     ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
     unplug(&b, "a");
@@ -79,16 +84,24 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
         if week > 3 {
             fs::remove_file(b.path(&format!("src/week-{}", week - 3))).unwrap();
         }
-        image[0] = week;
-        write(&b, "src/image", &image);
+        // One block of each chunk changes.
+        image.chunks_mut(MIB / 2).for_each(|part| part[usize::from(week) << 15] ^= 1);
+        write(&b, "src/disk.img", &image);
+        dump.extend(noise(200 + u64::from(week), 1000));
+        write(&b, "dump", &dump);
         let before = stored(&b.path(here));
         b.expect(0, &["backup"]);
-        assert!(stored(&b.path(here)) < before + 8 * MIB, "week {week} stored the whole image again");
+        assert!(stored(&b.path(here)) < before + 2 * MIB, "week {week} stored more than patches of the image");
         b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
         b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-        restores_alone(&b, here, &[], &format!("fire-{week}"));
-        let rescued = format!("rescue-{week}");
-        assert!(!b.rescue(here, &rescued) || tree(&b.restored(&rescued)) == tree(&b.path("src")), "{rescued}");
+        let (recovered, rescued) = (format!("fire-{week}"), format!("rescue-{week}"));
+        let has_dump = |to: &str| fs::read(b.path(to).join("stream:/dump")).unwrap() == dump;
+        restores_alone(&b, here, &[], &recovered);
+        assert!(has_dump(&recovered), "{recovered}");
+        if b.rescue(here, &rescued) {
+            assert!(tree(&b.restored(&rescued)) == tree(&b.path("src")) && has_dump(&rescued), "{rescued}");
+        }
+        assert!(files_below(&b.path("zone/blocks")).len() <= 2, "block hashes are kept that no disk needs");
 
         let status = b.expect(0, &["status"]);
         let line = |disk: &str| {
@@ -99,6 +112,31 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
         assert!(!troubles.contains("target-") && !troubles.contains("copies-missing"), "{status}");
     }
     assert!(stored(&b.path("b")) < 36 * MIB, "the disk keeps what was forgotten: {}", stored(&b.path("b")));
+}
+
+#[test]
+fn a_prune_merges_the_small_sectors_of_one_disk_and_leaves_the_other_whole() {
+    let b = zone(&["a", "b"]);
+    ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
+    let day = |n: u64| {
+        write(&b, &format!("src/day-{n}"), &noise(n, 20_000));
+        b.expect(0, &["backup", "src"]);
+    };
+    day(0);
+    unplug(&b, "b");
+    day(1);
+    swap(&b, "a", "b");
+    (2..20).for_each(day);
+    let before = b.data_sectors().len();
+    assert!(b.expect(0, &["prune"]).contains("only merged"));
+    b.expect(0, &["prune", "--apply", "--owner"]);
+    assert!(b.data_sectors().len() < before - 15, "{before} sectors became {}", b.data_sectors().len());
+    restores_alone(&b, "b", &[], "fire-b");
+    swap(&b, "b", "a");
+    assert!(b.expect(0, &["status"]).contains("target a alone restores backup 2 "));
+    day(20);
+    restores_alone(&b, "a", &[], "fire-a");
+    assert!(!b.rescue("a", "rescued") || tree(&b.restored("rescued")) == tree(&b.path("src")));
 }
 
 #[test]
@@ -267,6 +305,70 @@ fn a_server_that_hangs_holds_up_no_disk() {
     until("both disks to have the new head", || heads().iter().zip(&before).all(|(now, old)| now != old).then_some(()));
     drop(server);
     restores_alone(&b, "b", &["a"], "fire");
+}
+
+#[test]
+fn a_share_that_hangs_stops_no_restore_from_the_disk() {
+    let b = zone(&["a"]);
+    fs::create_dir_all(b.path("server/docs")).unwrap();
+    let Some(mut share) = Disk::share(&b.path("server"), &b.path("share")) else { return };
+    write(&b, "src/letter", b"local");
+    write(&b, "share/docs/plan", b"shared");
+    std::os::unix::fs::symlink("share", b.path("link")).unwrap();
+    b.expect(0, &["target", "add", "link/z", "--name", "share"]);
+    b.expect(0, &["backup", "src", "share/docs"]);
+    fs::remove_file(b.path("src/letter")).unwrap();
+    stop_when(&mut share.0, || true);
+
+    // Each waits for the share for a while, so they run together.
+    let recover = |home, place: &[&'static str]| [&["--home", home, "recover", "--target", "a"], place].concat();
+    let all =
+        [vec!["restore", "latest", "--to", "out"], recover("one", &["--to", "fire"]), recover("two", &["--in-place"])];
+    let all = all.map(|args| Running(b.command(&args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()));
+    let [restored, recovered, in_place] = all.map(|mut running| {
+        until("the restore ends", || running.try_wait().unwrap());
+        running.wait_with_output()
+    });
+    for (done, to) in [(restored, "out"), (recovered, "fire")] {
+        assert!(done.status.success(), "{}", text(&done));
+        assert_eq!(fs::read(b.restored(to).with_file_name("share/docs/plan")).unwrap(), b"shared");
+    }
+    let said = text(&in_place);
+    assert!(in_place.status.code() == Some(3) && said.contains("share/docs does not answer"), "{said}");
+    assert_eq!(fs::read(b.path("src/letter")).unwrap(), b"local");
+}
+
+#[test]
+fn each_disk_has_its_date_and_each_backup_names_its_disk() {
+    let b = zone(&["a", "b"]);
+    ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
+    fs::create_dir(b.path("other")).unwrap();
+    write(&b, "src/first", &noise(0, MIB / 4));
+    write(&b, "src/deleted", &noise(2, MIB / 4));
+    b.expect(0, &["backup", "src"]);
+    unplug(&b, "b");
+    write(&b, "other/file", &noise(1, MIB / 4));
+    assert!(!b.expect(0, &["backup", "other"]).contains("warning: target b"));
+    swap(&b, "a", "b");
+    write(&b, "src/second", b"only on b");
+    b.expect(0, &["backup", "src"]);
+    let listed = b.expect(0, &["checkpoints"]);
+    let needs: Vec<_> = listed.lines().filter_map(|line| Some(line.split_once("needs the ")?.1)).collect();
+    assert!(matches!(needs[..], ["disk a / b" | "disk b / a", "disk a", "disks a + b" | "disks b + a"]), "{listed}");
+
+    let said = b.run(&["target", "add", "a", "--name", "c"]);
+    assert!(text(&said).contains("needs a folder of another name"), "{}", text(&said));
+
+    // A prune changes backups that the absent disk has too.
+    plug_in(&b, "a");
+    b.expect(0, &["target", "add", "nas", "--name", "nas"]);
+    fs::remove_file(b.path("src/deleted")).unwrap();
+    b.expect(0, &["backup"]);
+    unplug(&b, "a");
+    b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
+    b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
+    let status = b.expect(0, &["status"]);
+    assert!(status.contains("target a is as it was on 2"), "{status}");
 }
 
 #[test]

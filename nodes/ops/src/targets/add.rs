@@ -30,7 +30,9 @@ impl Candidate {
             let is_taken = t.pointer.is_some() && !is_emptied;
             let kind = if is_taken && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
             let (what, why) = ("the zone has this target", format!("the zone has it already, as {}", t.name));
-            return Err(Failure::new(kind, what).why(&why).conflict_at(what, "/address", why));
+            let help =
+                t.is_disk().then(|| "another disk at the same mount point needs a folder of another name".into());
+            return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
         Ok(Self { name: free_name(&state), address, domain: None })
     }

@@ -1,7 +1,7 @@
 //! Says which backups a target restores without any other.
 
-use zoneward_consensus::apart::{Alone, alone};
-use zoneward_consensus::model::{State, Target};
+use zoneward_consensus::apart::{Alone, Within, alone};
+use zoneward_consensus::model::{Checkpoint, State, Target};
 
 use crate::units::{local_time, show_path};
 
@@ -11,6 +11,31 @@ const NAMED_MAX: usize = 3;
 /// The sources of which a target has no whole backup.
 pub fn lacking(state: &State, alone: &Alone<'_>) -> Vec<String> {
     alone.lacks.iter().filter_map(|id| state.source_ever(*id)).map(|s| show_path(&state.full_name(s))).collect()
+}
+
+/// Names the swapped disks that each of these checkpoints needs, besides the targets that stay.
+pub fn disks_needed(state: &State, checkpoints: &[&Checkpoint]) -> Vec<Option<String>> {
+    let stays = |id| state.targets.get(&id).is_some_and(|t| !t.is_swapped());
+    let with = |disk: &Target| Within::new(state, state.sectors_on(|id| id == disk.id || stays(id)));
+    let mut disks: Vec<_> = state.targets.values().filter(|t| t.is_swapped()).map(|t| (&*t.name, with(t))).collect();
+    if disks.is_empty() {
+        return vec![None; checkpoints.len()];
+    }
+    let mut steady = Within::new(state, state.sectors_on(stays));
+    let needs = |c: &&Checkpoint| {
+        let layers: Vec<_> = c.tasks.iter().flat_map(|t| &t.layers).copied().collect();
+        if steady.holds(&layers) {
+            return None;
+        }
+        let whole: Vec<&str> =
+            disks.iter_mut().filter_map(|(name, disk)| disk.holds(&layers).then_some(*name)).collect();
+        if !whole.is_empty() {
+            return Some(format!("needs the disk {}", whole.join(" / ")));
+        }
+        let parts: Vec<&str> = state.targets_with(&steady.lacks(&layers)).into_iter().map(|t| &*t.name).collect();
+        (parts.len() > 1).then(|| format!("needs the disks {}", parts.join(" + ")))
+    };
+    checkpoints.iter().map(needs).collect()
 }
 
 /// One sentence for a target. `None` before the first backup.
@@ -24,7 +49,9 @@ pub fn line(state: &State, target: &Target, is_away: bool) -> Option<String> {
         None if lacks.is_empty() => return None,
         // The target still has its old sectors and its own head, which the state no longer describes.
         _ if is_outdated && !lacks.is_empty() => {
-            format!("target {name} is as it was taken away, and gets the changes of a prune when it is back")
+            let written = state.copies.values().filter(|c| c.target == target.id).map(|c| c.stored_ms).max();
+            let time = local_time(written.unwrap_or(target.added_ms));
+            format!("target {name} is as it was on {time}, and gets the changes of a prune when it is back")
         }
         None => format!("target {name} restores nothing without other targets"),
         Some(c) => {
