@@ -1955,6 +1955,9 @@ def restore_group(voices, top, out, tell):
             out.lost(voice.base + entry.path.split(b"/") * bool(entry.path), e)
     out.finish(any(voice.lost for voice in voices))
     for voice in voices:
+        if voice.lost:
+            tell.warn("%s is incomplete or missing: add another --target. An older backup here may have all of it, as "
+                      "with disks in turns: look with --list, and try --checkpoint with --source" % voice.shown)
         if voice.changing:
             tell.warn("%d files of %s changed while they were backed up: look at them" % (voice.changing, voice.shown))
 

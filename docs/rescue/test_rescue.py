@@ -950,6 +950,13 @@ class Rescue(unittest.TestCase):
         self.assertEqual(code, 1)
         self.assertIn("choose by --target %s | %s" % (other, self.root), said)
 
+    def test_a_source_whose_catalog_lies_on_another_disk_is_named(self):
+        os.unlink(self.zone.file(self.data2))
+        code, said, _ = self.run_it()
+        self.assertEqual(code, 3, said)
+        self.assertIn("/home/ann is incomplete or missing", said)
+        self.assertEqual(self.run_it("--checkpoint", "1", "--source", "/home/ann")[0], 0)
+
     def test_a_full_layer_needs_none_before_it(self):
         layer = os.urandom(16).hex()
         tar = Tar()
