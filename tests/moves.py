@@ -19,6 +19,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
 
 ADDRESS = ("10.77.0.100", 7000)
@@ -68,7 +69,7 @@ class Client(threading.Thread):
     def longest_stop(self, first: int) -> float:
         self.wait_for(5)
         times = self.times[first - 1 :]
-        return max(b - a for a, b in zip(times, times[1:], strict=False))
+        return max(b - a for a, b in pairwise(times))
 
 
 def sh(line: str) -> None:
