@@ -217,8 +217,9 @@ impl Post {
         let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(()) };
         self.node.need_majority()?;
         let (version, updated, told) = update::bring(&self.context(), &mut trees, self.id, None, &self.watch())?;
-        if updated.written.is_some() {
-            info!(source = %self.id, seq = version.seq, put_aside = updated.put_aside.count, "mirror updated");
+        if let Some(written) = &updated.written {
+            let (put_aside, warnings) = (updated.put_aside.count, written.warnings_count);
+            info!(source = %self.id, seq = version.seq, put_aside, warnings, "mirror updated");
         }
         if updated.untidy.is_some() && again(("untidy", self.id), ()).is_some() {
             warn!(source = %self.id, "a mirror's older version is not tidied: zoneward mirror update says why");

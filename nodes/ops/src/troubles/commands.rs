@@ -86,13 +86,13 @@ impl Trouble {
             Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {
                 format!("zoneward check --drill {}", typed(path))
             }
-            Kind::MirrorBehind { folder, .. } => format!("zoneward mirror update {}", typed(folder)),
-            Kind::MirrorApart { folder } => format!("zoneward mirror rejoin {}", typed(folder)),
-            Kind::MirrorPutAside { folder, aside } => {
-                let (folder, aside) = (typed(folder), typed(aside));
+            Kind::MirrorBehind { path, .. } => format!("zoneward mirror update {}", typed(path)),
+            Kind::MirrorApart { path } => format!("zoneward mirror rejoin {}", typed(path)),
+            Kind::MirrorPutAside { path, aside } => {
+                let (path, aside) = (typed(path), typed(aside));
                 return vec![
                     format!("{sudo}ls -lR {aside}"),
-                    format!("{sudo}rm -rI {aside} && zoneward mirror update {folder}"),
+                    format!("{sudo}rm -rI {aside} && zoneward mirror update {path}"),
                 ];
             }
             Kind::ProgramFailed { .. } => "zoneward mirror ls".into(),

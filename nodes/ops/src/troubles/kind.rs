@@ -106,10 +106,10 @@ kinds! {
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;
     DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
-    MirrorBehind { folder: String, why: String } = "mirror-behind", Warning, Source;
-    MirrorApart { folder: String } = "mirror-apart", Warning, Source;
-    MirrorPutAside { folder: String, aside: String } = "mirror-put-aside", Warning, Source;
-    ProgramFailed { folder: String, why: String } = "program-failed", Error, Source;
+    MirrorBehind { path: String, why: String } = "mirror-behind", Warning, Source;
+    MirrorApart { path: String } = "mirror-apart", Warning, Source;
+    MirrorPutAside { path: String, aside: String } = "mirror-put-aside", Warning, Source;
+    ProgramFailed { path: String, why: String } = "program-failed", Error, Source;
     DatabaseInFolder { folder: String, source: String, from: String } = "database-in-folder", Warning, Source;
     SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
 

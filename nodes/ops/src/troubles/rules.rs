@@ -280,13 +280,13 @@ impl Sight<'_> {
             let folder = || path_text(&record.path);
             let late = || behind_since(self.state, s, record).filter(|since| since + MIRROR_LATE_MS <= self.now_ms);
             all.extend(match (state, why) {
-                (FolderState::Apart, _) => Some(about(Kind::MirrorApart { folder: folder() })),
-                (FolderState::Live, Some(why)) => Some(about(Kind::ProgramFailed { folder: folder(), why })),
-                (_, Some(why)) => late().map(|since| about(Kind::MirrorBehind { folder: folder(), why }).since(since)),
+                (FolderState::Apart, _) => Some(about(Kind::MirrorApart { path: folder() })),
+                (FolderState::Live, Some(why)) => Some(about(Kind::ProgramFailed { path: folder(), why })),
+                (_, Some(why)) => late().map(|since| about(Kind::MirrorBehind { path: folder(), why }).since(since)),
                 (_, None) => None,
             });
             let aside = record.report.put_aside.first().cloned();
-            all.extend(aside.map(|aside| about(Kind::MirrorPutAside { folder: folder(), aside })));
+            all.extend(aside.map(|aside| about(Kind::MirrorPutAside { path: folder(), aside })));
         }
     }
 

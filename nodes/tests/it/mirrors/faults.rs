@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use super::{ATTIC, House, NAS};
-use crate::support::{copy_all, files_below, noise, text, tree};
+use crate::support::{Seen, copy_all, files_below, noise, text, tree};
 
 /// Runs of each kind of fault, spread over all calls.
 const RUNS: u64 = 25;
@@ -37,9 +37,14 @@ fn the_folder_is_one_whole_backup_after_every_fault_and_no_edit_is_lost() {
         saved.iter().for_each(|(own, copy)| copy_all(copy, own));
         let first = house.command(ATTIC, &["mirror", "update"]).env(variable, value).output().unwrap();
         let (now, said) = (tree(&house.folder(ATTIC)), text(&first));
-        assert!(now == new || (now == old && !first.status.success()), "{value}: {said}");
+        // As in a restore, a time or mode that cannot be set is a warning.
+        let is_new = |now: &[Seen]| match said.contains(": cannot set its ") {
+            true => now.iter().map(|seen| (&seen.0, &seen.5)).eq(new.iter().map(|seen| (&seen.0, &seen.5))),
+            false => now == new,
+        };
+        assert!(is_new(&now) || (now == old && !first.status.success()), "{value}: {said}");
         house.ok(ATTIC, &["mirror", "update"]);
-        assert!(tree(&house.folder(ATTIC)) == new, "{value}: {said}");
+        assert!(is_new(&tree(&house.folder(ATTIC))), "{value}: {said}");
         let mine: Vec<_> = files_below(&house.work(ATTIC)).into_iter().filter(|file| file.ends_with("mine")).collect();
         assert!(matches!(&mine[..], [one] if one.to_str().unwrap().contains("/aside-")), "{value}: {mine:?}");
         first.status.success()

@@ -174,14 +174,14 @@ pub fn text(t: &Trouble) -> String {
             format!("the drill of {name} in backup {checkpoint} failed: {why}")
         }
         Kind::DrillLate { schedule, .. } => format!("schedule {schedule} has come twice without a drill of {name}"),
-        Kind::MirrorBehind { folder, why } => format!("the mirror {folder} lacks the newest backup of {name}: {why}"),
-        Kind::MirrorApart { folder } => {
-            format!("another device has taken over from {folder}, which may have work that is in no backup")
+        Kind::MirrorBehind { path, why } => format!("the mirror {path} lacks the newest backup of {name}: {why}"),
+        Kind::MirrorApart { path } => {
+            format!("another device has taken over from {path}, which may have work that is in no backup")
         }
-        Kind::MirrorPutAside { folder, aside } => {
-            format!("files of {folder} were in no backup, and were put aside: take what you need from {aside}")
+        Kind::MirrorPutAside { path, aside } => {
+            format!("files of {path} were in no backup, and were put aside: take what you need from {aside}")
         }
-        Kind::ProgramFailed { folder, why } => format!("the program that uses {folder} does not work: {why}"),
+        Kind::ProgramFailed { path, why } => format!("the program that uses {path} does not work: {why}"),
         Kind::DatabaseInFolder { folder, .. } => {
             format!(
                 "{name} holds the files of a running database, whose copy may not start: {folder}. The database needs a source of its own"

@@ -142,12 +142,12 @@ pub fn text(t: &Trouble) -> String {
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::DrillFailed { checkpoint, why, .. } => format!("备份 {checkpoint} 中 {name} 的演练失败：{}", told(why)),
         Kind::DrillLate { schedule, .. } => format!("计划 {schedule} 已两次到期，但 {name} 仍未演练"),
-        Kind::MirrorBehind { folder, why } => format!("镜像 {folder} 还没有 {name} 的最新备份：{}", told(why)),
-        Kind::MirrorApart { folder } => format!("另一台设备已接管 {folder}，其中可能有尚未备份的内容"),
-        Kind::MirrorPutAside { folder, aside } => {
-            format!("{folder} 中有文件不在任何备份里，已被移到一旁：请从 {aside} 取回需要的内容")
+        Kind::MirrorBehind { path, why } => format!("镜像 {path} 还没有 {name} 的最新备份：{}", told(why)),
+        Kind::MirrorApart { path } => format!("另一台设备已接管 {path}，其中可能有尚未备份的内容"),
+        Kind::MirrorPutAside { path, aside } => {
+            format!("{path} 中有文件不在任何备份里，已被移到一旁：请从 {aside} 取回需要的内容")
         }
-        Kind::ProgramFailed { folder, why } => format!("使用 {folder} 的程序无法工作：{}", told(why)),
+        Kind::ProgramFailed { path, why } => format!("使用 {path} 的程序无法工作：{}", told(why)),
         Kind::DatabaseInFolder { folder, .. } => {
             format!("{name} 中有正在运行的数据库的文件，其副本可能无法启动：{folder}。该数据库需要单独的备份源")
         }
