@@ -261,21 +261,6 @@ fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
     is_day(&zone, 2, Path::new(&to));
 }
 
-/// The laptop does something alone, and is lost. The NAS stands still meanwhile, so nothing makes it search afterwards.
-fn unnoticed(zone: &mut Zone, alone: impl FnOnce(&Zone) -> String) -> String {
-    zone.kill(1);
-    // It has seen the laptop go, and has made its search.
-    zone.kill(0);
-    zone.start(0);
-    zone.run(0, &["find", "nothing"]);
-    signal(zone, &[0], Signal::STOP);
-    zone.start(1);
-    let made = alone(zone);
-    zone.kill(1);
-    signal(zone, &[0], Signal::CONT);
-    made
-}
-
 fn aside(zone: &Zone, args: &[&str]) -> String {
     let done = zone.run(1, &[&["--json", "backup"], args].concat());
     assert!(done.status.code() == Some(3) && text(&done).contains("do not know it yet"), "{}", text(&done));
@@ -306,29 +291,45 @@ fn after_a_fire(zone: &Zone, home: usize) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn a_first_backup_that_is_made_away_is_adopted_before_its_device_is_removed() {
+fn the_targets_are_searched_for_the_first_backup_of_a_device_without_a_source() {
     let mut zone = Zone::new();
     zone.ok(0, &["backup", &folder(&zone, "other")]);
     zone.join(1, "laptop");
+    until("both have started", || {
+        (0..2).all(|i| !zone.ok(i, &["node", "ls"]).contains("not started yet")).then_some(())
+    });
     zone.catch_up(1, 0);
+    zone.kill(0);
     work(&zone, 1);
-    let made = unnoticed(&mut zone, |zone| aside(zone, &[&path(zone, "source")]));
-    zone.ok(0, &["node", "remove", "laptop", "--yes"]);
-    restores(&zone, 0, &made, 1);
+    aside(&zone, &[&path(&zone, "source")]);
+    zone.kill(1);
+    // A daemon searches each target that it has at its start, whoever is silent.
+    fs::rename(zone.path("target"), zone.path("drawer")).unwrap();
+    zone.start(0);
+    let said = || text(&zone.run(0, &["node", "remove", "laptop"]));
+    until_or_tell("it warns", || said().contains("not at hand here: first.").then_some(()), said);
 }
 
 #[test]
 fn side_backups_are_adopted_before_their_target_is_removed() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
-    zone.ok(0, &["target", "add", &path(&zone, "second"), "--name", "second"]);
-    backs_up(&zone, 1, 1);
-    work(&zone, 2);
-    let made = unnoticed(&mut zone, |zone| aside(zone, &[]));
-    // It may be refused, now that the target has more.
-    zone.run(0, &["target", "remove", "first"]);
+    let (mut zone, early) = with_lost_laptop(|_| {});
+    let before = sector_files(&zone.path("target"));
+    zone.start(1);
+    let made = backs_up_aside(&zone, 1, 3);
+    zone.kill(1);
+    // These files arrive after the search that the NAS makes at its start.
+    let late = sector_files(&zone.path("target")).into_iter().filter(|file| !before.contains(file));
+    let late: Vec<_> = late.enumerate().map(|(i, file)| (file, zone.path(&format!("late{i}")))).collect();
+    late.iter().for_each(|(file, held)| fs::rename(file, held).unwrap());
+    zone.start(0);
+    knows(&zone, 0, &[early]);
+    for (file, held) in &late {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::rename(held, file).unwrap();
+    }
+    assert!(!zone.run(0, &["target", "remove", "first"]).status.success(), "it has the only copies");
     assert!(checkpoints(&zone, 0).iter().any(|c| c["id"] == *made));
-    restores(&zone, 0, &made, 2);
+    restores(&zone, 0, &made, 3);
 }
 
 #[test]
