@@ -20,6 +20,9 @@ use crate::errors::{Failure, table};
 
 /// The failure for a path or id that means no source.
 pub fn no_source(shown: &str) -> Failure {
+    // People type URLs with passwords in place of a source's name.
+    let parts = shown.split_once("://").and_then(|(kind, rest)| Some((kind, rest.rsplit_once('@')?.1)));
+    let shown = parts.map_or_else(|| shown.to_owned(), |(kind, place)| format!("{kind}://…@{place}"));
     Failure::new(table::NO_SUCH_SOURCE, format!("{shown} is not a source"))
         .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
         .missing("no source has this id")

@@ -131,6 +131,10 @@ fn settings_that_do_not_fit_are_refused_and_no_password_is_repeated() {
         let said = sh.expect(2, &Vec::from_iter(line.split(' ')));
         assert!(said.contains("ZW-1432") && !said.contains("hunter2"), "{line}: {said}");
     }
+    for words in [["check", "--drill"], ["source", "set"], ["source", "remove"]] {
+        let said = sh.expect(4, &[words[0], words[1], "postgres://ann:hunter2@db/shop"]);
+        assert!(said.contains("is not a source") && !said.contains("hunter2"), "{words:?}: {said}");
+    }
     sh.says(8, &["source", "add", "stream://a", "--command", "cat |"], "syntax error");
     sh.expect(8, &["source", "add", "postgres://main", "--from", &sh.arg("none")]);
     assert_eq!(sh.status()["sources"], 0);
