@@ -47,6 +47,9 @@ pub struct Journal {
     pub current: Option<Content>,
     /// The trees that the folder was before, newest first.
     pub older: Vec<Older>,
+    /// The content of the tree to build in, while no update has begun there. A program that stood in the folder when that was
+    /// replaced may still write there.
+    pub spare: Option<Content>,
     /// Set while the folder changes places with a new tree.
     pub exchange: Option<Exchange>,
 }

@@ -24,8 +24,8 @@ use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_sectors::shown::show_path;
 
-use self::compare::Stored;
 pub use self::compare::{Divergence, Names};
+use self::compare::{Sorting, Stored};
 use self::place::{NEXT, Place};
 pub use self::place::{WORK_SUFFIX, work_path};
 use crate::home::HomeError;
@@ -147,9 +147,10 @@ impl Trees {
         Ok(self.save()?)
     }
 
-    /// Fails unless the folder is a mirror, and its disk is there.
+    /// Fails unless the folder is a mirror, and its files are there.
     pub fn require_present(&self) -> Result<(), MirrorError> {
-        self.followed().map(drop)
+        let empty = || MirrorError::Unfit(format!("the mirror {} is empty", self.path().display()));
+        self.followed()?.current()?.things()?.next().map(drop).ok_or_else(empty)
     }
 
     fn followed(&self) -> Result<Place, MirrorError> {
@@ -191,6 +192,8 @@ impl Trees {
         let (opener, version) = (zone.opener(), request.version);
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
         let held = self.journal.current.unwrap_or(Content { version, is_built: false });
+        let mut put_aside = Names::default();
+        self.sort_spare(&stored, &place, &mut put_aside)?;
         let written = build::build(&stored, &place, held, request, progress)?;
         if written.is_some() {
             let old =
@@ -201,11 +204,12 @@ impl Trees {
             let exchanged = self.journal.exchange.iter().try_for_each(|exchange| place.exchange(&exchange.old.name));
             fsx::point("mirror-after-exchange");
             self.settle(&place).and(exchanged)?;
-        } else if held.version != version {
-            self.journal.current = Some(Content { version, is_built: true });
+        } else {
+            let content = Some(Content { version, is_built: true });
+            self.journal.current = if held.version == version { self.journal.current } else { content };
+            self.journal.spare = content;
             self.save()?;
         }
-        let mut put_aside = Names::default();
         let untidy = self.tidy(&stored, &place, request.keep, &mut put_aside).err().map(|e| chain(&e));
         Ok(Updated { written, put_aside, untidy })
     }
@@ -217,6 +221,7 @@ impl Trees {
         }
         let (place, opener) = (Place::open(self.path())?, zone.opener());
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
+        self.sort_spare(&stored, &place, &mut Names::default())?;
         place.remove(NEXT)?;
         self.tidy(&stored, &place, Keep::default(), &mut Names::default())?;
         self.journal.current = None;
@@ -231,6 +236,16 @@ impl Trees {
             self.journal.older.insert(0, old);
         }
         self.journal.exchange = None;
+        Ok(self.save()?)
+    }
+
+    /// Puts aside what somebody has saved into the tree to build in.
+    fn sort_spare(&mut self, stored: &Stored<'_>, place: &Place, aside: &mut Names) -> Result<(), MirrorError> {
+        let Some(content) = self.journal.spare else { return Ok(()) };
+        let mut keeper = place.keeper(aside);
+        compare::sort_out(stored, (&place.next()?, content), &place.current()?, Sorting::Unshared, &mut keeper)?;
+        keeper.sync()?;
+        self.journal.spare = None;
         Ok(self.save()?)
     }
 
@@ -250,11 +265,18 @@ impl Trees {
             }
             if let Some(tree) = tree {
                 let (mut keeper, is_spare) = (place.keeper(aside), !stays && content.is_built && self.journal.follows);
-                compare::sort_out(stored, (&tree, content), &current, is_spare, &mut keeper)?;
+                let sorting = match (stays, is_spare) {
+                    (true, _) => Sorting::Stays,
+                    (_, true) => Sorting::Trims,
+                    _ => Sorting::Leaves,
+                };
+                compare::sort_out(stored, (&tree, content), &current, sorting, &mut keeper)?;
                 keeper.sync()?;
                 fsx::point("mirror-after-sorting");
                 let is_reused = is_spare && place.make_next(&name)?;
-                if !stays && !is_reused {
+                if is_reused {
+                    self.journal.spare = Some(content);
+                } else if !stays {
                     place.remove(&name)?;
                 }
             }

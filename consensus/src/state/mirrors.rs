@@ -15,6 +15,8 @@ use crate::planted::{Bug, planted};
 
 /// The feature level of mirrors.
 pub const LEVEL: u32 = 3;
+/// The subject of the refusal to give such a source to another device, or to make it write-only.
+pub const MIRRORED: &str = "a source that has mirrors";
 
 /// The folders of one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use crate::devices;
 use crate::model::{Head, Source, State};
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
-/// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites or tokens. `head`
+/// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites, tokens or mirrors. `head`
 /// replaces the state's own head, if given, and no target counts as showing it yet.
 ///
 /// The new node reads the sources of the device that it `replaces`. Without one, it reads all sources that it can
@@ -29,6 +29,7 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
     state.head = head.or(state.head);
     for s in state.sources.values_mut().chain(state.former.values_mut()) {
         s.grounds.clear();
+        s.mirrors = Default::default();
         if !s.nodes.is_empty() && !waiting.contains(&s.id) {
             s.nodes = vec![node];
         }

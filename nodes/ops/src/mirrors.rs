@@ -28,7 +28,7 @@ use zoneward_sectors::restore::Progress;
 
 pub use self::keeper::Keeper;
 pub use self::moves::{Moved, Takeover, switch, takeover};
-pub use self::setup::{AddMirror, SettingsChange, add, remove, set};
+pub use self::setup::{AddMirror, SettingsChange, add, refuse_target, remove, set};
 pub use self::update::{divergence, rejoin, update};
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
 use crate::Context;
@@ -85,6 +85,14 @@ impl From<MirrorError> for Failure {
 
 fn refused(what: impl Into<String>) -> Failure {
     Failure::new(table::MIRROR_REFUSED, what)
+}
+
+fn require_folder(path: &Path) -> Result<(), Failure> {
+    if path.is_dir() {
+        Ok(())
+    } else {
+        Err(refused(format!("{} is missing: is the right disk mounted?", path.display())))
+    }
 }
 
 fn path_of(folder: &Folder) -> &Path {

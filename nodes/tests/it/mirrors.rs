@@ -95,6 +95,12 @@ impl House {
         self.mirror(mirror, &["update"]);
     }
 
+    /// Backs `nas` up, while there is no mirror to wait for.
+    fn back_up_alone(&self) {
+        self.ok(NAS, &["backup"]);
+        self.catch_up(ATTIC, NAS);
+    }
+
     fn row(&self, i: usize) -> Value {
         let all = self.mirror(i, &["ls"])["mirrors"].as_array().unwrap().clone();
         all.into_iter().find(|row| row["device"] == NAMES[i]).unwrap()
@@ -279,4 +285,51 @@ fn only_a_folder_of_its_own_becomes_a_mirror_and_edits_there_are_put_aside() {
     assert!(get("GET /metrics").contains(r#"zoneward_mirror_info{source="cloud",node="attic",state="current"} 1"#));
     assert!(house.ok(ATTIC, &["status"]).contains(&format!("the mirror of {live} on attic is current")));
     assert_same(&house.folder(NAS), &house.folder(ATTIC));
+}
+
+#[test]
+fn names_that_part_get_files_of_their_own() {
+    let house = House::new(2);
+    let (live, mirror) = (house.folder(NAS), house.folder(ATTIC));
+    let inodes = |names: [&str; 2]| names.map(|name| mirror.join(name).metadata().unwrap().ino());
+    let twin = |name: &str| house.types(NAS, &format!("cd {}; cp -p book new; mv new {name}", live.display()));
+    twin("copy");
+    house.back_up_alone();
+    house.types(ATTIC, &format!("mkdir {1}; cd {1}; cp -p {0}/book .; ln book copy", live.display(), mirror.display()));
+    house.add(&["--adopt"]);
+    assert!(matches!(inodes(["book", "copy"]), [a, b] if a != b));
+    fs::hard_link(live.join("book"), live.join("link")).unwrap();
+    house.back_up(NAS, ATTIC);
+    assert!(matches!(inodes(["book", "link"]), [a, b] if a == b));
+    twin("link");
+    house.back_up(NAS, ATTIC);
+    assert!(matches!(inodes(["book", "link"]), [a, b] if a != b));
+    house.are_equal();
+    assert_eq!(house.aside(ATTIC), [""; 0]);
+}
+
+#[test]
+fn a_file_saved_by_a_program_that_still_stands_in_a_replaced_folder_is_put_aside() {
+    let house = House::new(2);
+    house.add(&["--keep", "0"]);
+    let standing = fs::File::open(house.folder(ATTIC)).unwrap();
+    let there = PathBuf::from(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&standing)));
+    house.write(NAS, "book", "second");
+    house.back_up(NAS, ATTIC);
+    assert_eq!(there.read_link().unwrap(), house.work(ATTIC).join("next"));
+    fs::write(there.join("notes"), "precious").unwrap();
+    house.write(NAS, "book", "third one");
+    house.back_up(NAS, ATTIC);
+    house.are_equal();
+    assert_eq!(house.aside(ATTIC), ["precious"]);
+    house.types(
+        ATTIC,
+        &format!("cd {}; touch -r book ../time; echo -n same size >book; touch -r ../time book", house.arg(ATTIC)),
+    );
+    house.write(NAS, "book", "fourth");
+    house.back_up(NAS, ATTIC);
+    assert_eq!(house.aside(ATTIC), ["precious", "same size"]);
+    for folder in [house.folder(ATTIC), house.work(ATTIC)] {
+        house.fails(ATTIC, &["target", "add", folder.join("disk").to_str().unwrap()], 4, "overlaps the mirror");
+    }
 }

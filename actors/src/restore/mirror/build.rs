@@ -1,6 +1,8 @@
 //! Builds the next version of a mirror. Unchanged files are hard links to the current ones. All others are restored,
 //! and take from the current ones what those have.
 
+use std::collections::HashSet;
+
 use zoneward_sectors::attrs::read_xattrs;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
@@ -36,6 +38,7 @@ pub(super) fn build(
         current: &current,
         next: &next,
         as_stored: request.as_stored,
+        taken: HashSet::new(),
         differs: false,
     };
     for entry in without_rights(wanted()?, request.as_stored, &mut WithoutRights::default()) {
@@ -78,6 +81,8 @@ struct Linking<'a> {
     next: &'a Tree,
     in_next: Things,
     as_stored: bool,
+    /// The files with several names that were found right by their content. Each can stand for one entry only.
+    taken: HashSet<(u64, u64)>,
     /// The current tree is not the wanted one.
     differs: bool,
 }
@@ -129,6 +134,12 @@ impl Linking<'_> {
         }
         let [current, there] = self.seek(Some(path))?;
         let current = current.filter(|seen| self.is_right(self.current, seen, entry, is_unchanged));
+        // Names of one file may have become files of their own, with the same content.
+        let was_link = before.is_some_and(|before| before.meta.kind == Kind::HardLink);
+        let current = current.filter(|seen| {
+            let may_be_shared = !matches!(kind, Kind::Dir | Kind::HardLink) && !is_unchanged && seen.meta.nlink > 1;
+            !may_be_shared || (!was_link && self.taken.insert(seen.file_key()))
+        });
         self.differs |= current.is_none();
         let stays = there.as_ref().is_some_and(|there| match (kind, &current) {
             (Kind::Dir, _) => there.meta.kind == Kind::Dir,

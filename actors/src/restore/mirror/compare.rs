@@ -139,13 +139,24 @@ impl Lookup {
     }
 }
 
-/// Puts aside all that an older tree has and its checkpoint has not. With `trims`, it deletes the stored files that no
-/// other tree shares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sorting {
+    /// For a tree that stays.
+    Stays,
+    /// For a tree that is deleted afterwards.
+    Leaves,
+    /// It also deletes the stored files that no other tree shares.
+    Trims,
+    /// For a tree that was trimmed: only files that no other tree shares can be new.
+    Unshared,
+}
+
+/// Puts aside all that an older tree has and its checkpoint has not.
 pub(super) fn sort_out(
     stored: &Stored<'_>,
     (tree, content): (&Tree, Content),
     current: &Tree,
-    trims: bool,
+    sorting: Sorting,
     keeper: &mut Keeper<'_>,
 ) -> Result<(), MirrorError> {
     let ((mut catalog, by_time), mut things) = (stored.base(content)?, tree.things()?);
@@ -159,14 +170,17 @@ pub(super) fn sort_out(
         };
         let file = seen.filter(|seen| seen.meta.kind != Kind::Dir);
         // A file that the folder shares is judged when it leaves the folder.
-        if file.is_some_and(|file| current.shares(file)) {
+        let is_old = sorting == Sorting::Unshared && seen.is_some() && file.is_none_or(|file| file.meta.nlink > 1);
+        if is_old || file.is_some_and(|file| current.shares(file)) {
             continue;
         }
+        // An edit can keep size and time, so a file is read before its last name goes.
+        let by_time = by_time && (sorting == Sorting::Stays || file.is_some_and(|file| file.meta.nlink > 1));
         let is_stored = seen.zip(entry).is_some_and(|(seen, entry)| stored.holds(tree, seen, &entry, by_time));
         if !is_stored && !file.is_some_and(|file| keeper.has(file)) {
             things.pass(&path);
             keeper.take(tree, &path)?;
-        } else if trims && file.is_some_and(|file| file.meta.nlink == 1) {
+        } else if sorting == Sorting::Trims && file.is_some_and(|file| file.meta.nlink == 1) {
             tree.remove(&path)?;
         }
     }

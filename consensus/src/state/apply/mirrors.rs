@@ -166,5 +166,5 @@ pub fn forget_node(c: &mut Change<'_>, node: NodeId) {
 
 /// Refuses a change of readers, or of who can open the backups, while a source has mirrors.
 pub fn refuse_mirrored(source: &Source) -> Applied {
-    if source.mirrors.is_empty() { Ok(()) } else { Err(Refusal::State("a source that has mirrors")) }
+    if source.mirrors.is_empty() { Ok(()) } else { Err(Refusal::State(mirrors::MIRRORED)) }
 }

@@ -137,6 +137,13 @@ fn other_commands_neither_move_a_mirrored_source_nor_lose_its_folders() {
 }
 
 #[test]
+fn a_recovered_zone_has_no_mirrors() {
+    let two = Two::new();
+    let state = crate::store::taken_over(two.state.clone(), NodeId::random(), Some(two.attic), None);
+    assert!(!two.source().mirrors.is_empty() && *state.sources[&s::source(1)].mirrors == Mirrors::default());
+}
+
+#[test]
 fn a_mirror_takes_over_from_a_device_that_was_removed() {
     let mut two = Two::new();
     two.update(two.attic);

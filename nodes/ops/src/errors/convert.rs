@@ -203,6 +203,11 @@ pub fn in_maintenance(why: String) -> Failure {
 
 /// A change that the zone's state refuses.
 fn refused(text: String) -> Failure {
+    if text.contains(zoneward_consensus::mirrors::MIRRORED) {
+        return Failure::new(table::CHANGE_REFUSED, text).help(
+            "zoneward mirror ls shows them; zoneward mirror switch or takeover moves the source, and zoneward mirror remove ends a mirror",
+        );
+    }
     Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
 }
 

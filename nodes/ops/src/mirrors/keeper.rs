@@ -25,7 +25,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
 
 use super::program::{Commands, running};
-use super::{Watch, change, in_brief, known, path_of, switch, update};
+use super::{Watch, change, in_brief, known, path_of, require_folder, switch, update};
 use crate::errors::{Failure, exit, table};
 use crate::{Asker, Context};
 
@@ -339,6 +339,8 @@ impl Post {
             cx.with_zone(demand_newest)?;
             *is_in_doubt = false;
         }
+        // Many programs would make an empty one.
+        require_folder(&self.folder)?;
         Ok(self.watch().lock(|| Trees::try_lock(&self.home, self.id))?.go_live()?)
     }
 

@@ -8,7 +8,7 @@ use zoneward_actors::restore::mirror::Trees;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Version};
-use zoneward_consensus::model::{CheckpointKind, Source, Standing, State, TaskState};
+use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, Standing, State, TaskState};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::program::{self, Commands};
@@ -258,10 +258,13 @@ fn check_switch<'s>(
     Ok(path)
 }
 
-/// Whether the last backup that looked at a source could not read it.
+/// Whether the last backup that looked at a source found its files gone.
 fn is_unreadable(state: &State, id: SourceId) -> bool {
+    let is_gone = |code| [RefusedSource::EMPTY, RefusedSource::MOVED, RefusedSource::GONE].contains(&code);
     let ended = state.checkpoints.values().filter(|c| !c.is_running() && c.reads().any(|source| source == id));
-    ended.max_by_key(|c| c.seq).is_some_and(|c| c.refused.iter().any(|refusal| refusal.source == id))
+    ended
+        .max_by_key(|c| c.seq)
+        .is_some_and(|c| c.refused.iter().any(|refusal| refusal.source == id && is_gone(refusal.code)))
 }
 
 /// Makes this device's mirrors live, because their live device is lost. Sources must be sorted.
@@ -296,6 +299,7 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
             Ok(done) => warnings.extend(outcome(done).warnings),
             // The targets may have died with the live device.
             Err(e) if may_stay && [exit::TARGET, exit::DAMAGE].contains(&e.exit) => {
+                trees.require_present()?;
                 warnings.push(format!(
                     "backup {} cannot be fetched, so the files stay as they are: {}",
                     version.seq,
@@ -314,5 +318,11 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
     })?;
     drop(locked);
     waiter.started()?;
+    // Until the next backup, `latest` and the other mirrors would have the files that were turned down.
+    if request.checkpoint.is_some() {
+        let failure = waiter.back_up(Some(Instant::now() + program::LIMIT)).err();
+        let why = failure.map(|e| e.why.unwrap_or(e.what));
+        warnings.extend(why.map(|why| format!("the live files are not backed up yet: {why}")));
+    }
     Ok(Outcome::with_warnings(moved, warnings))
 }

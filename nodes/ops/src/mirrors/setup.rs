@@ -106,6 +106,18 @@ pub(super) fn refuse_overlap(cx: &Context, state: &State, source: &Source, path:
     Err(refused(format!("{} cannot be a mirror", path.display())).why(why))
 }
 
+/// Refuses a target in a mirror of this device: the next update would put it aside.
+pub fn refuse_target(cx: &Context, target: &Path) -> Result<(), Failure> {
+    let state = cx.state();
+    let followers = state.sources.values().filter(|source| !source.is_live_on(cx.me()));
+    let mut mirrors = followers.filter_map(|source| source.mirrors.folders.get(&cx.me())).map(path_of);
+    let is_around = |mirror: &&Path| [mirror, &*work_path(mirror)].iter().any(|own| real(target).starts_with(own));
+    mirrors.find(is_around).map_or(Ok(()), |mirror| {
+        Err(refused(format!("{} cannot be a target", target.display()))
+            .why(format!("it overlaps the mirror {}", mirror.display())))
+    })
+}
+
 /// Makes a folder of this device follow a source. Returns its path. A daemon fills it.
 pub fn add(cx: &Context, request: &AddMirror, watch: &Watch) -> Result<Outcome<PathBuf>, Failure> {
     let (state, me, path) = (cx.confirmed_state()?, cx.me(), real(&request.to));
@@ -147,11 +159,12 @@ pub fn add(cx: &Context, request: &AddMirror, watch: &Watch) -> Result<Outcome<P
     if own.is_some() {
         change(cx, id, Change::Report { report: trees.report() })?;
     }
-    Ok(Outcome::with_warnings(path, weaknesses(cx, &state, source)?))
+    let warnings = weaknesses(cx, &state, source, &path)?;
+    Ok(Outcome::with_warnings(path, warnings))
 }
 
 /// What would keep this device from taking over.
-fn weaknesses(cx: &Context, state: &State, source: &Source) -> Result<Vec<String>, Failure> {
+fn weaknesses(cx: &Context, state: &State, source: &Source, path: &Path) -> Result<Vec<String>, Failure> {
     let (mut all, live) = (Vec::new(), live_device(source)?);
     let name = state.label(live);
     if votes(cx)? < 3 {
@@ -159,6 +172,11 @@ fn weaknesses(cx: &Context, state: &State, source: &Source) -> Result<Vec<String
     }
     if !state.targets.keys().any(|target| cx.reaches(*target)) {
         all.push(format!("this device reaches no target by itself: without {name}, it may be unable to back up"));
+    }
+    let is_bound = |pattern: &&String| pattern.as_bytes().starts_with(&source.path);
+    if let Some(pattern) = source.excludes.iter().find(is_bound).filter(|_| path.as_os_str().as_bytes() != source.path)
+    {
+        all.push(format!("the pattern {pattern} names the live folder, so it excludes nothing here after a move"));
     }
     if allowed::first_not_allowed(cx.home(), source.id, &source.reading)?.is_some() {
         all.push(format!(
@@ -197,7 +215,10 @@ pub fn set(cx: &Context, id: SourceId, settings: &SettingsChange, watch: &Watch)
     let folders = &known(&state, id)?.mirrors.folders;
     let is_alone = new.auto_s.is_some() && folders.values().filter(|folder| folder.auto_s.is_some()).count() < 2;
     let alone = is_alone.then(|| "--auto takes effect once it is set on the live device and on a mirror's".to_owned());
-    Ok(Outcome::with_warnings((), alone.into_iter().collect()))
+    let is_moved = is_live && !source.mirrors.moves.is_empty();
+    let unstarted = (is_moved && old.start.is_none() && new.start.is_some())
+        .then(|| "--start runs at the next move or boot: start the program yourself if it does not run".to_owned());
+    Ok(Outcome::with_warnings((), alone.into_iter().chain(unstarted).collect()))
 }
 
 /// Ends a device's mirror. Its files stay. Returns its path.

@@ -10,7 +10,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::program::Commands;
 use super::setup::refuse_overlap;
-use super::{Watch, change, in_brief, known, own_mirror, path_of, refused};
+use super::{Watch, change, in_brief, known, own_mirror, path_of, refused, require_folder};
 use crate::errors::{Failure, exit, table};
 use crate::troubles::THAT_WAS_ME;
 use crate::units::show_path;
@@ -103,13 +103,19 @@ fn apart(source: &Source, me: NodeId) -> Result<&Folder, Failure> {
     })
 }
 
+/// The backup that the takeover from a device went on with. Later backups of that device are no part of the live folder.
+fn parted_at(state: &State, source: &Source, me: NodeId) -> Option<Version> {
+    let seq = source.mirrors.moves.iter().rfind(|moved| moved.from == me)?.seq;
+    state.checkpoints.values().find(|c| c.seq == seq)?.version_of(source.id)
+}
+
 /// The files that [`rejoin`] would put aside or replace.
 pub fn divergence(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<Divergence>, Failure> {
     let (_reader, state) = (Reader::in_home(cx.home()), cx.confirmed_state()?);
     let source = known(&state, id)?;
     let (folder, newest) = (apart(source, cx.me())?, newest(&state, source)?);
     refuse_overlap(cx, &state, source, path_of(folder))?;
-    let versions = (folder.report.holds.unwrap_or(newest), newest);
+    let versions = (parted_at(&state, source, cx.me()).unwrap_or(newest), newest);
     cx.read_zone(|zone| Ok(Outcome::new(mirror::divergence(zone, id, path_of(folder), versions, watch.progress)?)))
 }
 
@@ -120,16 +126,13 @@ pub fn rejoin(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<(Vers
     let (folder, records) = (apart(source, cx.me())?, Records::of(cx.home(), id));
     let path = path_of(folder);
     refuse_overlap(cx, &state, source, path)?;
-    if !path.is_dir() {
-        return Err(refused(format!("{} is missing: is the right disk mounted?", path.display()))
-            .help("if its disk is a new one, make the folder, and type this again"));
-    }
+    require_folder(path).map_err(|e| e.help("if its disk is a new one, make the folder, and type this again"))?;
     let _program = watch.lock(|| records.try_lock(Lock::Program))?;
     if records.program()? != Some(Program::Stopped) {
         Commands { records: &records, settings: &records.settings()?, folder: path }.stop()?;
     }
     let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
-    trees.follow(path, folder.report.holds)?;
+    trees.follow(path, parted_at(&state, source, cx.me()))?;
     change(cx, id, Change::Rejoin {})?;
     bring(cx, &mut trees, id, None, watch).map(outcome)
 }

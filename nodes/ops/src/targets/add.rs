@@ -24,6 +24,9 @@ impl Candidate {
     pub fn at(cx: &Context, address: Address) -> Result<Self, Failure> {
         let (state, url) = (cx.state(), &address.access.url);
         check_place(cx, url, None)?;
+        if let Url::File(folder) = url {
+            crate::mirrors::refuse_target(cx, folder)?;
+        }
         if let Some(t) = state.targets.values().find(|t| t.url == url.to_string()) {
             // Scripts know these numbers: a place with backups is refused as taken, unless it is to be shared.
             let is_emptied = matches!(url, Url::File(folder) if !folder.join(MARKER_NAME).exists());

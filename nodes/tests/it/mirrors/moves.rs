@@ -189,3 +189,42 @@ fn without_a_person_the_program_moves_and_never_runs_twice() {
     let mut said = [0; 100];
     until("a sign of life", || watchdog.recv(&mut said).ok().filter(|len| said[..*len] == *b"WATCHDOG=1\n"));
 }
+
+#[test]
+fn a_takeover_with_an_older_backup_becomes_the_newest_and_the_later_work_is_put_aside() {
+    let mut house = House::new(3).with_program(&[]);
+    house.write(NAS, "late", "backed up, and turned down");
+    house.back_up(NAS, ATTIC);
+    // A command that fails is no sign of death.
+    house.ok(NAS, &["source", "set", &house.arg(NAS), "--before", "false"]);
+    assert!(!house.run(NAS, &["backup"]).status.success());
+    house.catch_up(ATTIC, NAS);
+    let takeover = ["takeover", &house.arg(ATTIC), "--checkpoint", "1", "--apply"];
+    house.fails(ATTIC, &[&["mirror"], &takeover[..]].concat(), 4, "answers");
+    house.ok(NAS, &["source", "set", &house.arg(NAS), "--before", ""]);
+    house.catch_up(ATTIC, NAS);
+
+    house.0.kill(NAS);
+    let preview = ["mirror", "takeover", &house.arg(ATTIC)];
+    until("nas counts as dead", || house.run(ATTIC, &preview).status.success().then_some(()));
+    house.mirror(ATTIC, &takeover);
+    house.sees("start-attic");
+    house.0.start(NAS);
+    house.sees("stop-nas");
+    house.becomes(NAS, "apart");
+    house.catch_up(NAS, ATTIC);
+    house.mirror(NAS, &["rejoin", &house.arg(NAS), "--apply"]);
+    assert_eq!(names(&house.folder(NAS)), ["book"]);
+    assert_eq!(house.aside(NAS), ["backed up, and turned down", "first\nlast-of-nas\n"]);
+
+    // After a boot, the disk is not mounted.
+    house.0.kill(ATTIC);
+    let records = fs::read_dir(house.home(ATTIC).join("mirrors")).unwrap().next().unwrap().unwrap().path();
+    fs::remove_file(records.join("program.json")).unwrap();
+    fs::rename(house.path("attic"), house.path("unmounted")).unwrap();
+    house.0.start(ATTIC);
+    until("the trouble", || house.row(ATTIC)["why"].as_str().filter(|why| why.contains("is missing")).map(drop));
+    assert!(!house.path("events").exists());
+    fs::rename(house.path("unmounted"), house.path("attic")).unwrap();
+    house.sees("start-attic");
+}
