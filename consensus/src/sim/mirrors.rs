@@ -133,7 +133,15 @@ impl Run {
                 "clock jump"
             }
             6 => {
-                self.house.lock().unwrap().mute.insert(n(id), Instant::now() + time);
+                let (auto, end) = (Duration::from_secs(AUTO_S.into()), Instant::now() + time);
+                self.house.lock().unwrap().mute.insert(n(id), end + auto);
+                let is_challenged = || self.cluster.node(id).view().sources.values().any(|s| s.mirrors.is_challenged);
+                while !is_challenged() && Instant::now() < end {
+                    sleep(Duration::from_millis(100)).await;
+                }
+                // Just before the takeover, so that only its permit stops the program.
+                sleep(auto - Duration::from_millis(net.roll(3000))).await;
+                net.isolate(&[n(id)]);
                 "challenge unanswered"
             }
             _ => {

@@ -90,7 +90,8 @@ impl Daemon {
             let source = self.next(200).await;
             let is_live = source.is_live_on(self.voice.me());
             let may_run = is_live && self.local().permit.lasts(AUTO_S, self.now_ms());
-            let (runs, is_locked) = (self.local().runs.take(), self.local().is_locked);
+            let runs = self.local().runs.take();
+            let is_locked = self.local().is_locked;
             match runs {
                 Some(reign) if may_run => {
                     self.local().runs = runs;
