@@ -132,7 +132,7 @@ fn settings_that_do_not_fit_are_refused_and_no_password_is_repeated() {
         assert!(said.contains("ZW-1432") && !said.contains("hunter2"), "{line}: {said}");
     }
     for words in [["check", "--drill"], ["source", "set"], ["source", "remove"]] {
-        let said = sh.expect(4, &[words[0], words[1], "postgres://ann:hunter2@db/shop"]);
+        let said = sh.expect(1, &[words[0], words[1], "postgres://ann:hunter2@db/shop"]);
         assert!(said.contains("is not a source") && !said.contains("hunter2"), "{words:?}: {said}");
     }
     sh.says(8, &["source", "add", "stream://a", "--command", "cat |"], "syntax error");
