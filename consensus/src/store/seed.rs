@@ -29,7 +29,7 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
     state.head = head.or(state.head);
     for s in state.sources.values_mut().chain(state.former.values_mut()) {
         s.grounds.clear();
-        s.mirrors = Default::default();
+        *s.mirrors = Default::default();
         if !s.nodes.is_empty() && !waiting.contains(&s.id) {
             s.nodes = vec![node];
         }

@@ -139,7 +139,7 @@ fn other_commands_neither_move_a_mirrored_source_nor_lose_its_folders() {
 #[test]
 fn a_recovered_zone_has_no_mirrors() {
     let two = Two::new();
-    let state = crate::store::taken_over(two.state.clone(), NodeId::random(), Some(two.attic), None);
+    let state = crate::store::taken_over(two.state.clone(), s::node(), Some(two.attic), None);
     assert!(!two.source().mirrors.is_empty() && *state.sources[&s::source(1)].mirrors == Mirrors::default());
 }
 
