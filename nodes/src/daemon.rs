@@ -4,6 +4,7 @@ pub mod client;
 pub(crate) mod day;
 pub mod local;
 pub(crate) mod notify;
+mod outdated;
 pub(crate) mod patience;
 pub(crate) mod presence;
 pub(crate) mod refetch;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::middleware::Next;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,7 @@ use zoneward_ops::status::{Status, actors};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
+use super::outdated::Outdated;
 use crate::console_auth::ConsoleAuth;
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
@@ -42,6 +43,7 @@ pub struct Shared {
     pub node: Arc<Node>,
     pub health: HealthBoard,
     pub console_auth: Arc<ConsoleAuth>,
+    pub outdated: Outdated,
 }
 
 /// Why something was not done, as it travels to the command line.
@@ -179,7 +181,7 @@ fn catch_up(node: &Arc<Node>) -> Result<(), ZoneError> {
 }
 
 /// The state as this node last applied it; 204 if it is no newer than `after`.
-async fn state(shared: web::Data<Shared>, after: web::Query<After>) -> HttpResponse {
+async fn state(request: HttpRequest, shared: web::Data<Shared>, after: web::Query<After>) -> HttpResponse {
     if after.confirmed
         && let Err(e) = on_node(&shared, |node| node.with_majority(catch_up)).await
     {
@@ -187,13 +189,21 @@ async fn state(shared: web::Data<Shared>, after: web::Query<After>) -> HttpRespo
     }
     let view = shared.node.view();
     if view.feature_level() > after.level.unwrap_or(zoneward_consensus::command::FIRST_LEVEL) {
-        let text = format!("the zone has feature level {}: use a newer zoneward", view.feature_level());
-        return HttpResponse::Conflict().json(Refused { code: RefusalCode::Failed, text });
+        if after.after.is_some() {
+            shared.outdated.add(&request);
+        }
+        return too_old(&shared);
     }
+    shared.outdated.take(&request);
     if after.after.is_some_and(|a| a >= view.revision) {
         return HttpResponse::NoContent().finish();
     }
     HttpResponse::Ok().json(&*view)
+}
+
+fn too_old(shared: &Shared) -> HttpResponse {
+    let text = format!("the zone has feature level {}: use a newer zoneward", shared.node.view().feature_level());
+    HttpResponse::Conflict().json(Refused { code: RefusalCode::Failed, text })
 }
 
 /// Lists this node's running steps at once, without asking the others.
@@ -205,7 +215,10 @@ async fn following(shared: web::Data<Shared>) -> HttpResponse {
     on_node(&shared, |node| Ok(node.following())).await.map_or_else(|e| e, |all| HttpResponse::Ok().json(all))
 }
 
-async fn status(shared: web::Data<Shared>) -> HttpResponse {
+async fn status(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse {
+    if shared.outdated.take(&request) {
+        return too_old(&shared);
+    }
     let node = shared.node.clone();
     let reports = match away(move || Ok(node.reports())).await {
         Ok(r) => r,

@@ -15,6 +15,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
 use super::local;
+use super::outdated::{self, Outdated};
 use crate::console_auth::ConsoleAuth;
 
 /// Bytes of one request: a command, and room around it.
@@ -30,7 +31,8 @@ pub fn serve(
     console_auth: Arc<ConsoleAuth>,
 ) -> std::io::Result<(ServerHandle, JoinHandle<std::io::Result<()>>)> {
     let listener = listen(dir)?;
-    let shared = web::Data::new(local::Shared { node: node.clone(), health, console_auth });
+    let shared =
+        web::Data::new(local::Shared { node: node.clone(), health, console_auth, outdated: Outdated::default() });
     let app = move || {
         App::new()
             .app_data(shared.clone())
@@ -43,7 +45,12 @@ pub fn serve(
     crate::shutdown::start_server("socket", move || {
         // actix counts a request's deadline from a clock of its own, which is late after the daemon has hung.
         let server = HttpServer::new(app).workers(1).client_request_timeout(std::time::Duration::ZERO);
-        Ok(server.disable_signals().shutdown_timeout(STOP_S).listen_uds(listener)?.run())
+        Ok(server
+            .on_connect(outdated::note_process)
+            .disable_signals()
+            .shutdown_timeout(STOP_S)
+            .listen_uds(listener)?
+            .run())
     })
 }
 

@@ -156,6 +156,24 @@ fn a_change_is_made_once_whether_the_command_or_its_answer_is_lost() {
 }
 
 #[test]
+fn a_waiting_command_is_told_that_the_feature_level_has_passed_it() {
+    let zone = Zone::new();
+    zone.ok(0, &["zone", "upgrade"]);
+    let get = |path: &str| {
+        let mut socket = UnixStream::connect(zone.home(0).join("zoneward.sock")).unwrap();
+        write!(socket, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
+        io::read_to_string(socket).unwrap()
+    };
+    // The requests of a waiting `backup` of the first release. It passes over a refusal of the state.
+    assert!(get("/local/status").starts_with("HTTP/1.1 200"));
+    assert!(get("/local/state?after=1").starts_with("HTTP/1.1 409"));
+    zone.ok(0, &["node", "ls"]);
+    assert!(get("/local/status").contains("use a newer zoneward"));
+    // Another process may get its number.
+    assert!(get("/local/status").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
 fn up_check_fails_for_a_state_that_it_cannot_read_and_leaves_the_daemon_running() {
     let mut zone = Zone::new();
     assert_eq!(zone.run(1, &["up", "--check"]).status.code(), Some(10));

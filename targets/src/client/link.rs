@@ -34,6 +34,10 @@ const THREADS: usize = 2;
 /// Pieces of a body that are shorter are copied together.
 const FRAME_LEN_MIN: usize = 16 << 10;
 
+/// Each piece of a body costs CPU time. Beyond this many, they must have [`PIECE_LEN_MEAN`] bytes on average.
+const PIECES_FREE: u64 = 1 << 16;
+const PIECE_LEN_MEAN: u64 = 16;
+
 /// A late read goes on while all answers together reach this part of the lowest rate.
 const BUSY_PART: f64 = 0.25;
 
@@ -48,6 +52,8 @@ pub(super) enum LinkError {
     Stranger(Digest),
     /// More bytes than were asked for.
     Endless(u64),
+    /// Very many pieces of a few bytes each.
+    Crumbs,
 }
 
 impl LinkError {
@@ -64,6 +70,9 @@ impl LinkError {
             }
             LinkError::Endless(limit) => {
                 TargetError::Protocol { op, what, reason: format!("it sends more than the limit of {limit} bytes") }
+            }
+            LinkError::Crumbs => {
+                TargetError::Protocol { op, what, reason: "it sends its answer a few bytes at a time".into() }
             }
         }
     }
@@ -399,12 +408,17 @@ fn broken(e: &hyper::Error) -> LinkError {
 /// lies in, so a body sent byte by byte would take many times its length.
 async fn collect(mut body: Body, limit: u64, received: &AtomicU64) -> Result<Vec<Bytes>, LinkError> {
     let (mut frames, mut gathered, mut len) = (Vec::new(), BytesMut::new(), 0u64);
+    let mut pieces = 0;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
         len += data.len() as u64;
         received.fetch_add(data.len() as u64, Ordering::Relaxed);
         if len > limit {
             return Err(LinkError::Endless(limit));
+        }
+        pieces += 1;
+        if pieces > PIECES_FREE + len / PIECE_LEN_MEAN {
+            return Err(LinkError::Crumbs);
         }
         if data.len() < FRAME_LEN_MIN {
             gathered.extend_from_slice(&data);

@@ -1,0 +1,45 @@
+//! Running commands that the zone's feature level has passed.
+//!
+//! A waiting command of any release takes a refused state for "nothing new", and would wait for ever. It does end when
+//! its next request for the status is refused. So the daemon remembers the process.
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
+use actix_web::HttpRequest;
+use actix_web::dev::Extensions;
+
+const REMEMBERED_MAX: usize = 64;
+
+/// The process at the other end of a connection to the socket.
+#[derive(Clone, Copy, PartialEq)]
+struct Process(i32);
+
+/// Notes who has connected. A process in another PID namespace has no number here.
+pub fn note_process(stream: &dyn Any, data: &mut Extensions) {
+    let peer = stream.downcast_ref::<tokio::net::UnixStream>().and_then(|stream| stream.peer_cred().ok());
+    if let Some(pid) = peer.and_then(|peer| peer.pid()) {
+        data.insert(Process(pid));
+    }
+}
+
+/// The processes whose last request for the state was refused.
+#[derive(Default)]
+pub struct Outdated(Mutex<VecDeque<Process>>);
+
+impl Outdated {
+    pub fn add(&self, request: &HttpRequest) {
+        self.take(request);
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.truncate(REMEMBERED_MAX - 1);
+        request.conn_data::<Process>().into_iter().for_each(|process| all.push_front(*process));
+    }
+
+    /// Forgets the asking process. True if it was among them.
+    pub fn take(&self, request: &HttpRequest) -> bool {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = all.iter().position(|process| Some(process) == request.conn_data());
+        at.and_then(|at| all.remove(at)).is_some()
+    }
+}
