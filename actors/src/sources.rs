@@ -18,11 +18,14 @@ pub mod disk;
 pub mod docker;
 mod dump;
 pub mod folder;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 pub mod guard;
 pub mod image;
 mod on_behalf;
 pub(crate) mod ready;
 pub mod run;
+mod sandbox;
 pub mod scratch;
 pub mod stream;
 pub mod survey;
@@ -130,9 +133,10 @@ fn kind_of(name: &[u8]) -> &'static dyn SourceKind {
     }
 }
 
-/// Tries the programs and the server that a workload needs, and returns warnings.
-pub fn probe(home: &Path, source: &Admitted, stop: &Arc<AtomicBool>) -> Result<Vec<String>, ZoneError> {
-    kind_of(&source.path).probe(home, source, &Patience::of(source, stop)).map_err(|e| e.of(&source.path))
+/// Tries the programs and the server that a workload needs, and returns warnings. The zone need not have the source yet.
+pub fn probe(here: Here<'_>, source: &Source, stop: &Arc<AtomicBool>) -> Result<Vec<String>, ZoneError> {
+    let source = &guard::admit_to_probe(here, source)?;
+    kind_of(&source.path).probe(here.home, source, &Patience::of(source, stop)).map_err(|e| e.of(&source.path))
 }
 
 /// Fails if this device cannot read a source, or must never store it. The source need not be added or allowed yet.

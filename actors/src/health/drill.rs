@@ -80,7 +80,7 @@ pub fn drill(
 
 fn of_database(zone: &Zone, stored: &Stored, source: &Source, patience: &Patience) -> Result<usize, WorkloadError> {
     let scratch = Scratch::new(zone.node())?;
-    let copy = PrivateCopy::start(stored, &scratch.folder(), Errors::Fail, &patience.stop)?;
+    let copy = PrivateCopy::temporary(stored, &scratch, Errors::Fail, &patience.stop)?;
     let tables = copy.check_tables(stored)?;
     run_own_test(source, copy.socket().as_ref(), None, patience).unwrap_or(Ok(())).map(|()| tables)
 }

@@ -154,7 +154,12 @@ pub struct Consent<'a> {
 impl Consent<'_> {
     /// All that the state asks of this node, or has asked. A home without a list begins with that.
     fn asked(&self) -> Grants {
-        let paths = self.state.sources_ever().filter_map(|s| self.state.folder_read_by(self.me, s));
+        self.asked_for(|_| true)
+    }
+
+    fn asked_for(&self, counts: impl Fn(&Source) -> bool) -> Grants {
+        let sources = self.state.sources_ever().filter(|s| counts(s));
+        let paths = sources.filter_map(|s| self.state.folder_read_by(self.me, s));
         let paths = paths.map(|path| Grant::of(&path, &[]));
         paths.chain(self.state.tokens.values().map(|t| Grant::Token { token: t.hash })).collect()
     }
@@ -175,9 +180,9 @@ impl Consent<'_> {
         }
     }
 
-    /// Allows all that the state asks of this node. Only for a state that the owner's key has just opened.
-    pub(crate) fn adopt(&self) -> Result<(), HomeError> {
-        self.edit_own(|all| all.extend(self.asked()))
+    /// Allows these sources. Only for a state that the owner's key has just opened.
+    pub(crate) fn adopt(&self, sources: &BTreeSet<SourceId>) -> Result<(), HomeError> {
+        edit(&LIST.path(self.home), Grants::new, |all| all.extend(self.asked_for(|s| sources.contains(&s.id))))
     }
 
     /// The file in which this user's nodes of this zone on this machine leave notes.

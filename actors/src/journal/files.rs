@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
@@ -24,6 +24,10 @@ use crate::zone::copy_reader::{Staged, to_io};
 
 /// Bytes that are fetched from a target at once. Most records are far shorter.
 const BLOCK_LEN: u64 = 1 << 20;
+/// Bytes of fetched blocks that are kept. Beyond that they are all forgotten.
+const FETCHED_LEN_MAX: u64 = 1 << 30;
+/// Journals that are read of one target. Seven devices keep less than 200.
+const JOURNALS_MAX: usize = 1000;
 
 pub(super) fn path_in(home: &Path, id: CopyId) -> PathBuf {
     files::JOURNAL.path(home).join(format!("{id}.zwj"))
@@ -47,13 +51,25 @@ struct Fetched {
     len: u64,
 }
 
-/// A copy on a target. Each block is fetched once.
+/// A copy on a target. Its header is fetched alone, so that a file which is no journal costs no more than that.
 struct Distant {
     target: Arc<dyn Target>,
     name: (ZoneAlias, CopyId),
     len: u64,
     home: PathBuf,
+    header: OnceLock<Vec<u8>>,
     fetched: Arc<Mutex<Fetched>>,
+}
+
+impl Distant {
+    fn header(&self) -> io::Result<&[u8]> {
+        if let Some(known) = self.header.get() {
+            return Ok(known);
+        }
+        let mut header = vec![0; self.len.min(HEADER_LEN as u64) as usize];
+        self.target.read_journal(self.name.0, self.name.1, 0, &mut header).map_err(to_io)?;
+        Ok(self.header.get_or_init(|| header))
+    }
 }
 
 impl SectorIn for Distant {
@@ -65,13 +81,22 @@ impl SectorIn for Distant {
         if offset.saturating_add(buf.len() as u64) > self.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let (Fetched { file, offsets, len }, (alias, id)) = (&mut *lock(&self.fetched), self.name);
+        if offset + buf.len() as u64 <= HEADER_LEN as u64 {
+            buf.copy_from_slice(&self.header()?[offset as usize..][..buf.len()]);
+            return Ok(());
+        }
+        let Fetched { file, offsets, len } = &mut *lock(&self.fetched);
+        let (alias, id) = self.name;
         let file = match file {
             Some(file) => file,
             None => file.insert(temporary(&self.home)?),
         };
         while !buf.is_empty() {
             let (start, inside) = (offset - offset % BLOCK_LEN, offset % BLOCK_LEN);
+            if *len >= FETCHED_LEN_MAX {
+                offsets.clear();
+                *len = 0;
+            }
             let at = offsets.get(&(alias, id, start)).copied().unwrap_or(*len);
             if at == *len {
                 let mut block = vec![0; BLOCK_LEN.min(self.len - start) as usize];
@@ -237,7 +262,8 @@ pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
     let on_targets = crate::at_once::each(targets, |(known, target)| {
         let copy = |(id, len)| {
             let (target, home, fetched) = (target.clone(), home.to_owned(), fetched.clone());
-            let input = Box::new(Distant { target, name: (known.alias, id), len, home, fetched });
+            let input =
+                Box::new(Distant { target, name: (known.alias, id), len, home, header: OnceLock::new(), fetched });
             (id, JournalCopy { place: known.id, name: known.name.clone(), len, input })
         };
         let listed =
@@ -248,7 +274,16 @@ pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
     let (mut copies, mut unlisted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for (name, listed) in [(home.display().to_string(), in_home(home))].into_iter().chain(on_targets) {
         match listed {
-            Ok(found) => found.into_iter().for_each(|(id, copy)| copies.entry(id).or_default().push(copy)),
+            Ok(mut found) => {
+                if found.len() > JOURNALS_MAX {
+                    let why = format!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
+                    unlisted.push(NoCopy { why, damage: false, owner_only: false });
+                    // Those that another place has too are surely the zone's.
+                    found.sort_by_key(|(id, _)| !copies.contains_key(id));
+                    found.truncate(JOURNALS_MAX);
+                }
+                found.into_iter().for_each(|(id, copy)| copies.entry(id).or_default().push(copy));
+            }
             Err(e) => {
                 let why = format!("the journals on {name} cannot be listed: {}", chain(&e));
                 unlisted.push(NoCopy { why, damage: false, owner_only: false });

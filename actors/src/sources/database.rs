@@ -1,6 +1,8 @@
 //! The kind of source that is a database server. Each family of servers has an [`Engine`], which calls its own tools.
 
 pub mod address;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
 pub mod history;
 pub mod load;
 mod mariadb;

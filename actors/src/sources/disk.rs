@@ -1,6 +1,8 @@
 //! The kind of source that is a disk, a partition, a logical volume or an image file.
 
 mod free;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
 pub mod onto;
 pub mod salvage;
 mod table;
@@ -13,7 +15,7 @@ use zoneward_consensus::model::Source;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 
-use self::free::{FreeSpace, Used};
+use self::free::{Examined, FreeSpace, Used};
 use self::salvage::{Lost, Salvage};
 use super::folder::snapshot::{self, Taken};
 use super::image::Result;
@@ -22,6 +24,7 @@ use super::image::partitions::Layout;
 use super::image::shape::{Hold, Image, Images, Opened};
 use super::image::window::{Window, served};
 use super::ready::Ready;
+use super::sandbox::Sandbox;
 use super::scratch::Scratch;
 use super::tool::{Patience, program};
 use super::workload::{self, ABOUT, GUIDE};
@@ -165,7 +168,8 @@ fn open(
     };
     let is_base = device.has_users(true);
     let (scratch, format) = (Scratch::new(node)?, format_of(path));
-    let socket = scratch.private_folder()?.join("nbd.sock");
+    let folder = scratch.private_folder()?;
+    let socket = folder.join("nbd.sock");
     let (size, blocks) = device.blocks(format, &socket, patience)?;
     let time = format!("{:.0}", jiff::Timestamp::now());
     let mut about = About { time, from: path.to_owned(), size, sector_size: device.sector_len(), ..About::default() };
@@ -179,9 +183,11 @@ fn open(
         let window = || Window::open(served(&socket, ""), 0..size, false, socket.with_file_name(IMAGE), patience);
         let window = (format != "raw").then(window).transpose()?;
         let raw = window.as_ref().map_or(&device.path, |window| &window.path);
-        about.layout = Layout::of(raw, size, about.sector_size, patience)?;
+        let sandbox = Sandbox::of_disk(raw, size, &folder)?;
+        about.layout = Layout::of(raw, &sandbox, size, about.sector_size, patience)?;
+        let disk = Examined { path: raw, sandbox: &sandbox, folder: &folder, patience };
         for partition in about.layout.partitions.iter().filter(|partition| about.layout.is_apart(partition)) {
-            if let Err(e) = free.add(raw, partition, patience) {
+            if let Err(e) = free.add(disk, partition) {
                 notes.push(format!("the free space of partition {} is stored too: {e}", partition.number));
             }
         }

@@ -1,9 +1,11 @@
 //! The guard of reading. Each function that reads a source or talks to its server takes an [`Admitted`].
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::path::PathBuf;
 
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::allowed::{self, Use};
 use super::folder::link::follow;
@@ -15,13 +17,6 @@ use crate::zone::errors::ZoneError;
 #[derive(Clone, Debug)]
 pub struct Admitted(Source);
 
-impl Admitted {
-    /// For trying settings before the zone has them. A person must have typed or allowed its address on this device.
-    pub fn as_typed(source: &Source) -> Self {
-        Self(source.clone())
-    }
-}
-
 impl Deref for Admitted {
     type Target = Source;
 
@@ -30,13 +25,23 @@ impl Deref for Admitted {
     }
 }
 
-/// Like [`check`], for a source that is about to be read: it must be this device's, and allowed here.
-pub fn admit(here: Here<'_>, source: &Source) -> Result<Admitted, ZoneError> {
+/// Fails unless a source is this device's, and allowed here.
+fn require_own(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
     if !source.is_on(here.node) {
         // On this device the same name means other content.
         return Err(ZoneError::Elsewhere { path: source_path(source), devices: devices_of(here.state, source) });
     }
-    kind_in(here.state, &source.path).check_allowed(here, source)?;
+    kind_in(here.state, &source.path).check_allowed(here, source)
+}
+
+/// For trying a source's settings, which stores nothing.
+pub(super) fn admit_to_probe(here: Here<'_>, source: &Source) -> Result<Admitted, ZoneError> {
+    require_own(here, source).map(|()| Admitted(source.clone()))
+}
+
+/// Like [`check`], for a source that is about to be read: it must be this device's, and allowed here.
+pub fn admit(here: Here<'_>, source: &Source) -> Result<Admitted, ZoneError> {
+    require_own(here, source)?;
     check(here, source)?;
     if source.write_only {
         keep_write_only(here, source)?;
@@ -59,6 +64,38 @@ pub fn keep_write_only(here: Here<'_>, source: &Source) -> Result<(), ZoneError>
     let others = here.state.sources.values().filter(|s| s.id != source.id && s.is_on(here.node) && !s.write_only);
     let readable = || others.map(|s| (s.id, place_of(here, s))).collect();
     Ok(consent(here).close(source.id, &place_of(here, source), readable)?)
+}
+
+/// The sources that a recovered device may read: those that the devices which it replaces have stored. They may have refused
+/// the rest. `state` is that of the lost zone.
+pub(crate) fn inherited(state: &State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
+    let stored = BTreeSet::from_iter(state.layers.values().map(|layer| layer.source));
+    let was_read_by_own = |source: &&Source| {
+        // A device that has left has handed its sources over.
+        let is_own = |node: &NodeId| {
+            !state.nodes.contains_key(node) || source.is_on(*node) && replaces.is_none_or(|lost| lost == *node)
+        };
+        source.grounds.is_empty() || source.grounds.keys().any(is_own)
+    };
+    state.sources_ever().filter(was_read_by_own).map(|source| source.id).filter(|id| stored.contains(id)).collect()
+}
+
+/// Gives the home of a recovered device its consent. A source stays write-only if its last backup is, or if the lost device
+/// has refused to store it otherwise.
+pub(crate) fn adopt(here: Here<'_>, inherited: &BTreeSet<SourceId>) -> Result<(), ZoneError> {
+    consent(here).adopt(inherited)?;
+    let was_write_only = |source: &&Source| {
+        let layer = here.state.newest_version(source.id).and_then(|version| here.state.layers.get(&version.layer));
+        let mut sectors = layer.into_iter().flat_map(|l| &l.parts).filter_map(|p| here.state.sectors.get(&p.sector));
+        let refusal = |c: &Checkpoint| match c.refused.iter().find(|r| r.source == source.id && !r.was_away()) {
+            Some(refused) => (refused.code == ZoneError::WAS_WRITE_ONLY).then_some(true),
+            None => c.content_of(source.id).filter(|task| task.state == TaskState::Done).map(|_| false),
+        };
+        sectors.any(|sector| sector.write_only)
+            || here.state.complete().into_iter().rev().find_map(refusal) == Some(true)
+    };
+    let own = here.state.sources.values().filter(|source| source.is_on(here.node));
+    own.filter(was_write_only).try_for_each(|source| keep_write_only(here, source))
 }
 
 /// Notes that a person on this device has chosen to let the zone read a source's backups.
@@ -85,9 +122,6 @@ fn place_of(here: Here<'_>, source: &Source) -> PathBuf {
 mod tests {
     use std::os::unix::ffi::OsStringExt;
     use std::path::Path;
-
-    use zoneward_consensus::model::State;
-    use zoneward_sectors::ids::{NodeId, SourceId};
 
     use super::*;
     use crate::home::consent::begin_with;

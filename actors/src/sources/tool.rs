@@ -108,6 +108,8 @@ pub(crate) struct Tool {
     /// Whether the pipe is large enough to fill during a pause, and whether the last read emptied it.
     is_roomy: bool,
     is_drained: bool,
+    /// A launcher starts the program, and ends with 126 or 127 if it cannot.
+    is_launched: bool,
 }
 
 impl Tool {
@@ -133,7 +135,19 @@ impl Tool {
         let [output, errors] = pipes.map(|pipe| pipe.map(File::from));
         let is_roomy = output.as_ref().is_some_and(|pipe| rustix::pipe::fcntl_setpipe_size(pipe, PIPE_LEN).is_ok());
         let (name, patience, said) = (name.to_owned(), patience.clone(), Vec::new());
-        Ok(Self { name, child, guard, output, errors, said, secret: None, patience, is_roomy, is_drained: false })
+        Ok(Self {
+            name,
+            child,
+            guard,
+            output,
+            errors,
+            said,
+            secret: None,
+            patience,
+            is_roomy,
+            is_drained: false,
+            is_launched: false,
+        })
     }
 
     /// Starts a program without input. Errors call it by its file's name.
@@ -165,8 +179,8 @@ impl Tool {
     }
 
     /// Sends a short request to a program that answers one after another.
-    pub fn send(&mut self, request: &str) -> io::Result<()> {
-        self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(request.as_bytes())
+    pub fn send(&mut self, request: impl AsRef<[u8]>) -> io::Result<()> {
+        self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(request.as_ref())
     }
 
     /// The program's standard error since this was last asked.
@@ -178,6 +192,12 @@ impl Tool {
     /// Keeps a text out of the program's error.
     pub fn hiding(mut self, secret: Option<Zeroizing<String>>) -> Self {
         self.secret = secret;
+        self
+    }
+
+    /// Tells a program that its launcher cannot start from one that has failed.
+    pub fn launched(mut self, is_launched: bool) -> Self {
+        self.is_launched = is_launched;
         self
     }
 
@@ -259,6 +279,10 @@ impl Read for Tool {
                     let said = String::from_utf8_lossy(&self.said);
                     let said =
                         self.secret.iter().fold(said.into_owned(), |said, secret| said.replace(&**secret, "***"));
+                    if self.is_launched && matches!(status.code(), Some(126 | 127)) {
+                        let why = format!("{} cannot be started: {}", self.name, cause(&said));
+                        return Err(WorkloadError::Missing(why).into());
+                    }
                     let why = super::run::failure(status, cause(&said).as_bytes());
                     return Err(WorkloadError::Failed(format!("{}: {why}", self.name)).into());
                 }

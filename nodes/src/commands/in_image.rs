@@ -69,7 +69,7 @@ pub(super) fn ls(out: Out, zone: &Zone, spot: &Spot, is_long: bool) -> Result<i3
     };
     if top.meta.kind == Kind::Dir {
         for child in inside.names(&top)? {
-            inside.describe(child)?.into_iter().for_each(|found| show(joined(&top_name, &found.child.name), found));
+            inside.listed(child)?.into_iter().for_each(|found| show(joined(&top_name, &found.child.name), found));
         }
     } else {
         show(top_name, top);

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 use zoneward::daemon::client::Client;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::sha256;
 
-use crate::support::{Bench, copy_all, files_below, noise, until};
+use crate::support::{Bench, copy_all, files_below, noise, text, until};
 use crate::through::with_one_disk;
 
 #[test]
@@ -31,6 +32,37 @@ fn the_golden_zone_gives_its_moments_from_a_fold_and_from_a_journal() {
         assert_eq!(files(&to), moment["files"], "{n}");
     }
     assert!(!b.run(&["restore", "latest", "--at", text_of("gap"), "--to", "gap"]).status.success());
+}
+
+#[test]
+fn files_that_are_no_journals_cost_only_their_headers() {
+    let b = Bench::new();
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v3/journal");
+    let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
+    copy_all(&golden.join("store"), &b.path("store"));
+    fs::write(b.path("words"), told["words"].as_str().unwrap()).unwrap();
+    b.expect(0, &["--passphrase-file", "words", "recover", "--target", "store", "--state-only"]);
+    let journal =
+        files_below(&b.path("store")).into_iter().find(|file| file.extension() == Some("zwj".as_ref())).unwrap();
+    let add_junk = |numbers: std::ops::Range<u32>| {
+        for n in numbers {
+            fs::File::create(journal.with_file_name(format!("{n:032x}.zwj"))).unwrap().set_len(1 << 20).unwrap();
+        }
+    };
+    let newest = told["moments"].as_array().unwrap().last().unwrap()["files"].as_object().unwrap();
+    let (name, sum) = newest.iter().next().unwrap();
+    let cat = || {
+        let plain = b.command(&["cat", "latest", &format!("{}/{name}", told["path"].as_str().unwrap())]);
+        let mut capped = Command::new("prlimit");
+        capped.args(["--fsize=8000000", "--data=1000000000"]).arg(plain.get_program()).args(plain.get_args());
+        capped.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).output().unwrap()
+    };
+    add_junk(0..150);
+    let read = cat();
+    assert!(read.status.code() == Some(5) && sha256(&[&read.stdout]).to_string() == *sum, "{}", text(&read));
+    add_junk(150..5000);
+    let read = cat();
+    assert!(text(&read).contains("has 5001 journals, and only 1000 are read"), "{}", text(&read));
 }
 
 #[test]

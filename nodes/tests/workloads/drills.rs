@@ -69,6 +69,29 @@ fn a_killed_drill_leaves_no_server_and_the_next_one_removes_its_folder() {
 }
 
 #[test]
+fn stored_code_runs_as_a_user_of_its_own_and_reaches_no_live_server() {
+    let Some(sh) = POSTGRES.shell().filter(|_| rustix::process::geteuid().is_root()) else { return };
+    let live = Server::filled(&sh, POSTGRES, "live");
+    let main = live.add_as("main");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let probe = format!("id -u; ! bash -c \\\": </dev/tcp/127.0.0.1/{port}\\\"");
+    let test = format!(
+        r#"psql -XAtq -h "${{ZONEWARD_SOCKET%/*}}" -U postgres shop -c "create table seen (id bigint)" \
+        -c "copy seen from program '{probe}'" -c "table seen" >{}"#,
+        sh.arg("seen")
+    );
+    sh.expect(0, &["source", "set", &main, "--drill", &test]);
+    sh.expect(0, &["backup"]);
+    let [first, second] = [(); 2].map(|()| {
+        sh.expect(0, &["check", "--drill"]);
+        sh.types("cat seen")
+    });
+    assert!(first.parse::<u32>().is_ok() && first != second, "{first} {second}");
+    assert!(!sh.succeeds(&format!("getent passwd {first}")));
+}
+
+#[test]
 fn a_schedule_drills_on_another_device_once_that_allows_it() {
     let Some(sh) = REDIS.shell() else { return };
     let (live, mut zone) = (Server::filled(&sh, REDIS, "live"), Zone::new().apart());

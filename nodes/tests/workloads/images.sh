@@ -190,6 +190,88 @@ the_free_space_of_other_file_systems_is_left_out() {
     says 0 'not unmounted cleanly' backup disk://ntfs
 }
 
+files_of_any_name_come_out_of_ntfs() {
+    mkdir -p files/folder
+    for name in "it's" 'a "b" c' $'line\nend' "\$(touch ran)" -n 照片; do echo "$name" >"files/folder/$name"; done
+    noise 3M >files/photo
+    ln -s folder/-n files/link
+    touch -d '2001-02-03 04:05:06.7' files/photo
+    truncate -s 16M disk
+    mkfs.ntfs -qFQ disk
+    ntfs-3g -o no_detach disk m &
+    till mountpoint m
+    cp -a files/. m
+    mkdir m/packed
+    touch m/packed/{a,m,z}
+    # Windows has compacted this one.
+    setfattr -n system.ntfs_reparse_data -v 0x170000801000000001000000020000000100000001000000 m/packed/m
+    umount m
+    wait $!
+    zoneward -q source add disk://d --from disk
+    zoneward -q backup
+    same "$(zoneward ls latest:disk://d/disk.raw/0/packed | wc -l)" 3
+    says 3 'only Windows can read it' restore latest:disk://d/disk.raw/0 --to out
+    diff -r --no-dereference -x packed files out
+    same "$(stat -c %y out/photo)" "$(stat -c %y files/photo)"
+    till not pgrep ntfs-3g
+    no_leftovers
+}
+
+# Each program is a script that notes who runs it, and whether that user sees a network or has a capability.
+no_parser_of_a_disk_is_root() {
+    local all=(blkid btrfs debugfs dumpe2fs ntfs-3g ntfscat partclone.ntfs partclone.xfs partx xfs_logprint)
+    chmod 755 .
+    mkdir spies
+    mkdir -m 777 seen
+    for name in "${all[@]}"; do
+        # shellcheck disable=SC2016 # The script expands it.
+        printf '#!/bin/sh\necho $(stat -c %%u /proc/self/) $(cat /proc/self/uid_map) $(readlink /proc/self/ns/net) >%s/seen/%s.$(mktemp -u XXXXXX)\nexec %s "$@"\n' \
+            "$PWD" "$name" "$(type -P "$name")" >"spies/$name"
+    done
+    chmod 755 spies/*
+    ext_disk
+    chmod 600 disk
+    zoneward -q source add disk://ext --from disk
+    for kind in xfs btrfs ntfs; do
+        (umask 077; truncate -s 320M $kind)
+        case $kind in ntfs) mkfs.ntfs -qFQ ntfs ;; *) mkfs.$kind -q $kind ;; esac
+        zoneward -q source add disk://$kind --from $kind
+    done
+    PATH=$PWD/spies:$PATH zoneward backup 2>&1 | not grep 'stored too'
+    PATH=$PWD/spies:$PATH holds disk://ext/disk.raw/2/etc/hosts files/etc/hosts
+    PATH=$PWD/spies:$PATH zoneward ls latest:disk://ntfs/disk.raw/0
+    for name in "${all[@]}"; do
+        cat seen/"$name".* | while read -r inner _ outer _ network; do
+            not getent passwd $((inner + outer))
+            not same "$network" "$(readlink /proc/self/ns/net)" 2>/dev/null
+        done
+    done
+    same "$(stat -c %a disk)" 600
+    no_leftovers
+    not grep "$PWD/tmp" /proc/mounts
+}
+
+a_table_of_too_many_partitions_starts_no_program_for_each() {
+    truncate -s 16M disk
+    { printf 'label: gpt\ntable-length: 2000\n'; seq -f 'start=%.0f, size=8' 2048 8 4440; } | sfdisk -q disk
+    zoneward -q source add disk://many --from disk
+    says 0 'more than 256 partitions' backup
+    says 2 'more than 256 partitions' ls latest:disk://many/disk.raw
+    holds disk://many/disk.raw disk
+}
+
+root_opens_no_base_that_the_owner_of_an_image_cannot_read() {
+    chmod 755 .
+    (umask 077; noise 1M >secret)
+    qemu-img create -q -f qcow2 -b "$PWD/secret" -F raw own.qcow2
+    chown 61001 own.qcow2
+    zoneward -q source add disk://own --from own.qcow2
+    says 8 'which its owner cannot read' backup
+    chmod 644 secret
+    zoneward -q backup
+    holds disk://own/disk.raw secret
+}
+
 files_of_any_name_come_out_of_an_image() {
     mkdir -p files/etc
     for name in 'a "b" c' $'line\nend' $'\xff' '<2>' 照片; do echo "$name" >"files/etc/$name"; done
@@ -444,6 +526,7 @@ a_drill_fails_unless_the_machine_boots() {
     says 0 'started with 1 disk' check --drill
     serve latest:vm://web copy
     till grep login: copy/console.log
+    not getent passwd "$(awk '/^Uid/ { print $2 }' "/proc/$(pgrep -f 'qemu.*copy/qmp.sock')/status")"
     qmp copy/qmp.sock quit || true
     wait "$copy"
     writes vda 'write -z 0 512'

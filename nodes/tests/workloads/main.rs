@@ -11,6 +11,7 @@ mod schema;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod consent;
 mod continuous;
 mod databases;
 mod docker;

@@ -21,8 +21,8 @@ use super::{Doubt, Found, RecoverError};
 use crate::clock::now_ms;
 use crate::heads::alone::{self, Start};
 use crate::heads::headchain::HeadPayload;
-use crate::home::consent::Consent;
 use crate::home::{Home, HomeFile, LoadError, files, io_at};
+use crate::sources::{Here, guard};
 use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished};
 use crate::zone::seal_credentials;
@@ -81,6 +81,7 @@ pub fn take_over(
     let doubt = found.doubt();
     // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
+    let inherited = guard::inherited(&found.state, replaces);
     let mut state = taken_over(found.state, node, replaces, head);
     if let Some(t) = state.targets.get_mut(&from.0) {
         // It may lie elsewhere by now.
@@ -114,7 +115,7 @@ pub fn take_over(
     }
     let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
-    Consent { home: dir, state: store.state(), me: node }.adopt().map_err(ZoneError::from)?;
+    guard::adopt(Here { home: dir, state: store.state(), node }, &inherited)?;
     let start = may_be_behind.then(|| Start::of(store.state(), generation));
     drop(store);
     alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;

@@ -21,8 +21,8 @@ use crate::zone::errors::WorkloadError;
 /// Pages in a row that may bring no new key. S3 sends empty ones where many objects were deleted.
 const IDLE_PAGES_MAX: u32 = 10_000;
 
-/// `path` has NUL for each slash, which gives the order of a catalog.
-const SCHEMA: &str = "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; BEGIN EXCLUSIVE;
+/// `path` has NUL for each slash, which gives the order of a catalog. The file has at most 16 GiB.
+const SCHEMA: &str = "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA max_page_count = 4194304; BEGIN EXCLUSIVE;
     CREATE TABLE rows(path BLOB, is_folder, key TEXT, size, etag TEXT, ms, is_excluded, PRIMARY KEY(path, is_folder)) WITHOUT ROWID;";
 const PUT: &str = "INSERT INTO rows VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7)
     ON CONFLICT DO UPDATE SET key = ?3, etag = ?5, ms = ?6 WHERE key IS NULL AND ?3 IS NOT NULL";

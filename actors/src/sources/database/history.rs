@@ -141,7 +141,7 @@ impl Session {
 
     /// Sends statements whose rows are then fetched one by one.
     pub fn send(&mut self, statements: &str) -> Result<()> {
-        let sent = self.client.get_mut().send(&[statements, r"; select '.';", "\n"].concat());
+        let sent = self.client.get_mut().send([statements, r"; select '.';", "\n"].concat());
         // A client that has ended says why when it is read.
         Ok(sent.or_else(|e| std::io::copy(&mut self.client, &mut std::io::sink()).and(Err(e)))?)
     }

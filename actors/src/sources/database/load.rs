@@ -82,7 +82,7 @@ pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Admitted, stop:
         return Err(WorkloadError::Exists(part.new_name.into()));
     }
     let scratch = Scratch::new(stored.node)?;
-    let copy = PrivateCopy::start(stored, &scratch.folder(), Errors::Skip, stop)?;
+    let copy = PrivateCopy::temporary(stored, &scratch, Errors::Skip, stop)?;
     let is_wanted = |name: &String| part.is_none_or(|part| part.database == name);
     let matters = |flaw: &&Flaw| flaw.databases.is_empty() || flaw.databases.iter().any(is_wanted);
     if let Some(flaw) = copy.replayed.flaws.iter().find(matters) {

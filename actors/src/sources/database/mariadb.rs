@@ -3,6 +3,8 @@
 mod failures;
 mod filter;
 mod floats;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
 mod limits;
 mod log;
 mod rename;

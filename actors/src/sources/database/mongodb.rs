@@ -1,6 +1,6 @@
 //! MongoDB: one archive by `mongodump`. No shell is needed, because the start of an archive describes the server.
 
-mod prelude;
+pub(super) mod prelude;
 
 use std::collections::BTreeSet;
 use std::io::Read;

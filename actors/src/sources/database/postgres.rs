@@ -1,6 +1,8 @@
 //! PostgreSQL: the roles by `pg_dumpall`, and each database by `pg_dump`.
 
 mod archive;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
 mod locale;
 mod log;
 mod roles;

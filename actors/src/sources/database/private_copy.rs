@@ -3,11 +3,12 @@
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::fs::{Mode, OFlags};
 use rustix::process::{getegid, geteuid};
 use zoneward_sectors::ids::SourceId;
 
@@ -21,12 +22,15 @@ use super::site::{Account, Site, TETHER};
 use super::stored::Stored;
 use crate::log::dropped;
 use crate::sources::docker::client;
-use crate::sources::scratch::in_new_folder;
+use crate::sources::sandbox::unused_id;
+use crate::sources::scratch::{Scratch, in_new_folder};
 use crate::sources::tool::{Patience, Tool, cause};
 use crate::zone::errors::WorkloadError;
 
 /// The server's log in the copy's folder. It also tells a private copy from a server that needs a backup.
 pub(crate) const LOG: &str = "zoneward-copy.log";
+/// The name of the user of a temporary copy.
+const ACCOUNT: &str = "zoneward-copy";
 /// Runs the server in the folder `$0`, with its output in the log.
 const LOGGED: &str = r#"cd "$0" && exec "$@" >>zoneward-copy.log 2>&1"#;
 /// Seconds that a server may take to start, and to stop.
@@ -52,24 +56,40 @@ pub struct PrivateCopy {
 }
 
 impl PrivateCopy {
-    /// Starts a copy in a new or empty folder. After a failure the folder is as it was.
+    /// Starts a copy that a person keeps, in a new or empty folder. After a failure the folder is as it was.
     pub fn start(stored: &Stored, dir: &Path, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
-        in_new_folder(dir, |top| Self::start_in(stored, top, errors, stop))
+        let of_server = || stored.engine.usual().accounts.iter().find_map(|name| Account::called(name));
+        let account = geteuid().is_root().then(|| of_server().unwrap_or(Account::NOBODY));
+        in_new_folder(dir, |top| Self::start_in(stored, top, account, None, errors, stop))
     }
 
-    fn start_in(stored: &Stored, top: &str, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
-        let (engine, usual) = (stored.engine, stored.engine.usual());
-        let account = geteuid()
-            .is_root()
-            .then(|| usual.accounts.iter().find_map(|name| Account::called(name)).unwrap_or(Account::NOBODY));
+    /// Starts a copy for a drill or a load. A backup can hold programs, so root runs it as a user that no service is.
+    pub fn temporary(stored: &Stored, scratch: &Scratch, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
+        let (account, passwd) = match unused_id() {
+            Some(id) => user_for(stored, scratch, id, stop).map(|(account, passwd)| (Some(account), passwd))?,
+            None => (None, None),
+        };
+        in_new_folder(&scratch.folder(), |top| Self::start_in(stored, top, account, passwd, errors, stop))
+    }
+
+    fn start_in(
+        stored: &Stored,
+        top: &str,
+        account: Option<Account>,
+        passwd: Option<PathBuf>,
+        errors: Errors,
+        stop: &Arc<AtomicBool>,
+    ) -> Result<Self> {
+        let engine = stored.engine;
+        let usual = engine.usual();
         fs::set_permissions(top, Permissions::from_mode(0o700))
             .and_then(|()| std::os::unix::fs::lchown(top, account.map(|a| a.uid), account.map(|a| a.gid)))
             .map_err(WorkloadError::at(top.as_ref()))?;
         let folder =
             Folder { top: top.into(), data: format!("{top}/data"), socket: format!("{top}/{}", usual.socket_name) };
         let patience = Patience { silence: Duration::from_secs(START_S), stop: stop.clone() };
-        let (site, address) =
-            (Site { container: None, account, patience: patience.clone() }, Address::Socket(folder.socket.clone()));
+        let site = Site { container: None, account, passwd, patience: patience.clone() };
+        let address = Address::Socket(folder.socket.clone());
         let (replay, admin) =
             (Replay::of(stored)?, stored.about.facts.get(ADMIN).filter(|name| Some(&***name) != usual.user));
         let warnings = Vec::from_iter(admin.map(|name| format!("the superuser of this copy is {name}")));
@@ -88,7 +108,7 @@ impl PrivateCopy {
         let site = &copy.server.site;
         site.call("mkdir").args(["-m", "700", &copy.folder.data]).text().map_err(|e| match e {
             WorkloadError::Failed(why) => WorkloadError::Unfit(format!(
-                "the server's user cannot write to the folder, so choose one in /var/tmp: {why}"
+                "the server's user cannot write to the folder, so choose one that all users can reach, or set TMPDIR to one: {why}"
             )),
             e => e,
         })?;
@@ -153,7 +173,11 @@ impl PrivateCopy {
         ]);
         docker.args(["--name", &name, &format!("--user={uid}:{gid}"), &format!("--volume={top}:{top}:z")]);
         // Servers ask for the name of their user.
-        docker.args(["--volume=/etc/passwd:/etc/passwd:ro", "--", image, "-c", r"echo; read _; exit 0"]);
+        docker.arg(match &site.passwd {
+            Some(own) => format!("--volume={}:/etc/passwd:ro,z", own.display()),
+            None => "--volume=/etc/passwd:/etc/passwd:ro".into(),
+        });
+        docker.args(["--", image, "-c", r"echo; read _; exit 0"]);
         self.container
             .insert(Tool::start("docker", &mut docker, &Patience::unstoppable(STOP_S))?)
             .read_exact(&mut [0])?;
@@ -173,7 +197,11 @@ impl PrivateCopy {
         if self.process.as_mut().is_some_and(|process| !process.has_ended()) {
             return Ok(());
         }
-        let (mut log, mut tail) = (File::open(Path::new(&self.folder.top).join(LOG))?, Vec::new());
+        // The server could put a link there.
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+        let opened = rustix::fs::open(Path::new(&self.folder.top).join(LOG), flags, Mode::empty());
+        let mut log = File::from(opened.map_err(std::io::Error::from)?);
+        let mut tail = Vec::new();
         log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(4096)))?;
         log.take(4096).read_to_end(&mut tail)?;
         Err(WorkloadError::Failed(format!(
@@ -201,6 +229,33 @@ impl PrivateCopy {
             "" => Ok(all().count()),
             names => Err(WorkloadError::Failed(format!("the private copy lacks these tables: {names}"))),
         }
+    }
+}
+
+/// Writes a list of accounts that has the user `id`. PostgreSQL does not start without a name.
+fn write_passwd(scratch: &Scratch, id: u32) -> Result<PathBuf> {
+    let path = std::path::absolute(scratch.folder().with_file_name("passwd"))?;
+    let accounts = [("root", 0), (ACCOUNT, id)].map(|(name, id)| format!("{name}:x:{id}:{id}::/:/bin/false\n"));
+    let written =
+        fs::write(&path, accounts.concat()).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)));
+    written.map_err(WorkloadError::at(&path))?;
+    Ok(path)
+}
+
+/// The user `id` with its list of accounts. Where root gets no namespaces for that, the system's [`ACCOUNT`].
+fn user_for(stored: &Stored, scratch: &Scratch, id: u32, stop: &Arc<AtomicBool>) -> Result<(Account, Option<PathBuf>)> {
+    let account = Account { uid: id, gid: id };
+    let patience = Patience { silence: Duration::from_secs(START_S), stop: stop.clone() };
+    let site = Site { container: None, account: Some(account), passwd: Some(write_passwd(scratch, id)?), patience };
+    // A container has its own namespaces.
+    match stored.about.image.is_empty().then(|| site.call("id").arg("-un").text()).transpose() {
+        Err(WorkloadError::Failed(why) | WorkloadError::Missing(why)) => match Account::called(ACCOUNT) {
+            Some(known) => Ok((known, None)),
+            None => Err(WorkloadError::Missing(format!(
+                "this system gives a private copy no user of its own ({why}). Make one: useradd --system --user-group {ACCOUNT}"
+            ))),
+        },
+        tried => tried.map(|_| (account, site.passwd)),
     }
 }
 

@@ -42,7 +42,8 @@ impl Server {
     pub fn of(source: &Source, usual: &Usual, patience: &Patience) -> Result<Self> {
         let Login { mut user, address } = login_of(source, usual)?;
         let mut password = source.reading.password_file.as_deref().map(Path::new).map(read_password).transpose()?;
-        let (mut site, mut image) = (Site { container: None, account: None, patience: patience.clone() }, Vec::new());
+        let mut site = Site { container: None, account: None, passwd: None, patience: patience.clone() };
+        let mut image = Vec::new();
         if let Address::Container(name) = &address {
             let container = client::container(name, patience)?;
             let variable = |names: &[&str]| names.iter().find_map(|name| container.variable(name));

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use zeroize::Zeroizing;
@@ -9,6 +10,7 @@ use zoneward_sectors::accounts::Accounts;
 
 use super::Result;
 use crate::sources::docker::client;
+use crate::sources::sandbox::apart;
 use crate::sources::tool::{Patience, Tool, not_installed, which};
 use crate::zone::errors::WorkloadError;
 
@@ -19,6 +21,8 @@ pub(super) const TETHER: &str = r#"exec 3<&0; "$@" </dev/null 3<&- & tool=$!
 wait $tool; code=$?; kill $watch 2>/dev/null; wait $watch 2>/dev/null; exit $code"#;
 /// Prints the path of the first of these programs that a container has.
 const FIND: &str = r#"for name; do command -v "$name" && break; done; exit 0"#;
+/// Puts the file `$0` in the place of the system's accounts, with the program `mount` in `$1`.
+const OWN_ACCOUNTS: &str = r#""$1" -n --bind "$0" /etc/passwd"#;
 /// The beginnings of the variables that tools inherit. Others could lead them to another server.
 const INHERITED: [&str; 4] = ["PATH", "LD_LIBRARY_PATH", "PGSSL", "SSL_CERT_"];
 
@@ -43,6 +47,8 @@ pub(super) struct Site {
     pub container: Option<String>,
     /// The account that runs the tools on this device, if it is not ours.
     pub account: Option<Account>,
+    /// Set if the system does not know that account. The tools then see this file as `/etc/passwd`, and have no network.
+    pub passwd: Option<PathBuf>,
     pub patience: Patience,
 }
 
@@ -57,6 +63,20 @@ impl Site {
             "" => Err(WorkloadError::Missing(format!("the container {container} has no program {}", names[0]))),
             path => Ok(self.call(path)),
         }
+    }
+
+    /// Runs a program on this device, as the site's account.
+    fn command(&self, program: &str) -> Result<Command> {
+        let mut command = Command::new(program);
+        match (self.account, &self.passwd) {
+            (Some(Account { uid, .. }), Some(passwd)) => {
+                command = apart(OWN_ACCOUNTS, passwd, uid)?;
+                command.arg(program);
+            }
+            (Some(Account { uid, gid }), None) => _ = command.uid(uid).gid(gid),
+            (None, _) => {}
+        }
+        Ok(command)
     }
 
     pub fn call(&self, program: &str) -> Call {
@@ -117,18 +137,16 @@ impl Call {
                 docker
             }
             None => {
-                let mut own = Command::new(&self.words[0]);
+                let mut own = self.site.command(&self.words[0])?;
                 let inherited = std::env::vars_os()
                     .filter(|(name, _)| INHERITED.iter().any(|i| name.as_encoded_bytes().starts_with(i.as_bytes())));
                 own.env_clear().envs(inherited);
-                if let Some(Account { uid, gid }) = self.site.account {
-                    own.uid(uid).gid(gid);
-                }
                 own
             }
         };
         command.args(&self.words[1..]).envs(self.variables.iter().map(|(name, value)| (name, value.as_str())));
-        Ok(Tool::start_on(&self.name, &mut command, input, patience)?.hiding(self.secret))
+        let is_launched = self.site.passwd.is_some() && self.site.container.is_none();
+        Ok(Tool::start_on(&self.name, &mut command, input, patience)?.hiding(self.secret).launched(is_launched))
     }
 
     /// The output of a program that has no input.

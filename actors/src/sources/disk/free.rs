@@ -3,19 +3,20 @@
 //! Only a clean file system is believed: a journal that is not applied may own blocks that look free.
 
 mod btrfs;
-mod fat;
+pub(super) mod fat;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::Blocks;
 
 use crate::sources::image::Result;
 use crate::sources::image::partitions::Partition;
-use crate::sources::tool::{Patience, Tool, program, unexpected};
+use crate::sources::sandbox::Sandbox;
+use crate::sources::tool::{Patience, Tool, unexpected};
 use crate::zone::errors::WorkloadError;
 
 /// Bytes at each end of a partition that are always read. Boot loaders and spare headers lie there.
@@ -24,9 +25,32 @@ const EDGE_LEN: u64 = 1 << 20;
 const LEN_MIN: u64 = 32 << 10;
 /// When there are so many ranges, the shorter half counts as used.
 const RANGES_MAX: usize = 512 << 10;
+/// Bytes of a line that a program prints. One may list each second block of a group of ext4.
+const LINE_LEN_MAX: u64 = 16 << 20;
 
 /// Takes a free range, which counts from the partition's start. It may be empty.
 type Take<'a> = &'a mut dyn FnMut(Range<u64>);
+
+/// A disk whose file systems are examined.
+#[derive(Clone, Copy)]
+pub struct Examined<'a> {
+    pub path: &'a Path,
+    /// It shows the whole disk.
+    pub sandbox: &'a Sandbox,
+    /// A private one, for the sandboxes of partitions.
+    pub folder: &'a Path,
+    pub patience: &'a Patience,
+}
+
+impl Examined<'_> {
+    /// Has `examine` run programs that see one partition as a disk of its own.
+    fn alone(self, partition: &Partition, examine: impl FnOnce(&Sandbox) -> Result<()>) -> Result<()> {
+        match partition.number {
+            0 => examine(self.sandbox),
+            _ => examine(&Sandbox::of_range(self.path, partition.range(), self.folder)?),
+        }
+    }
+}
 
 /// Ascending ranges of a disk.
 #[derive(Debug, Default)]
@@ -34,7 +58,7 @@ pub struct FreeSpace(Vec<Range<u64>>);
 
 impl FreeSpace {
     /// Adds the free space of a partition, if its file system is a known one. A failure adds nothing.
-    pub fn add(&mut self, disk: &Path, partition: &Partition, patience: &Patience) -> Result<()> {
+    pub fn add(&mut self, disk: Examined<'_>, partition: &Partition) -> Result<()> {
         let mut found = Self::default();
         let mut take = |range: Range<u64>| {
             let (start, end) = (range.start.max(EDGE_LEN), range.end.min(partition.size.saturating_sub(EDGE_LEN)));
@@ -43,11 +67,14 @@ impl FreeSpace {
             }
         };
         match &*partition.content {
-            _ if partition.is_ext() => of_ext(disk, partition, patience, &mut take)?,
-            "vfat" => fat::find(&File::open(disk)?, partition, &mut take)?,
-            "btrfs" => alone(disk, partition, patience)
-                .and_then(|(path, file)| btrfs::find(&path, &file, patience, &mut take))?,
-            "xfs" | "ntfs" => by_partclone(disk, partition, patience, &mut take)?,
+            _ if partition.is_ext() => of_ext(disk, partition, &mut take)?,
+            "vfat" => fat::find(&File::open(disk.path)?, partition, &mut take)?,
+            "btrfs" => disk.alone(partition, |sandbox| {
+                btrfs::find(sandbox, &File::open(disk.path)?, partition.start, disk.patience, &mut take)
+            })?,
+            "xfs" | "ntfs" => {
+                disk.alone(partition, |sandbox| by_partclone(sandbox, &partition.content, disk.patience, &mut take))?
+            }
             _ => {}
         }
         found.0.into_iter().for_each(|range| self.push(range));
@@ -120,12 +147,15 @@ fn field(disk: &File, at: u64, len: usize) -> io::Result<u64> {
     fsx::read_exact_at(disk, &mut bytes[..len], at).map(|()| u64::from_le_bytes(bytes))
 }
 
-fn of_ext(disk: &Path, partition: &Partition, patience: &Patience, take: Take<'_>) -> Result<()> {
-    let (mut name, mut block_len, mut is_clean) = (disk.as_os_str().to_owned(), 0u64, false);
+fn of_ext(disk: Examined<'_>, partition: &Partition, take: Take<'_>) -> Result<()> {
+    let mut name = disk.sandbox.disk().to_owned();
     name.push(format!("?offset={}", partition.start));
+    let mut block_len = 0u64;
+    let mut is_clean = false;
     let number = |text: &str| text.parse::<u64>().map_err(|_| unexpected("dumpe2fs"));
-    for line in BufReader::new(Tool::run(program("dumpe2fs")?.arg(name), patience)?).split(b'\n') {
-        match String::from_utf8_lossy(&line?).split_once(':').map(|(key, value)| (key, value.trim())) {
+    let dump = Tool::start("dumpe2fs", disk.sandbox.call("dumpe2fs", "")?.arg(name), disk.patience)?;
+    for line in lines(dump.close_input()) {
+        match line?.split_once(':').map(|(key, value)| (key, value.trim())) {
             Some((r"Filesystem features", all)) => require_clean(!all.contains("needs_recovery"))?,
             Some((r"Filesystem state", state)) => is_clean = state == "clean",
             Some((r"Journal start", block)) => require_clean(block == "0")?,
@@ -146,19 +176,17 @@ fn of_ext(disk: &Path, partition: &Partition, patience: &Patience, take: Take<'_
 }
 
 /// Not for FAT and btrfs: `partclone` takes used clusters of FAT12 for free, and the second copies of btrfs.
-fn by_partclone(disk: &Path, partition: &Partition, patience: &Patience, take: Take<'_>) -> Result<()> {
-    let mut map = program(&format!("partclone.{}", partition.content))?;
-    let (path, _open) = alone(disk, partition, patience)?;
-    require_clean(match &*partition.content {
-        "xfs" => {
-            head(program("xfs_logprint")?.arg("-t").arg(&path), patience)?.windows(7).any(|word| word == b"<CLEAN>")
-        }
-        _ => is_clean_ntfs(&path, patience)?,
+fn by_partclone(sandbox: &Sandbox, content: &str, patience: &Patience, take: Take<'_>) -> Result<()> {
+    let name = format!("partclone.{content}");
+    let mut map = sandbox.call(&name, "")?;
+    require_clean(match content {
+        "xfs" => head(sandbox.run("xfs_logprint", &["-t"], patience)?)?.windows(7).any(|word| word == b"<CLEAN>"),
+        _ => is_clean_ntfs(sandbox, patience)?,
     })?;
-    map.args(["--domain", "--quiet", "--logfile=/dev/null", "--overwrite=/dev/stdout", "--source"]).arg(&path);
+    map.args(["--domain", "--quiet", "--logfile=/dev/null", "--overwrite=/dev/stdout", "--source"]).arg(sandbox.disk());
     let number =
         |text: &str| u64::from_str_radix(text.trim_start_matches("0x"), 16).map_err(|_| unexpected("partclone"));
-    for line in BufReader::new(Tool::run(&mut map, patience)?).lines() {
+    for line in lines(Tool::start(&name, &mut map, patience)?.close_input()) {
         if let [start, len, "?"] = line?.split_whitespace().collect::<Vec<_>>()[..] {
             take(number(start)?..number(start)?.saturating_add(number(len)?));
         }
@@ -166,18 +194,36 @@ fn by_partclone(disk: &Path, partition: &Partition, patience: &Patience, take: T
     Ok(())
 }
 
+/// The lines of a program's output. One that has no end is an error.
+fn lines(tool: Tool) -> impl Iterator<Item = Result<String>> {
+    let mut output = BufReader::new(tool);
+    let mut next = move || -> Result<Option<String>> {
+        let mut line = Vec::new();
+        match (&mut output).take(LINE_LEN_MAX).read_until(b'\n', &mut line)? as u64 {
+            0 => Ok(None),
+            LINE_LEN_MAX => Err(io::Error::from(io::ErrorKind::FileTooLarge).into()),
+            _ => Ok(Some(String::from_utf8_lossy(&line).trim_end_matches('\n').to_owned())),
+        }
+    };
+    std::iter::from_fn(move || next().transpose())
+}
+
 /// The beginning of a program's output.
-fn head(command: &mut std::process::Command, patience: &Patience) -> Result<Vec<u8>> {
+fn head(tool: Tool) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    Tool::run(command, patience)?.take(8192).read_to_end(&mut bytes)?;
+    tool.take(8192).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Whether the log is empty or closed, and Windows does not sleep.
-fn is_clean_ntfs(path: &Path, patience: &Patience) -> Result<bool> {
-    let log = head(program("ntfscat")?.arg(path).arg("$LogFile"), patience)?;
+fn is_clean_ntfs(sandbox: &Sandbox, patience: &Patience) -> Result<bool> {
+    let read = |name: &str| {
+        let mut call = sandbox.call("ntfscat", "")?;
+        head(Tool::start("ntfscat", call.arg(sandbox.disk()).arg(name), patience)?.close_input())
+    };
+    let log = read("$LogFile")?;
     // Most volumes have no such file.
-    let memory = head(program("ntfscat")?.arg(path).arg("hiberfil.sys"), patience).unwrap_or_default();
+    let memory = read("hiberfil.sys").unwrap_or_default();
     let sleeps = memory.get(..4).is_some_and(|magic| magic.eq_ignore_ascii_case(b"hibr"));
     Ok(!sleeps && log.len() == 8192 && log.chunks(4096).all(is_closed_ntfs_log))
 }
@@ -191,19 +237,4 @@ fn is_closed_ntfs_log(page: &[u8]) -> bool {
         Some(page.starts_with(b"RSTR") && version == 1 && (clients == 0xffff || flags & 2 != 0))
     };
     page.iter().all(|byte| *byte == 0xff) || is_closed() == Some(true)
-}
-
-/// A partition as a device of its own, which lasts as long as the file is open.
-fn alone(disk: &Path, partition: &Partition, patience: &Patience) -> Result<(PathBuf, File)> {
-    if partition.number == 0 {
-        return Ok((disk.to_owned(), File::open(disk)?));
-    }
-    let (mut attach, patience) = (program("losetup")?, &Patience::unstoppable(patience.silence.as_secs()));
-    attach.args(["--find", "--show", "--read-only"]);
-    attach.args([format!("--offset={}", partition.start), format!("--sizelimit={}", partition.size)]).arg(disk);
-    let path = PathBuf::from(Tool::run(&mut attach, patience)?.text()?.trim());
-    let file = File::open(&path);
-    // The kernel waits with this until the device is closed.
-    Tool::run(program("losetup")?.arg("--detach").arg(&path), patience)?.text()?;
-    Ok((path, file?))
 }

@@ -60,7 +60,8 @@ impl Table {
         let sector = head.get(sector_len as usize..2 * sector_len as usize).filter(|s| s.starts_with(br"EFI PART"))?;
         let header = sector.get(..number::<4>(sector, HEADER_LEN).filter(|len| *len >= 92)? as usize)?;
         let entry_len = number::<4>(header, ENTRY_LEN).filter(|len| *len >= 128)?;
-        let start = number::<8>(header, ENTRIES_SECTOR)?.checked_mul(sector_len)?;
+        // Entries in the first two sectors would change with the header.
+        let start = number::<8>(header, ENTRIES_SECTOR).filter(|sector| *sector >= 2)?.checked_mul(sector_len)?;
         let entries = head.get(start as usize..)?.get(..(number::<4>(header, ENTRY_COUNT)? * entry_len) as usize)?;
         (changed(header, &[]) == header && number::<4>(header, ENTRIES_SUM)? == sum(entries)).then_some(())?;
         let used = entries.chunks(entry_len as usize).filter(|entry| entry[..16] != [0; 16]);

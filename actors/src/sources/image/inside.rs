@@ -3,9 +3,11 @@
 //! An image is a folder of its partitions, and a partition of LVM a folder of its volumes. Programs read the file
 //! systems, through an overlay that is thrown away. The host's kernel never parses one.
 
+mod dialogue;
 mod ext;
+mod guestfs;
 pub mod kept;
-mod mounted;
+mod ntfs;
 
 use std::io::Write;
 use std::ops::Range;
@@ -21,14 +23,16 @@ use zoneward_sectors::entry::{Kind, Meta, Stamp};
 use zoneward_sectors::ids::CheckpointId;
 
 use self::ext::Ext;
-use self::mounted::Mounted;
+use self::guestfs::Guestfs;
+use self::ntfs::Ntfs;
 use super::overlay::Overlay;
 use super::partitions::{Layout, Partition};
 use super::stored::StoredImages;
 use super::window::{Window, qcow2};
 use super::{RAW, Result};
+use crate::sources::sandbox::Sandbox;
 use crate::sources::scratch::Scratch;
-use crate::sources::tool::Patience;
+use crate::sources::tool::{Patience, which};
 use crate::sources::workload;
 use crate::zone::Zone;
 use crate::zone::errors::{WorkloadError, ZoneError};
@@ -37,6 +41,8 @@ use crate::zone::errors::{WorkloadError, ZoneError};
 const SILENCE: Duration = Duration::from_secs(1200);
 /// Links that are followed on the way to a file.
 const LINKS_MAX: usize = 40;
+/// Names in one folder. They are held in memory.
+const NAMES_MAX: usize = 1_000_000;
 const LVM: &str = "LVM2_member";
 
 /// The name of a stored image, or of something in one.
@@ -153,9 +159,10 @@ impl Inside {
         let (len, (open, partitions, volumes)) = (overlay.image.len, Default::default());
         let mut inside =
             Self { open, overlay, _scratch, stored, source: path.source.into(), partitions, volumes, made, patience };
-        let layout = inside
-            .window(0..len)
-            .and_then(|whole| Layout::of(&whole.path, len / 512 * 512, sector_len, &inside.patience));
+        let layout = inside.window(0..len).and_then(|whole| {
+            let sandbox = Sandbox::of_window(&whole.path)?;
+            Layout::of(&whole.path, &sandbox, len / 512 * 512, sector_len, &inside.patience)
+        });
         inside.partitions = inside.judged(layout)?.partitions;
         Ok(inside)
     }
@@ -189,11 +196,11 @@ impl Inside {
                     )));
                 }
                 let window = self.window(partition.range())?;
-                let reader: Box<dyn FileSystem> = match partition.is_ext() {
-                    true => Box::new(Ext::open(&window.path, &self.patience)?),
-                    false => {
-                        Box::new(Mounted::open(&window.path, &partition.content, volume.1.as_deref(), &self.patience)?)
-                    }
+                let has_ntfs_3g = || which("ntfs-3g").is_some() && rustix::process::geteuid().is_root();
+                let reader: Box<dyn FileSystem> = match &*partition.content {
+                    _ if partition.is_ext() => Box::new(Ext::open(&window.path, &self.patience)?),
+                    "ntfs" if has_ntfs_3g() => Box::new(Ntfs::open(&window.path, &self.patience)?),
+                    _ => Box::new(Guestfs::open(&window.path, volume.1.as_deref(), &self.patience)?),
                 };
                 (volume.clone(), reader, window)
             }
@@ -220,7 +227,7 @@ impl Inside {
             &Some((i, None)) if self.partitions[i].content == LVM => {
                 let all = match self.volumes.take().filter(|known| known.0 == i) {
                     Some((_, all)) => all,
-                    None => mounted::logical_volumes(&self.window(self.partitions[i].range())?.path, &self.patience)?,
+                    None => guestfs::logical_volumes(&self.window(self.partitions[i].range())?.path, &self.patience)?,
                 };
                 let child =
                     |device: &String| top(device.rsplit('/').next().unwrap_or_default(), (i, Some(device.clone())));
@@ -247,6 +254,18 @@ impl Inside {
         let meta = Meta { size: partition.map_or(0, |p| p.size), mtime: self.made, ..workload::meta_of(Kind::Dir) };
         let content = partition.map(|p| p.content.clone()).filter(|content| !content.is_empty());
         Ok(Some(Found { child, meta, link: Vec::new(), content }))
+    }
+
+    /// Like [`Self::describe`], for a listing. An entry that only its own system can read appears as an empty file, and
+    /// reading it tells why.
+    pub fn listed(&mut self, child: Child) -> Result<Option<Found>, ZoneError> {
+        match self.describe(child.clone()) {
+            Err(ZoneError::Workload { source: WorkloadError::Unfit(_), .. }) => {
+                let meta = Meta { mtime: self.made, ..workload::meta_of(Kind::File) };
+                Ok(Some(Found { child, meta, link: Vec::new(), content: None }))
+            }
+            described => described,
+        }
     }
 
     /// The entry at the `rest` of an [`InnerPath`]. Links on the way are followed, within their file system.
@@ -285,6 +304,10 @@ impl Inside {
             inside.file_system(volume)?.read(handle, file.meta.size, to)
         })
     }
+}
+
+fn too_many_names() -> WorkloadError {
+    WorkloadError::Unfit(format!("the folder has more than {NAMES_MAX} names: zoneward start serves the disk"))
 }
 
 /// `None` for a socket. Only a file has a size.

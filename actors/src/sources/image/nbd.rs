@@ -38,6 +38,8 @@ const STATE_ZERO: u64 = 2;
 const STATUS_SPAN: u64 = 1 << 30;
 /// Bytes of a message that holds no content. QEMU sends 1 MiB at most.
 const MESSAGE_LEN_MAX: u64 = 2 << 20;
+/// Chunks of one reply. QEMU sends one for each kind of status, and an error.
+const CHUNKS_MAX: usize = 16;
 
 /// Reads a number of `len` bytes.
 pub fn number(from: &mut impl Read, len: usize) -> io::Result<u64> {
@@ -115,7 +117,11 @@ pub struct Client {
 
 impl Client {
     pub fn connect(socket: &Path, export: &str, bitmap: Option<&str>, patience: &Patience) -> Result<Self> {
-        let (mut line, mut greeting) = (Line::to(socket, patience).map_err(WorkloadError::at(socket))?, [0; 18]);
+        Self::over(Line::to(socket, patience).map_err(WorkloadError::at(socket))?, export, bitmap)
+    }
+
+    pub(super) fn over(mut line: Line, export: &str, bitmap: Option<&str>) -> Result<Self> {
+        let mut greeting = [0; 18];
         line.read_exact(&mut greeting)?;
         require(greeting.starts_with(GREETING))?;
         line.socket.write_all(&u32::from(STYLE).to_be_bytes())?;
@@ -132,8 +138,10 @@ impl Client {
         let (zeros_id, changes_id) = (id_of(&names[0])?, names.get(1).map(id_of).transpose()?);
         let facts = option(&mut line, OPT_GO, &[&export[..], &[0; 2]].concat())?;
         let mut size = facts.iter().find_map(|fact| fact.strip_prefix(&[0; 2])).ok_or_else(|| unexpected("QEMU"))?;
+        let len = number(&mut size, 8)?;
+        require(i64::try_from(len).is_ok())?;
         let (zeros, changes) = Default::default();
-        Ok(Self { line, len: number(&mut size, 8)?, zeros_id, changes_id, zeros, changes })
+        Ok(Self { line, len, zeros_id, changes_id, zeros, changes })
     }
 
     /// Sends a request, and gives each chunk of the `wanted` type to `take`, from its length on.
@@ -150,7 +158,7 @@ impl Client {
             [&REQUEST.to_be_bytes()[..], &flags.to_be_bytes(), &command.to_be_bytes(), &at, &at, &len.to_be_bytes()];
         line.socket.write_all(&request.concat())?;
         let mut failure = None;
-        loop {
+        for _ in 0..CHUNKS_MAX {
             require(number(line, 4)? == CHUNK)?;
             let (is_last, kind) = (number(line, 2)? & 1 == 1, number(line, 2)?);
             require(number(line, 8)? == range.start)?;
@@ -167,6 +175,7 @@ impl Client {
                 return failure.map_or(Ok(()), Err);
             }
         }
+        require(false)
     }
 
     fn status(&mut self, id: u64, at: u64) -> io::Result<Map> {
@@ -176,6 +185,8 @@ impl Client {
             let (bytes, mut end) = (counted(line)?, map.0);
             let mut rest = &bytes[..];
             let is_wanted = number(&mut rest, 4)? == id;
+            // A second list would not go on where the first one ends.
+            require(!is_wanted || map.1.is_empty())?;
             while is_wanted && !rest.is_empty() {
                 end += number(&mut rest, 4)?;
                 map.1.push((end, number(&mut rest, 4)?));

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
 use super::Result;
-use crate::sources::tool::{Patience, Tool, program, unexpected};
+use crate::sources::sandbox::Sandbox;
+use crate::sources::tool::{Patience, Tool, unexpected};
 use crate::zone::errors::WorkloadError;
 
-/// Runs `blkid`. It ends with 2 if it knows nothing, and with 8 if several signatures compete.
-const BLKID: &str = r#""$0" "$@" || case $? in 2 | 8) ;; *) exit 1 ;; esac"#;
+/// `blkid` ends with 2 if it knows nothing, and with 8 if several signatures compete.
+const NOTHING_KNOWN: &str = "2|8";
 /// Linux takes no more. Each costs a run of `blkid`.
-const PARTITIONS_MAX: usize = 256;
+pub(super) const PARTITIONS_MAX: usize = 256;
 /// The types of partitions that only hold others.
 const EXTENDED: [&str; 3] = ["0x5", "0xf", "0x85"];
 
@@ -50,27 +50,32 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn of(disk: &Path, len: u64, sector_len: Option<u32>, patience: &Patience) -> Result<Self> {
+    /// `sandbox` shows all of `disk`.
+    pub fn of(disk: &Path, sandbox: &Sandbox, len: u64, sector_len: Option<u32>, patience: &Patience) -> Result<Self> {
         let probe = |number, start: u64, size: u64| -> Result<(Partition, String)> {
-            let mut call = Command::new("/bin/sh");
-            call.args(["-c", BLKID]).arg(program("blkid")?.get_program()).args(["-p", "-o", "export"]);
-            call.args(["-O", &start.to_string(), "-S", &size.to_string()]).arg(disk);
+            let mut call = sandbox.call("blkid", NOTHING_KNOWN)?;
+            call.args(["-p", "-o", "export", "-O", &start.to_string(), "-S", &size.to_string()]).arg(sandbox.disk());
             let text = Tool::start("blkid", &mut call, patience)?.close_input().text()?;
             let facts: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
             let [content, uuid, table] =
                 ["TYPE", "UUID", "PTTYPE"].map(|key| facts.get(key).copied().unwrap_or("").to_owned());
             Ok((Partition { number, start, size, content, uuid }, table))
         };
-        let ((whole, table), mut partitions) = (probe(0, 0, len)?, Vec::new());
+        let (whole, mut table) = probe(0, 0, len)?;
+        let mut partitions = Vec::new();
         if !table.is_empty() {
             // A file has no sector size, but a GPT begins in the second sector.
             let mut magic = [0; 8];
             zoneward_sectors::fsx::read_full_at(&std::fs::File::open(disk)?, &mut magic, 4096)?;
-            let sector_len = sector_len.or((table == "PMBR" && magic == *br"EFI PART").then_some(4096));
-            let mut list = program("partx")?;
+            let has_large_sectors = table == "PMBR" && magic == *br"EFI PART";
+            let sector_len = sector_len.or(has_large_sectors.then_some(4096));
+            if has_large_sectors {
+                table = "gpt".into();
+            }
+            let mut list = sandbox.call("partx", "")?;
             list.args(["--noheadings", "--raw", "--output=NR,START,SECTORS,TYPE"]);
-            list.args(sector_len.map(|len| format!("--sector-size={len}"))).arg("-").arg(disk);
-            let lines = Tool::run(&mut list, patience)?.text()?;
+            list.args(sector_len.map(|len| format!("--sector-size={len}"))).arg("-").arg(sandbox.disk());
+            let lines = Tool::start("partx", &mut list, patience)?.close_input().text()?;
             if lines.lines().count() > PARTITIONS_MAX {
                 return Err(WorkloadError::Unfit(format!(
                     "the disk's table has more than {PARTITIONS_MAX} partitions"

@@ -73,14 +73,15 @@ fn accept(listener: &UnixListener, image: &Arc<StoredImage>, patience: Duration)
             open.push(Arc::downgrade(&client));
             let image = image.clone();
             // A client learns of each failure by the end of its connection.
-            let _ =
-                thread::Builder::new().spawn(move || greet(&client, &image).map(|()| serve(&client, &image, patience)));
+            let _ = thread::Builder::new().spawn(move || {
+                greet(&client, &export_of(&image), image.len).map(|()| serve(&client, &image, patience))
+            });
         }
     }
     open.iter().filter_map(Weak::upgrade).for_each(|client| _ = client.shutdown(Shutdown::Both));
 }
 
-fn greet(mut client: &UnixStream, image: &StoredImage) -> io::Result<()> {
+pub(super) fn greet(mut client: &UnixStream, export: &str, len: u64) -> io::Result<()> {
     client.write_all(&[&nbd::GREETING[..], &nbd::STYLE.to_be_bytes()].concat())?;
     number(&mut client, 4)?;
     for _ in 0..OPTIONS_MAX {
@@ -94,10 +95,10 @@ fn greet(mut client: &UnixStream, image: &StoredImage) -> io::Result<()> {
         };
         if option != nbd::OPT_GO {
             reply(REP_UNSUPPORTED, &[])?;
-        } else if counted(&mut &*data)? != export_of(image).as_bytes() {
+        } else if counted(&mut &*data)? != export.as_bytes() {
             reply(REP_UNKNOWN, &[])?;
         } else {
-            reply(nbd::REP_INFO, &[&[0; 2][..], &image.len.to_be_bytes(), &READ_ONLY.to_be_bytes()].concat())?;
+            reply(nbd::REP_INFO, &[&[0; 2][..], &len.to_be_bytes(), &READ_ONLY.to_be_bytes()].concat())?;
             let sizes = [1, 4096, READ_LEN_MAX].map(u32::to_be_bytes);
             reply(nbd::REP_INFO, &[&INFO_BLOCK_SIZE.to_be_bytes(), sizes.as_flattened()].concat())?;
             return reply(nbd::REP_ACK, &[]);
@@ -135,7 +136,7 @@ fn serve(client: &UnixStream, image: &StoredImage, patience: Duration) {
 }
 
 /// The cookie, offset and length of a read. Any other request ends the connection.
-fn request(client: &mut &UnixStream) -> io::Result<[u64; 3]> {
+pub(super) fn request(client: &mut &UnixStream) -> io::Result<[u64; 3]> {
     require(number(client, 4)? == u64::from(nbd::REQUEST) && number(client, 4)? as u16 == nbd::CMD_READ)?;
     Ok([number(client, 8)?, number(client, 8)?, number(client, 4)?])
 }

@@ -12,6 +12,7 @@ use super::{Access, Result};
 use crate::sources::image::started::Started;
 use crate::sources::image::stored::StoredImages;
 use crate::sources::image::window::qcow2;
+use crate::sources::sandbox::unused_id;
 use crate::sources::tool::{ANSWER_LEN_MAX, Patience, Tool, program};
 use crate::zone::errors::WorkloadError;
 
@@ -36,12 +37,8 @@ pub(crate) fn run(copy: &mut Started, machine: &Machine, reboot: Reboot, patienc
     let (top, has_kvm) = (copy.folder.display(), machine.arch == std::env::consts::ARCH && has_kvm());
     let listening = |name: &str| format!("path={top}/{name},server=on,wait=off");
     qemu.args(["-nodefaults", "-no-user-config", "-nic", "none", "-display", "none", "-machine", board, "-cpu", "max"]);
-    qemu.args([
-        "-sandbox",
-        "on,obsolete=deny,elevateprivileges=deny,spawn=deny",
-        "-accel",
-        if has_kvm { "kvm" } else { "tcg" },
-    ]);
+    qemu.args(["-accel", if has_kvm { "kvm" } else { "tcg" }]);
+    confine(&mut qemu, patience)?;
     qemu.args(["-m", &(machine.memory >> 20).to_string(), "-smp", &machine.cpus.max(1).to_string()]);
     qemu.args(["-chardev", &format!("socket,id=qmp,{}", listening("qmp.sock")), "-mon", "qmp,mode=control"]);
     let serial = format!("socket,id=serial,logfile={top}/console.log,{}", listening("console.sock"));
@@ -63,6 +60,22 @@ pub(crate) fn run(copy: &mut Started, machine: &Machine, reboot: Reboot, patienc
     let qemu = started.map_err(|e| if let WorkloadError::Failed(why) = e { WorkloadError::Missing(why) } else { e })?;
     Monitor::open(&access, patience)?.map(|mut monitor| monitor.call("cont", json!({}))).transpose()?;
     Ok([qemu].into_iter().chain(tpm).collect())
+}
+
+/// Root's QEMU opens its files, and then becomes a user that nobody else is. It needs the calls that change users for that.
+fn confine(qemu: &mut Command, patience: &Patience) -> Result<()> {
+    let Some(id) = unused_id() else {
+        qemu.args(["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny"]);
+        return Ok(());
+    };
+    let help = Tool::run(Command::new(qemu.get_program()).arg("-help"), patience)?.text()?;
+    // QEMU 9.1 has renamed the option.
+    match help.lines().any(|line| line.starts_with("-run-with") && line.contains("user=")) {
+        true => qemu.args(["-run-with", &format!("user={id}:{id}")]),
+        false => qemu.args(["-runas", &format!("{id}:{id}")]),
+    };
+    qemu.args(["-sandbox", "on,obsolete=deny,spawn=deny"]);
+    Ok(())
 }
 
 pub(super) const EMULATED: &str = "this device has no KVM, so the machine is emulated, and slow";

@@ -1,6 +1,6 @@
 //! The rules for making a source continuous.
 
-use zoneward_actors::sources::{self, Admitted, allowed};
+use zoneward_actors::sources::{self, Here, allowed};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
@@ -45,7 +45,7 @@ pub(super) fn switch_on(cx: &Context, before: Option<&Source>, source: &Source) 
     let is_known = before.is_some_and(|old| old.reading.access().eq(source.reading.access()));
     let can_try = is_known && source.is_database() && source.is_on(cx.me()) && source.reading.before.is_none();
     if can_try && allowed::has_workload(cx.home(), source, allowed::Use::Read)? {
-        let found = sources::probe(cx.home(), &Admitted::as_typed(source), &cx.stop())
+        let found = sources::probe(Here { home: cx.home(), state: &cx.state(), node: cx.me() }, source, &cx.stop())
             .map_err(|e| super::workload::unusable(e).in_field("/continuous"))?;
         notes.extend(found.iter().map(|warning| Note::Workload(format!("{}: {warning}", show_path(&source.path)))));
     }

@@ -1,7 +1,7 @@
 //! The rules for the name and the settings of a workload, and this device's consent to it.
 
 use zoneward_actors::sources::database::address::Login;
-use zoneward_actors::sources::{self, Admitted, allowed};
+use zoneward_actors::sources::{self, Here, allowed};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
@@ -113,9 +113,14 @@ pub(super) fn admit(
     let is_new = before.is_none() || typed.from.is_some() || typed.password_file.is_some() || typed.command.is_some();
     // The command before a backup may be what starts the server.
     let can_try = is_new && source.is_on(cx.me()) && source.reading.before.is_none();
-    let probe = || sources::probe(cx.home(), &Admitted::as_typed(source), &cx.stop());
-    let tried = can_try.then(probe).transpose().map_err(unusable)?;
+    let was_allowed = is_allowed(source)?;
     allowed::allow_typed_workload(cx.home(), cx.me(), source)?;
+    let probe = || sources::probe(Here { home: cx.home(), state: &state, node: cx.me() }, source, &cx.stop());
+    let tried = can_try.then(probe).transpose();
+    if tried.is_err() && !was_allowed {
+        allowed::disallow_workload(cx.home(), source)?;
+    }
+    let tried = tried.map_err(unusable)?;
     Ok(tried.into_iter().flatten().map(|warning| format!("{}: {warning}", show_path(&source.path))).collect())
 }
 

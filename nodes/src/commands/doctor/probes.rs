@@ -87,8 +87,10 @@ fn source(zone: &Zone, s: &Source) -> Option<Probe> {
     if s.workload().is_some() && s.is_on(me) && !is_prepared && !is_held {
         let admitted = sources::admit(Here::of(zone), s);
         let home = zone.home.dir().to_owned();
+        let state = zone.shared_state();
         return Some(Probe::start(silent, move || {
-            let why = chain(&admitted.and_then(|source| sources::probe(&home, &source, &Default::default())).err()?);
+            let here = Here { home: &home, state: &state, node: me };
+            let why = chain(&admitted.and_then(|source| sources::probe(here, &source, &Default::default())).err()?);
             Some(about(Kind::SourceUnopened { path, why }))
         }));
     }

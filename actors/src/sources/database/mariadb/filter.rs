@@ -64,6 +64,9 @@ fn without_places(line: &[u8]) -> Vec<u8> {
     let mut kept: Vec<&[u8]> = Vec::new();
     for token in tokens(line) {
         kept.push(token);
+        if is_blank(token) {
+            continue;
+        }
         let last = kept.iter().copied().enumerate().rev().filter(|(_, token)| !is_blank(token));
         let (places, words): (Vec<usize>, Vec<&[u8]>) = last.take(4).unzip();
         let count = match words[..] {

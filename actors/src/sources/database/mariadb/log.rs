@@ -64,7 +64,7 @@ const QUERY_LEN_MAX: usize = 1 << 20;
 /// Functions whose results the log does not have, if it has the statement in place of the rows.
 const UNSTEADY: [&str; 8] = ["uuid", "uuid_v4", "uuid_v7", "uuid_short", "sys_guid", "sysdate", "rand", "random_bytes"];
 
-enum Event<'a> {
+pub(super) enum Event<'a> {
     /// The start of a transaction, with its second and its flags.
     Begin(u64, u8),
     Statement(&'a [u8]),
@@ -77,7 +77,7 @@ fn statement_in(body: &[u8]) -> Option<&[u8]> {
 }
 
 /// Whether a statement may give other rows when it runs again. Even `ROW` logs an `alter table` that fills a column so.
-fn is_unsteady(_: &Position, event: Event<'_>) -> bool {
+pub(super) fn is_unsteady(_: &Position, event: Event<'_>) -> bool {
     let Event::Statement(text) = event else { return false };
     let words = Vec::from_iter(tokens(text).into_iter().filter(|token| !is_blank(token)));
     let is_among = |word: &[u8], all: &[&str]| all.iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes()));
@@ -87,7 +87,7 @@ fn is_unsteady(_: &Position, event: Event<'_>) -> bool {
 }
 
 /// The first event in a stretch of a file that fits a test.
-fn find(
+pub(super) fn find(
     path: &Path,
     start: &Position,
     end: u64,
@@ -128,7 +128,7 @@ fn has_event(shelf: &Shelf, stretch: Range<&Position>, fits: impl Fn(&Position, 
 }
 
 /// The position that the first lines of a dump name.
-fn start_of(dump: impl Read) -> Result<Position> {
+pub(super) fn start_of(dump: impl Read) -> Result<Position> {
     let parse = |line: &[u8]| {
         let named = str::from_utf8(line).ok()?.strip_prefix(r"-- CHANGE MASTER TO MASTER_LOG_FILE='")?;
         let (file, offset) = named.strip_suffix(';')?.split_once(r"', MASTER_LOG_POS=")?;

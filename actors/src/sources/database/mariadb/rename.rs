@@ -52,6 +52,9 @@ impl Rename<'_> {
                     is_program = delimiter != b";\n";
                 }
                 held.append(&mut piece);
+                if held.len() as u64 > ANSWER_LEN_MAX {
+                    return Err(unexpected("mariadb-dump").into());
+                }
                 if is_program {
                     return Ok(Some(Vec::new()));
                 }
@@ -94,13 +97,18 @@ impl Rename<'_> {
     }
 }
 
-/// The length of the comment that a text begins with. Those with `!` hold statements.
+/// Whether a text begins with a comment that the server runs.
+fn holds_statements(text: &[u8]) -> bool {
+    text.starts_with(b"/*!") || text.starts_with(b"/*M!")
+}
+
+/// The length of the comment that a text begins with.
 fn comment_len(text: &[u8]) -> Option<usize> {
     let line_len = || text.iter().take_while(|b| **b != b'\n').count();
     match text {
         [b'#', ..] => Some(line_len()),
         [b'-', b'-', next, ..] if next.is_ascii_whitespace() => Some(line_len().max(3)),
-        [b'/', b'*', b'!', ..] | [b'/', b'*', b'M', b'!', ..] => None,
+        _ if holds_statements(text) => None,
         [b'/', b'*', rest @ ..] => rest.windows(2).position(|pair| pair == b"*/").map(|at| at + 4),
         _ => None,
     }
@@ -114,13 +122,21 @@ pub(super) fn is_blank(token: &[u8]) -> bool {
 pub(super) fn tokens(mut line: &[u8]) -> Vec<&[u8]> {
     let is_of_word = |b: &&u8| b.is_ascii_alphanumeric() || !b.is_ascii() || b"_$".contains(b);
     let mut all = Vec::new();
+    // The marks that have found no end. None is searched for again.
+    let mut unclosed = Vec::new();
     while let [first, ..] = line {
-        let mut len = comment_len(line).unwrap_or_else(|| line.iter().take_while(is_of_word).count().max(1));
-        while b"`'\"".contains(first) {
+        let is_hopeless = unclosed.contains(first);
+        let comment = if is_hopeless { None } else { comment_len(line) };
+        if comment.is_none() && !is_hopeless && line.starts_with(b"/*") && !holds_statements(line) {
+            unclosed.push(*first);
+        }
+        let mut len = comment.unwrap_or_else(|| line.iter().take_while(is_of_word).count().max(1));
+        while b"`'\"".contains(first) && !is_hopeless {
             match &line[len..] {
                 [a, b, ..] if (a == first && b == first) || (*a == b'\\' && *first != b'`') => len += 2,
                 [a, ..] if a != first => len += 1,
                 rest => {
+                    unclosed.extend(rest.is_empty().then_some(*first));
                     len = if rest.is_empty() { 1 } else { len + 1 };
                     break;
                 }

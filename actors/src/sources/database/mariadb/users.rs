@@ -29,7 +29,7 @@ fn grants_role(line: &str, role: &[String; 2]) -> bool {
 }
 
 /// The lines of a script, or of an answer. A line break in a quoted name ends no line: the rest would run as a statement.
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     std::iter::from_fn(move || {
         let is_comment = rest.starts_with("-- ");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use super::{Result, Tables, unexpected};
+use crate::sources::tool::ANSWER_LEN_MAX;
 
 const MAGIC: [u8; 4] = 0x8199_e26d_u32.to_le_bytes();
 /// Ends the prelude, and each later block.
@@ -12,7 +13,7 @@ const DOCUMENT_LEN_MAX: usize = 17 << 20;
 pub(super) const OF_THE_SYSTEM: [&str; 4] = ["", "admin", "config", "local"];
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Prelude {
+pub(in crate::sources::database) struct Prelude {
     pub version: String,
     pub tool: String,
     pub collections: Tables,
@@ -25,7 +26,8 @@ impl Prelude {
         if word != MAGIC {
             return Err(unexpected("mongodump"));
         }
-        loop {
+        let mut kept_len = 0;
+        while kept_len <= ANSWER_LEN_MAX {
             archive.read_exact(&mut word)?;
             let len = match u32::from_le_bytes(word) as usize {
                 _ if word == END => return Ok(prelude),
@@ -35,7 +37,11 @@ impl Prelude {
             let mut document = vec![0; len - 4];
             archive.read_exact(&mut document)?;
             let mut fields = texts(&document).ok_or_else(|| unexpected("mongodump"))?;
-            let mut field = |name: &str| fields.remove(name.as_bytes()).unwrap_or_default();
+            let mut field = |name: &str| {
+                let text = fields.remove(name.as_bytes()).unwrap_or_default();
+                kept_len += 1 + text.len() as u64;
+                text
+            };
             prelude.version += &field("server_version");
             prelude.tool += &field("tool_version");
             let (database, name) = (field("db"), field("collection"));
@@ -47,6 +53,7 @@ impl Prelude {
                     .extend(Some(name).filter(|name| !name.starts_with("system.")));
             }
         }
+        Err(unexpected("mongodump"))
     }
 }
 

@@ -199,7 +199,12 @@ impl Log for Postgres {
         let settings = format!("{settings}{origins}={ORIGINS_MAX}\n");
         let label = site.call("cat").through(OWN_SETTINGS, data).feed(settings.as_bytes())?;
         replay.write_log(site, &dir, file_len)?;
-        let last = Wal::open(dir.into(), file_len, number("page")?, &label, replay)?.last_wanted(site)?;
+        let mut write = |at: &Position, bytes: &[u8]| {
+            let place = [format!("of={dir}/{}", at.file.as_str()), format!("seek={}", at.offset)];
+            site.call("dd").args(["bs=1", "conv=notrunc"]).args(place).feed(bytes).map(drop)
+        };
+        let wal = Wal::open((&dir).into(), file_len, number("page")?, &label, &replay.whole, &replay.stop)?;
+        let last = wal.last_wanted(&site.patience, &mut write)?;
         // The server fails unless it reaches this record. Alone, it is ready when it ends, and names a failure's cause.
         let libraries = about.facts.get("libraries").map(|names| format!("--shared_preload_libraries={names}"));
         let target = format!("--recovery_target_lsn={}", lsn_text(last));

@@ -13,9 +13,8 @@ use crc_fast::{CrcAlgorithm, checksum};
 use crate::sources::database::Result;
 use crate::sources::database::history::layout::hole;
 use crate::sources::database::history::mark::{FileName, Position};
-use crate::sources::database::history::replay::Replay;
-use crate::sources::database::site::Site;
-use crate::sources::tool::unexpected;
+use crate::sources::database::history::replay::Stop;
+use crate::sources::tool::{Patience, unexpected};
 use crate::zone::errors::WorkloadError;
 
 /// Bytes of the head of a file's first page, of another page, and of a record.
@@ -56,7 +55,9 @@ pub(super) fn lsn_text(lsn: u64) -> String {
 
 fn start_in(label: &str) -> Option<u64> {
     let (high, low) = label.strip_prefix(r"START WAL LOCATION: ")?.split(' ').next()?.split_once('/')?;
-    Some(u64::from_str_radix(high, 16).ok()? << 32 | u64::from_str_radix(low, 16).ok()?)
+    let lsn = u64::from_str_radix(high, 16).ok()? << 32 | u64::from_str_radix(low, 16).ok()?;
+    // The walk adds to it.
+    i64::try_from(lsn).is_ok().then_some(lsn)
 }
 
 fn bytes<const N: usize>(all: &[u8], at: usize) -> Option<[u8; N]> {
@@ -87,9 +88,15 @@ fn data_at(record: &[u8]) -> Option<usize> {
     }
 }
 
-pub(super) struct Wal<'a> {
+/// Writes bytes over those of the log, from a position on.
+pub(super) type Overwrite<'a> = &'a mut dyn FnMut(&Position, &[u8]) -> Result<()>;
+
+pub(super) struct Wal {
     dir: PathBuf,
-    replay: &'a Replay<'a>,
+    /// The base's end. Its file names the timeline.
+    base_end: Position,
+    /// The wanted time by the server's clock.
+    clock_ms: u64,
     file_len: u64,
     /// The open file and the page in memory, each with its start.
     file: Option<(u64, File)>,
@@ -103,17 +110,25 @@ pub(super) struct Wal<'a> {
     most: u64,
 }
 
-impl<'a> Wal<'a> {
+impl Wal {
     /// Begins at the record that a base's label names.
-    pub fn open(dir: PathBuf, file_len: u64, page_len: u64, label: &str, replay: &'a Replay<'a>) -> Result<Self> {
+    pub fn open(
+        dir: PathBuf,
+        file_len: u64,
+        page_len: u64,
+        label: &str,
+        base_end: &Position,
+        stop: &Stop,
+    ) -> Result<Self> {
         let is_sound = page_len.is_power_of_two() && (1 << 10..=64 << 10).contains(&page_len) && file_len >= page_len;
-        let bounds = [&replay.whole, &replay.stop.least, &replay.stop.most].map(|at| lsn(at, file_len));
+        let bounds = [base_end, &stop.least, &stop.most].map(|at| lsn(at, file_len));
         let (true, Some(at), [Some(whole), Some(least), Some(most)]) = (is_sound, start_in(label), bounds) else {
             return Err(unexpected("pg_basebackup"));
         };
         Ok(Self {
             dir,
-            replay,
+            base_end: base_end.clone(),
+            clock_ms: stop.clock_ms,
             file_len,
             file: None,
             page: (None, vec![0; page_len as usize]),
@@ -126,8 +141,7 @@ impl<'a> Wal<'a> {
     }
 
     fn position(&self) -> Position {
-        position(self.replay.whole.file.as_str(), self.file_len, self.at + 1)
-            .unwrap_or_else(|| self.replay.whole.clone())
+        position(self.base_end.file.as_str(), self.file_len, self.at + 1).unwrap_or_else(|| self.base_end.clone())
     }
 
     fn broken(&self) -> WorkloadError {
@@ -187,7 +201,7 @@ impl<'a> Wal<'a> {
 
     /// Empties the path in the last record, which makes a tablespace. The server then makes that inside its data folder.
     /// The path is the live server's, and a replay would write and delete there.
-    fn keep_inside(&self, record: &mut [u8], site: &Site) -> Result<()> {
+    fn keep_inside(&self, record: &mut [u8], write: Overwrite<'_>) -> Result<()> {
         let is_whole = bytes(record, CHECKSUM_AT) == Some(checksum_of(record));
         // The path follows the tablespace's number.
         let path_at = data_at(record).map(|at| at + 4).filter(|at| is_whole && *at < record.len());
@@ -196,19 +210,16 @@ impl<'a> Wal<'a> {
         record[CHECKSUM_AT..RECORD_HEAD_LEN].copy_from_slice(&sum);
         let mut done = 0;
         for (start, len) in &self.stretches {
-            let at =
-                position(self.replay.whole.file.as_str(), self.file_len, start + 1).ok_or_else(|| self.broken())?;
-            let place = [format!("of={}/{}", self.dir.display(), at.file.as_str()), format!("seek={}", at.offset - 1)];
-            site.call("dd").args(["bs=1", "conv=notrunc"]).args(place).feed(&record[done..done + len])?;
+            let at = position(self.base_end.file.as_str(), self.file_len, start + 1).ok_or_else(|| self.broken())?;
+            write(&at.file.at(at.offset - 1), &record[done..done + len])?;
             done += len;
         }
         Ok(())
     }
 
     /// The start of the last wanted commit, or else of the base's last record. Tablespaces on the way are made harmless.
-    pub fn last_wanted(mut self, site: &Site) -> Result<u64> {
-        let until_us =
-            i64::try_from(self.replay.stop.clock_ms).map_or(i64::MAX, |ms| (ms - EPOCH_MS).saturating_mul(1000));
+    pub fn last_wanted(mut self, patience: &Patience, write: Overwrite<'_>) -> Result<u64> {
+        let until_us = i64::try_from(self.clock_ms).map_or(i64::MAX, |ms| (ms - EPOCH_MS).saturating_mul(1000));
         let (mut head, mut last, since) = (Vec::new(), None, Instant::now());
         while let Some(start) = self.next(&mut head)? {
             let (kind, manager) = (head[16] & 0xf0, head[17]);
@@ -217,12 +228,12 @@ impl<'a> Wal<'a> {
                 break;
             }
             if is_commit || self.at <= self.whole {
-                site.patience.check("postgres", since)?;
+                patience.check("postgres", since)?;
                 last = Some(start);
             }
             match (manager, kind) {
                 (XLOG, SWITCH) => self.at = self.at.next_multiple_of(self.file_len),
-                (TABLESPACE, CREATE) => self.keep_inside(&mut head, site)?,
+                (TABLESPACE, CREATE) => self.keep_inside(&mut head, write)?,
                 _ => {}
             }
         }

@@ -3,12 +3,11 @@
 //! Both lists must add up to the superblock's sums, so a part of a tree that was not printed frees nothing.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::ops::Range;
-use std::path::Path;
 
-use super::{Result, Take, field, require_clean};
-use crate::sources::tool::{Patience, Tool, program, unexpected};
+use super::{Result, Take, field, lines, require_clean};
+use crate::sources::sandbox::Sandbox;
+use crate::sources::tool::{Patience, unexpected};
 use crate::zone::errors::WorkloadError;
 
 /// The superblock and its spares. They are no extents.
@@ -24,6 +23,8 @@ const DEVICE_LEN: u64 = 0xd1;
 const STRIPES_LEN: u64 = 0xd9;
 /// The features that leave an extent where its chunk says.
 const KNOWN_FEATURES: u64 = 0x1_0fff;
+/// Most have 1 GiB.
+const CHUNKS_MAX: usize = 1 << 20;
 
 struct Chunk {
     addresses: Range<u64>,
@@ -31,8 +32,9 @@ struct Chunk {
     stripes: Vec<u64>,
 }
 
-pub(super) fn find(path: &Path, file: &File, patience: &Patience, take: Take<'_>) -> Result<()> {
-    let number = |at: u64| field(file, SUPERBLOCKS[0] + at, if at == NODE_LEN { 4 } else { 8 });
+/// The file system begins at `offset` of `disk`. `sandbox` shows it alone.
+pub(super) fn find(sandbox: &Sandbox, disk: &File, offset: u64, patience: &Patience, take: Take<'_>) -> Result<()> {
+    let number = |at: u64| field(disk, offset + SUPERBLOCKS[0] + at, if at == NODE_LEN { 4 } else { 8 });
     if number(DEVICES)? != 1 || number(FEATURES)? & !KNOWN_FEATURES != 0 {
         return Err(WorkloadError::Failed("its file system spans several disks, or has unknown features".into()));
     }
@@ -44,7 +46,7 @@ pub(super) fn find(path: &Path, file: &File, patience: &Patience, take: Take<'_>
         }
         take(start..end);
     };
-    let chunks = chunks(path, patience)?;
+    let chunks = chunks(sandbox, patience)?;
     let mut stripes = Vec::from_iter(
         chunks.iter().flat_map(|c| c.stripes.iter().map(|at| (*at, c.addresses.end - c.addresses.start))),
     );
@@ -65,7 +67,7 @@ pub(super) fn find(path: &Path, file: &File, patience: &Patience, take: Take<'_>
         }
     };
     let (node_len, mut end, mut sum) = (number(NODE_LEN)?, 0, 0u64);
-    each_line(path, "extent", patience, |words| {
+    each_line(sandbox, "extent", patience, |words| {
         if let ["item", _, "key", at, kind @ ("EXTENT_ITEM" | "METADATA_ITEM"), len, ..] = *words {
             let at = at.parse::<u64>().ok().filter(|at| *at >= end)?;
             let len = if kind == "EXTENT_ITEM" { len.parse().ok()? } else { node_len };
@@ -78,9 +80,12 @@ pub(super) fn find(path: &Path, file: &File, patience: &Patience, take: Take<'_>
     require_clean(sum == number(EXTENTS_LEN)?)
 }
 
-fn chunks(path: &Path, patience: &Patience) -> Result<Vec<Chunk>> {
-    let (mut all, mut start) = (Vec::<Chunk>::new(), 0u64);
-    each_line(path, "chunk", patience, |words| {
+fn chunks(sandbox: &Sandbox, patience: &Patience) -> Result<Vec<Chunk>> {
+    let mut all = Vec::<Chunk>::new();
+    let mut start = 0u64;
+    each_line(sandbox, "chunk", patience, |words| {
+        // One disk has at most two copies of a chunk.
+        (all.len() <= CHUNKS_MAX && all.last().is_none_or(|last| last.stripes.len() <= 2)).then_some(())?;
         match *words {
             ["item", _, "key", _, "CHUNK_ITEM", at, ..] => start = at.parse().ok()?,
             ["length", len, ..] => {
@@ -95,10 +100,14 @@ fn chunks(path: &Path, patience: &Patience) -> Result<Vec<Chunk>> {
 }
 
 /// Gives `take` the words of each line of a tree.
-fn each_line(path: &Path, tree: &str, patience: &Patience, mut take: impl FnMut(&[&str]) -> Option<()>) -> Result<()> {
-    let mut dump = program("btrfs")?;
-    dump.args(["inspect-internal", "dump-tree", "--noscan", "--tree", tree]).arg(path);
-    BufReader::new(Tool::run(&mut dump, patience)?).lines().try_for_each(|line| {
+fn each_line(
+    sandbox: &Sandbox,
+    tree: &str,
+    patience: &Patience,
+    mut take: impl FnMut(&[&str]) -> Option<()>,
+) -> Result<()> {
+    let dump = sandbox.run("btrfs", &["inspect-internal", "dump-tree", "--noscan", "--tree", tree], patience)?;
+    lines(dump).try_for_each(|line| {
         take(&Vec::from_iter(line?.split([' ', '\t', '(', ')']).filter(|word| !word.is_empty())))
             .ok_or_else(|| unexpected("btrfs"))
     })

@@ -11,7 +11,7 @@ const FAT16_CLUSTERS_MIN: u64 = 4087;
 /// Entries that are read at once.
 const BATCH: u64 = 64 << 10;
 
-pub(super) fn find(disk: &File, partition: &Partition, take: Take<'_>) -> Result<()> {
+pub(in crate::sources::disk) fn find(disk: &File, partition: &Partition, take: Take<'_>) -> Result<()> {
     let boot = |at: u64, len| field(disk, partition.start + at, len);
     let short_or = |short, long| boot(short, 2).and_then(|n| if n == 0 { boot(long, 4) } else { Ok(n) });
     let (sector, tables, is_wide) = (boot(11, 2)?.max(1), boot(16, 1)?, boot(22, 2)? == 0);

@@ -1,26 +1,21 @@
 //! Reads ext2, ext3 and ext4 with `debugfs`. Requests name inodes only, so no name of the guest becomes a command.
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{Read, Write};
-use std::ops::Range;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::Command;
 
 use zoneward_sectors::entry::{Kind, Meta, Stamp};
-use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::pack::is_zero;
 
-use super::{FileSystem, Handle, Result, meta_of};
-use crate::sources::tool::{ANSWER_LEN_MAX, Patience, Tool, cause, program, unexpected};
+use super::dialogue::{Dialogue, Take, gathered};
+use super::{FileSystem, Handle, NAMES_MAX, Result, meta_of, too_many_names};
+use crate::sources::sandbox::Sandbox;
+use crate::sources::tool::{Patience, Tool, unexpected};
 use crate::zone::errors::WorkloadError;
 
-/// Each runs a program with the file `$0` as its descriptor 3. `e2fsck` ends with 1 if it has changed something.
-const WITH_FILE: &str = r#"exec "$@" /dev/fd/3 3<"$0""#;
-const REPAIRING: &str = r#""$@" /dev/fd/3 3<"$0" || [ $? = 1 ]"#;
-/// User ids that neither systemd nor `useradd` gives out. A container may have only the small ones.
-const UNUSED_IDS: Range<u32> = 0x7000_0000..0x7ffe_0000;
-const UNUSED_SMALL_IDS: Range<u32> = 60706..61184;
+/// `e2fsck` ends so if it has changed something.
+const HAS_REPAIRED: &str = "1";
 const ROOT: u64 = 2;
 /// The flag of an inode that fscrypt has encrypted.
 const ENCRYPTED: u32 = 0x800;
@@ -29,93 +24,40 @@ const NEEDS_RECOVERY: (u64, u8) = (1024 + 0x60, 4);
 const TYPES: [(&str, u32); 6] =
     [("regular", 0o10), ("directory", 0o04), ("symlink", 0o12), ("FIFO", 0o01), ("character", 0o02), ("block", 0o06)];
 
-pub struct Ext {
-    debugfs: Tool,
-    /// A comment that no file holds. Its echo ends each answer.
-    mark: String,
-}
-
-/// A user id that no account and no other program has. Any process could read the descriptors of one with the same id.
-fn unshared_id(uid_map: &str) -> u32 {
-    let is_mapped = |ids: &Range<u32>, line: &str| {
-        let numbers = Vec::from_iter(line.split_whitespace().flat_map(str::parse::<u64>));
-        matches!(numbers[..], [first, _, count] if first <= u64::from(ids.start) && first + count >= u64::from(ids.end))
-    };
-    let has_all = uid_map.is_empty() || uid_map.lines().any(|line| is_mapped(&UNUSED_IDS, line));
-    let ids = if has_all { UNUSED_IDS } else { UNUSED_SMALL_IDS };
-    let mut random = [0; 4];
-    zoneward_sectors::crypto::fill_random(&mut random);
-    ids.start + u32::from_le_bytes(random) % (ids.end - ids.start)
-}
-
-/// A guest chooses each byte that these programs parse, so they never run as root.
-fn start(script: &str, name: &str, args: &[&str], file: &Path, patience: &Patience) -> Result<Tool> {
-    let mut call = Command::new("/bin/sh");
-    call.args(["-c", script]).arg(file).env("LC_ALL", "C").env("DEBUGFS_PAGER", "__none__");
-    if rustix::process::geteuid().is_root() {
-        // The file's folder keeps all others out.
-        std::fs::set_permissions(file, Permissions::from_mode(0o666)).map_err(WorkloadError::at(file))?;
-        let id = unshared_id(&std::fs::read_to_string("/proc/self/uid_map").unwrap_or_default());
-        call.arg(program("setpriv")?.get_program()).args([format!("--reuid={id}"), format!("--regid={id}")]);
-        call.args(["--clear-groups", "--no-new-privs"]);
-    }
-    Tool::start(name, call.arg(program(name)?.get_program()).args(args), patience)
-}
+pub struct Ext(Dialogue);
 
 impl Ext {
     pub fn open(file: &Path, patience: &Patience) -> Result<Self> {
+        let sandbox = Sandbox::of_window(file)?;
         let mut flags = [0];
         File::open(file)?.read_exact_at(&mut flags, NEEDS_RECOVERY.0)?;
         if flags[0] & NEEDS_RECOVERY.1 != 0 {
-            start(REPAIRING, "e2fsck", &["-y", "-E", "journal_only"], file, patience)?.close_input().text()?;
+            let mut repair = sandbox.call("e2fsck", HAS_REPAIRED)?;
+            repair.args(["-y", "-E", "journal_only"]).arg(sandbox.disk());
+            Tool::start("e2fsck", &mut repair, patience)?.close_input().text()?;
         }
+        let mut call = sandbox.call("debugfs", "")?;
         // With -c it does not read the bitmaps of the whole disk first.
-        let debugfs = start(WITH_FILE, "debugfs", &["-c", "-f", "-"], file, patience)?;
-        let mut ext = Self { debugfs, mark: format!("#{}\n", SourceId::random()) };
-        // This passes the program's greeting. If the file system did not open, each request says so.
-        ext.debugfs.send(&ext.mark)?;
-        ext.receive(&mut |_| Ok(())).map(|_| ext)
+        call.args(["-c", "-f", "-"]).arg(sandbox.disk()).env("DEBUGFS_PAGER", "__none__");
+        let mut debugfs = Dialogue::new("debugfs", Tool::start("debugfs", &mut call, patience)?);
+        // The mark is a comment. This passes the greeting. If the file system did not open, each request says so.
+        debugfs.tool.send(&debugfs.mark)?;
+        debugfs.receive(&mut |_| Ok(())).map(|_| Self(debugfs))
     }
 
-    /// Gives all output before the mark to `take`, and returns the complaints.
-    fn receive(&mut self, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<String> {
-        let (mut buf, mut held) = (vec![0; 256 << 10], 0);
-        while buf[..held] != *self.mark.as_bytes() {
-            let len = held
-                + Some(self.debugfs.read(&mut buf[held..])?)
-                    .filter(|len| *len > 0)
-                    .ok_or_else(|| unexpected("debugfs"))?;
-            held = len.min(self.mark.len());
-            take(&buf[..len - held])?;
-            buf.copy_within(len - held..len, 0);
-        }
-        Ok(self.debugfs.take_errors()?)
-    }
-
-    fn ask(&mut self, verb: &str, of: &Handle, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    fn ask(&mut self, verb: &str, of: &Handle, take: Take<'_>) -> Result<()> {
         let request = format!("{verb} <{}>\n", of.inode.max(ROOT));
-        self.debugfs.send(&(request.clone() + &self.mark))?;
+        self.0.tool.send(request.clone() + &self.0.mark)?;
         let mut echo = vec![0; r"debugfs: ".len() + request.len()];
-        self.debugfs.read_exact(&mut echo)?;
+        self.0.tool.read_exact(&mut echo)?;
         if !echo.ends_with(request.as_bytes()) {
             return Err(unexpected("debugfs"));
         }
-        match cause(&self.receive(take)?) {
-            "" => Ok(()),
-            why => Err(WorkloadError::Failed(format!(
-                "the file system in the image is damaged: {}",
-                why.trim().escape_debug()
-            ))),
-        }
+        self.0.receive_whole(take)
     }
 
     fn answer(&mut self, verb: &str, of: &Handle) -> Result<Vec<u8>> {
-        let mut all = Vec::new();
-        self.ask(verb, of, &mut |some| {
-            all.extend_from_slice(some);
-            if all.len() as u64 > ANSWER_LEN_MAX { Err(unexpected("debugfs")) } else { Ok(()) }
-        })?;
-        Ok(all)
+        gathered("debugfs", |take| self.ask(verb, of, take))
     }
 }
 
@@ -123,6 +65,9 @@ impl FileSystem for Ext {
     fn names(&mut self, dir: &Handle) -> Result<Vec<(Vec<u8>, Handle)>> {
         // Each entry is /inode/mode/uid/gid/name/size/ and a line end. A name has no slash.
         let answer = self.answer(r"ls -p", dir)?;
+        if answer.iter().filter(|b| **b == b'/').count() > 7 * NAMES_MAX {
+            return Err(too_many_names());
+        }
         let fields: Vec<&[u8]> = answer.split(|b| *b == b'/').skip(1).collect();
         let entry = |fields: &[&[u8]]| {
             let [inode, _, _, _, name, _, [b'\n', ..]] = *fields else { return None };
@@ -186,15 +131,4 @@ fn parse_stat(text: &str, inode: u64) -> Option<(Option<Meta>, u64)> {
     let mtime =
         Stamp { secs: i64::from(low as i32) + (i64::from(extra & 3) << 32), nanos: (extra >> 2).min(999_999_999) };
     Some((meta_of(mode, (id("User:")?, id("Group:")?), size, mtime, inode), size))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_id_of_a_parser_is_one_that_the_system_has_and_does_not_use() {
-        assert!(UNUSED_IDS.contains(&unshared_id("         0          0 4294967295\n")));
-        assert!(UNUSED_SMALL_IDS.contains(&unshared_id("0 1000 1\n1 100000 65536\n")));
-    }
 }

@@ -28,7 +28,7 @@ pub(super) fn list(zone: &Zone, _: &History, q: Folder) -> Result<FilesView, Zon
         let (mut items, mut last) = (Vec::new(), None);
         for (name, child) in rest.by_ref().take(q.limit) {
             last = Some(show_path(&name));
-            items.extend(inside.describe(child)?.map(|found| view(name, found)));
+            items.extend(inside.listed(child)?.map(|found| view(name, found)));
         }
         Ok(FilesView {
             this: Some(view(q.at.clone(), this)),

@@ -1,4 +1,4 @@
-//! Reads a file system that a program shows as a folder: `ntfs-3g`, or libguestfs with a small machine of its own.
+//! Reads a file system that libguestfs shows as a folder. A small machine of its own parses the guest's bytes.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -11,12 +11,13 @@ use rustix::fs::{Mode, OFlags, ResolveFlags};
 use zoneward_sectors::entry::{Meta, Stamp};
 use zoneward_sectors::kernel::open_resolving;
 
-use super::{FileSystem, Handle, Result, meta_of};
+use super::{FileSystem, Handle, NAMES_MAX, Result, meta_of, too_many_names};
+use crate::sources::image::partitions::PARTITIONS_MAX;
 use crate::sources::image::window::Window;
-use crate::sources::tool::{Patience, Tool, program, which};
+use crate::sources::tool::{Patience, Tool, program};
 use crate::zone::errors::WorkloadError;
 
-pub struct Mounted(Window);
+pub struct Guestfs(Window);
 
 fn libguestfs(name: &str, file: &Path) -> Result<Command> {
     let mut call = program(name)?;
@@ -30,48 +31,48 @@ fn libguestfs(name: &str, file: &Path) -> Result<Command> {
 /// The devices of the volumes in a physical volume of LVM.
 pub fn logical_volumes(file: &Path, patience: &Patience) -> Result<Vec<String>> {
     let all = Tool::run(libguestfs("guestfish", file)?.args(["run", ":", "lvs"]), patience)?.text()?;
+    // Each costs a start of that machine.
+    if all.lines().count() > PARTITIONS_MAX {
+        return Err(WorkloadError::Unfit(format!("the partition has more than {PARTITIONS_MAX} logical volumes")));
+    }
     Ok(all.lines().map(str::to_owned).collect())
 }
 
-impl Mounted {
-    pub fn open(file: &Path, content: &str, volume: Option<&str>, patience: &Patience) -> Result<Self> {
-        let is_ntfs = content == "ntfs" && which("ntfs-3g").is_some() && rustix::process::geteuid().is_root();
-        let mut server = if is_ntfs { program("ntfs-3g") } else { libguestfs("guestmount", file) }?;
-        match is_ntfs {
-            true => server.args(["-o", "ro,no_detach,dmask=022,fmask=133"]).arg(file),
-            // Inside libguestfs, the file is the first disk.
-            false => server.args(["--no-fork", "--mount", volume.unwrap_or("/dev/sda")]),
-        };
+impl Guestfs {
+    pub fn open(file: &Path, volume: Option<&str>, patience: &Patience) -> Result<Self> {
+        let mut server = libguestfs("guestmount", file)?;
+        // Inside libguestfs, the file is the first disk.
+        server.args(["--no-fork", "--mount", volume.unwrap_or("/dev/sda")]);
         let folder = file.with_extension("files");
         std::fs::create_dir(&folder)?;
         Window::mount(server.arg(&folder), folder.clone(), patience).map(Self)
     }
 }
 
-impl Drop for Mounted {
+impl Drop for Guestfs {
     fn drop(&mut self) {
         crate::log::dropped("end a program", self.0.close());
     }
 }
 
-impl FileSystem for Mounted {
+impl FileSystem for Guestfs {
     fn names(&mut self, dir: &Handle) -> Result<Vec<(Vec<u8>, Handle)>> {
         let child = |entry: std::fs::DirEntry| {
             (entry.file_name().into_vec(), Handle { inode: 0, path: dir.path.join(entry.file_name()) })
         };
-        Ok(self.0.path.join(&dir.path).read_dir()?.map(|entry| entry.map(child)).collect::<io::Result<_>>()?)
+        let entries = self.0.path.join(&dir.path).read_dir()?.take(NAMES_MAX + 1);
+        let all: Vec<_> = entries.map(|entry| entry.map(child)).collect::<io::Result<_>>()?;
+        if all.len() > NAMES_MAX { Err(too_many_names()) } else { Ok(all) }
     }
 
     fn describe(&mut self, entry: &Handle) -> Result<Option<(Meta, Vec<u8>)>> {
         let path = self.0.path.join(&entry.path);
         let m = path.symlink_metadata()?;
         let link = m.is_symlink().then(|| path.read_link()).transpose()?.unwrap_or_default();
-        // `ntfs-3g` shows a link with this text for a file that Windows has compacted or deduplicated, or keeps in a cloud.
+        // Its `ntfs-3g` shows a link with this text for a file that Windows has compacted or deduplicated, or keeps in a cloud.
         if link.as_os_str().as_encoded_bytes().starts_with(b"unsupported reparse ") {
             return Err(WorkloadError::Unfit("only Windows can read it: zoneward start serves the disk".into()));
         }
-        // The junctions of NTFS come with the folder of the mount in front.
-        let link = link.strip_prefix(&self.0.path).map_or(link.clone(), |inside| Path::new("/").join(inside));
         let mtime = Stamp { secs: m.mtime(), nanos: m.mtime_nsec() as u32 };
         Ok(meta_of(m.mode(), (m.uid(), m.gid()), m.len(), mtime, m.ino())
             .map(|meta| (meta, link.into_os_string().into_vec())))
