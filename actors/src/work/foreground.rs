@@ -211,12 +211,11 @@ pub(super) fn settle_with(
                 }
                 Ok(false) => given_up.extend(batch),
                 // No copy can be read: no fault of the target that was to get one more.
-                Err(e)
-                    if e.is_unreadable()
-                        && let Work::Copy { sector, .. } = w =>
-                {
+                Err(e) if e.is_unreadable() && matches!(w, Work::Copy { .. }) => {
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
-                    room.unreadable(sector);
+                    if let Work::Copy { sector, .. } = w {
+                        room.unreadable(sector);
+                    }
                     did = true;
                     given_up.extend(batch);
                 }
