@@ -174,7 +174,7 @@ volumes() {
     mkfs.btrfs -q --rootdir job "$loop" >/dev/null
     job disk <<'END'
 export ZONEWARD_PASSPHRASE='guests of a test' DM_DISABLE_UDEV=1
-modprobe dm-snapshot
+modprobe -a dm-snapshot fuse
 vgcreate group /dev/vdb3
 for name in live back; do lvcreate -L 100M -n $name group; done
 mkfs.ext4 -q /dev/group/live

@@ -20,8 +20,8 @@ const UNUSED_SMALL_IDS: Range<u32> = 60706..61184;
 /// The disk's name in the namespace. Some programs resolve each link, so a descriptor would not do.
 const INSIDE: &str = "/dev/shm/disk";
 /// Puts the file `$0` there with the program `mount` in `$1`. `partclone` opens its output by name.
-const SHOW_DISK: &str = r#"exec 3<"$0" && "$1" -n -t tmpfs -o size=64k tmpfs /dev/shm && : >/dev/shm/disk &&
-"$1" -n -c --bind /proc/self/fd/3 /dev/shm/disk && chmod 666 /dev/stdout"#;
+const SHOW_DISK: &str = r#"exec 3<"$0" && mkdir -p /dev/shm && "$1" -n -t tmpfs -o size=64k tmpfs /dev/shm && : >/dev/shm/disk &&
+"$1" -n -c --bind /proc/self/fd/3 /dev/shm/disk && chmod 666 /proc/self/fd/1"#;
 
 /// A user id that no account and no other program has, if we are root. Any process could read the memory and the
 /// descriptors of one with the same id.

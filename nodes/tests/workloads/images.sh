@@ -196,9 +196,10 @@ files_of_any_name_come_out_of_ntfs() {
     noise 3M >files/photo
     ln -s folder/-n files/link
     touch -d '2001-02-03 04:05:06.7' files/photo
-    truncate -s 16M disk
-    mkfs.ntfs -qFQ disk
-    ntfs-3g -o no_detach disk m &
+    # These programs take a file for mounted if any mount has its name.
+    truncate -s 16M windows.raw
+    mkfs.ntfs -qFQ windows.raw
+    ntfs-3g -o no_detach windows.raw m &
     till mountpoint m
     cp -a files/. m
     mkdir m/packed
@@ -207,7 +208,7 @@ files_of_any_name_come_out_of_ntfs() {
     setfattr -n system.ntfs_reparse_data -v 0x170000801000000001000000020000000100000001000000 m/packed/m
     umount m
     wait $!
-    zoneward -q source add disk://d --from disk
+    zoneward -q source add disk://d --from windows.raw
     zoneward -q backup
     same "$(zoneward ls latest:disk://d/disk.raw/0/packed | wc -l)" 3
     says 3 'only Windows can read it' restore latest:disk://d/disk.raw/0 --to out

@@ -183,7 +183,8 @@ fn by_partclone(sandbox: &Sandbox, content: &str, patience: &Patience, take: Tak
         "xfs" => head(sandbox.run("xfs_logprint", &["-t"], patience)?)?.windows(7).any(|word| word == b"<CLEAN>"),
         _ => is_clean_ntfs(sandbox, patience)?,
     })?;
-    map.args(["--domain", "--quiet", "--logfile=/dev/null", "--overwrite=/dev/stdout", "--source"]).arg(sandbox.disk());
+    map.args(["--domain", "--quiet", "--logfile=/dev/null", "--overwrite=/proc/self/fd/1", "--source"])
+        .arg(sandbox.disk());
     let number =
         |text: &str| u64::from_str_radix(text.trim_start_matches("0x"), 16).map_err(|_| unexpected("partclone"));
     for line in lines(Tool::start(&name, &mut map, patience)?.close_input()) {
