@@ -287,17 +287,21 @@ fn client_rejects_wrong_offsets_and_lists() {
 
 #[test]
 fn a_body_that_comes_byte_by_byte_is_held_in_few_pieces() {
-    let chunks = b"1\r\nx\r\n".repeat(100_000);
-    let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
-    let body = [head.as_bytes(), &chunks, b"0\r\n\r\n"].concat();
-    let liar = Liar::start(move |asked| match asked.path.contains("scrub") {
-        true => vec![Part::Bytes(body.clone())],
-        false => liar::document(),
-    });
-    let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
-    let got = target.shared.link.ask(Ask::new(Method::GET, format!("{ROOT}/scrub"))).unwrap();
+    let answer_of = |len: usize| {
+        let chunks = b"1\r\nx\r\n".repeat(len);
+        let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+        let body = [head.as_bytes(), &chunks, b"0\r\n\r\n"].concat();
+        let liar = Liar::start(move |asked| match asked.path.contains("scrub") {
+            true => vec![Part::Bytes(body.clone())],
+            false => liar::document(),
+        });
+        let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
+        target.shared.link.ask(Ask::new(Method::GET, format!("{ROOT}/scrub")))
+    };
+    let got = answer_of(60_000).unwrap();
     assert!(got.frames.len() <= 4, "{} pieces", got.frames.len());
-    assert!(got.body() == vec![b'x'; 100_000]);
+    assert!(got.body() == vec![b'x'; 60_000]);
+    assert!(matches!(answer_of(100_000), Err(super::link::LinkError::Crumbs)));
 }
 
 #[test]

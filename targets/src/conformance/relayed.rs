@@ -58,7 +58,7 @@ pub(crate) fn survives_everywhere(relay: &Relay, make: &dyn Fn() -> Box<dyn Targ
         for fault in ways.by_ref().take(each) {
             relay.breaks_all(fault);
             assert_eq!(run_one(make, name, *check).outcome, Outcome::Passed, "{name}, {fault:?}");
-            let (seen, broke) = relay.seen();
+            let (seen, broke) = seen_by(relay);
             broken += broke.len();
             if !RACES.contains(name) {
                 assert_eq!(differ(&seen, &twice), [""; 0], "{name}, {fault:?}");
@@ -80,8 +80,20 @@ fn tried(
 ) -> Tried {
     relay.breaks(request, faults);
     let outcome = run_one(make, name, check).outcome;
-    let (seen, broke) = relay.seen();
+    let (seen, broke) = seen_by(relay);
     (outcome, seen, broke)
+}
+
+/// All requests, and the broken ones. WebDAV sweeps shards that it picks at random, so their listings count as one.
+fn seen_by(relay: &Relay) -> (Vec<Seen>, Vec<Seen>) {
+    let (mut seen, mut broke) = relay.seen();
+    for (_, path, _) in seen.iter_mut().chain(&mut broke).filter(|(method, ..)| method == "PROPFIND") {
+        if let Some((sectors, _)) = path.split_once("/sectors/").filter(|(_, shard)| shard.get(2..) == Some("/\n")) {
+            *path = format!("{sectors}/sectors/<shard>/\n");
+        }
+    }
+    seen.sort();
+    (seen, broke)
 }
 
 /// The requests that one list has more often than the other.
