@@ -70,12 +70,20 @@ fn a_killed_drill_leaves_no_server_and_the_next_one_removes_its_folder() {
 
 #[test]
 fn stored_code_runs_as_a_user_of_its_own_and_reaches_no_live_server() {
-    let Some(sh) = POSTGRES.shell().filter(|_| rustix::process::geteuid().is_root()) else { return };
+    if !rustix::process::geteuid().is_root() {
+        zoneward_skip::skip("it needs root");
+        return;
+    }
+    let Some(sh) = POSTGRES.shell() else { return };
     let live = Server::filled(&sh, POSTGRES, "live");
     let main = live.add_as("main");
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let probe = format!("id -u; ! bash -c \\\": </dev/tcp/127.0.0.1/{port}\\\"");
+    // The live server reaches that port, so the same probe fails there.
+    let live_psql = format!("psql -XAtq -h $(dirname {}) -U postgres shop", live.socket);
+    let as_live = |program: &str| sh.succeeds(&format!(r#"{live_psql} -c "copy (select 1) to program '{program}'""#));
+    assert!(as_live("cat") && !as_live(&format!("cat; {probe}")));
     let test = format!(
         r#"psql -XAtq -h "${{ZONEWARD_SOCKET%/*}}" -U postgres shop -c "create table seen (id bigint)" \
         -c "copy seen from program '{probe}'" -c "table seen" >{}"#,

@@ -218,7 +218,7 @@ files_of_any_name_come_out_of_ntfs() {
     no_leftovers
 }
 
-# Each program is a script that notes who runs it, and whether that user sees a network or has a capability.
+# Each program is a script that notes its user, the map of its user namespace, and its network.
 no_parser_of_a_disk_is_root() {
     local all=(blkid btrfs debugfs dumpe2fs ntfs-3g ntfscat partclone.ntfs partclone.xfs partx xfs_logprint)
     chmod 755 .
@@ -242,8 +242,9 @@ no_parser_of_a_disk_is_root() {
     PATH=$PWD/spies:$PATH holds disk://ext/disk.raw/2/etc/hosts files/etc/hosts
     PATH=$PWD/spies:$PATH zoneward ls latest:disk://ntfs/disk.raw/0
     for name in "${all[@]}"; do
-        cat seen/"$name".* | while read -r inner _ outer _ network; do
-            not getent passwd $((inner + outer))
+        cat seen/"$name".* | while read -r user inner outer _ network; do
+            not getent passwd $((user - inner + outer))
+            [[ $network = net:* ]]
             not same "$network" "$(readlink /proc/self/ns/net)" 2>/dev/null
         done
     done
