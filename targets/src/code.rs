@@ -1,5 +1,5 @@
 //! A target as a text that one device shows, as a QR code too, and another takes in: `zwt1-…`.
-//! `docs/dev/behaviour/targets.md` has its bytes.
+//! `docs/dev/decisions/targets.md` has its bytes.
 //!
 //! It carries the URL and the server's identity, and credentials only on request. A checksum detects typing errors.
 

@@ -1,4 +1,4 @@
-//! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/dev/behaviour/notices.md` has the
+//! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/dev/decisions/interfaces.md` has the
 //! rules.
 //!
 //! A round has two pure steps. [`cases`] enters the troubles into the state, and [`letters`] finds what each channel is
