@@ -29,11 +29,15 @@
 
 mod at_once;
 pub mod backup;
+pub mod calls;
+pub(crate) mod claim;
 pub mod clock;
+pub mod cluster;
 pub mod copies;
 mod follow;
 pub mod heads;
 pub mod health;
+pub mod health_board;
 pub mod home;
 pub mod journal;
 pub mod log;
@@ -43,10 +47,13 @@ pub mod path_warnings;
 pub mod paths;
 pub mod places;
 pub mod restore;
+pub mod roles;
+pub mod services;
 pub mod sources;
-pub mod store;
+pub mod supervisor;
 mod sync;
 pub mod work;
+mod worker;
 pub mod zone;
 
 #[cfg(test)]

@@ -1,34 +1,21 @@
 //! A running node, shared by its actors. Its parts are in `reach`, `reports`, `leader`, `spool` and `authority`.
 
-mod address_note;
 mod authority;
-pub mod awake;
-pub mod cluster;
-pub mod cosign;
-pub mod engine;
 pub mod forks;
 pub mod join;
-mod journaler;
-pub mod keyfile;
 pub mod known;
 mod leader;
-mod lending;
 pub mod machine_load;
-pub mod mandates;
-mod note_visits;
-pub mod peer_calls;
+pub(crate) mod memory;
+pub mod no_room;
 mod reach;
 pub mod refetch;
 pub mod removal;
 mod reports;
 pub mod requests;
-pub mod restore_queue;
 pub mod running_steps;
-mod secret_calls;
 mod spool;
-pub mod store;
 pub mod terms;
-mod watch_log;
 pub mod wipe;
 
 pub use reach::Tries;
@@ -45,25 +32,27 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::sector_reader::SectorIn;
 use zoneward_targets::lent::Lender;
 
+use crate::calls::{ReadCopy, lending};
 use crate::clock::now_ms;
+use crate::cluster::Cluster;
 use crate::health::smart::DiskWatch;
+use crate::health_board::HealthBoard;
 use crate::log;
-use crate::node::awake::Awake;
-use crate::node::cluster::Cluster;
-use crate::node::engine::backlog::Backlog;
-use crate::node::engine::chores::ChoreBoard;
-use crate::node::engine::memory::Memory;
 use crate::node::leader::LeaderRecords;
 use crate::node::machine_load::{MachineLoad, Watch};
-use crate::node::peer_calls::ReadCopy;
+use crate::node::memory::Memory;
 use crate::node::reach::Reach;
 use crate::node::reports::Others;
 use crate::node::running_steps::Board;
 use crate::places::Places;
+use crate::roles::health_checker::backlog::Backlog;
+use crate::roles::{adopter, packer, restorer};
+use crate::services::awake::Awake;
+use crate::services::chores::ChoreBoard;
+use crate::services::{garage, journaler};
 use crate::sync::lock;
 use crate::zone::credited_time::IDLE_REPORT_MS;
-use crate::zone::errors::CommandError;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{CommandError, ZoneError};
 use crate::zone::{Authority, Zone, ZoneParts};
 
 /// A node at work.
@@ -83,36 +72,38 @@ pub struct Node {
     /// The invites that were let out here.
     pub desk: crate::node::join::Desk,
     /// The restores that this node was asked for.
-    pub restores: crate::node::restore_queue::Restores,
+    pub restores: crate::roles::restorer::Restores,
     reach: Arc<Mutex<Reach>>,
-    routes: lending::Routes,
+    pub(crate) routes: lending::Routes,
     /// The sectors that other nodes write to targets of this one.
-    lent: Lender,
+    pub(crate) lent: Lender,
     others: Others,
     leader: LeaderRecords,
-    awake: Awake,
+    pub(crate) awake: Awake,
     /// Why the zone does not take this start.
     refused: Mutex<Option<String>>,
     /// The machine's load, power and network conditions.
-    machine_load: Mutex<(Watch, MachineLoad)>,
+    pub(crate) machine_load: Mutex<(Watch, MachineLoad)>,
     /// Unsaved changes that this node found in sources whose last backup is old.
     backlog: Mutex<Vec<Backlog>>,
     /// The actors' record of their work and findings.
     pub(crate) memory: Memory,
     /// Where this node and the others found targets and sources.
     pub places: Places,
+    /// How the actors do.
+    pub actors: HealthBoard,
     /// The last run of each chore.
     pub chores: ChoreBoard,
-    disks: DiskWatch,
+    pub(crate) disks: DiskWatch,
     /// When the zone was last told how much time passed.
     credited: Mutex<Option<Instant>>,
     /// The revision at the last look whether that is due.
     looked_at: AtomicU64,
     forks: forks::Forks,
-    journaler: journaler::Board,
-    store: store::Board,
-    adopter: engine::adopter::Adopter,
-    indexer: Mutex<engine::indexer::Indexer>,
+    pub(crate) journaler: journaler::Board,
+    pub(crate) store: garage::Board,
+    pub(crate) adopter: adopter::Adopter,
+    pub(crate) indexer: Mutex<packer::Indexer>,
 }
 
 /// How often a node tells how much time passed: a twentieth of the grace, within these.
@@ -140,7 +131,7 @@ impl Node {
         Self {
             cluster,
             places: parts.as_ref().map(|p| Places::load(p.home.dir())).unwrap_or_default(),
-            restores: parts.as_ref().map(|p| restore_queue::Restores::load(p.home.dir())).unwrap_or_default(),
+            restores: parts.as_ref().map(|p| restorer::Restores::load(p.home.dir())).unwrap_or_default(),
             parts,
             incarnation,
             version,
@@ -160,6 +151,7 @@ impl Node {
             backlog: Mutex::default(),
             indexer: Mutex::default(),
             memory: Memory::default(),
+            actors: HealthBoard::default(),
             chores: ChoreBoard::default(),
             disks: DiskWatch::default(),
             credited: Mutex::default(),
@@ -175,6 +167,11 @@ impl Node {
         self.cluster.node()
     }
 
+    /// How the services do.
+    pub fn services(&self) -> &HealthBoard {
+        self.cluster.health()
+    }
+
     /// A handle on the zone that works under a lease, or under none.
     pub fn zone(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
         let mut zone = self.zone_at_hand(epoch)?;
@@ -187,7 +184,7 @@ impl Node {
     }
 
     /// Like [`zone`](Self::zone), without the targets that are used through other nodes.
-    fn zone_at_hand(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
+    pub(crate) fn zone_at_hand(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
         let targets = self.reached();
         let parts = self.parts.as_ref().ok_or(ZoneError::Witness)?;
         parts.handle(self.clone(), epoch, targets)
@@ -195,7 +192,7 @@ impl Node {
 
     /// Whether it is time to report again how much time has passed. A report wakes the disk of every home. So an idle zone
     /// waits for hours, and the first report then brings those of the other nodes.
-    fn credit_is_due(&self) -> bool {
+    pub(crate) fn credit_is_due(&self) -> bool {
         let view = self.cluster.view();
         let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
         // An older release doubts a snapshot with more unreported time than that.
@@ -206,7 +203,7 @@ impl Node {
     }
 
     /// Reports how much time has passed. A failure can only make a grace period longer.
-    fn report_credit(&self) -> Result<(), ZoneError> {
+    pub(crate) fn report_credit(&self) -> Result<(), ZoneError> {
         *lock(&self.credited) = Some(Instant::now());
         let Some(parts) = &self.parts else { return Ok(()) };
         crate::zone::credited_time::report(self, &parts.home, self.id())?;

@@ -1,7 +1,7 @@
 //! Restoring checkpoints: which entries, to where, from which copies.
 
 mod claims;
-mod destinations;
+pub mod destination;
 mod disks;
 mod filter;
 pub mod foreseen;
@@ -12,18 +12,18 @@ pub mod mirror;
 pub mod moment;
 pub mod mount;
 mod newest;
-pub mod objects;
 mod origin;
 mod owners;
 mod plan;
-pub mod planted;
+mod planted;
 pub mod recover;
 pub mod rollback;
 pub mod size;
+mod source_places;
+pub mod stored_files;
 mod strays;
 pub mod tree;
 pub mod users;
-pub mod volumes;
 mod way_in;
 pub mod when;
 
@@ -56,7 +56,6 @@ use crate::zone::Zone;
 use crate::zone::catalogs::{Catalogs, above_of};
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
-
 pub use filter::Filter;
 use newest::WithNewest;
 use owners::Owners;
@@ -78,6 +77,12 @@ pub struct RestoreRequest<'a> {
     /// opened.
     pub within: &'a [Vec<u8>],
     pub wanted: Wanted<'a>,
+    pub options: Options,
+    pub threads: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
     /// In place, what lay on a disk that is not there may go to the system's.
     pub other_disk: bool,
     /// The rule for existing files.
@@ -91,7 +96,6 @@ pub struct RestoreRequest<'a> {
     /// Owners and groups get the numbers that their names have on this system.
     pub owners_by_name: bool,
     pub verify: bool,
-    pub threads: usize,
 }
 
 impl RestoreRequest<'_> {
@@ -222,7 +226,7 @@ pub fn restore_by_source(
             Err(e @ (ZoneError::Catalogs(_) | ZoneError::Restore(RestoreError::Catalog(_)))) => {
                 unread = unread.or(Some(e))
             }
-            done => restored.extend(done?.filter(|_| request.delete).map(|place| (branch, place))),
+            done => restored.extend(done?.filter(|_| request.options.delete).map(|place| (branch, place))),
         }
     }
     // A later way may begin in a folder of an earlier one, which has to be the user's by then.
@@ -283,7 +287,7 @@ impl<'a> Work<'a> {
         wishes: impl Iterator<Item = Result<Wish, CatalogError>> + 'w,
         filter: &'w mut WithoutRights,
     ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + 'w, ZoneError> {
-        let doubted = branch.sources().map(|held| held.source).filter(|_| !self.request.as_stored);
+        let doubted = branch.sources().map(|held| held.source).filter(|_| !self.request.options.as_stored);
         let foreign = origin::foreign(self.zone, doubted)?;
         let tops = branch.sources().zip(branch.tops()).filter(|(held, _)| foreign.contains(&held.source));
         let tops: Vec<Vec<u8>> = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
@@ -296,7 +300,7 @@ impl<'a> Work<'a> {
     fn owners<'w>(&'w self, branch: &'w Branch) -> Owners<'w> {
         let sources = branch.tops().into_iter().zip(branch.sources());
         let sources = sources.filter_map(|(at, held)| Some((branch.relative(&at)?, held)));
-        Owners::new(self.zone.state(), self.opener, self.request.owners_by_name, sources)
+        Owners::new(self.zone.state(), self.opener, self.request.options.owners_by_name, sources)
     }
 
     /// Restores one branch, and answers where. Where nothing of it is wanted, nothing is made.
@@ -351,7 +355,7 @@ impl<'a> Work<'a> {
         let Some(held) = branch.outermost().filter(|_| self.request.to.is_none() && !is_there) else {
             return Ok(Vec::new());
         };
-        if !self.request.as_stored && !origin::foreign(self.zone, [held.source].into_iter())?.is_empty() {
+        if !self.request.options.as_stored && !origin::foreign(self.zone, [held.source].into_iter())?.is_empty() {
             return Ok(Vec::new());
         }
         let all = above_of(self.zone.state(), self.opener, &held.layers)?;
@@ -384,7 +388,7 @@ impl<'a> Work<'a> {
     /// Applies the request's rule for existing files. A restore in place puts them aside in the source, any other in
     /// the destination folder.
     fn over(&self, place: ExtractRoot, branch: &Branch) -> ExtractRoot {
-        let place = place.with_overwrite(self.request.overwrite).with_needed(self.needed.clone());
+        let place = place.with_overwrite(self.request.options.overwrite).with_needed(self.needed.clone());
         let place = place.with_link_policy(self.plan.ways.clone());
         match self.request.to {
             Some(_) => place.with_aside(self.aside.clone(), b""),
@@ -466,7 +470,7 @@ pub fn foresee_checkpoint(
                 each(&below(dir, &path), here(fate), None);
             }
         }
-        places.extend(place.filter(|_| request.delete).map(|place| (branch, place)));
+        places.extend(place.filter(|_| request.options.delete).map(|place| (branch, place)));
     }
     for (branch, place) in &places {
         let shut = strays_of(zone, catalogs, request, (branch, &plan.unknown), dir, place, &mut |extractor, at| {
@@ -505,7 +509,7 @@ fn by_name<'a>(branch: &'a Branch, wanted: Wanted<'a>) -> impl Fn(&[u8], bool) -
 
 fn settings(zone: &Zone, request: &RestoreRequest<'_>, fresh: bool) -> Settings {
     let fingerprint_key = *zone.keys().fingerprint_key();
-    Settings { threads: request.threads, verify: request.verify, fresh, fingerprint_key }
+    Settings { threads: request.threads, verify: request.options.verify, fresh, fingerprint_key }
 }
 
 /// A moment in local time, for the name of a folder: `2026-12-18_0115`.

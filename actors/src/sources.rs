@@ -7,8 +7,9 @@
 //! 3. `Shape::survey` compares the members with the last backup, and `check_scan` judges the result.
 //! 4. The packer reads `Shape::task`, and `Shape::finish` cleans up and gives the verdict.
 //!
-//! A kind is a folder beside `folder/`, a [`Workload`], and an arm in `kind_of`. Kinds share `allowed`, `run` and `tool`
-//! for their programs.
+//! The same seam has the rest of a kind's life: [`clean_up`] and [`release`], and its [`revival`]. A kind is a folder
+//! beside `folder/`, a [`Workload`], an arm in `kind_of`, and an entry in `KINDS`. Guards lie in the steps, and a kind
+//! supplies the facts.
 
 pub mod allowed;
 pub mod bucket;
@@ -22,8 +23,10 @@ pub mod folder;
 pub mod fuzz;
 pub mod guard;
 pub mod image;
+mod leftovers;
 mod on_behalf;
 pub(crate) mod ready;
+pub mod revival;
 pub mod run;
 mod sandbox;
 pub mod scratch;
@@ -46,7 +49,10 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 
 use self::allowed::Use;
 pub use self::guard::{Admitted, admit, require_allowed};
+use self::leftovers::Leaving;
+pub use self::leftovers::{Cleaning, Depth, clean_up, own_workloads, release, release_all};
 use self::ready::Ready;
+use self::revival::Reviver;
 use self::survey::Survey;
 use self::tool::Patience;
 use crate::zone::Zone;
@@ -87,7 +93,7 @@ pub(crate) enum Purpose {
 }
 
 /// The provided methods are those of workloads.
-trait SourceKind {
+trait SourceKind: Reviver + Sync {
     /// Fails unless somebody on this device has allowed the source. The error reveals nothing about its content.
     fn check_allowed(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
         require_allowed(here, source, Use::Read)
@@ -111,11 +117,28 @@ trait SourceKind {
         Ok(())
     }
 
+    /// See [`clean_up`].
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError>;
+
+    /// See [`release`] and [`release_all`].
+    fn release(&self, leaving: Leaving<'_>) -> Vec<ZoneError>;
+
     /// See [`live_path`].
     fn live_path(&self, _: &State, _: NodeId, _: &[u8]) -> Option<PathBuf> {
         None
     }
 }
+
+/// Stopped containers are started first: a command after a source, or a database, may need them.
+const KINDS: [&dyn SourceKind; 7] = [
+    &docker::Docker,
+    &folder::Folder,
+    &vm::Vm,
+    &disk::Disk,
+    &database::DatabaseServer,
+    &stream::Stream,
+    &bucket::BucketKind,
+];
 
 /// Like [`kind_of`], for a dfs name too.
 fn kind_in(state: &State, name: &[u8]) -> &'static dyn SourceKind {
@@ -151,14 +174,6 @@ pub(crate) fn prepare(pass: Pass<'_>, source: &Admitted) -> Result<Ready, ZoneEr
 /// Refuses a source that was emptied or exchanged, unless the pass allows that.
 pub(crate) fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
     if pass.allow_empty { Ok(()) } else { kind_in(pass.zone.state(), &source.path).check_scan(pass.zone, source, scan) }
-}
-
-/// Undoes what killed backups have left in live services: stopped containers, frozen guests, snapshots, and commands after
-/// sources that did not run. The caller holds the home. Returns what could not be undone.
-pub fn tidy(home: &Path) -> Vec<String> {
-    let mut failed = Vec::from_iter(docker::pause::resume_left(home).err().map(|e| crate::log::chain(&e)));
-    failed.extend(folder::snapshot::sweep(home));
-    failed
 }
 
 /// The path of a source's name on a node, with links not followed. `None` if the name has no folder there: then it has no

@@ -45,7 +45,6 @@ mod stream;
 mod targets;
 mod times;
 mod tls;
-pub(crate) mod token;
 mod troubles;
 pub(crate) mod views;
 pub(crate) mod waits;
@@ -56,12 +55,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::node::Node;
-use zoneward_actors::node::engine::HealthBoard;
 use zoneward_consensus::model::State;
 use zoneward_ops::Reports;
 
 use crate::console_auth::ConsoleAuth;
-
 pub use document::document;
 pub(crate) use front::{ForPage, names_no_host, problem_of};
 pub use problem::{PROBLEM, Problem, ProblemBody};
@@ -86,7 +83,6 @@ const WATCHED_AGE: Duration = Duration::from_millis(2500);
 /// The context of every handler: the node, and the API's own counters and caches.
 pub struct Api {
     pub node: Arc<Node>,
-    pub health: HealthBoard,
     pub console_auth: Arc<ConsoleAuth>,
     /// The path of the home. No response shows it.
     home: PathBuf,
@@ -114,10 +110,9 @@ pub struct Api {
 type HttpResult = Result<actix_web::HttpResponse, Problem>;
 
 impl Api {
-    fn new(node: Arc<Node>, health: HealthBoard, console_auth: Arc<ConsoleAuth>, home: PathBuf) -> Self {
+    fn new(node: Arc<Node>, console_auth: Arc<ConsoleAuth>, home: PathBuf) -> Self {
         Self {
             node,
-            health,
             console_auth,
             past: zoneward_ops::activity_log::ActivityLog::new(&home),
             home,

@@ -21,10 +21,10 @@ mod user;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use zoneward_ops::init;
 
 use crate::log::{Format, Level};
 use crate::output::Out;
-
 pub use console::*;
 pub use keep::*;
 pub use mirror::*;
@@ -263,16 +263,16 @@ pub struct InitArgs {
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
     /// Name of the zone
-    #[arg(long, default_value = "home")]
+    #[arg(long, default_value = init::NAME)]
     pub name: String,
     /// Smallest sector class: a power of two from 4KiB to 64GiB
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = zoneward_ops::units::parse_class)]
+    #[arg(long, value_name = "SIZE", default_value = init::SECTOR_MIN, value_parser = zoneward_ops::units::parse_class)]
     pub sector_min: u8,
     /// Size of the owner's RSA key in bits
     #[arg(long, value_name = "BITS", default_value = "3072", value_parser = ["3072", "4096"])]
     pub rsa_bits: String,
     /// Compression of new data (zstd level): 1 is fastest, 19 is smallest
-    #[arg(long, value_name = "LEVEL", default_value_t = 2, value_parser = clap::value_parser!(i32).range(1..=19))]
+    #[arg(long, value_name = "LEVEL", default_value_t = init::COMPRESSION, value_parser = clap::value_parser!(i32).range(1..=19))]
     pub compression: i32,
     /// File for the recovery kit [default: recovery-kit.html in the home]
     #[arg(long, value_name = "FILE")]

@@ -9,7 +9,6 @@ mod damage;
 mod dfs;
 mod doctor;
 pub(crate) mod explain;
-mod find_zone;
 mod forget;
 mod in_image;
 mod init;
@@ -46,8 +45,6 @@ pub(crate) mod usage;
 mod user;
 mod workloads;
 
-use std::ffi::OsString;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,7 +56,6 @@ use zoneward_actors::node::known::Known;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
-use zoneward_consensus::names::SourceName;
 use zoneward_consensus::store::StoreError;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::homes::{holds_zone, may_mean_service};
@@ -254,9 +250,8 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     majority::before(g, &cli.command)?;
     majority::adopt_for(g, &cli.command);
-    let makes_home = matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_));
-    if makes_home && home(g).is_ok_and(|dir| holds_zone(&dir) == Some(false) && may_mean_service(&dir)) {
-        out.warn("this makes a home of your own, which this device's service does not run. For that one, type sudo before the command");
+    if matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_)) {
+        warn_of_own_home(g);
     }
     let reads_long = matches!(cli.command, Command::Restore(_) | Command::Check(_) | Command::Cat(_));
     let _reader = if reads_long { zoneward_actors::backup::repack::readers::Reader::in_home(&home(g)?) } else { None };
@@ -281,7 +276,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
         Command::Start(a) => workloads::start(g, out, &a),
-        Command::Recover(a) => begin(g, out, recover::recover(g, out, &a, &|_| ())?),
+        Command::Recover(a) => begin(g, out, recover::recover(g, out, &a)?),
         Command::Check(CheckArgs { drill: Some(named), .. }) => workloads::drill(g, out, &named),
         Command::Check(a) => check::check(g, out, &a),
         Command::Forget(a) => forget::forget(g, out, &a),
@@ -341,32 +336,8 @@ fn begin(g: &Global, out: Out, code: i32) -> Result<i32, Failure> {
     service::start(g, out, code)
 }
 
-/// Makes a path absolute without following links. A dfs path stays as it is.
-pub(crate) fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
-    if SourceName::parse(path.as_os_str().as_bytes()).has_scheme() {
-        return Ok(path.to_owned());
+fn warn_of_own_home(g: &Global) {
+    if home(g).is_ok_and(|dir| holds_zone(&dir) == Some(false) && may_mean_service(&dir)) {
+        g.out().warn("this makes a home of your own, which this device's service does not run. For that one, type sudo before the command");
     }
-    std::path::absolute(path)
-        .map_err(|e| Failure::new(table::BAD_PATH, format!("{} is not a path", path.display())).why(e.to_string()))
-}
-
-/// A path as checkpoints spell it: from the root, without `.`, `..` and slashes at the end. Links in it are not looked
-/// at: they may be gone.
-pub(crate) fn as_stored(path: &std::path::Path) -> Result<PathBuf, Failure> {
-    use std::path::Component;
-    let (mut plain, path) = (PathBuf::new(), absolute(path)?);
-    let name = SourceName::parse(path.as_os_str().as_bytes());
-    if name.has_scheme() {
-        return Ok(PathBuf::from(OsString::from_vec(name.normalised())));
-    }
-    for part in path.components() {
-        match part {
-            Component::ParentDir => {
-                plain.pop();
-            }
-            Component::CurDir => {}
-            part => plain.push(part),
-        }
-    }
-    Ok(plain)
 }

@@ -20,13 +20,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use zoneward_actors::cluster::{Cluster, ClusterSettings};
 use zoneward_actors::home::{Home, next_incarnation};
-use zoneward_actors::node::Node;
-use zoneward_actors::node::awake::Awake;
-use zoneward_actors::node::cluster::{Cluster, ClusterSettings};
-use zoneward_actors::node::engine::Engine;
 use zoneward_actors::node::join::{Introduction, identity};
-use zoneward_actors::node::wipe;
+use zoneward_actors::node::{Node, wipe};
+use zoneward_actors::services::awake::Awake;
+use zoneward_actors::supervisor::Supervisor;
 use zoneward_actors::zone::ZoneParts;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
@@ -60,7 +59,7 @@ pub struct Daemon {
     pub console_auth: Arc<ConsoleAuth>,
     /// Held so that nobody else works here.
     _home: Arc<Home>,
-    engine: Engine,
+    pub supervisor: Supervisor,
     server: Option<(actix_web::dev::ServerHandle, JoinHandle<std::io::Result<()>>)>,
 }
 
@@ -121,18 +120,13 @@ impl Daemon {
         let node = Node::new(cluster, parts, incarnation, crate::version::BUILD, settings.threads, awake);
         let node = Arc::new(node);
         let console_auth = Arc::new(ConsoleAuth::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
-        zoneward_actors::node::peer_calls::serve(&node);
-        let engine = Engine::start(node.clone())
+        zoneward_actors::calls::serve(&node);
+        let supervisor = Supervisor::start(node.clone())
             .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
-        let server = socket::serve(home.dir(), &node, engine.health_board(), console_auth.clone()).map_err(|e| {
+        let server = socket::serve(home.dir(), &node, console_auth.clone()).map_err(|e| {
             Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(e.to_string())
         })?;
-        Ok(Self { node, console_auth, _home: home, engine, server: Some(server) })
-    }
-
-    /// How its actors do.
-    pub fn health(&self) -> zoneward_actors::node::engine::HealthBoard {
-        self.engine.health_board()
+        Ok(Self { node, console_auth, _home: home, supervisor, server: Some(server) })
     }
 
     /// Whether the zone wants this home wiped, or a command on this device has begun with that.
@@ -146,7 +140,7 @@ impl Daemon {
     pub fn wipe(mut self, dir: &Path) -> Result<(bool, Vec<PathBuf>), Failure> {
         wipe::begin(&self._home)?;
         // From here on nobody works here who could put something back.
-        self.engine.stop();
+        self.supervisor.stop();
         if let Some((handle, thread)) = self.server.take() {
             shutdown::stop_server(&handle, thread);
         }
@@ -164,7 +158,7 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        self.engine.stop();
+        self.supervisor.stop();
         if let Some((handle, thread)) = self.server.take() {
             shutdown::stop_server(&handle, thread);
         }

@@ -168,3 +168,13 @@ pub fn show(text: &str) {
     // A failure of standard error cannot be reported anywhere.
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
 }
+
+impl zoneward_ops::Voice for Out {
+    fn say(&self, line: &str) {
+        Self::say(self, line);
+    }
+
+    fn warn(&self, line: &str) {
+        Self::warn(self, line);
+    }
+}

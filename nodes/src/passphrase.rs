@@ -9,6 +9,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::recover::slips::{OFFERED_WORDS, WORDS_OFF_MAX, slip};
 use zoneward_ops::words::local;
 use zoneward_sectors::keyfile::{WORD_COUNT, Words, WordsError, sealed_form};
 use zoneward_sectors::text::{self, TextError};
@@ -68,14 +69,9 @@ pub fn line_of(path: &Path) -> Result<Zeroizing<String>, String> {
 /// Longest passphrase that is read from a terminal, in bytes.
 const TYPED_MAX: usize = 4096;
 
-/// A text with so many words more or less than the recovery kit has is no slip of somebody who typed those.
-const WORDS_OFF_MAX: usize = 3;
-
 /// A new passphrase gets advice if it has fewer characters, or fewer different ones.
 const STRONG_LEN_MIN: usize = 12;
 const STRONG_KINDS_MIN: usize = 6;
-/// Words of a passphrase that is offered: 55 bits.
-const OFFERED_WORDS: usize = 5;
 
 /// A terminal that shows nothing of what is typed, until this is dropped. It hands every key over, Ctrl-C too: a process
 /// that a signal ends would leave a terminal behind that shows nothing for ever.
@@ -282,20 +278,6 @@ fn with_word(typed: &str, position: usize, word: &str) -> Option<Zeroizing<Strin
     Some(Zeroizing::new(all.join(" ")))
 }
 
-/// Why a text that opened nothing is not the 24 words, if it seems to be meant as them.
-pub fn fault_of_words(text: &str) -> Option<WordsError> {
-    let count = Words::split(text).len();
-    slip(text).or_else(|| (count > OFFERED_WORDS && Words::is_beginning(text)).then_some(WordsError::Count(count)))
-}
-
-/// The mistake in a text that was clearly meant to be the 24 words.
-fn slip(text: &str) -> Option<WordsError> {
-    match Words::parse(text).err()? {
-        WordsError::Count(n) if n.abs_diff(WORD_COUNT) > WORDS_OFF_MAX => None,
-        slip => Some(slip),
-    }
-}
-
 /// Adds help to the error for a wrong passphrase or wrong words, depending on where they came from.
 pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     if !f.is(table::WRONG_PASSPHRASE) {
@@ -354,6 +336,16 @@ fn chosen(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizi
         );
     }
     Ok(first)
+}
+
+/// Gets the secret of an owner or a user. Where no passphrase opens their keys, it asks with the second question.
+pub fn get_secret(
+    takes_passphrase: bool,
+    file: Option<&Path>,
+    variable: &str,
+    questions: [&str; 2],
+) -> Result<Zeroizing<String>, Failure> {
+    if takes_passphrase { get(file, variable, questions[0]) } else { get_words(file, variable, questions[1]) }
 }
 
 #[cfg(test)]

@@ -12,10 +12,10 @@ use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 
-use crate::node::{Node, secret_calls};
+use crate::calls::secrets;
+use crate::node::Node;
 use crate::zone::Authority;
-use crate::zone::errors::CommandError;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{CommandError, ZoneError};
 use crate::zone::following::Following;
 
 /// Wait before a command is tried again, ms: doubled up to [`RETRY_MS_MAX`].
@@ -40,7 +40,7 @@ impl Authority for Node {
     }
 
     fn fetch_secret(&self, epoch: u32, check: Digest) -> Result<Option<ZoneSecret>, ZoneError> {
-        secret_calls::fetch(self, epoch, check).map(Some)
+        secrets::fetch(self, epoch, check).map(Some)
     }
 
     fn voters(&self) -> Option<BTreeSet<NodeId>> {
@@ -69,7 +69,7 @@ impl Authority for Node {
     }
 
     fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
-        crate::node::cosign::ask(self, nodes, head)
+        crate::calls::cosign::ask(self, nodes, head)
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
@@ -79,7 +79,7 @@ impl Authority for Node {
 
 impl Node {
     /// Tries a command until its outcome is known, or until it is no longer `wanted`.
-    pub(super) fn propose_while(&self, command: Command, wanted: &dyn Fn() -> bool) -> Result<Arc<State>, ZoneError> {
+    pub(crate) fn propose_while(&self, command: Command, wanted: &dyn Fn() -> bool) -> Result<Arc<State>, ZoneError> {
         let mut wait = RETRY_MS;
         let mut maybe = false;
         loop {

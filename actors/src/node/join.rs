@@ -29,12 +29,13 @@ use zoneward_transport::limits::JOIN_CONFIRM_MS_MAX;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Invite, JoinError, JoinHost, Joiner, Refusal, TokenHash};
 
+use crate::calls::change_members;
+use crate::calls::handler::alive;
+use crate::cluster::member_change::MemberChange;
 use crate::home::{Home, HomeFile, LoadError, consent, files, io_at};
 use crate::node::Node;
-use crate::node::peer_calls::{MemberChange, alive, change_members};
 use crate::zone::Authority;
-use crate::zone::errors::CommandError;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{CommandError, ZoneError};
 
 /// How long a joiner waits for the owner's signature after the inviting command last looked at the desk, ms.
 const SIGN_MS: u64 = 20_000;

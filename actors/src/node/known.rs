@@ -24,13 +24,13 @@ pub struct Known {
 
 impl Known {
     /// `None` unless the state has this node.
-    pub(super) fn of(state: &State, me: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Option<Self> {
+    pub(crate) fn of(state: &State, me: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Option<Self> {
         let anchor = Anchor::of(state).filter(|_| state.nodes.contains_key(&me))?;
         members.remove(&me);
         Some(Self { anchor, others: members, names: state.nodes.values().map(|n| (n.id, n.name.clone())).collect() })
     }
 
-    pub(super) fn file(home: &Path) -> HomeFile<Self> {
+    pub(crate) fn file(home: &Path) -> HomeFile<Self> {
         HomeFile::of(&files::KNOWN, home)
     }
 

@@ -13,10 +13,9 @@ use zoneward_consensus::terms::Told;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Target, TargetError};
 
-use crate::log;
-use crate::log::chain;
+use crate::log::{self, chain};
 use crate::node::Node;
-use crate::node::engine::chores::PAUSE;
+use crate::services::chores::PAUSE;
 use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
 use crate::zone::errors::{CommandError, ZoneError};
@@ -178,7 +177,7 @@ impl Node {
     }
 
     /// The limits of targets for this node's plan. A target is absent if no device that is heard reads it.
-    pub(super) fn takes(&self, state: &State) -> Takes {
+    pub(crate) fn takes(&self, state: &State) -> Takes {
         let mut takes = self.memory.refused.takes(state);
         let is_read = |t: &model::Target| {
             self.reaches(t.id) || t.reached_by.iter().any(|id| *id != self.id() && self.is_heard(*id))
@@ -224,7 +223,7 @@ impl Node {
     }
 
     /// Looks at one target between two rounds, and returns it if it is at hand.
-    pub(super) fn look_at(&self, t: &model::Target) -> Option<Arc<dyn Target>> {
+    pub(crate) fn look_at(&self, t: &model::Target) -> Option<Arc<dyn Target>> {
         let keys = &self.parts.as_ref()?.keys;
         let known = lock(&self.reach).open.get(&t.id).cloned();
         let kept = || known.filter(|x| x.list_zones().is_ok());

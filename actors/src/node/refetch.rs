@@ -19,10 +19,10 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, Endpoint, NodeIdentity};
 
+use crate::cluster::door::knock;
+use crate::cluster::{probe, raft_settings};
 use crate::home::{Home, HomeError, HomeFile, count_start, files, io_at, next_incarnation};
 use crate::log::chain;
-use crate::node::cluster::door::knock;
-use crate::node::cluster::{probe, raft_settings};
 use crate::node::join::identity;
 use crate::node::known::Known;
 use crate::zone::errors::{ClusterError, ZoneError};
@@ -32,7 +32,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_
 /// The longest pause after a state was offered and not taken. Each offer costs the leader an entry and a snapshot.
 const PAUSE_AFTER_OFFER_MAX: Duration = Duration::from_secs(600);
 /// How often a second machine of a node tells the others that it still runs.
-pub(super) const DOUBLED_EVERY: Duration = Duration::from_secs(20);
+pub(crate) const DOUBLED_EVERY: Duration = Duration::from_secs(20);
 /// How often the wait looks whether the process is to end.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -79,7 +79,7 @@ pub fn waits(home: &Path) -> Option<Waits> {
 }
 
 /// Notes that the home's store must not be used.
-pub(super) fn begin(home: &Path) -> Result<(), HomeError> {
+pub(crate) fn begin(home: &Path) -> Result<(), HomeError> {
     note(home).store(&Waits::Begun)
 }
 

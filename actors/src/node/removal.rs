@@ -11,9 +11,9 @@ use zoneward_consensus::store::Store;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
 
+use crate::cluster::probe;
 use crate::home::{Home, HomeFile, files, next_incarnation};
 use crate::node::Node;
-use crate::node::cluster::probe;
 use crate::node::join::identity;
 use crate::sync::lock;
 use crate::zone::errors::{CommandError, ZoneError};

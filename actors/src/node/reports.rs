@@ -1,39 +1,38 @@
 //! Reports of nodes: this node's own, and those that it collects from the others.
 
-use crate::restore::mirror::moving::Readiness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
-use zoneward_consensus::model::Source;
-use zoneward_sectors::ids::SourceId;
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
 use zoneward_consensus::decide::Habits;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::Findings;
-use zoneward_consensus::model::State;
+use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
 use zoneward_consensus::time::Said;
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_transport::kind;
 
-use crate::backup::repack::{dead_data::DeadData, readers};
+use crate::backup::repack::dead_data::DeadData;
+use crate::backup::repack::readers;
 use crate::clock::now_ms;
 use crate::copies::bucket_locks::Guard;
 use crate::health::smart::FailingDisk;
 use crate::node::Node;
-use crate::node::engine::backlog::Backlog;
-use crate::node::engine::no_room::NoRoom;
 use crate::node::forks::Signs;
 use crate::node::machine_load::MachineLoad;
+use crate::node::no_room::NoRoom;
 use crate::node::reach::Tries;
 use crate::node::running_steps::StepReport;
-use crate::node::store::EngineReport;
+use crate::restore::mirror::moving::Readiness;
+use crate::roles::health_checker::backlog::Backlog;
+use crate::services::garage::EngineReport;
 use crate::sync::lock;
 use crate::zone::following::Following;
 
@@ -251,7 +250,7 @@ impl Node {
     }
 
     /// How often the others are asked: at least once in each hour of a short day.
-    pub(super) fn hear_every(&self) -> Duration {
+    pub(crate) fn hear_every(&self) -> Duration {
         HEAR_EVERY.min(self.awake.day() / 24)
     }
 

@@ -18,6 +18,9 @@ use zoneward_sectors::fsx;
 
 use crate::home::files::{self, Wipe, wiped};
 use crate::home::{Home, HomeError, io_at};
+use crate::log::dropped;
+use crate::sources::{self, Cleaning, Depth, Here};
+use crate::zone::Zone;
 
 /// How deep folders of a home lie in each other at most.
 const DEPTH_MAX: usize = 8;
@@ -32,12 +35,15 @@ pub fn begin(home: &Home) -> Result<(), HomeError> {
 
 /// Deletes all that the daemon of this home can do without.
 pub fn secrets(dir: &Path) -> Result<(), HomeError> {
-    // Snapshots of sources that are mounted here: those that stay are not entered.
-    for why in crate::sources::tidy(dir) {
-        tracing::debug!(error = why, "an old snapshot of a source stays");
-    }
+    // The zone no longer opens in a wipe that was cut.
+    let zone = Zone::read_only_without_targets(dir).ok();
+    let here = zone.as_ref().map(Here::of);
+    let workloads = here.map(sources::own_workloads).unwrap_or_default();
+    // A snapshot that stays mounted here is not entered.
+    let mut left = sources::clean_up(Cleaning { home: dir, here, depth: Depth::Whole });
     erase_all(dir, &wiped(Wipe::First))?;
-    crate::log::dropped("drop old slots", crate::sources::database::history::slots::release_all(dir));
+    left.extend(sources::release_all(dir, &workloads));
+    left.into_iter().for_each(|e| dropped::<(), _>("let go of a live service", Err(e)));
     erase_all(dir, &wiped(Wipe::Then))
 }
 

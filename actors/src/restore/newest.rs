@@ -7,8 +7,8 @@ use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::{Held as Stored, Wish};
 
-use super::destinations::Destination;
 use super::plan::near;
+use super::source_places::SourcePlace;
 use super::{Lines, RestoreRequest};
 use crate::restore::tree::{Branch, Extracted, branches, rebased};
 use crate::zone::Zone;
@@ -46,7 +46,7 @@ impl<I> WithNewest<I> {
             None => ids.next().filter(|id| *id != request.checkpoint),
         };
         let newest = match id {
-            _ if fresh || request.keep_replaced => Newest::Unknown,
+            _ if fresh || request.options.keep_replaced => Newest::Unknown,
             None => Newest::This,
             Some(id) => newest(zone, catalogs, request, branch, id).unwrap_or(Newest::Unknown),
         };
@@ -66,7 +66,7 @@ fn newest(
     let here: HashMap<SourceId, Vec<u8>> = branch.sources().map(|held| held.source).zip(branch.tops()).collect();
     let near = near(zone, catalogs, request, id).into_iter();
     let open = near.filter(|near| near.stays.is_none() && catalogs.are_open(&near.held.layers));
-    let placed = open.filter_map(|Destination { held, at, .. }| {
+    let placed = open.filter_map(|SourcePlace { held, at, .. }| {
         let at = here.get(&held.source).cloned().or(at.ok())?;
         Some(Extracted { at, held, mute: false })
     });

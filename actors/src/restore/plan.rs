@@ -7,15 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use zoneward_consensus::names;
-use zoneward_sectors::entry::is_at_or_below;
-use zoneward_sectors::entry::is_below;
-use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, is_below};
 use zoneward_sectors::extract::LinkPolicy;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
 use super::claims::{Claims, Layout};
-use super::destinations::{Destination, places};
+use super::source_places::{SourcePlace, places};
 use super::{Held, RestoreRequest, Wanted, disks};
 use crate::copies::keyless::closed;
 use crate::home::real;
@@ -56,13 +54,14 @@ impl Plan {
     }
 
     fn of(zone: &Zone, opener: &Opener, request: &RestoreRequest<'_>, look: bool) -> Result<Self, ZoneError> {
+        super::destination::check_request(zone, request)?;
         let catalogs = zone.catalogs(opener);
         let everywhere = places(zone, catalogs, request, request.checkpoint);
         let layouts = layouts(zone, catalogs, request, &everywhere);
         let ways = Arc::new(LinkPolicy::new(Claims::new(zone, opener, request.checkpoint, layouts)));
         let mut near = asked_for(request, everywhere);
         let (mut placed, mut unknown, mut stay, mut unread) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for (Destination { held, at, .. }, e) in take_unreadable(zone, catalogs, &mut near)? {
+        for (SourcePlace { held, at, .. }, e) in take_unreadable(zone, catalogs, &mut near)? {
             unknown.extend(at);
             unread.push((held, e));
         }
@@ -78,7 +77,7 @@ impl Plan {
                 return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()));
             }
         }
-        for (i, Destination { held, at, stays, .. }) in near.into_iter().enumerate() {
+        for (i, SourcePlace { held, at, stays, .. }) in near.into_iter().enumerate() {
             let mute = shut.contains(&i);
             match (at, stays) {
                 (Ok(at), Some(why)) => {
@@ -127,8 +126,8 @@ fn is_out_of_reach(zone: &Zone, catalogs: Catalogs<'_>, held: &Held) -> bool {
 fn take_unreadable(
     zone: &Zone,
     catalogs: Catalogs<'_>,
-    all: &mut Vec<Destination>,
-) -> Result<Vec<(Destination, ZoneError)>, ZoneError> {
+    all: &mut Vec<SourcePlace>,
+) -> Result<Vec<(SourcePlace, ZoneError)>, ZoneError> {
     let mut out = Vec::new();
     for near in std::mem::take(all) {
         // A copy that counts as lost may be back, so only reading tells.
@@ -152,7 +151,7 @@ fn refuse_other_disk(
     held: &Held,
     at: &[u8],
 ) -> Result<(), ZoneError> {
-    if request.to.is_some() || request.other_disk {
+    if request.to.is_some() || request.options.other_disk {
         return Ok(());
     }
     let place = Path::new("/").join(OsStr::from_bytes(at));
@@ -165,8 +164,8 @@ fn refuse_other_disk(
 }
 
 /// Where all of a checkpoint lies that a link may lead to: as it is restored, and as it is backed up.
-fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, all: &[Destination]) -> Vec<Layout> {
-    let layout = |dir: PathBuf, is_live: bool, place: &dyn Fn(&Destination) -> Option<Vec<u8>>| {
+fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, all: &[SourcePlace]) -> Vec<Layout> {
+    let layout = |dir: PathBuf, is_live: bool, place: &dyn Fn(&SourcePlace) -> Option<Vec<u8>>| {
         let base = if is_live { Vec::new() } else { request.base_place() };
         let mut out = Layout { dir, base, is_live, placed: Vec::new(), unknown: Vec::new() };
         for (near, at) in all.iter().filter_map(|near| Some((near, place(near)?))) {
@@ -182,8 +181,8 @@ fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, al
         }
         out
     };
-    let goes = |near: &Destination| near.at.as_ref().ok().cloned();
-    let lies = |near: &Destination| {
+    let goes = |near: &SourcePlace| near.at.as_ref().ok().cloned();
+    let lies = |near: &SourcePlace| {
         let place = live_path(zone.state(), zone.node(), &near.held.path)?;
         (near.held.name == near.held.path).then(|| names::inside(place.as_os_str().as_bytes()))
     };
@@ -199,11 +198,11 @@ pub(super) fn near(
     catalogs: Catalogs<'_>,
     request: &RestoreRequest<'_>,
     checkpoint: CheckpointId,
-) -> Vec<Destination> {
+) -> Vec<SourcePlace> {
     asked_for(request, places(zone, catalogs, request, checkpoint))
 }
 
-fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<Destination>) -> Vec<Destination> {
+fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<SourcePlace>) -> Vec<SourcePlace> {
     if request.within.is_empty() {
         return all;
     }

@@ -4,6 +4,7 @@ mod compare;
 mod fetch;
 pub(crate) mod listing;
 pub(crate) mod members;
+pub mod restore;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -26,7 +27,7 @@ use self::listing::Listing;
 use super::folder::prepare::Prepared;
 use super::ready::{Changes, Ready, Shape, Verdict};
 use super::survey::{Base, Scanned, Survey};
-use super::{Here, Pass, SourceKind, files_of, source_path, workload};
+use super::{Cleaning, Here, Leaving, Pass, Reviver, SourceKind, files_of, source_path, workload};
 use crate::home::{HomeFile, files};
 use crate::log::chain;
 use crate::sync::lock;
@@ -147,7 +148,17 @@ impl SourceKind for BucketKind {
         };
         Err(WorkloadError::Empty(why).of(&source.path))
     }
+
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
 }
+
+impl Reviver for BucketKind {}
 
 fn excludes(source: &Source) -> Result<Excludes, WorkloadError> {
     Excludes::new(&source.excludes, false).map_err(|e| WorkloadError::Unfit(e.to_string()))

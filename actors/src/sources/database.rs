@@ -10,6 +10,7 @@ mod mongodb;
 mod postgres;
 pub mod private_copy;
 mod redis;
+mod revival;
 mod server;
 mod site;
 pub mod stored;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::Source;
 use zoneward_consensus::workloads::{Family, Workload};
 
+use self::history::slots;
 use self::load::Load;
 use self::private_copy::Folder;
 use self::server::Server;
@@ -32,7 +34,7 @@ use super::folder::rules::left_out;
 use super::ready::{Ready, Shape};
 use super::tool::Patience;
 use super::workload::{self, ABOUT, GUIDE};
-use super::{Pass, SourceKind};
+use super::{Cleaning, Depth, Leaving, Pass, SourceKind};
 use crate::log::chain;
 use crate::zone::errors::{WorkloadError, ZoneError};
 
@@ -196,6 +198,19 @@ impl SourceKind for DatabaseServer {
         }
         warnings.iter().for_each(|warning| dump.note(warning));
         Ok(Box::new(dump))
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        let here = cleaning.here.filter(|_| cleaning.depth >= Depth::Servers);
+        Vec::from_iter(here.and_then(|here| slots::release_left(here).err()))
+    }
+
+    fn release(&self, leaving: Leaving<'_>) -> Vec<ZoneError> {
+        let released = match leaving {
+            Leaving::Source(here, before) => slots::release_former(here, before),
+            Leaving::Device(home, _) => slots::release_all(home),
+        };
+        Vec::from_iter(released.err())
     }
 }
 

@@ -4,6 +4,7 @@ mod free;
 #[cfg(any(test, feature = "fuzz"))]
 pub(super) mod fuzz;
 pub mod onto;
+mod revival;
 pub mod salvage;
 mod table;
 
@@ -28,7 +29,7 @@ use super::sandbox::Sandbox;
 use super::scratch::Scratch;
 use super::tool::{Patience, program};
 use super::workload::{self, ABOUT, GUIDE};
-use super::{Pass, Purpose, SourceKind};
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind};
 use crate::log::chain;
 use crate::zone::errors::{WorkloadError, ZoneError};
 
@@ -92,6 +93,14 @@ impl SourceKind for Disk {
             pass.allow_empty,
             Box::new(move |_| open(&home, node, &path, purpose, may_lose.then(Lost::default), &patience)),
         ))
+    }
+
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
     }
 }
 

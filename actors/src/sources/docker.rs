@@ -5,8 +5,9 @@ mod disks;
 mod managers;
 mod order;
 mod passes;
-pub mod pause;
+pub(crate) mod pause;
 pub(crate) mod project;
+mod revival;
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ use self::passes::Passes;
 use self::project::Project;
 use super::ready::Ready;
 use super::tool::Patience;
-use super::{Pass, Purpose, SourceKind, workload};
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind, workload};
 use crate::zone::errors::{WorkloadError, ZoneError};
 
 pub(super) struct Docker;
@@ -39,5 +40,13 @@ impl SourceKind for Docker {
         let folders: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
         prepared.notes.extend(project.warnings(|path| folders.iter().any(|folder| path.starts_with(folder))));
         Ok(Box::new(Passes::new(pass, source, prepared, project)?))
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::from_iter(pause::has_records(cleaning.home).then(|| pause::resume_left(cleaning.home).err()).flatten())
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
     }
 }

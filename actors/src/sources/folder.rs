@@ -30,9 +30,9 @@ pub use self::sanity_check::require_present;
 use self::tree::Tree;
 use super::ready::Ready;
 use super::survey::Survey;
-use super::{Here, Pass, SourceKind, live_path, source_path};
+use super::{Cleaning, Depth, Here, Leaving, Pass, Reviver, SourceKind, live_path, source_path};
 use crate::zone::Zone;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{WorkloadError, ZoneError};
 
 pub(super) struct Folder;
 
@@ -62,7 +62,22 @@ impl SourceKind for Folder {
     fn live_path(&self, state: &State, node: NodeId, name: &[u8]) -> Option<PathBuf> {
         state.place_on(node, name).map(|path| OsString::from_vec(path).into())
     }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        // These records also have the snapshots of disks, the frozen guests and the commands of all kinds.
+        let failed = if cleaning.depth == Depth::Whole { snapshot::sweep(cleaning.home) } else { Vec::new() };
+        failed
+            .into_iter()
+            .map(|why| WorkloadError::Failed(why).of(cleaning.home.as_os_str().as_encoded_bytes()))
+            .collect()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
 }
+
+impl Reviver for Folder {}
 
 /// Refuses a source in or around a mirror of this device. One around a folder that is apart goes on as before.
 fn refuse_mirror(here: Here<'_>, source: &Source, place: &Path) -> Result<(), ZoneError> {

@@ -11,7 +11,7 @@ use super::dump::{Dump, Judged, Member};
 use super::ready::Ready;
 use super::tool::{Patience, Tool, which};
 use super::workload::{self, Content};
-use super::{Pass, SourceKind};
+use super::{Cleaning, Leaving, Pass, Reviver, SourceKind};
 use crate::zone::errors::{WorkloadError, ZoneError};
 
 pub(super) struct Stream;
@@ -42,7 +42,17 @@ impl SourceKind for Stream {
         });
         Ok(Box::new(Dump::new(pass, source, prepared, vec![file])))
     }
+
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
 }
+
+impl Reviver for Stream {}
 
 /// A shell that fails if any command does, also inside a pipe. An `sh` that cannot do that refuses the option.
 pub(crate) fn strict_shell() -> Command {

@@ -7,7 +7,8 @@ mod libvirt;
 pub(super) mod machine;
 mod moment;
 mod monitor;
-pub mod revive;
+pub mod new_machine;
+mod revival;
 mod threads;
 mod xml;
 
@@ -36,7 +37,7 @@ use super::ready::Ready;
 use super::scratch::Scratch;
 use super::tool::{ANSWER_LEN_MAX, Patience, program};
 use super::workload::{self, ABOUT, GUIDE};
-use super::{Pass, Purpose, SourceKind, allowed, on_behalf};
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind, allowed, on_behalf};
 use crate::home::{HomeFile, files, io_at};
 use crate::log::chain;
 use crate::zone::errors::{WorkloadError, ZoneError};
@@ -106,16 +107,31 @@ impl SourceKind for Vm {
         let backup = Backup { home, node, purpose, source: source.clone(), patience: Patience::of(source, pass.stop) };
         Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
     }
+
+    /// Its leftovers are recorded beside the snapshots of folders.
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, leaving: Leaving<'_>) -> Vec<ZoneError> {
+        match leaving {
+            Leaving::Source(here, before)
+                if !here.state.sources.contains_key(&before.id) && before.is_on(here.node) =>
+            {
+                let clear = |is_allowed| if is_allowed { clear(here.home, before) } else { Ok(()) };
+                let is_allowed = allowed::has_workload(here.home, before, allowed::Use::Read);
+                Vec::from_iter(is_allowed.map_err(ZoneError::from).and_then(clear).err())
+            }
+            Leaving::Source(..) => Vec::new(),
+            Leaving::Device(home, all) => {
+                all.iter().filter(|s| s.workload() == Some(Workload::Vm)).filter_map(|s| clear(home, s).err()).collect()
+            }
+        }
+    }
 }
 
-/// Takes the bitmaps of a removed source out of its machine.
-pub fn release(home: &Path, me: NodeId, source: &Source) -> Result<(), ZoneError> {
-    if source.workload() != Some(Workload::Vm)
-        || !source.is_on(me)
-        || !allowed::has_workload(home, source, allowed::Use::Read)?
-    {
-        return Ok(());
-    }
+/// Takes a source's bitmaps out of its machine.
+fn clear(home: &Path, source: &Source) -> Result<(), ZoneError> {
     let file = last_seen(home, source);
     fsx::remove_file(file.path()).map_err(io_at("remove", file.path()))?;
     let clear = |mut monitor: Monitor| {

@@ -22,6 +22,7 @@ use crate::backup::{Event, Packed, SourceReport, retention};
 use crate::heads::adoption;
 use crate::heads::freshness::Heads;
 use crate::log::dropped;
+use crate::sources::{Cleaning, Depth, Here, clean_up};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -64,11 +65,9 @@ pub fn backup(
 ) -> Result<BackupReport, ZoneError> {
     if !request.dry_run {
         // The backup of their source reports a failure.
-        dropped("start stopped containers", crate::sources::docker::pause::resume_left(zone.home.dir()));
-        dropped(
-            "drop old slots",
-            crate::sources::database::history::slots::release_left(crate::sources::Here::of(zone)),
-        );
+        clean_up(Cleaning::of(Here::of(zone), Depth::Servers))
+            .into_iter()
+            .for_each(|e| dropped::<(), _>("clean up", Err(e)));
     }
     until_it_fits(|| backup_once(zone, request, progress, tell))
 }

@@ -101,6 +101,12 @@ pub enum ZoneError {
     Hook { path: PathBuf, what: &'static str, why: String },
     #[error("{path}")]
     Workload { path: PathBuf, source: WorkloadError },
+    #[error("nothing is restored to {to}")]
+    Destination {
+        to: PathBuf,
+        #[source]
+        why: BadDestination,
+    },
     #[error("no snapshot of {path} could be made: {why}")]
     Snapshot { path: PathBuf, why: String },
     #[error("the {what} command of {path} was not allowed on this device")]
@@ -315,6 +321,21 @@ impl From<WorkloadError> for std::io::Error {
     fn from(e: WorkloadError) -> Self {
         Self::other(e)
     }
+}
+
+/// Why nothing is restored to a place.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadDestination {
+    #[error("it exists and is not a directory")]
+    NoFolder,
+    #[error("whoever holds the target {0} could read it")]
+    InTarget(PathBuf),
+    #[error("the zone's own files lie there")]
+    InHome,
+    #[error("the files of a zone lie there")]
+    InOtherHome,
+    #[error("an earlier restore made the link {0}, which leads elsewhere")]
+    BehindLink(PathBuf),
 }
 
 /// Why a node cannot take part.

@@ -19,7 +19,7 @@ mod watch;
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::engine::turns::{fit_of, separation};
+use zoneward_actors::roles::scheduler::turns::{fit_of, separation};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;

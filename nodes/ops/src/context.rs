@@ -8,8 +8,8 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_actors::home::HomeError;
 use zoneward_actors::home::consent::Consent;
-use zoneward_actors::node::engine::turns::{self, Proposed};
 use zoneward_actors::node::{Node, NodeReport};
+use zoneward_actors::roles::scheduler::turns::{self, Proposed};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::{Authority, Zone};
 use zoneward_consensus::command::Command;
@@ -209,4 +209,10 @@ impl<'a> Context<'a> {
             Access::Node(node) => node.with_majority(|node| work(&mut node.zone(None)?))?,
         })
     }
+}
+
+/// Hears what a long operation has to say while it runs.
+pub trait Voice {
+    fn say(&self, line: &str);
+    fn warn(&self, line: &str);
 }

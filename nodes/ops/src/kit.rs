@@ -7,6 +7,7 @@
 
 pub mod file;
 pub mod logins;
+pub mod printing;
 pub mod proof;
 
 use qrcode::render::svg;

@@ -123,3 +123,8 @@ pub(crate) fn not_covered(
         .why(doubts.iter().take(3).fold(why, |all, doubt| format!("{all}; {}", doubt_text(doubt))))
         .help(ways.into_iter().flatten().collect::<Vec<_>>().join("; "))
 }
+
+/// The exit code of a command that would end with `code`. Damage may have cost it a newer moment.
+pub fn exit_code(view: Option<&zoneward_actors::restore::moment::View>, code: i32) -> i32 {
+    if view.iter().flat_map(|view| &view.doubts).any(|doubt| doubt.damage) { crate::errors::exit::DAMAGE } else { code }
+}

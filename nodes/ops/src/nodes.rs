@@ -1,5 +1,8 @@
 //! Renames nodes, notes their houses, and changes whether they take work.
 
+pub mod roster;
+pub mod votes;
+
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check::of_node;
 use zoneward_consensus::hosts::is_site_domain;

@@ -2,6 +2,7 @@
 
 mod forget;
 mod owner;
+pub mod prune;
 pub mod room;
 mod rules;
 mod tags;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::engine::calendar::{self, Stands};
-use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_actors::roles::scheduler::calendar::{self, Stands};
+use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::NAME_LEN_MAX;
 use zoneward_consensus::model::{CheckpointKind, Source, Standing, State};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use zoneward_actors::health_board::Health;
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::engine::chores::ChoreReport;
-use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_actors::services::chores::ChoreReport;
 use zoneward_consensus::model::State;
 use zoneward_consensus::raft::Peer;
 use zoneward_sectors::headcode::HeadCode;
@@ -36,17 +36,14 @@ pub struct Status {
     /// Damage that was found and mended when the node started.
     pub repaired: Option<String>,
     pub actors: BTreeMap<String, Health>,
+    /// Daemons of older releases send none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, Health>,
     /// The last run of each chore. Daemons of older releases send none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chores: Vec<ChoreReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed_ports: Vec<crate::ports::Missed>,
-}
-
-/// How the actors do, by name.
-pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
-    let board = health.lock().unwrap_or_else(|e| e.into_inner());
-    board.iter().map(|(name, h)| ((*name).to_owned(), h.clone())).collect()
 }
 
 /// The oldest time of a copy's last full read; `None` if some copy was never read.

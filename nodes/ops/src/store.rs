@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
-use zoneward_actors::node::store::Count;
-use zoneward_actors::store::StoreError;
-use zoneward_actors::store::program::{Program, TESTED, Unfit};
+use zoneward_actors::services::garage::Count;
+use zoneward_actors::services::garage::engine::StoreError;
+use zoneward_actors::services::garage::engine::program::{Program, TESTED, Unfit};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::own_store::{Change, OwnStore};

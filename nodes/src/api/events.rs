@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use zoneward_actors::node::Node;
+use zoneward_actors::services::{Service, Stop};
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::TokenId;
 
@@ -85,26 +87,6 @@ fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Events {
-    /// Follows the state while somebody listens, until told to stop. Runs on a thread of its own.
-    pub fn follow(&self, node: &Node) {
-        let cluster = &node.cluster;
-        while !self.stopped() {
-            let Some(old) = self.base(Instant::now()) else {
-                std::thread::sleep(LOOK);
-                continue;
-            };
-            let next = async { tokio::time::timeout(LOOK, cluster.applied_beyond(Some(old))).await };
-            match cluster.runtime().block_on(next) {
-                Err(_) => continue,
-                Ok(None) => return self.stop(),
-                Ok(Some(_)) => {}
-            }
-            let begun = Instant::now();
-            self.advance(node);
-            std::thread::sleep((begun.elapsed() * 9).clamp(TOGETHER.0, TOGETHER.1));
-        }
-    }
-
     /// The revision to compare the next one with; `None` while nobody listens.
     fn base(&self, now: Instant) -> Option<u64> {
         let mut ring = lock(&self.ring);
@@ -198,6 +180,36 @@ impl Drop for StreamSlot {
         if streams.of.is_empty() {
             streams.ended = Some(Instant::now());
         }
+    }
+}
+
+/// The service that follows the state while somebody listens.
+pub struct Follower(pub Arc<Events>);
+
+impl Service for Follower {
+    fn name(&self) -> &'static str {
+        "events"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let events = &self.0;
+        while stop.pause(Duration::ZERO) {
+            let Some(old) = events.base(Instant::now()).filter(|_| !events.stopped()) else {
+                stop.pause(LOOK);
+                continue;
+            };
+            let next = async { tokio::time::timeout(LOOK, node.cluster.applied_beyond(Some(old))).await };
+            match node.cluster.runtime().block_on(next) {
+                Err(_) => {}
+                Ok(None) => events.stop(),
+                Ok(Some(_)) => {
+                    let begun = Instant::now();
+                    events.advance(node);
+                    stop.pause((begun.elapsed() * 9).clamp(TOGETHER.0, TOGETHER.1));
+                }
+            }
+        }
+        Ok(())
     }
 }
 

@@ -13,6 +13,7 @@ use tracing::{Instrument, debug, error_span, warn};
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::{again, millis};
 use zoneward_consensus::model::Scope;
+use zoneward_ops::tokens::{self, Secret};
 use zoneward_sectors::ids::TokenId;
 use zoneward_sectors::repeats::count;
 
@@ -20,7 +21,6 @@ use super::connection::{self, Served, Serving};
 use super::document::{self, Need};
 use super::rate::{BURST, PER_SECOND, Rate};
 use super::tls::Opener;
-use super::token::{self, Secret};
 use super::{Api, HEADERS_LEN_MAX, Problem};
 use crate::console_auth::Addresses;
 use crate::log::{REQUEST_ID, request_id};
@@ -102,7 +102,7 @@ async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Log
         return if free { Ok(None) } else { Err(Problem::unauthorized("there is none")) };
     };
     let state = api.node.cluster.view();
-    let found = Secret::parse(text).and_then(|s| token::find(&state, &s, now_ms()));
+    let found = Secret::parse(text).and_then(|s| tokens::find(&state, &s, now_ms()));
     let Some(found) = found else {
         if open {
             return Ok(None);

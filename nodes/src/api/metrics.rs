@@ -9,8 +9,8 @@ use std::fmt::Write;
 
 use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpResponse, get, web};
-use zoneward_actors::node::engine::calendar::Stands;
 use zoneward_actors::node::running_steps::StepReport;
+use zoneward_actors::roles::scheduler::calendar::Stands;
 use zoneward_consensus::levels::{DAY_MS, Levels};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{Metrics, Role};

@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, delete, get, post, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use zoneward_actors::node::Node;
-use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
+use zoneward_actors::roles::restorer::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;

@@ -5,13 +5,14 @@ use actix_web::http::header::IF_MATCH;
 use actix_web::{HttpRequest, delete, get, put, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::node::engine::calendar::Stands;
+use zoneward_actors::roles::scheduler::calendar::Stands;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
+use zoneward_ops::schedules as ops;
 use zoneward_ops::schedules::limits::{NewLimit, SetLimits};
-use zoneward_ops::schedules::{self as ops, settings};
+use zoneward_ops::schedules::settings;
 use zoneward_ops::units::utc_time;
 use zoneward_ops::window::show_window;
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -10,13 +11,15 @@ use actix_web::dev::{ServerHandle, ServiceFactory, ServiceRequest, ServiceRespon
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
 use tracing::warn;
+use zoneward_actors::supervisor::{ServiceHandle, Supervisor};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::ports::Missed;
 
+use super::events::Follower;
+use super::watch::Watch;
 use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
-use crate::console_auth::Addresses;
 use crate::console_auth::certificate::Certificate;
-use crate::daemon::Daemon;
+use crate::console_auth::{Addresses, ConsoleAuth};
 use crate::shutdown;
 
 /// Where the API listens unless something else is said.
@@ -107,21 +110,21 @@ pub struct Server {
     running: Vec<Running>,
     /// The server for phones, while they are let in. It is missing if it could not start.
     phones: Option<Option<Running>>,
-    follower: Option<JoinHandle<()>>,
-    watch: Option<super::watch::Watch>,
+    services: Vec<ServiceHandle>,
 }
 
 impl Server {
     /// Serves a node's API and these pages, and tells the daemon where.
-    pub fn start(listeners: Listeners, daemon: &Daemon, home: &Path, pages: Pages) -> Result<Self, Failure> {
+    pub fn start(
+        listeners: Listeners,
+        supervisor: &Supervisor,
+        console_auth: Arc<ConsoleAuth>,
+        home: &Path,
+        pages: Pages,
+    ) -> Result<Self, Failure> {
         let failed =
             |e: io::Error| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(e.to_string());
-        let api = web::Data::new(Api::new(
-            daemon.node.clone(),
-            daemon.health(),
-            daemon.console_auth.clone(),
-            home.to_owned(),
-        ));
+        let api = web::Data::new(Api::new(supervisor.node.clone(), console_auth.clone(), home.to_owned()));
         let Listeners { local, tls, hosts } = listeners;
         let places = Addresses {
             local: local.as_ref().map(|listener| listener.address),
@@ -129,12 +132,11 @@ impl Server {
             fingerprint: tls.as_ref().and_then(|(_, certificate)| certificate.fingerprint),
             hosts,
         };
-        daemon.console_auth.places.send_replace(Some(places.clone()));
+        console_auth.places.send_replace(Some(places.clone()));
         let mut server =
-            Self { places, api: api.clone(), pages, running: Vec::new(), phones: None, follower: None, watch: None };
+            Self { places, api: api.clone(), pages, running: Vec::new(), phones: None, services: Vec::new() };
         if local.is_some() || tls.is_some() {
-            server.follower = Some(follow(&api).map_err(failed)?);
-            server.watch = Some(super::watch::Watch::start(api.clone()).map_err(failed)?);
+            server.services = vec![supervisor.keep(Follower(api.events.clone())), supervisor.keep(Watch(api.clone()))];
         }
         if let Some(Listener { socket, .. }) = local {
             let api = api.clone();
@@ -184,9 +186,7 @@ impl Drop for Server {
         for (handle, thread) in self.running.drain(..).chain(self.phones.take().flatten()) {
             shutdown::stop_server(&handle, thread);
         }
-        if let Some(thread) = self.follower.take() {
-            shutdown::join(thread);
-        }
+        self.services.clear();
         self.api.console_auth.save_or_warn();
     }
 }
@@ -219,12 +219,6 @@ fn plain(socket: TcpListener, api: web::Data<Api>, pages: Pages) -> io::Result<a
         .disable_signals()
         .shutdown_timeout(STOP_S);
     Ok(server.listen(socket)?.run())
-}
-
-/// Follows the state for the events.
-fn follow(api: &web::Data<Api>) -> std::io::Result<JoinHandle<()>> {
-    let (node, events) = (api.node.clone(), api.events.clone());
-    std::thread::Builder::new().name("events".into()).spawn(move || events.follow(&node))
 }
 
 /// How bodies are read.

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zoneward_actors::node::Node;
-use zoneward_actors::node::restore_queue::Ask;
 use zoneward_actors::paths::is_within;
+use zoneward_actors::roles::restorer::Ask;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Checkpoint, Source, State};

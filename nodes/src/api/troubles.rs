@@ -27,7 +27,7 @@ pub struct Found {
 pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: Reports) -> Result<Found, Problem> {
     let found = web::block(move || {
         let (now_ms, levels) = (now_ms(), super::levels::of_now(&api, &state, &reports));
-        let here = Here::of_node(&api.node, &api.health, zoneward_ops::terms::of_reports(&state, &reports, now_ms));
+        let here = Here::of_node(&api.node, zoneward_ops::terms::of_reports(&state, &reports, now_ms));
         let sight = Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms };
         let all = zoneward_ops::troubles::troubles(sight);
         Found { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }

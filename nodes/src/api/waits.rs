@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, Target, TaskState};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{How, OFF_MS, hindrance};
-use zoneward_ops::status::actors;
 use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
@@ -135,7 +134,7 @@ impl Waits<'_> {
 
     /// Adds the failure after which an actor of this node rests. `false`: it does not rest.
     fn retry(&mut self, actor: &str) -> bool {
-        let health = actors(&self.api.health).remove(actor).filter(|h| h.state == "waiting");
+        let health = self.api.node.actors.all().remove(actor).filter(|h| h.state == "waiting");
         let Some((why, next_try_ms)) = health.and_then(|h| Some((h.last_error?, h.next_try_ms))) else { return false };
         let details = WaitView { next_try: next_try_ms.map(utc_time), ..WaitView::default() };
         self.add_to(details, "retry", Some(self.api.node.id().to_string()), &why);

@@ -1,14 +1,15 @@
-//! The thread that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
+//! The service that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
 
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Mutex, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use actix_web::web::Data;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
+use zoneward_actors::node::Node;
+use zoneward_actors::services::{Service, Stop};
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_ops::activity_log::Event;
 use zoneward_ops::troubles::Notes;
 use zoneward_sectors::ids::TargetId;
@@ -16,7 +17,6 @@ use zoneward_sectors::ids::TargetId;
 use super::queries::overview::BacklogView;
 use super::views::is_up;
 use super::{Api, Reports, levels, queries};
-use crate::shutdown;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.
@@ -48,37 +48,31 @@ impl Marks {
     }
 }
 
-/// Dropping it stops it.
-pub struct Watch(Option<(Sender<()>, JoinHandle<()>)>);
+pub struct Watch(pub Data<Api>);
 
-impl Watch {
-    pub fn start(api: Data<Api>) -> std::io::Result<Self> {
-        let (stop, stopped) = channel();
-        let thread = std::thread::Builder::new().name("past".into()).spawn(move || {
-            let (mut looked, mut level, mut shown) = (Instant::now(), None, Default::default());
-            while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
-                if api.marks.is_visited() {
-                    let now = (outline(&api.reports_within(Duration::ZERO)), api.node.places.all());
-                    if std::mem::replace(&mut shown, now) != shown {
-                        api.console_auth.watchers.changed();
-                    }
-                }
-                if looked.elapsed() >= LOOK && api.node.parts.is_some() && !is_being_wiped(&api.home) {
-                    level = Some(look(&api, &api.reports_within(TICK), level));
-                    looked = Instant::now();
+impl Service for Watch {
+    fn name(&self) -> &'static str {
+        "activity"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let api = &self.0;
+        let mut looked = Instant::now();
+        let mut level = None;
+        let mut shown = Default::default();
+        while stop.pause(TICK) {
+            if api.marks.is_visited() {
+                let now = (outline(&api.reports_within(Duration::ZERO)), node.places.all());
+                if std::mem::replace(&mut shown, now) != shown {
+                    api.console_auth.watchers.changed();
                 }
             }
-        })?;
-        Ok(Self(Some((stop, thread))))
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        if let Some((stop, thread)) = self.0.take() {
-            drop(stop);
-            shutdown::join(thread);
+            if looked.elapsed() >= LOOK && node.parts.is_some() && !is_being_wiped(&api.home) {
+                level = Some(look(api, &api.reports_within(TICK), level));
+                looked = Instant::now();
+            }
         }
+        Ok(())
     }
 }
 

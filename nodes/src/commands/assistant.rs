@@ -1,6 +1,6 @@
 //! `assistant`: the commands that need the owner, with a browser in the place of the terminal (decision 0193).
 //!
-//! Each task runs the command itself, in this process. So the daemon never gets the passphrase or the 24 words.
+//! Each task runs its operation or its command in this process. So the daemon never gets the passphrase or the 24 words.
 
 mod computers;
 mod first;
@@ -30,17 +30,19 @@ use zoneward_consensus::model::Source;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::homes::holds_zone;
 use zoneward_ops::kit::proof::Proof;
+use zoneward_ops::recover::find_zone::may_take_passphrase;
 use zoneward_ops::units::{show_path, shown};
+use zoneward_sectors::owner::OwnerKeys;
 
-use super::find_zone::may_take_passphrase;
 use super::{Purpose, home, open_for, serving, ui};
 use crate::api::queries::folders::user_homes;
 use crate::api::{self, Problem};
 use crate::cli::{Cli, Global};
 use crate::console_auth::link;
 use crate::output::{self, Out};
+use crate::web::assistant as pages;
 use crate::web::assistant::server::Server;
-use crate::web::assistant::{self as pages, Computer, Fields, Visit, encoded, own_page, respond};
+use crate::web::assistant::{Computer, Fields, Visit, encoded, own_page, respond};
 
 const UNUSED_MAX: Duration = Duration::from_secs(30 * 60);
 const LOOK: Duration = Duration::from_millis(200);
@@ -95,6 +97,12 @@ impl Desk {
 
     fn run(&self, words: &[&dyn AsRef<OsStr>], secret: Option<&Secret>) -> Result<(), Failure> {
         super::run(self.parse(words, secret)?).map(drop)
+    }
+
+    /// Opens the owner's keys with a passphrase or the 24 words.
+    fn unlock(&self, zone: &Zone, secret: &str) -> Result<OwnerKeys, Failure> {
+        let secret = Secret::of(secret)?;
+        Ok(super::keys::unlock(&Global { passphrase_file: Some(secret.path()), ..self.g.clone() }, zone)?.keys)
     }
 
     fn has_zone(&self) -> bool {

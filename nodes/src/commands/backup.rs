@@ -12,9 +12,7 @@ use std::time::Instant;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::{chain, dropped};
 use zoneward_actors::restore::history::{History, Watch};
-use zoneward_actors::work::checkpoint::BackupReport;
-use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::work::checkpoint::backup as run_backup;
+use zoneward_actors::work::checkpoint::{BackupReport, BackupRequest, backup as run_backup};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
@@ -23,9 +21,7 @@ use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::sources::Change;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
-use super::context;
-use super::source;
-use super::{open, threads};
+use super::{context, open, source, threads};
 use crate::cli::{BackupArgs, Global, RuleArgs, SourceArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter, while_packing};
@@ -126,7 +122,7 @@ fn chosen_sources(
 }
 
 pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
-    super::recover::refuse_while_pending(&super::home(g)?)?;
+    zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
     if a.stop {
         via_daemon::need_majority(g, &zone)?;

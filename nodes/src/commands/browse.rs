@@ -19,6 +19,7 @@ use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::moments::coverage::has_moments;
 use zoneward_ops::moments::{self, When};
 use zoneward_ops::sources::patterns;
+use zoneward_ops::stored_names::{Listed, Reach, meant, other_name, patterns, touched};
 use zoneward_ops::targets::alone::disks_needed;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
 use zoneward_sectors::entry::Kind;
@@ -29,14 +30,12 @@ pub use self::diff::diff;
 use self::open::{to_look, with_journals};
 pub use self::versions::versions;
 use super::source::find_source_ever;
-use super::stored_names::{Listed, Reach, Spot, meant, other_name, patterns, touched};
+use super::stored_names::Spot;
 use super::{Purpose, in_image, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
 use crate::columns::{listed, word};
 use crate::output::Out;
 
-/// Help for a path that no checkpoint in question holds.
-pub(super) const FIND: &str = "zoneward find PATTERN looks in all backups";
 /// The hint of `find` counts this many names at most.
 const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.

@@ -50,7 +50,13 @@ impl Taken {
             Some(listener) => Some((listener, self.given.map_or_else(|| Certificate::own(home), Ok)?)),
             None => None,
         };
-        api::Server::start(Listeners { local: self.local, tls, hosts: self.hosts }, daemon, home, crate::web::mount)
+        api::Server::start(
+            Listeners { local: self.local, tls, hosts: self.hosts },
+            &daemon.supervisor,
+            daemon.console_auth.clone(),
+            home,
+            crate::web::mount,
+        )
     }
 }
 

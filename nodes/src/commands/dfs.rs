@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_consensus::names::{SourceName, dfs_path, is_name, is_place};
+use zoneward_consensus::names::dfs_path;
+use zoneward_ops::dfs::{map, plain, unmap};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::bucket;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_targets::Url;
 
 use super::target_place::read_credentials;
-use super::{absolute, node_by_name, open, operate};
+use super::{node_by_name, open, operate};
 use crate::cli::{DfsCommand, Global};
 use crate::columns::listed;
 use crate::output::Out;
@@ -34,15 +34,8 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
         }
         DfsCommand::Map { name, path, node, .. } => {
             let name = plain(&name)?;
-            bucket::refuse_other_kind(zone.state(), &name, false)?;
             let node = one(zone.state(), &node)?;
-            let path = place(&path)?;
-            let mapped = zone.state().policy.names.get(&name);
-            let old = mapped.and_then(|m| node.map_or(m.everywhere.as_ref(), |id| m.nodes.get(&id))).cloned();
-            zone.propose(Command::MapName { name: name.clone(), node, path: Some(path.clone()) })?;
-            if let Some(old) = old.filter(|old| *old != path) {
-                out.warn(format!("{} no longer lies at {old}", dfs_path(&name)));
-            }
+            let path = operate(g, &mut zone, |cx| map(cx, &name, node, &path))?;
             Some(format!(
                 "{} lies at {path} {}",
                 dfs_path(&name),
@@ -52,7 +45,7 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
         DfsCommand::Unmap { name, node } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
-            zone.propose(Command::MapName { name: name.clone(), node, path: None })?;
+            operate(g, &mut zone, |cx| unmap(cx, &name, node))?;
             Some(format!(
                 "{} is forgotten {}",
                 dfs_path(&name),
@@ -90,28 +83,4 @@ fn list(out: Out, state: &State) {
 
 fn is_url(path: &Path) -> bool {
     path.is_relative() && path.to_string_lossy().contains("://")
-}
-
-/// A name, with or without the scheme.
-fn plain(text: &str) -> Result<String, Failure> {
-    let name = match SourceName::parse(text.as_bytes()) {
-        SourceName::Dfs(rest) => String::from_utf8_lossy(rest),
-        _ => text.into(),
-    };
-    let name = name.trim_end_matches('/');
-    if is_name(name) {
-        return Ok(name.to_owned());
-    }
-    Err(Failure::new(table::BAD_DFS_NAME, format!("{text:?} is not a valid dfs name"))
-        .why("a name consists of letters, digits and -_."))
-}
-
-/// A dfs name's path as the state keeps it. The path need not exist now, or on this node.
-fn place(path: &Path) -> Result<String, Failure> {
-    let path = absolute(path)?;
-    let text = path.components().collect::<std::path::PathBuf>().to_str().map(str::to_owned);
-    text.filter(|t| is_place(t)).ok_or_else(|| {
-        Failure::new(table::BAD_PATH, format!("{} cannot be the path of a dfs name", path.display()))
-            .why("the path must be absolute, in UTF-8, and without ..")
-    })
 }

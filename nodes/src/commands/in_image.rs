@@ -5,20 +5,23 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Instant;
 
 use zoneward_actors::paths::absolute as joined;
+use zoneward_actors::restore::destination::{self, Shape};
 use zoneward_actors::restore::from_image;
 use zoneward_actors::restore::history::Item;
+use zoneward_actors::sources::Here;
 use zoneward_actors::sources::image::inside::{Found, InnerPath, Inside};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::names::SourceName;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::stored_names::absolute;
 use zoneward_ops::units::{kind_name, show_path};
 use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 
 use super::browse::{entry_json, long_line};
+use super::restore;
 use super::stored_names::Spot;
 use super::workloads::watched;
-use super::{absolute, restore};
 use crate::cli::{Global, RestoreArgs};
 use crate::output::Out;
 
@@ -121,7 +124,7 @@ pub(super) fn restore(g: &Global, out: Out, zone: &Zone, spot: &Spot, a: &Restor
         .help("for example: zoneward restore latest:vm://web/vda.raw/2/etc/hosts --to DIR")
     })?;
     let (to, started, rule) = (absolute(to)?, Instant::now(), a.overwrite.map(restore::rule).unwrap_or_default());
-    restore::apart(zone, &to)?;
+    destination::check(Here::of(zone), &to, Shape::Folder)?;
     let report = watched(g, &show_path(&name_of(spot)), |watch| {
         let (mut inside, top) = find(zone, spot)?;
         Ok::<_, Failure>(from_image::restore(zone, &mut inside, top, &to, rule, &watch.files)?)

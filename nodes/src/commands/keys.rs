@@ -15,6 +15,8 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Standing;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::kit::file::{refuse_foreign, settle, stage};
+use zoneward_ops::kit::printing::{OTHER_KEY_FILE, kit_for};
+use zoneward_ops::recover::slips::fault_of_words;
 use zoneward_ops::terms::day;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
@@ -22,7 +24,7 @@ use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secr
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::ObjectName;
 
-use super::init::{kit_for, rsa_size};
+use super::init::rsa_size;
 use super::open;
 use crate::cli::{Global, KeyCommand};
 use crate::output::Out;
@@ -50,10 +52,6 @@ fn wrong(e: &KeyFileError) -> Failure {
 
 pub(super) const ONLY_WORDS: &str =
     "give the 24 words of the recovery kit; with them zoneward key passphrase sets a passphrase";
-
-/// Where else the owner's sealed keys lie.
-pub(super) const OTHER_KEY_FILE: &str =
-    "each target has a copy, owner-key.json. Copy it here: at least the 24 words open it";
 
 pub(crate) struct Unlocked {
     pub file: OwnerKeyFile,
@@ -87,7 +85,7 @@ pub(super) fn unlock_file(
             .help(OTHER_KEY_FILE)
     })?;
     let file = g.passphrase_file.as_deref();
-    let passphrase = match super::find_zone::may_take_passphrase(&bytes) {
+    let passphrase = match zoneward_ops::recover::find_zone::may_take_passphrase(&bytes) {
         true => passphrase::get(file, VARIABLE, "passphrase, or the 24 words")?,
         false => passphrase::get_words(file, VARIABLE, "24 words of the recovery kit")?,
     };
@@ -103,7 +101,7 @@ pub(super) fn unlock_file(
             }
             let mut opener = Opener::new(Secret::Passphrase(&passphrase));
             let opened = opener.open(&bytes).map_err(|e| {
-                let fault = passphrase::fault_of_words(&passphrase).filter(|_| e.is_wrong_secret());
+                let fault = fault_of_words(&passphrase).filter(|_| e.is_wrong_secret());
                 let failure = passphrase::named(wrong(&e), file, VARIABLE);
                 Failure { why: fault.map(|fault| fault.to_string()).or(failure.why.clone()), ..failure }
             })?;

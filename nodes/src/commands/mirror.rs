@@ -101,7 +101,7 @@ fn find(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
     if let Some(own) = with_folder(real(Path::new(text)).as_os_str().as_bytes(), &|node| node == zone.node()) {
         return Ok(own);
     }
-    let (device, path) = super::stored_names::typed(zone, Path::new(text))?;
+    let (device, path) = zoneward_ops::stored_names::typed(zone, Path::new(text))?;
     source::find_source(zone, text).or_else(|e| with_folder(&path, &|node| device.is_none_or(|d| d == node)).ok_or(e))
 }
 

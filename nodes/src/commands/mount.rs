@@ -20,11 +20,12 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::stored_names::absolute;
 use zoneward_ops::units::{local_stamp, plural, shown};
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
 
-use super::{Purpose, absolute, damage, open_for};
+use super::{Purpose, damage, open_for};
 use crate::cli::{Global, MountArgs};
 use crate::output::Out;
 use fs::{Fs, Teller};

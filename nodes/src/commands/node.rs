@@ -14,6 +14,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::nodes::votes::SILENT_MS;
 use zoneward_ops::nodes::{self, ChangeNode};
 use zoneward_ops::status::Status;
 use zoneward_ops::units::duration;
@@ -21,7 +22,6 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_transport::zone_fingerprint;
 
 use self::compare::Comparison;
-pub(super) use self::compare::is_watched;
 use super::{node_by_name, open, operate, serving};
 use crate::cli::{Global, NodeCommand};
 use crate::columns::{left, listed};
@@ -29,10 +29,10 @@ use crate::daemon::client::{Client, ClientError};
 use crate::output::Out;
 use crate::version::split;
 
+pub(super) use self::compare::is_watched;
+
 /// How often a waiting command asks the daemon again, ms.
 pub(super) const LOOK_MS: u64 = 200;
-/// A node that was not heard for this long is shown as silent, ms.
-pub(crate) const SILENT_MS: u64 = zoneward_consensus::levels::SILENT_MS;
 
 pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> {
     match command {

@@ -1,6 +1,5 @@
 //! `notify`: the channels by which people are told of troubles.
 
-mod recovered;
 mod server;
 mod settings;
 
@@ -17,21 +16,21 @@ use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState, Post};
 use zoneward_ops::channels::{Channel, Way};
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::escape::one_line;
+use zoneward_ops::machine::host_name;
 use zoneward_ops::notices::{self, Sender};
 use zoneward_ops::troubles::{Kind, Subject, Trouble, device_name};
 use zoneward_ops::units::{local_time, utc_time};
 use zoneward_ops::words::{Lang, local};
 use zoneward_sectors::ids::NodeId;
 
-pub(super) use self::recovered::inherit;
-pub(super) use self::server::watch;
 use self::settings::Settings;
-use super::init::host_name;
 use super::{home, node, open, serving, status};
 use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};
 use crate::columns::{left, listed};
 use crate::daemon::client::ClientError;
 use crate::output::Out;
+
+pub(super) use self::server::watch;
 
 pub fn notify(g: &Global, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
     let (opened, host, accounts);

@@ -11,23 +11,22 @@ use zoneward_actors::work::checkpoint::synthesize;
 use zoneward_actors::work::foreground;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::{Act, OwnerWord};
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::retention::owner_word;
+use zoneward_ops::retention::{owner_word, prune};
 use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
 use super::backup::via_daemon;
 use super::keys::{Unlocked, unlock};
-use super::{context, operate};
-use super::{open, threads};
+use super::{context, open, operate, threads};
 use crate::cli::{Global, PruneArgs};
 use crate::output::Out;
 use crate::progress::while_packing;
 use crate::summary::Summary;
+
 pub(super) use upkeep::after_backup;
 
 /// The most rounds of a prune on targets that are short of room. Each has more room than the one before.
@@ -35,14 +34,10 @@ const ROUNDS_MAX: usize = 32;
 const PART: &str = "room was short, so only a part is freed. For the rest: zoneward prune --apply --owner";
 
 pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
-    super::recover::refuse_while_pending(&super::home(g)?)?;
+    zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
-    if a.apply && zoneward_actors::sources::image::stored::is_served(zone.home.dir()) {
-        return Err(Failure::new(
-            table::WORKLOAD_UNFIT,
-            "a disk or a machine runs from a backup, and a prune would take its blocks away",
-        )
-        .help("wait until zoneward start or zoneward restore --into has ended"));
+    if a.apply {
+        prune::refuse_while_served(zone.home.dir())?;
     }
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
@@ -146,8 +141,7 @@ fn rewrite(
     owner: Option<OwnerWord>,
 ) -> Result<Summary, Failure> {
     if zone.has_workers() {
-        backups::make_way(&context(g, zone), || via_daemon::watch(g))?;
-        zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
+        prune::begin(&context(g, zone), checkpoint, max_waste, owner, || via_daemon::watch(g))?;
         return via_daemon::wait_for(g, zone, checkpoint);
     }
     with_progress(g, |p| synthesize(zone, checkpoint, max_waste, owner, threads(), p)).map(Summary::of_synthetic)

@@ -71,8 +71,8 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
     let unlocked = unlock(g, &zone)?;
     let lacks_words = !unlocked.is_from_target && !newer_files(&zone, &unlocked).is_empty();
     let accepts = |note: &Note| {
-        out.warn(super::recover::note(note));
-        history == History::Targets || !is_person(g, out) || agrees(super::recover::WAS_IT_YOU)
+        out.warn(zoneward_ops::recover::notes::note(note));
+        history == History::Targets || !is_person(g, out) || agrees(zoneward_ops::recover::notes::WAS_IT_YOU)
     };
     let went = go_on_alone(zone, &unlocked.keys, history, accepts).map_err(|e| stopped(e, lacks_words))?;
     forget_others(&home(g)?)?;
@@ -86,7 +86,7 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
         super::node::confirm::publish(out, &mut zone);
     }
     let (generation, others) = (zone.state().zone.as_ref().map(|z| z.generation), others_of(&zone));
-    let unasked: Vec<String> = went.unasked.iter().map(super::recover::note).collect();
+    let unasked: Vec<String> = went.unasked.iter().map(zoneward_ops::recover::notes::note).collect();
     out.json(&serde_json::json!({
         "schema": "zoneward.recover-quorum/1", "zone": record.id, "node": me, "generation": generation, "lost": others,
         "took_over": went.took_over, "notes": unasked,

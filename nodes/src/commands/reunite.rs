@@ -13,7 +13,7 @@ use crate::cli::Global;
 use crate::output::Out;
 
 pub fn reunite(g: &Global, out: Out, apply: bool) -> Result<i32, Failure> {
-    super::recover::refuse_while_pending(&super::home(g)?)?;
+    zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
     if apply && serving(g).is_some() {
         return Err(Failure::new(table::DAEMON_RUNNING, "a daemon serves this home")
             .help("stop it, run this command, then start it again: zoneward up"));
@@ -55,7 +55,7 @@ fn tell(out: Out, plan: &Reunited, applied: bool) {
     let [removed, devices] =
         [removed, devices].map(|nodes| nodes.into_iter().map(|n| n.name.clone()).collect::<Vec<_>>());
     let differences = plan.other.as_ref().map(|other| differences(state, other)).unwrap_or_default();
-    let notes: Vec<String> = plan.unasked.iter().map(super::recover::note).collect();
+    let notes: Vec<String> = plan.unasked.iter().map(zoneward_ops::recover::notes::note).collect();
     out.json(&serde_json::json!({
         "schema": "zoneward.reunite/1", "applied": applied, "from": plan.from, "adopted": plan.adopted,
         "nodes": devices, "removed": removed, "differences": differences, "notes": notes,

@@ -19,10 +19,11 @@ use super::{open, threads};
 use crate::cli::{Global, RollbackArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
+
 pub(super) use report::maintenance;
 
 pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> {
-    super::recover::refuse_while_pending(&super::home(g)?)?;
+    zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
     if a.checkpoint.is_none() && !a.apply && !a.undo && !a.release {
         settle(&mut zone)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::node::engine::calendar::{Stands, Wait};
+use zoneward_actors::roles::scheduler::calendar::{Stands, Wait};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::model::{CheckpointKind, State};

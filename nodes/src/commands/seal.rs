@@ -11,10 +11,11 @@ use zoneward_consensus::store::Store;
 use zoneward_ops::channels::delivery_state::DeliveryFile;
 use zoneward_ops::channels::send::send;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::kit::printing::OTHER_KEY_FILE;
 use zoneward_ops::notices::{Sender, failure_message};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
-use super::keys::{OTHER_KEY_FILE, unlock_file};
+use super::keys::unlock_file;
 use super::question::{agrees, is_person};
 use super::{home, serving};
 use crate::cli::Global;

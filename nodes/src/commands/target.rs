@@ -12,11 +12,12 @@ use std::path::Path;
 
 use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::targets::folder::warn_of_doubts;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_ops::targets::{self, Address, Candidate, Change, Copies, Login, by_name};
 use zoneward_sectors::ids::TargetId;
 
-use super::target_place::{read_credentials, warn_of_doubts};
+use super::target_place::read_credentials;
 use super::{context, open, operate};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
 use crate::output::Out;
@@ -32,7 +33,7 @@ fn add(
     new.label(zone.state(), name, domain)?;
     let (name, url) = (new.name().to_owned(), new.url().clone());
     // A doubt may explain why adding fails, so it is shown first.
-    warn_of_doubts(g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
+    warn_of_doubts(&g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
     let id = operate(g, zone, |cx| targets::add(cx, new))?;
     place::tell(g.out(), zone, id);
     Ok(format!("target {name} added: {url}; the next backup makes the missing copies there"))

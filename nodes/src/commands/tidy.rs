@@ -1,7 +1,8 @@
 //! `zoneward tidy`: lets the services go on that a killed backup has left stopped.
 
 use zoneward_actors::home::{Home, HomeError};
-use zoneward_actors::sources;
+use zoneward_actors::log::chain;
+use zoneward_actors::sources::{Cleaning, Depth, clean_up};
 use zoneward_ops::errors::{Failure, exit};
 
 use crate::cli::Global;
@@ -10,9 +11,9 @@ pub fn tidy(g: &Global) -> Result<i32, Failure> {
     let failures = match Home::open(&super::home(g)?) {
         // Whoever holds the home has done this when they began.
         Err(HomeError::Busy { .. } | HomeError::NoZone(_)) => Vec::new(),
-        home => sources::tidy(home?.dir()),
+        home => clean_up(Cleaning { home: home?.dir(), here: None, depth: Depth::Whole }),
     };
-    failures.iter().for_each(|why| g.out().warn(why.clone()));
+    failures.iter().for_each(|e| g.out().warn(chain(e)));
     g.out().json(&serde_json::json!({"schema": "zoneward.tidy/1", "failures": failures.len()}));
     Ok(if failures.is_empty() { exit::OK } else { exit::INCOMPLETE })
 }

@@ -14,16 +14,17 @@ use zoneward_actors::home::real;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::kit::printing::write_kit;
 use zoneward_ops::units::shown;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::ZoneId;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
 
-pub(crate) use self::devices::end_with_trial;
-use super::init::write_kit;
 use crate::cli::{Global, TryArgs};
 use crate::output::Out;
+
+pub(crate) use self::devices::end_with_trial;
 
 pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     if a.zone {

@@ -11,7 +11,8 @@ use tracing::{error, info};
 use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::log::chain;
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
-use zoneward_actors::node::{refetch, store, wipe};
+use zoneward_actors::node::{refetch, wipe};
+use zoneward_actors::services::garage;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_ops::errors::{Failure, table};
@@ -97,7 +98,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
         // The wipe was interrupted. The zone is not told: it notices that this node is silent.
         return wiped(out, false, &wipe::finish(&dir)?);
     }
-    super::recover::refuse_while_pending(&dir)?;
+    zoneward_ops::recover::refuse_while_pending(&dir)?;
     refetch::replace_missing(&dir)?;
     let stop = zoneward_ops::interrupt::stop();
     // After a restart, the API listens on the same address.
@@ -170,15 +171,13 @@ fn run(
     };
     missed.iter().for_each(|port| out.warn(warning(port)));
     let mut api = taken.serve(&daemon, dir)?;
-    let not_started =
-        |e: std::io::Error| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string());
-    let teller =
-        Notifier::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?).map_err(not_started)?;
-    let addresses = store::Addresses { listen: options.store.store_listen, api: options.store.store_api };
-    let keeper = (
-        Keeper::start(&daemon.node, dir).map_err(not_started)?,
-        store::Keeper::start(&daemon.node, addresses).map_err(not_started)?,
-    );
+    let addresses = garage::Addresses { listen: options.store.store_listen, api: options.store.store_api };
+    // They stop in this order.
+    let services = [
+        daemon.supervisor.keep(Keeper(dir.to_owned())),
+        daemon.supervisor.keep(garage::Garage(addresses)),
+        daemon.supervisor.keep(Notifier::new(&daemon.node, day::length_ms(day::OF_NOTICES)?)),
+    ];
     presence.iter().for_each(|p| p.started(notify::is_service()));
     notify::ready("serving its home");
     let node = &daemon.node;
@@ -218,7 +217,7 @@ fn run(
             return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this device can no longer take part").why(why));
         }
         if daemon.is_to_be_wiped() {
-            drop((keeper, api, teller));
+            drop((services, api));
             let (told, left) = daemon.wipe(dir)?;
             return Ok(Ended::Wiped { told, left });
         }
@@ -229,7 +228,7 @@ fn run(
     info!("stopping");
     notify::stopping(time_to_stop(&node.cluster.view()));
     out.say("stopping; unfinished work goes on with the next start, or on another device");
-    drop((keeper, api, teller));
+    drop((services, api));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
     presence.into_iter().for_each(|p| p.stopped(is_alone));

@@ -3,29 +3,18 @@
 mod export;
 mod import;
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::ffi::OsString;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::kits;
-use zoneward_actors::restore::users::key;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 use zoneward_consensus::users::{Rights, User};
-use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::kit::file::refuse_foreign;
-use zoneward_ops::kit::{KitInput, render_html};
-use zoneward_ops::units::{bytes, local_time, plural, show_path, shown};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{SourceId, UserId, ZoneId};
-use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_ops::Context;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{bytes, plural, show_path, shown};
+use zoneward_ops::users::{self, NewKey, find_user, name_fits, put, refuse_locked};
+use zoneward_sectors::ids::{SourceId, UserId};
 
-use super::init::{kit_is_apart, printed_keys, rsa_size};
+use super::init::rsa_size;
 use super::open;
 use super::source::find_source;
 use crate::cli::{Global, RightsArgs, SetUserArgs, UserArgs, UserCommand, UserKeyArgs};
@@ -54,32 +43,6 @@ pub fn user(g: &Global, out: Out, command: UserCommand) -> Result<i32, Failure> 
     Ok(0)
 }
 
-/// A user by name, id, or the beginning of the id.
-pub(super) fn find_user<'s>(state: &'s State, text: &str) -> Result<&'s User, Failure> {
-    if let Some(u) = state.users.values().find(|u| u.name == text) {
-        return Ok(u);
-    }
-    let mut fits = state.users.values().filter(|u| text.len() >= 4 && u.id.to_string().starts_with(text));
-    match (fits.next(), fits.next()) {
-        (Some(u), None) => Ok(u),
-        _ => Err(Failure::new(table::NO_SUCH_USER, format!("no user is called {text:?}"))
-            .help("zoneward user ls lists them; zoneward user add NAME makes one")),
-    }
-}
-
-/// A name is typed in commands and shown in lines: it looks neither like a path nor like an option.
-pub(super) fn name_fits(name: &str) -> Result<(), Failure> {
-    let plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
-    if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
-        return Ok(());
-    }
-    Err(Failure::new(
-        table::USER_NAME_UNUSABLE.with_exit(exit::USAGE),
-        format!("{name:?} is not a valid name for a user"),
-    )
-    .help("begin with a letter or digit, then use letters, digits, -, _, . or @; at most 64 bytes"))
-}
-
 fn sources_of(zone: &Zone, names: &[OsString]) -> Result<Vec<SourceId>, Failure> {
     names.iter().map(|s| find_source(zone, s)).collect()
 }
@@ -90,45 +53,6 @@ fn rights_with(old: Rights, a: &RightsArgs) -> Rights {
         copies_max: a.max_copies.unwrap_or(old.copies_max),
         quota_bytes: a.quota.map_or(old.quota_bytes, |q| q.0),
     }
-}
-
-/// Refuses early what the zone would refuse, with names and paths in the message.
-fn allowed(state: &State, user: &User) -> Result<(), Failure> {
-    if state.users.values().any(|u| u.name == user.name && u.id != user.id) {
-        return Err(Failure::new(table::USER_NAME_UNUSABLE, format!("there is a user {} already", user.name))
-            .help("zoneward user set changes one"));
-    }
-    for s in user.sources.iter().filter_map(|id| state.sources.get(id)) {
-        let path = show_path(&state.full_name(s));
-        if let Some(other) = state.user_of(s.id).filter(|u| u.id != user.id) {
-            return Err(Failure::new(table::SOURCE_OF_OTHER_USER, format!("{path} is a source of {}", other.name))
-                .help(format!("zoneward user set {} --drop-source {path} first", other.name)));
-        }
-        if user.rights.exceeded(state, s).is_some() {
-            let copies = state.copies_wanted(s);
-            return Err(Failure::new(
-                table::USER_LACKS_RIGHTS,
-                format!("the settings of {path} exceed the rights of {}", user.name),
-            )
-            .why(format!(
-                "it has priority {} and {copies} copies; the limits are priority {} and {} copies",
-                s.priority, user.rights.priority_max, user.rights.copies_max
-            ))
-            .help("lower it with zoneward source set, or raise the limits: --max-priority N, --max-copies N"));
-        }
-    }
-    Ok(())
-}
-
-/// Proposes a change, unless somebody else changed the user meanwhile.
-fn put(zone: &mut Zone, user: User) -> Result<(), Failure> {
-    allowed(zone.state(), &user)?;
-    let command = Command::PutUser { user };
-    let command = match edit_check::before(zone.state(), &command) {
-        Some(seen) => Command::IfSeen { seen, command: Box::new(command) },
-        None => command,
-    };
-    Ok(zone.propose(command)?)
 }
 
 fn add(zone: &mut Zone, a: &UserArgs) -> Result<String, Failure> {
@@ -142,7 +66,7 @@ fn add(zone: &mut Zone, a: &UserArgs) -> Result<String, Failure> {
         locked: false,
         key: None,
     };
-    put(zone, user)?;
+    put(&Context::of_zone(zone, || None), user)?;
     Ok(format!("user {0} added; zoneward user key {0} --kit FILE gives them a key of their own", a.name))
 }
 
@@ -161,14 +85,14 @@ fn set(zone: &mut Zone, a: &SetUserArgs) -> Result<String, Failure> {
         return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
             .help("--name, --source, --drop-source, --max-priority, --max-copies or --quota"));
     }
-    put(zone, User { name: name.clone(), sources, rights, ..old })?;
+    put(&Context::of_zone(zone, || None), User { name: name.clone(), sources, rights, ..old })?;
     Ok(format!("user {name} is changed"))
 }
 
 fn lock(zone: &mut Zone, name: &str, locked: bool) -> Result<String, Failure> {
     let old = find_user(zone.state(), name)?.clone();
     if old.locked != locked {
-        put(zone, User { locked, ..old })?;
+        put(&Context::of_zone(zone, || None), User { locked, ..old })?;
     }
     Ok(match locked {
         true => format!("user {name} is locked: nothing of theirs is changed, exported or imported; backups go on"),
@@ -176,96 +100,35 @@ fn lock(zone: &mut Zone, name: &str, locked: bool) -> Result<String, Failure> {
     })
 }
 
-pub(super) fn refuse_locked(u: &User) -> Result<(), Failure> {
-    match u.locked {
-        false => Ok(()),
-        true => Err(Failure::new(table::USER_LOCKED, format!("the user {} is locked", u.name))
-            .help(format!("zoneward user lock {} --undo", u.name))),
-    }
-}
-
 fn remove(zone: &mut Zone, name: &str) -> Result<String, Failure> {
-    let user = find_user(zone.state(), name)?.id;
-    zone.propose(Command::RemoveUser { user })?;
+    users::remove(&Context::of_zone(zone, || None), name)?;
     Ok(format!(
         "user {name} is forgotten; their sources are still backed up. Existing exports still open with their key"
     ))
 }
 
 fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> {
-    let user = find_user(zone.state(), &a.user)?.clone();
-    refuse_locked(&user)?;
-    if user.key.is_some() && !a.new {
-        return Err(Failure::new(table::USER_HAS_KEY, format!("the user {} has a key already", user.name))
-            .help("if the user's words are lost: --new makes another key; earlier exports still need the old key"));
-    }
-    // A user's kit has the user's id where that of the owner has the zone's.
-    let kit_id = ZoneId(user.id.0);
-    // An existing kit may hold the only words that open the user's earlier exports.
-    refuse_foreign(&a.kit, user.key.is_none().then_some(kit_id))?;
-    let kit = super::absolute(&a.kit)?;
-    if let Some(source) = zone.state().sources.values().find(|s| kit.starts_with(path_of(&s.path))) {
-        return Err(Failure::new(
-            table::KIT_WOULD_OVERWRITE,
-            format!("the recovery kit is not written to {}", a.kit.display()),
-        )
-        .why(format!("it would be in the next backup of {}", show_path(&source.path)))
-        .help("name another file with --kit; nothing was changed"));
-    }
-    let urls: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
-    kit_is_apart(&a.kit, &urls)?;
-    let given = match a.passphrase {
-        true => Some(passphrase::get_new(
-            a.user_passphrase_file.as_deref(),
-            "ZONEWARD_USER_PASSPHRASE",
-            &format!("passphrase of {}", user.name),
-        )?),
-        false => None,
+    let passphrase = &|user: &User| {
+        let ask = || {
+            passphrase::get_new(
+                a.user_passphrase_file.as_deref(),
+                "ZONEWARD_USER_PASSPHRASE",
+                &format!("passphrase of {}", user.name),
+            )
+        };
+        a.passphrase.then(ask).transpose()
     };
-    let made = key::make(zone.keys(), user.id, rsa_size(&a.rsa_bits), given.as_ref().map(|p| p.as_str()));
-    let (key, words) = made?;
-    let fingerprint = key.fingerprint;
-    let time = local_time(now_ms());
-    let file = STANDARD.decode(&key.file).map_err(|e| e.to_string());
-    let file = file.and_then(|bytes| OwnerKeyFile::from_bytes(&bytes).map_err(|e| e.to_string()));
-    let keys = file.and_then(|file| printed_keys(&file, &words));
-    let keys = keys.map_err(|why| Failure::new(table::KEY_FILE_UNUSABLE, "the user's key cannot be used").why(why))?;
-    let html = render_html(&KitInput {
-        zone_name: &user.name,
-        zone: kit_id,
-        fingerprint,
-        words: &words,
-        keys: &keys,
-        targets: &[],
-        logins: &[],
-        date: time.split(' ').next().unwrap_or_default(),
-    });
-    kits::note(zone.home.dir(), &kit)?;
-    write_kit(&a.kit, html.as_bytes())?;
-    // The kit is there first: words that nobody has seen must never be the only ones.
-    zone.propose(Command::SetUserKey { user: user.id, key })?;
+    let request = NewKey { user: &a.user, kit: &a.kit, rsa: rsa_size(&a.rsa_bits), replaces: a.new, passphrase };
+    let (name, fingerprint) = users::make_key(zone, &request)?;
     out.json(&serde_json::json!({
-        "schema": "zoneward.user-key/1", "user": user.name, "recovery_kit": shown(&a.kit), "fingerprint": fingerprint,
+        "schema": "zoneward.user-key/1", "user": name, "recovery_kit": shown(&a.kit), "fingerprint": fingerprint,
     }));
-    out.say(format!("The kit of {} is in {}", user.name, a.kit.display()));
+    out.say(format!("The kit of {} is in {}", name, a.kit.display()));
     out.say(
         "It is theirs: let them print it or write the 24 words down, then delete the file. The zone keeps no words.",
     );
-    out.say(format!("next: zoneward user export {} --to PLACE", user.name));
+    out.say(format!("next: zoneward user export {} --to PLACE", name));
     Ok(0)
-}
-
-/// A source's path.
-pub(super) fn path_of(stored: &[u8]) -> &Path {
-    Path::new(OsStr::from_bytes(stored))
-}
-
-fn write_kit(path: &Path, html: &[u8]) -> Result<(), Failure> {
-    fsx::write_durably(path, html, 0o600).map_err(|e| {
-        Failure::new(table::KIT_UNWRITABLE, format!("the recovery kit {} cannot be written", path.display()))
-            .why(e.to_string())
-            .help("name another file with --kit; nothing was changed")
-    })
 }
 
 fn list(out: Out, state: &State) {

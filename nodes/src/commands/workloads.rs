@@ -11,11 +11,12 @@ use zoneward_actors::health::drill::Chooser;
 use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
+use zoneward_ops::stored_names::{Reach, absolute};
 use zoneward_ops::units::{duration, plural, show_path};
 use zoneward_ops::workloads::{self, RestoreInto, Restored, Running, Watch};
 
-use super::stored_names::{Reach, Spot};
-use super::{Purpose, absolute, context, damage, home, open, open_for, operate, restore, source};
+use super::stored_names::Spot;
+use super::{Purpose, context, damage, home, open, open_for, operate, restore, source};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs, StartArgs};
 use crate::output::{Out, show_failure};
 use crate::progress::{Display, Meter};
@@ -46,7 +47,6 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
         return Err(Failure::new(table::WORKLOAD_UNFIT, workloads::ONLY_DISKS));
     }
     let path = (!into.contains("://")).then(|| absolute(into.as_ref())).transpose()?;
-    path.iter().try_for_each(|path| restore::apart_file(&zone, path))?;
     let into = &path.map_or_else(|| into.to_owned(), |path| path.display().to_string());
     let mut then = spot.go_to(out, &zone, a.time.at, &[], Reach::One)?;
     let request = RestoreInto {
@@ -104,7 +104,6 @@ pub fn start(g: &Global, out: Out, a: &StartArgs) -> Result<i32, Failure> {
     let (reader, mut zone) = (Reader::in_home(&home(g)?), open_for(g, Purpose::Read)?);
     let (mut spot, dir) = (Spot::new(&zone, &a.stored)?, absolute(&a.dir)?);
     let name = &name_in(&spot);
-    restore::apart(&zone, &dir)?;
     let mut then = spot.go_to(out, &zone, a.time.at, &[], Reach::One)?;
     let copy = operate(g, then.zone_mut(&mut zone), |cx| {
         watched(g, name, |watch| workloads::start(cx, spot.checkpoint, name, &dir, watch))

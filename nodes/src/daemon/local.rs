@@ -14,20 +14,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span, debug, error_span};
-use zoneward_actors::log::chain;
-use zoneward_actors::log::millis;
-use zoneward_actors::node::engine::HealthBoard;
+use zoneward_actors::calls::change_members;
+use zoneward_actors::calls::mandates::collect;
+use zoneward_actors::cluster::member_change::MemberChange;
+use zoneward_actors::log::{chain, millis};
 use zoneward_actors::node::join::{close_invite, open_invite};
-use zoneward_actors::node::mandates::collect;
-use zoneward_actors::node::peer_calls::{MemberChange, change_members};
 use zoneward_actors::node::{Node, role_name};
 use zoneward_actors::zone::Authority;
-use zoneward_actors::zone::errors::CommandError;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_ops::channels::exchange;
-use zoneward_ops::status::{Status, actors};
+use zoneward_ops::status::Status;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
@@ -41,7 +39,6 @@ const ELECTION_WAIT: Duration = Duration::from_secs(30);
 /// State shared by the handlers.
 pub struct Shared {
     pub node: Arc<Node>,
-    pub health: HealthBoard,
     pub console_auth: Arc<ConsoleAuth>,
     pub outdated: Outdated,
 }
@@ -241,7 +238,8 @@ async fn status(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse
         reports,
         repaired: m.repaired,
         missed_ports: zoneward_ops::ports::missed().clone(),
-        actors: actors(&shared.health),
+        actors: shared.node.actors.all(),
+        services: shared.node.services().all(),
         chores: node.chores.report(),
     })
 }

@@ -12,7 +12,6 @@ use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
 use zoneward_actors::home::{Home, files};
 use zoneward_actors::node::Node;
-use zoneward_actors::node::engine::HealthBoard;
 
 use super::local;
 use super::outdated::{self, Outdated};
@@ -27,12 +26,10 @@ const STOP_S: u64 = 3;
 pub fn serve(
     dir: &Path,
     node: &Arc<Node>,
-    health: HealthBoard,
     console_auth: Arc<ConsoleAuth>,
 ) -> std::io::Result<(ServerHandle, JoinHandle<std::io::Result<()>>)> {
     let listener = listen(dir)?;
-    let shared =
-        web::Data::new(local::Shared { node: node.clone(), health, console_auth, outdated: Outdated::default() });
+    let shared = web::Data::new(local::Shared { node: node.clone(), console_auth, outdated: Outdated::default() });
     let app = move || {
         App::new()
             .app_data(shared.clone())

@@ -7,6 +7,7 @@ use std::time::Instant;
 use zoneward_actors::paths::is_within;
 use zoneward_actors::restore::{Held, RestoreRequest, Stage, sources_of};
 use zoneward_actors::zone::Zone;
+use zoneward_ops::restore::Plan;
 use zoneward_ops::units::{show_path, shown};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::Progress;
@@ -58,7 +59,11 @@ pub struct Course {
 }
 
 impl Course {
-    pub fn of(zone: &Zone, request: &RestoreRequest<'_>) -> Self {
+    pub fn of(zone: &Zone, plan: &Plan) -> Self {
+        plan.with_request(|request| Self::of_request(zone, request))
+    }
+
+    fn of_request(zone: &Zone, request: &RestoreRequest<'_>) -> Self {
         let (state, asked) = (zone.state(), request.within);
         let tasks = state.checkpoints.get(&request.checkpoint).map_or(&[][..], |c| &c.tasks);
         let coming = |held: Held| {

@@ -7,13 +7,10 @@ pub mod new;
 use actix_web::web::{Data, Path, ReqData};
 use actix_web::{get, post};
 use maud::{Markup, html};
-use zoneward_actors::node::restore_queue::put_back::Call;
+use zoneward_actors::roles::restorer::put_back::Call;
+use zoneward_ops::units::{bytes, count};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::RestoreId;
-
-#[cfg(test)]
-pub use self::examples::examples;
-use zoneward_ops::units::{bytes, count};
 
 use super::files::fitting;
 use super::form::Fields;
@@ -21,8 +18,12 @@ use super::front::SignedIn;
 use super::parts::{Progress, Tone, back, callout, english, hero, name, on_devices, post as button, running};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
-use crate::api::queries::restores::{self as queries, RestoreView};
+use crate::api::queries::restores as queries;
+use crate::api::queries::restores::RestoreView;
 use crate::api::{Api, actions};
+
+#[cfg(test)]
+pub use self::examples::examples;
 
 /// Paths that are listed, of those that were chosen.
 const PATHS_SHOWN: usize = 6;

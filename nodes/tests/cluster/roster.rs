@@ -7,7 +7,7 @@ use std::process::Output;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use zoneward::daemon::client::Client;
-use zoneward_actors::node::peer_calls::MemberChange;
+use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::node::removal::call_peers;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};

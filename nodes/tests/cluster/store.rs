@@ -347,7 +347,7 @@ fn a_bucket_goes_only_with_a_backup_and_a_full_store_takes_nothing_new() {
 /// Leaves so many bytes of a disk free.
 fn fill(disk: &Path, free: u64) {
     fs::write(disk.join("other"), "").unwrap();
-    let room = zoneward_actors::store::disks::free_bytes(disk).unwrap();
+    let room = zoneward_actors::services::garage::engine::disks::free_bytes(disk).unwrap();
     fs::write(disk.join("other"), vec![1; (room - free) as usize]).unwrap();
 }
 

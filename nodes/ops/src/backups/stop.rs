@@ -1,6 +1,6 @@
 //! Gives up running checkpoints. Earlier ones are untouched.
 
-use zoneward_actors::node::engine::no_room;
+use zoneward_actors::node::no_room;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_sectors::ids::{CheckpointId, SourceId};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use zoneward_actors::backup::Event;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};

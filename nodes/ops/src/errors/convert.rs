@@ -128,6 +128,9 @@ impl From<&ZoneError> for Failure {
             ZoneError::TargetUrl(_) => {
                 Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
             }
+            ZoneError::Destination { why, .. } => {
+                Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, e.to_string()).why(why.to_string()).help("give another place")
+            }
             ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::DiskChanged { .. } | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
             | ZoneError::Workload { .. }

@@ -3,11 +3,9 @@
 //! Each folder has three threads, because each job can block for long and none may hold up another. Above all, the
 //! program is stopped on time while the zone does not answer.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tracing::{debug, info, warn};
@@ -17,6 +15,7 @@ use zoneward_actors::home::mirrors::{Lock, Program, Records, Settings};
 use zoneward_actors::log::again;
 use zoneward_actors::node::Node;
 use zoneward_actors::restore::mirror::Trees;
+use zoneward_actors::services::{Finally, Service, Stop, Threads};
 use zoneward_actors::sources::folder::require_present;
 use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::command::Command;
@@ -40,61 +39,44 @@ const PROBE: Duration = Duration::from_secs(5);
 /// Failures of `--check` in a row that cause a switch.
 const FAILED_CHECKS: u32 = 3;
 
-/// Works until it is dropped.
-pub struct Keeper {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
+/// The service of mirrors. It has the path of the home.
+pub struct Keeper(pub PathBuf);
 
-impl Keeper {
-    pub fn start(node: &Arc<Node>, home: &Path) -> std::io::Result<Self> {
-        let stop = Arc::<AtomicBool>::default();
-        let (node, home, ends) = (node.clone(), home.to_owned(), stop.clone());
-        let thread =
-            std::thread::Builder::new().name("mirrors".into()).spawn(move || supervise(&node, &home, &ends))?;
-        Ok(Self { stop, thread: Some(thread) })
+impl Service for Keeper {
+    fn name(&self) -> &'static str {
+        "mirrors"
     }
-}
 
-impl Drop for Keeper {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::SeqCst);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // A panic there was logged when it happened.
-            let _ = thread.join();
-        }
-    }
-}
-
-fn supervise(node: &Arc<Node>, home: &Path, stop: &AtomicBool) {
-    std::thread::scope(|scope| {
-        let mut all = BTreeMap::<SourceId, (Arc<Post>, Vec<_>)>::new();
-        while !stop.load(Ordering::SeqCst) {
-            let state = node.cluster.view();
-            let has_folder =
-                |id: &SourceId| state.sources.get(id).is_some_and(|s| s.mirrors.folders.contains_key(&node.id()));
-            all.retain(|id, (post, threads)| {
-                if !has_folder(id) || threads.iter().any(std::thread::ScopedJoinHandle::is_finished) {
-                    post.progress.stop.store(true, Ordering::SeqCst);
-                }
-                !threads.iter().all(std::thread::ScopedJoinHandle::is_finished)
-            });
-            for source in state.sources.values().filter(|source| has_folder(&source.id)) {
-                all.entry(source.id).or_insert_with(|| {
-                    let post = Arc::new(Post::new(node, home, source));
-                    let spawn = |job: fn(&Post)| {
-                        let post = post.clone();
-                        scope.spawn(move || job(&post))
-                    };
-                    let threads = vec![spawn(Post::keep_files), spawn(Post::keep_program), spawn(Post::keep_in_touch)];
-                    (post, threads)
-                });
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let home = self.0.clone();
+        let mut folders = Threads::new(node, self.name(), "mirror", move |node, id, stop| keep(node, &home, id, stop));
+        loop {
+            let has_folder = |source: &&Source| source.mirrors.folders.contains_key(&node.id());
+            folders.keep(node.cluster.view().sources.values().filter(has_folder).map(|source| source.id));
+            if !stop.pause(LOOK_FOR_FOLDERS) {
+                break;
             }
-            drop(state);
-            std::thread::park_timeout(LOOK_FOR_FOLDERS);
         }
-        all.values().for_each(|(post, _)| post.progress.stop.store(true, Ordering::SeqCst));
+        folders.end(|_| true);
+        Ok(())
+    }
+}
+
+/// Runs the three jobs of one folder. When one ends, all do.
+fn keep(node: &Arc<Node>, home: &Path, id: SourceId, stop: &Stop) {
+    let Some(post) = node.cluster.view().sources.get(&id).map(|source| Post::new(node, home, source, stop)) else {
+        return;
+    };
+    let run = |job: fn(&Post)| {
+        let _all = Finally(|| stop.set());
+        job(&post);
+    };
+    std::thread::scope(|scope| {
+        let _all = Finally(|| stop.set());
+        scope.spawn(|| run(Post::keep_files));
+        scope.spawn(|| run(Post::keep_program));
+        scope.spawn(|| run(Post::keep_in_touch));
+        while stop.pause(LOOK_FOR_FOLDERS) {}
     });
 }
 
@@ -148,14 +130,14 @@ fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Post {
-    fn new(node: &Arc<Node>, home: &Path, source: &Source) -> Self {
+    fn new(node: &Arc<Node>, home: &Path, source: &Source, stop: &Stop) -> Self {
         Self {
             folder: source.mirrors.folders.get(&node.id()).map(path_of).map(Path::to_owned).unwrap_or_default(),
             records: Records::of(home, source.id),
             node: node.clone(),
             home: home.to_owned(),
             id: source.id,
-            progress: Progress::default(),
+            progress: Progress { stop: stop.flag.clone(), ..Progress::default() },
             permit: Mutex::default(),
             untold: Mutex::default(),
         }

@@ -1,15 +1,15 @@
 //! The rounds of a daemon.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tracing::warn;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::{again, chain};
-use zoneward_actors::node::engine::HealthBoard;
 use zoneward_actors::node::{Node, NodeReport};
+use zoneward_actors::services::{Finally, Service, Stop};
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::levels;
 
@@ -27,38 +27,39 @@ const SETTLE_MS: u64 = 2 * MINUTE_MS;
 /// The shortest round and the shortest time to settle, on the short days of tests.
 pub(super) const SHORTEST_MS: (u64, u64) = (250, 2_000);
 
-/// Tells people for as long as it is not dropped.
+/// The service that tells people.
 pub struct Notifier {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-struct Rounds {
-    node: Arc<Node>,
-    health: HealthBoard,
     desk: Arc<Desk>,
     day_ms: u64,
-    stop: Arc<AtomicBool>,
+}
+
+struct Rounds<'a> {
+    node: &'a Node,
+    desk: &'a Desk,
+    day_ms: u64,
+    stop: &'a Stop,
 }
 
 impl Notifier {
-    pub fn start(node: &Arc<Node>, health: HealthBoard, day_ms: u64) -> std::io::Result<Self> {
-        let (desk, stop) = (Arc::default(), Arc::<AtomicBool>::default());
+    pub fn new(node: &Arc<Node>, day_ms: u64) -> Self {
+        let desk = Arc::default();
         exchange::serve(node, &desk);
-        let rounds = Rounds { node: node.clone(), health, desk, day_ms, stop: stop.clone() };
-        let thread = std::thread::Builder::new().name("notices".into()).spawn(move || rounds.run())?;
-        Ok(Self { stop, thread: Some(thread) })
+        Self { desk, day_ms }
     }
 }
 
-impl Drop for Notifier {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // A panic there was logged when it happened.
-            let _ = thread.join();
-        }
+impl Service for Notifier {
+    fn name(&self) -> &'static str {
+        "notifier"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        // After a panic, the others must not leave the work to this node.
+        let _away = Finally(|| {
+            [&self.desk.ready, &self.desk.sending].iter().for_each(|flag| flag.store(false, Ordering::SeqCst))
+        });
+        Rounds { node, desk: &self.desk, day_ms: self.day_ms, stop }.run();
+        Ok(())
     }
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn sleeps(report: &NodeReport) -> bool {
     matches!(report.habit, Some(Habit::Sleeps | Habit::Between)) || (is_new && report.machine_load.on_battery.is_some())
 }
 
-impl Rounds {
+impl Rounds<'_> {
     fn clock(&self) -> Clock {
         Clock { day_ms: self.day_ms, ..Clock::at(self.node.cluster.time().now_ms) }
     }
@@ -77,7 +78,7 @@ impl Rounds {
         let span = |ms, least: u64| Duration::from_millis(self.clock().span(ms).max(least));
         let (pause, settle) = (span(ROUND_MS, SHORTEST_MS.0), span(SETTLE_MS, SHORTEST_MS.1));
         let (mut awake, mut last) = (Instant::now(), (Instant::now(), now_ms()));
-        while !self.stop.load(Ordering::Relaxed) {
+        while !self.stop.is_set() {
             // The steady clock stands still while the device sleeps.
             if now_ms().abs_diff(last.1 + zoneward_actors::log::millis(last.0.elapsed())) > MINUTE_MS {
                 awake = Instant::now();
@@ -91,12 +92,13 @@ impl Rounds {
                     warn!(error, "this node cannot send notices");
                 }
             }
-            std::thread::park_timeout(pause);
+            self.stop.pause(pause);
         }
     }
 
     fn round(&self) -> Result<(), DeliveryStateError> {
-        let (node, me) = (&*self.node, self.node.id());
+        let node = self.node;
+        let me = node.id();
         let Some(shelf) = exchange::shelf(node) else { return Ok(()) };
         // Whoever has a channel brings it here.
         if shelf.read()?.channels.iter().next().is_none() {
@@ -112,7 +114,7 @@ impl Rounds {
 
         let state = node.cluster.view();
         let levels = levels(&state, &crate::observations::of_node(node, &state, &reports, now_ms), now_ms);
-        let here = Here::of_node(node, &self.health, crate::terms::of_reports(&state, &reports, now_ms));
+        let here = Here::of_node(node, crate::terms::of_reports(&state, &reports, now_ms));
         let troubles = troubles(Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms });
         let ready = peers.iter().filter(|(_, peer)| peer.can_tell(&book)).map(|(id, _)| *id).chain([me]).collect();
         let (view, clock) = (View { state: &state, troubles: &troubles, me, heard: &heard, ready }, self.clock());
@@ -133,7 +135,7 @@ impl Rounds {
         self.desk.sending.store(true, Ordering::SeqCst);
         let sent = exchange::with(node, &others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
             true => Ok(Vec::new()),
-            false => round::deliver(&shelf, Sender::Node { state: &state, me }, &view, &clock, &self.stop),
+            false => round::deliver(&shelf, Sender::Node { state: &state, me }, &view, &clock, &self.stop.flag),
         });
         self.desk.sending.store(false, Ordering::SeqCst);
         sent.and_then(|_| exchange::with(node, &others)).map(drop)

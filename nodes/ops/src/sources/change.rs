@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zoneward_actors::log::chain;
 use zoneward_actors::sources::folder::permitted::note_share;
-use zoneward_actors::sources::{self, Here, allowed, guard};
+use zoneward_actors::sources::{self, Cleaning, Depth, Here, allowed, guard};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
@@ -101,16 +102,17 @@ pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcom
     let schedules = before.policy.schedules.iter();
     let emptied = schedules.filter(|(_, s)| !s.sources.is_empty() && s.sources.iter().all(|source| *source == id));
     let warnings = emptied.map(|(name, _)| format!("schedule {name} had no other source, and is removed too"));
-    let undone = [sources::docker::pause::resume_left(cx.home()), sources::vm::release(cx.home(), cx.me(), source)];
-    let left = undone.into_iter().filter_map(Result::err).map(|e| zoneward_actors::log::chain(&e));
-    Ok(Outcome::with_warnings((), warnings.chain(left).chain(release_slot(cx, source)).collect()))
+    let stopped = sources::clean_up(Cleaning { home: cx.home(), here: None, depth: Depth::Stopped });
+    Ok(Outcome::with_warnings(
+        (),
+        warnings.chain(stopped.iter().map(|e| chain(e))).chain(release(cx, source)).collect(),
+    ))
 }
 
-/// Drops the slot that a database no longer needs. Returns a warning if it stays for now.
-fn release_slot(cx: &Context, before: &Source) -> Option<String> {
-    let state = before.continuous.then(|| cx.newest_state())?;
-    let here = Here { home: cx.home(), state: &state, node: cx.me() };
-    sources::database::history::slots::release_former(here, before).err().map(|e| zoneward_actors::log::chain(&e))
+/// Takes out of a live service what a source no longer needs. Returns warnings of what stays for now.
+fn release(cx: &Context, before: &Source) -> Vec<String> {
+    let here = Here { home: cx.home(), state: &cx.newest_state(), node: cx.me() };
+    sources::release(here, before).iter().map(|e| chain(e)).collect()
 }
 
 /// Takes back the readers, settings and consent that a backup or a dry run gave to a source.
@@ -219,7 +221,8 @@ impl Put<'_> {
         if before.as_ref().is_some_and(|old| old.write_only != write_only) {
             cx.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
         }
-        self.notes.extend(before.as_ref().and_then(|old| release_slot(cx, old)).map(Note::Workload));
+        self.notes
+            .extend(before.iter().filter(|old| old.continuous).flat_map(|old| release(cx, old)).map(Note::Workload));
         self.notes.extend(choice::notes(&cx.state(), before.as_ref(), &source).into_iter().map(Note::Choice));
         Ok(Change { source, before, notes: self.notes, pattern_notes, was_put, allowed: None })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::store::{Count, Fault};
+use zoneward_actors::services::garage::{Count, Fault};
 use zoneward_consensus::levels::{self, Cause, Seen};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::dfs_path;

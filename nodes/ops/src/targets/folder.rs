@@ -8,7 +8,10 @@ use zoneward_actors::places::on_disk_of;
 use zoneward_consensus::model::State;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
+use zoneward_targets::Url;
 
+use super::disks;
+use crate::Voice;
 use crate::units::shown;
 
 /// The folders in which disks are usually mounted.
@@ -97,6 +100,16 @@ fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) 
     match points.map(followed).filter(|point| is_missed(point)).max() {
         Some(point) => Some(Doubt::NotMounted(shown(&point))),
         None => places.iter().find(|(_, led)| is_missed(led)).map(|(place, _)| Doubt::NoDisk(shown(place))),
+    }
+}
+
+/// Warns of the grave doubts about a folder that is about to become a target.
+pub fn warn_of_doubts(voice: &dyn Voice, url: &Url, doubts: &[Doubt]) {
+    for doubt in doubts.iter().filter(|doubt| doubt.is_grave()) {
+        voice.warn(&format!("target {url}: {}", doubt.text()));
+    }
+    if doubts.iter().any(|doubt| matches!(doubt, Doubt::NotMounted(_) | Doubt::NoDisk(_))) {
+        disks::not_mounted().iter().for_each(|line| voice.warn(line));
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::repack::dead_data::DeadData;
+use zoneward_actors::health_board::Health;
 use zoneward_actors::home::Home;
 use zoneward_actors::log::chain;
 use zoneward_actors::node::Node;
-use zoneward_actors::node::engine::chores::ChoreReport;
-use zoneward_actors::node::engine::{Health, HealthBoard};
 use zoneward_actors::restore::recover::pending;
 use zoneward_actors::restore::rollback::{Journal, Phase};
+use zoneward_actors::services::chores::ChoreReport;
 use zoneward_actors::sources::discovery;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Targets;
@@ -22,7 +22,7 @@ use zoneward_targets::ObjectName;
 use super::Notes;
 use crate::channels::delivery_state::{DeliveryFile, DeliveryState};
 use crate::kit::proof::Proof;
-use crate::status::{Status, actors};
+use crate::status::Status;
 
 /// The observations of one device.
 #[derive(Debug, Default)]
@@ -66,6 +66,7 @@ pub struct Here {
 pub(super) struct Daemon {
     pub searching: bool,
     pub repaired: Option<String>,
+    /// With the services.
     pub actors: BTreeMap<String, Health>,
     pub chores: Vec<ChoreReport>,
     pub missed_ports: Vec<crate::ports::Missed>,
@@ -87,7 +88,7 @@ impl Here {
             daemon: status.map(|s| Daemon {
                 searching: s.searching,
                 repaired: s.repaired.clone(),
-                actors: s.actors.clone(),
+                actors: s.actors.clone().into_iter().chain(s.services.clone()).collect(),
                 chores: s.chores.clone(),
                 missed_ports: s.missed_ports.clone(),
             }),
@@ -100,7 +101,7 @@ impl Here {
     }
 
     /// The observations of a running node.
-    pub fn of_node(node: &Node, health: &HealthBoard, outlooks: BTreeMap<TargetId, Outlook>) -> Self {
+    pub fn of_node(node: &Node, outlooks: BTreeMap<TargetId, Outlook>) -> Self {
         let own = node.report();
         let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
         Self {
@@ -109,7 +110,7 @@ impl Here {
             daemon: Some(Daemon {
                 searching: node.cluster.is_searching(),
                 repaired: node.cluster.metrics().repaired,
-                actors: actors(health),
+                actors: node.actors.all().into_iter().chain(node.services().all()).collect(),
                 chores: node.chores.report(),
                 missed_ports: crate::ports::missed().clone(),
             }),

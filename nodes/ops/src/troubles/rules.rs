@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_actors::backup::retention::unkept;
 use zoneward_actors::health::smart::FailingDisk;
-use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
-use zoneward_actors::node::engine::{calendar, no_room};
-use zoneward_actors::node::store::Count;
+use zoneward_actors::node::{NodeReport, no_room};
+use zoneward_actors::roles::health_checker::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
+use zoneward_actors::roles::scheduler::calendar;
+use zoneward_actors::services::garage::Count;
 use zoneward_actors::sources::database::history::NEEDS_ROWS;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::node::store::{Count, EngineReport, Fault};
+use zoneward_actors::services::garage::{Count, EngineReport, Fault};
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::limits::COPIES_MAX;
 use zoneward_consensus::model::State;

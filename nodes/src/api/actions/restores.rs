@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use actix_web::web::{self, Data};
 use zoneward_actors::node::Node;
-use zoneward_actors::node::restore_queue::put_back::{Call, device_of};
-use zoneward_actors::node::restore_queue::{Ask, Job, Refused};
+use zoneward_actors::roles::restorer::put_back::{Call, device_of};
+use zoneward_actors::roles::restorer::{Ask, Job, Refused};
 use zoneward_actors::sources::allowed;
 use zoneward_consensus::devices::bare;
 use zoneward_ops::Asker;
@@ -22,8 +22,7 @@ pub fn refused(why: Refused) -> Problem {
     match why {
         Refused::Full => Problem::too_many(&why.to_string(), 60),
         Refused::NotAbsolute
-        | Refused::InHome
-        | Refused::InTarget(_)
+        | Refused::Destination(_)
         | Refused::InSource
         | Refused::NotNew
         | Refused::Foreign

@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::node::engine::backlog::backed_up_ms;
+use zoneward_actors::roles::health_checker::backlog::backed_up_ms;
 use zoneward_consensus::model::State;
 use zoneward_ops::troubles::{Headline, TroubleView};
 use zoneward_ops::units::utc_time;
@@ -89,7 +89,7 @@ pub struct BacklogView {
 
 impl BacklogView {
     pub fn of(state: &State, reports: &Reports) -> Self {
-        use zoneward_actors::node::engine::backlog::OVERDUE_MS;
+        use zoneward_actors::roles::health_checker::backlog::OVERDUE_MS;
         let (mut view, mut oldest, now) = (Self::default(), None, zoneward_actors::clock::now_ms());
         for source in state.sources.values() {
             let mut tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);

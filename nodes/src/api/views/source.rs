@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::node::engine::calendar;
+use zoneward_actors::roles::scheduler::calendar;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
 use zoneward_ops::mirrors::{MirrorView, MoveView};

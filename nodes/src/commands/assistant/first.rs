@@ -5,16 +5,20 @@ use std::path::PathBuf;
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
+use zoneward_actors::zone::init::TargetAccess;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_ops::backups::{self, BeginBackup};
 use zoneward_ops::errors::Failure;
+use zoneward_ops::init::{Init, Made, usual};
 use zoneward_ops::targets::disks::Disk;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::keyfile::sealed_form;
+use zoneward_targets::Url;
 
 use super::{Answer, Desk, Secret, ask, inherited, task};
 use crate::api::Problem;
 use crate::api::queries::setup::disks;
-use crate::commands::{open, operate};
+use crate::commands::{begin, open, operate, warn_of_own_home};
 use crate::console_auth::password;
 use crate::output::warnings;
 use crate::web::assistant::{Fields, Retry, Visit, first, respond, untrimmed};
@@ -52,7 +56,8 @@ async fn create(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let disk = chosen(&fields).await?;
     let made = async {
         let text = new_passphrase(&fields)?;
-        let (disk, rules) = (disk.clone(), if fields.has("thin") { "standard" } else { "none" });
+        let disk = disk.clone();
+        let rules = fields.has("thin");
         task(&desk, move |desk| init(desk, disk.as_ref(), rules, &text)).await
     };
     match made.await {
@@ -61,23 +66,27 @@ async fn create(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     }
 }
 
-fn init(desk: &Desk, disk: Option<&Disk>, rules: &str, passphrase: &str) -> Result<(), Failure> {
-    let secret = Secret::of(passphrase)?;
+fn init(desk: &Desk, disk: Option<&Disk>, has_rules: bool, passphrase: &str) -> Result<(), Failure> {
     // A second click finds the zone that the first has made.
     if desk.has_zone() {
-        return crate::commands::keys::unlock(&desk.parse(&[&"status"], Some(&secret))?.global, &open(&desk.g)?)
-            .map(drop);
+        return desk.unlock(&open(&desk.g)?, passphrase).map(drop);
     }
-    let Some((disk, folder)) = disk.and_then(|disk| Some((disk, disk.folder()?))) else {
-        return desk.run(&[&"init", &"--retention", &rules], Some(&secret));
-    };
-    desk.run(&[&"init", &"--retention", &rules, &"--target", &folder], Some(&secret))?;
-    let named = open(&desk.g)?.state().targets.values().next().map(|t| t.name.clone()).unwrap_or_default();
+    warn_of_own_home(&desk.g);
+    let out = desk.g.out();
+    let folder = disk.and_then(Disk::folder).map(|folder| TargetAccess { url: Url::File(folder), credentials: None });
+    let zone = usual(Vec::from_iter(folder));
+    let request = Init { zone, passphrase: &sealed_form(passphrase), kit: None, has_rules: &|| has_rules };
+    let Made { zone, ruled, .. } = zoneward_ops::init::init(&desk.home, &request, &out)?;
+    let named = zone.state().targets.values().next().map(|target| target.name.clone());
+    drop(zone);
+    ruled?;
     // The zone is made, and works under any name.
-    if let Err(failure) = desk.run(&[&"target", &"set", &named, &"--name", &disk.target_name()], None) {
-        desk.g.out().warn(failure.what);
+    let rename =
+        |(old, disk): (String, &Disk)| desk.run(&[&"target", &"set", &old, &"--name", &disk.target_name()], None);
+    if let Some(Err(failure)) = named.zip(disk).map(rename) {
+        out.warn(failure.what);
     }
-    Ok(())
+    begin(&desk.g, out, 0).map(drop)
 }
 
 #[get("/passphrase")]

@@ -82,8 +82,7 @@ fn take_away(desk: &Desk, html: &str) -> Result<(), Failure> {
     let (path, failed) = (zone.home.recovery_kit(), |path, source| HomeError::Io { what: "write", path, source });
     // The file may be older than the zone's keys, and then proves nothing.
     let words: Zeroizing<String> = Vec::from_iter((1..=WORD_COUNT).filter_map(|n| word_in(html, n))).join(" ").into();
-    let secret = Secret::of(&words)?;
-    crate::commands::keys::unlock(&desk.parse(&[&"status"], Some(&secret))?.global, &zone)?;
+    desk.unlock(&zone, &words)?;
     Proof::of_kit(zone.state(), html).write(&zone.home).map_err(|e| failed(desk.home.clone(), e))?;
     fsx::remove_file(&path).and_then(|_| fsx::sync_dir(&desk.home)).map_err(|e| failed(path, e))?;
     Ok(())

@@ -1,4 +1,4 @@
-//! `recover --in-place`, after a look at what it would bring back.
+//! A recovery in place, after a look at what it would bring back.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -7,26 +7,93 @@ use std::sync::{Arc, Mutex};
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
+use zoneward_actors::restore::moment::View;
 use zoneward_actors::restore::recover::pending;
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::TargetAccess;
+use zoneward_ops::Voice;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::moments::When;
+use zoneward_ops::recover::find_zone::Chosen;
+use zoneward_ops::recover::{self, Files, Person, Recover, Search};
+use zoneward_ops::restore::Plan;
+use zoneward_ops::targets::Address;
 use zoneward_ops::units::show_path;
+use zoneward_sectors::ids::Digest;
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::code::TargetCode;
 
-use super::{Answer, Desk, Secret, ask, begin, inherited, lock, task};
+use super::{Answer, Desk, ask, begin, inherited, lock, problem, task};
 use crate::api::Problem;
 use crate::api::queries::setup::disks;
-use crate::cli::{Command, Global, RecoverArgs};
-use crate::commands::{Purpose, open_for, recover};
+use crate::commands::recover::{page, tell_found};
+use crate::commands::stored_names::tell_taken;
+use crate::commands::{Purpose, open_for};
 use crate::output::warnings;
 use crate::progress::recovery::Course;
-use crate::web::assistant::loss::{self as pages, Found, Return};
-use crate::web::assistant::{Fields, Retry, Visit, respond};
+use crate::web::assistant::loss::{Found, Return};
+use crate::web::assistant::{Fields, Retry, Visit, loss as pages, respond};
 
 /// All that opens the backups.
 struct Way {
-    place: String,
-    login: Option<Secret>,
-    words: Secret,
+    place: TargetAccess,
+    words: Zeroizing<String>,
+}
+
+/// The person in the browser. Without a `way`, they go on with a recovery that was cut.
+struct Browser<'a> {
+    desk: &'a Desk,
+    way: Option<&'a Way>,
+}
+
+impl Browser<'_> {
+    fn way(&self) -> Result<&Way, Failure> {
+        self.way.ok_or_else(|| Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed"))
+    }
+}
+
+impl Voice for Browser<'_> {
+    fn say(&self, _: &str) {}
+
+    fn warn(&self, line: &str) {
+        self.desk.g.out().warn(line);
+    }
+}
+
+impl Person for Browser<'_> {
+    fn place(&self) -> Result<TargetAccess, Failure> {
+        Ok(self.way()?.place.clone())
+    }
+
+    fn unlock(&self, _: bool, open: &dyn Fn(&str) -> Result<Chosen, Failure>) -> Result<Chosen, Failure> {
+        open(&self.way()?.words)
+    }
+
+    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure> {
+        self.desk.unlock(zone, &self.way()?.words)
+    }
+
+    fn hear_of_state(&self, found: &zoneward_actors::restore::recover::Found, owner: &Digest) {
+        tell_found(self.desk.g.out(), found, owner);
+    }
+
+    fn hear_of_moment(&self, zone: &Zone, view: &View) {
+        tell_taken(self.desk.g.out(), zone, view, When::Newest);
+    }
+
+    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+        let course = lock(&self.desk.loss.course).insert(Course::of(zone, plan).into()).clone();
+        page::run(&self.desk.g, Some("off"), zone, plan, course)
+    }
+
+    fn has_service(&self) -> bool {
+        crate::commands::service::is_set_up(&self.desk.home)
+    }
+
+    fn wants_old_places(&self) -> bool {
+        true
+    }
 }
 
 #[derive(Default)]
@@ -50,21 +117,8 @@ async fn ask_words(v: Visit, fields: Fields) -> Answer {
     Ok(respond(&v, pages::open(&v, &fields.text("place"), &Retry::default())))
 }
 
-/// Runs `work` with the options of `recover`. Without a `way`, it goes on with one that was cut.
-fn with_options<T>(
-    desk: &Desk,
-    way: Option<&Way>,
-    replaces: Option<String>,
-    work: impl FnOnce(&Global, &RecoverArgs) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let cli = desk.parse(&[&"recover", &"--in-place"], way.map(|way| &way.words))?;
-    let Command::Recover(usual) = cli.command else { return Err(Failure::new(table::BAD_COMMAND_LINE, "recover")) };
-    let credentials_file = way.and_then(|way| way.login.as_ref()).map(Secret::path);
-    work(&cli.global, &RecoverArgs { target: way.map(|way| way.place.clone()), credentials_file, replaces, ..usual })
-}
-
 fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
-    let state = with_options(desk, Some(&way), None, |g, a| recover::found(g, g.out(), a))?;
+    let state = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?.found.state;
     *lock(&desk.loss.way) = Some(way.into());
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();
@@ -75,19 +129,14 @@ fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
 #[post("/open")]
 async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let [place, words] = ["place", "secret"].map(|field| Zeroizing::new(fields.text(field)));
-    let folder = Some(place.to_string()).filter(|place| place.starts_with('/'));
     let found = async {
-        let url = || {
-            TargetCode::parse(&place)
-                .map(|code| code.url.to_string())
-                .map_err(|e| Problem::value("/place", e.to_string()))
+        let place = if place.starts_with('/') {
+            Address::parse(&place).map_err(problem)?.access
+        } else {
+            let code = TargetCode::parse(&place).map_err(|e| Problem::value("/place", e.to_string()))?;
+            TargetAccess { url: code.url, credentials: Some(code.credentials) }
         };
-        let (address, login) = (folder.clone().map_or_else(url, Ok)?, folder.is_none().then(|| place.clone()));
-        task(&desk, move |desk| {
-            let login = login.map(|code| Secret::of(&code)).transpose()?;
-            open(desk, Way { place: address, login, words: Secret::of(&words)? })
-        })
-        .await
+        task(&desk, move |desk| open(desk, Way { place, words })).await
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
@@ -108,6 +157,19 @@ fn inherit(desk: &Desk) -> Result<bool, Failure> {
     super::first::back_up(desk, &[]).map(|()| true)
 }
 
+/// `false`: not all files came back.
+fn bring(person: &Browser<'_>, replaces: Option<&str>) -> Result<bool, Failure> {
+    let desk = person.desk;
+    if desk.has_zone() && pending(&desk.home)?.is_none() {
+        return inherit(desk);
+    }
+    let request = Recover { search: person.way.map(|_| Search::default()), replaces, node_name: None, in_place: true };
+    let all = Files { checkpoint: "latest", only: &[], to: None, options: Default::default() };
+    let code = recover::files(&desk.home, recover::state(&desk.home, &request, person)?, &all, person)?;
+    crate::commands::begin(&desk.g, desk.g.out(), code)?;
+    Ok(pending(&desk.home)?.is_none())
+}
+
 #[post("/return")]
 async fn bring_back(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let (board, replaces) = (&desk.loss, Some(fields.text("replaces")).filter(|name| !name.is_empty()));
@@ -118,14 +180,7 @@ async fn bring_back(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     }
     let prepare = || (*lock(&board.course), *lock(&board.end)) = (None, None);
     begin(&desk, prepare, move |desk| {
-        let end = with_options(desk, way.as_deref(), replaces, |g, a| {
-            if desk.has_zone() && pending(&desk.home)?.is_none() {
-                return inherit(desk);
-            }
-            let code = recover::recover(g, g.out(), a, &|course| *lock(&desk.loss.course) = Some(course.clone()))?;
-            crate::commands::begin(g, g.out(), code)?;
-            Ok(pending(&desk.home)?.is_none())
-        });
+        let end = bring(&Browser { desk, way: way.as_deref() }, replaces.as_deref());
         lock(&desk.loss.way).take_if(|_| matches!(end, Ok(true)));
         *lock(&desk.loss.end) = Some(end);
     })?;

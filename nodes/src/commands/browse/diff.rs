@@ -9,13 +9,14 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::names;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::stored_names::{FIND, Listed, hold, name, one_name};
 use zoneward_ops::units::show_path;
 use zoneward_sectors::entry::{Kind, path_cmp};
 
-use super::{FIND, to_look};
+use super::to_look;
 use crate::cli::{DiffArgs, Global};
 use crate::columns::{self, word};
-use crate::commands::stored_names::{Listed, Spot, hold, name, one_name};
+use crate::commands::stored_names::Spot;
 use crate::output::Out;
 
 /// The difference between two entries of one path, as a word.

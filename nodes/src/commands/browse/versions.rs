@@ -5,14 +5,15 @@ use zoneward_actors::restore::history::{Item, Kept, Moment, Version};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::stored_names::{FIND, one_name};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 
-use super::{FIND, changed_at, covered, entry_json, kind_name, to_look, with_journals};
+use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{Global, VersionsArgs};
 use crate::columns::{left, listed, right, word};
-use crate::commands::stored_names::{one_name, versions_of};
+use crate::commands::stored_names::versions_of;
 use crate::output::Out;
 
 pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> {

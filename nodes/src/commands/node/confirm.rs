@@ -9,6 +9,7 @@ use zoneward_consensus::heads::needs_word;
 use zoneward_consensus::model::State;
 use zoneward_consensus::roster::{LEVEL, Role};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::nodes::roster;
 use zoneward_ops::words::local;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
@@ -42,12 +43,7 @@ pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
     let shown = zone.state().clone();
     let devices = show(out, &zone, &voters);
     let owner = keys::unlock(g, &zone)?;
-    // The person saw this list. Another one is not signed, however long they took.
-    let signed = zoneward_consensus::roster::by_owner(&shown, owner.keys.signing_key(), zone.node(), None);
-    zone.propose(signed.map_err(|e| changed(e.to_string()))?).map_err(|e| match e.is_refusal() {
-        true => changed(e.to_string()),
-        false => e.into(),
-    })?;
+    roster::sign(&mut zone, &shown, owner.keys.signing_key())?;
     complete(out, &mut zone, owner.keys.signing_key(), client.as_ref(), &voters)?;
     if let Some(client) = &client {
         wipe::finish_all(out, client, &mut zone, owner.keys.signing_key())?;
@@ -58,12 +54,6 @@ pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
     }));
     out.say("the list is signed: no device comes in, changes its role or is wiped without the owner");
     Ok(0)
-}
-
-fn changed(why: String) -> Failure {
-    Failure::new(table::ROSTER_CHANGED, "the list of devices changed meanwhile, and is not signed")
-        .why(why)
-        .help("look at it again: zoneward node confirm")
 }
 
 pub(super) fn cut_off(state: &State) -> &[String] {

@@ -1,33 +1,29 @@
 //! `node remove` and `replace`: how a node leaves the zone.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::node::peer_calls::MemberChange;
+use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::nodes;
+use zoneward_ops::nodes::votes::{Votes, is_heard};
+use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::sources::devices::restore_step;
 use zoneward_ops::sources::hand_over;
-use zoneward_ops::status::Status;
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::NodeId;
 
 use super::confirm::{complete, owner_if_there};
-use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
+use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
-use crate::commands::context;
 use crate::commands::keys::Unlocked;
-use crate::commands::operate;
 use crate::commands::store::free_device;
-use crate::commands::{node_by_name, open, serving};
+use crate::commands::{context, node_by_name, open, operate, serving};
 use crate::daemon::client::Client;
 use crate::daemon::local::MandatesWanted;
 use crate::output::Out;
@@ -42,113 +38,35 @@ pub(super) fn change(client: &Client, change: &MemberChange) -> Result<(), Failu
     Ok(())
 }
 
-pub(super) fn is_heard(status: &Status, node: NodeId) -> bool {
-    status.node == node || status.reports.get(&node).is_some_and(|r| now_ms().saturating_sub(r.at_ms) < SILENT_MS)
+/// Counts only nodes that answer now. One that went off a moment ago is still heard, but decides nothing.
+pub(super) fn ask_votes(state: &State, client: &Client) -> Result<Votes, Failure> {
+    let (asked_ms, mut tries) = (now_ms(), 1..ASK_TRIES);
+    loop {
+        let mut status = client.status().map_err(client_failed)?;
+        let is_late = status.reports.iter().any(|(id, r)| r.at_ms < asked_ms && is_heard(&status, *id));
+        if !is_late || tries.next().is_none() {
+            status.reports.retain(|_, r| r.at_ms >= asked_ms);
+            return Ok(Votes::of(state, &status));
+        }
+    }
 }
 
-/// The zone's votes, for planning how a node leaves.
-pub(super) struct Votes {
-    voters: BTreeSet<NodeId>,
-    /// Nodes that are heard.
-    heard: BTreeSet<NodeId>,
-    /// Nodes that could be given a vote.
-    able: BTreeSet<NodeId>,
-    leader: Option<NodeId>,
-}
-
-impl Votes {
-    /// Counts only nodes that answer now. One that went off a moment ago is still heard, but decides nothing.
-    pub(super) fn ask(state: &State, client: &Client) -> Result<Self, Failure> {
-        let (asked_ms, mut tries) = (now_ms(), 1..ASK_TRIES);
-        loop {
-            let mut status = client.status().map_err(client_failed)?;
-            let is_late = status.reports.iter().any(|(id, r)| r.at_ms < asked_ms && is_heard(&status, *id));
-            if !is_late || tries.next().is_none() {
-                status.reports.retain(|_, r| r.at_ms >= asked_ms);
-                return Ok(Self::of(state, &status));
-            }
-        }
+/// Prepares steps that the owner does not sign. The nodes that are heard give a mandate to the voters after them, so
+/// that `recover` can tell those from a thief. The steps may follow without that.
+pub(super) fn mandate(votes: &Votes, out: Out, client: &Client, zone: &mut Zone, steps: &[MemberChange]) {
+    let voters = votes.after(steps);
+    if zone.state().roster().is_none() || voters == votes.voters {
+        return;
     }
-
-    fn of(state: &State, status: &Status) -> Self {
-        let heard: BTreeSet<NodeId> = status.members.keys().copied().filter(|n| is_heard(status, *n)).collect();
-        let fit =
-            |n: &NodeId| state.nodes.get(n).is_some_and(|n| matches!(n.standing, Standing::Member | Standing::Witness));
-        let voters: BTreeSet<NodeId> = status.voters.iter().copied().collect();
-        let able = heard.iter().copied().filter(|n| fit(n) && !voters.contains(n)).collect();
-        Self { voters, heard, able, leader: status.leader }
+    let wanted = MandatesWanted { of: votes.heard.iter().copied().collect(), voters };
+    if let Err(e) = client.send(Method::POST, "/local/mandates", &wanted) {
+        out.warn(client_failed(e).what);
     }
-
-    /// Whether these voters can decide: each step needs a majority of those before and of those after.
-    fn decide(&self, voters: &BTreeSet<NodeId>) -> bool {
-        voters.intersection(&self.heard).count() > voters.len() / 2
-    }
-
-    /// Whether all steps can be decided, one after another.
-    fn works(&self, steps: &[MemberChange]) -> bool {
-        (0..=steps.len()).all(|done| self.decide(&self.after(&steps[..done])))
-    }
-
-    /// The voters after these steps.
-    fn after(&self, steps: &[MemberChange]) -> BTreeSet<NodeId> {
-        let mut now = self.voters.clone();
-        for step in steps {
-            match step {
-                MemberChange::Promote { node } => drop(now.insert(*node)),
-                MemberChange::Demote { node } | MemberChange::Remove { node } => drop(now.remove(node)),
-                MemberChange::Add { .. } => {}
-            }
-        }
-        now
-    }
-
-    /// The membership changes that take a node out. `None` if the remaining voters would have no majority, not even to
-    /// undo it. The number of voters stays odd, because two votes are worse than one.
-    pub(super) fn way_out(&self, node: NodeId, last: MemberChange) -> Option<Vec<MemberChange>> {
-        if !self.voters.contains(&node) {
-            return Some(match last {
-                MemberChange::Demote { .. } => Vec::new(),
-                last => vec![last],
-            });
-        }
-        let rest: BTreeSet<NodeId> = self.voters.iter().copied().filter(|v| *v != node).collect();
-        let mut ways = Vec::new();
-        if let (Some(next), false) = (self.able.first(), rest.len() % 2 == 1) {
-            // Another takes the vote over.
-            ways.push(vec![MemberChange::Promote { node: *next }, last.clone()]);
-        }
-        if rest.len().is_multiple_of(2) && !rest.is_empty() {
-            // A silent voter loses its vote first.
-            let spare = rest.iter().find(|v| !self.heard.contains(v));
-            let spare = spare.or_else(|| rest.iter().find(|v| Some(**v) != self.leader));
-            if let Some(spare) = spare {
-                let demote = MemberChange::Demote { node: *spare };
-                ways.push(vec![last.clone(), demote.clone()]);
-                ways.push(vec![demote, last.clone()]);
-            }
-        } else if !rest.is_empty() {
-            ways.push(vec![last]);
-        }
-        ways.into_iter().find(|w| self.works(w))
-    }
-
-    /// Prepares steps that the owner does not sign. The nodes that are heard give a mandate to the voters after them, so
-    /// that `recover` can tell those from a thief. The steps may follow without that.
-    pub(super) fn mandate(&self, out: Out, client: &Client, zone: &mut Zone, steps: &[MemberChange]) {
-        let voters = self.after(steps);
-        if zone.state().roster().is_none() || voters == self.voters {
-            return;
-        }
-        let wanted = MandatesWanted { of: self.heard.iter().copied().collect(), voters };
-        if let Err(e) = client.send(Method::POST, "/local/mandates", &wanted) {
-            out.warn(client_failed(e).what);
-        }
-        zone.refresh();
-        if !is_majority(&self.voters, &behind(zone.state(), zone.state().mandates(), wanted.voters)) {
-            out.warn(
-                "too few devices confirmed the new voters, so a recovery will stop and ask until the owner has signed",
-            );
-        }
+    zone.refresh();
+    if !is_majority(&votes.voters, &behind(zone.state(), zone.state().mandates(), wanted.voters)) {
+        out.warn(
+            "too few devices confirmed the new voters, so a recovery will stop and ask until the owner has signed",
+        );
     }
 }
 
@@ -206,7 +124,7 @@ pub(super) fn take_out(
     }
     let status = client.status().map_err(client_failed)?;
     let member = status.members.contains_key(&id);
-    let votes = Votes::ask(zone.state(), &client)?;
+    let votes = ask_votes(zone.state(), &client)?;
     let way = votes.way_out(id, MemberChange::Remove { node: id }).ok_or_else(|| stuck(node))?;
     client.need_majority().map_err(client_failed)?;
     let owner = owner(&zone)?;
@@ -214,7 +132,7 @@ pub(super) fn take_out(
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
     let leave = |zone: &mut Zone| {
         if owner.is_none() {
-            votes.mandate(out, &client, zone, &way);
+            mandate(&votes, out, &client, zone, &way);
         }
         walk(&client, &way)
     };
@@ -228,12 +146,8 @@ pub(super) fn take_out(
         // After an interrupted removal, the node may be in the state but no longer a member.
         leave(&mut zone)?;
     }
-    let (command, owner) = (Command::RemoveNode { node: id }, owner.as_ref().map(|u| u.keys.signing_key()));
-    if let Some(owner) = owner {
-        zone.propose_signed(owner, Some(command))?;
-    } else {
-        zone.propose(command)?;
-    }
+    let owner = owner.as_ref().map(|u| u.keys.signing_key());
+    roster::remove(&mut zone, id, owner.map(|key| key as _))?;
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
     match owner {
         Some(owner) => complete(out, &mut zone, owner, Some(&client), &votes.after(&way))?,
@@ -408,64 +322,4 @@ pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, n
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn n(i: u8) -> NodeId {
-        NodeId([i; 16])
-    }
-
-    fn set(of: &[u8]) -> BTreeSet<NodeId> {
-        of.iter().map(|i| n(*i)).collect()
-    }
-
-    fn votes(voters: &[u8], heard: &[u8], able: &[u8]) -> Votes {
-        Votes { voters: set(voters), heard: set(heard), able: set(able), leader: Some(n(1)) }
-    }
-
-    #[test]
-    fn a_node_leaves_only_where_the_votes_that_stay_can_decide() {
-        let out = |v: &Votes, i: u8| v.way_out(n(i), MemberChange::Remove { node: n(i) });
-        let (remove, demote) = (|i| MemberChange::Remove { node: n(i) }, |i| MemberChange::Demote { node: n(i) });
-        // All are heard: one more loses its vote, and it is not the leader's.
-        assert_eq!(out(&votes(&[1, 2, 3], &[1, 2, 3], &[]), 3), Some(vec![remove(3), demote(2)]));
-        // It is dead itself: first it goes, then the spare vote.
-        assert_eq!(out(&votes(&[1, 2, 3], &[1, 2], &[]), 3), Some(vec![remove(3), demote(2)]));
-        // Another voter is dead: its vote goes first, or nothing could be decided half way.
-        assert_eq!(out(&votes(&[1, 2, 3], &[1, 2], &[]), 2), Some(vec![demote(3), remove(2)]));
-        // Nothing can be decided now.
-        assert_eq!(out(&votes(&[1, 2, 3], &[1], &[]), 2), None);
-        // Of five two are dead and one more goes.
-        assert_eq!(out(&votes(&[1, 2, 3, 4, 5], &[1, 2, 3], &[]), 3), Some(vec![demote(4), remove(3)]));
-        // The only vote is handed on, or stays.
-        assert_eq!(out(&votes(&[1], &[1, 2], &[2]), 1), Some(vec![MemberChange::Promote { node: n(2) }, remove(1)]));
-        assert_eq!(out(&votes(&[1], &[1, 2], &[]), 1), None);
-        // Another that can vote takes over.
-        let way = out(&votes(&[1, 2, 3], &[1, 2, 3, 4], &[4]), 3);
-        assert_eq!(way, Some(vec![MemberChange::Promote { node: n(4) }, remove(3)]));
-        // A node without a vote can always leave.
-        assert_eq!(out(&votes(&[1, 2, 3], &[1, 2], &[]), 4), Some(vec![remove(4)]));
-        assert_eq!(votes(&[1], &[1, 2], &[]).way_out(n(2), demote(2)), Some(vec![]));
-    }
-
-    #[test]
-    fn each_way_out_can_be_decided_at_every_step() {
-        for mask in 0..(1u32 << 10) {
-            let of = |shift: u32| (0..5u8).filter(|i| mask >> (shift + u32::from(*i)) & 1 == 1).collect::<Vec<_>>();
-            let (voters, heard) = (of(0), of(5));
-            let able: Vec<u8> = heard.iter().copied().filter(|i| !voters.contains(i)).collect();
-            let v = votes(&voters, &heard, &able);
-            for i in &voters {
-                if let Some(way) = v.way_out(n(*i), MemberChange::Remove { node: n(*i) }) {
-                    assert!(v.works(&way), "{voters:?} {heard:?} {i}: {way:?}");
-                    assert!(way.contains(&MemberChange::Remove { node: n(*i) }));
-                } else {
-                    assert!(!v.decide(&v.voters) || heard.len() < 2 + voters.len() / 2, "{voters:?} {heard:?} {i}");
-                }
-            }
-        }
-    }
 }

@@ -5,25 +5,24 @@
 
 use std::time::{Duration, Instant};
 
+use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::home::{Home, is_being_wiped};
-use zoneward_actors::node::peer_calls::MemberChange;
 use zoneward_actors::node::wipe;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Node, Standing, State, Wipe};
 use zoneward_consensus::roster::Role;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::nodes;
+use zoneward_ops::nodes::votes::is_heard;
+use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::units::plural;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
 use super::confirm::owner_if_there;
-use super::leave::{Votes, change, ended, is_heard, not_this, stuck, take_out, tell_secrets, walk};
+use super::leave::{ask_votes, change, ended, mandate, not_this, stuck, take_out, tell_secrets, walk};
 use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
-use crate::commands::context;
-use crate::commands::{node_by_name, open};
+use crate::commands::{context, node_by_name, open};
 use crate::daemon::client::Client;
 use crate::output::Out;
 
@@ -51,7 +50,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     let is_cut_off = known.wipe.is_some() && !status.members.contains_key(&id);
     let mut asked = !is_cut_off && is_heard(&status, id) && known.wipe != Some(Wipe::Done);
     if asked {
-        let votes = Votes::ask(zone.state(), &client)?;
+        let votes = ask_votes(zone.state(), &client)?;
         // Without its vote nothing waits for it when it is gone.
         let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
         client.need_majority().map_err(client_failed)?;
@@ -59,14 +58,10 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
         ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
         if signer.is_none() {
-            votes.mandate(out, &client, &mut zone, &way);
+            mandate(&votes, out, &client, &mut zone, &way);
         }
         walk(&client, &way)?;
-        match signer {
-            Some(owner) => zone.propose_signed(owner, Some(Command::WipeNode { node: id }))?,
-            None if known.wipe.is_none() => zone.propose(Command::WipeNode { node: id })?,
-            None => {}
-        }
+        roster::wipe(&mut zone, &known, signer.map(|key| key as _))?;
     }
     if zone.state().awaits_signature(id) {
         client.need_majority().map_err(client_failed)?;
@@ -168,7 +163,7 @@ pub(super) fn finish_all(out: Out, client: &Client, zone: &mut Zone, owner: &dyn
         }
         tell_end(out, node, true, true);
         change(client, &MemberChange::Remove { node: id })?;
-        zone.propose_signed(owner, Some(Command::RemoveNode { node: id }))?;
+        roster::remove(zone, id, Some(owner))?;
     }
     Ok(())
 }

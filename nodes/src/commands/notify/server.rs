@@ -4,11 +4,11 @@ use std::path::Path;
 
 use zoneward_ops::channels::delivery_state::DeliveryFile;
 use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::machine::host_name;
 use zoneward_ops::notices::Watch;
 use zoneward_sectors::fsx;
 
 use crate::cli::ServeArgs;
-use crate::commands::init::host_name;
 use crate::daemon::day;
 use crate::output::Out;
 

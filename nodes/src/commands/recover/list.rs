@@ -4,19 +4,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use zoneward_actors::log::chain;
-use zoneward_actors::restore::recover::Doubt;
 use zoneward_consensus::model::{State, Task};
-use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::recover::{Seen, exit_of};
 use zoneward_ops::targets::probe::read_some;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_targets::TargetError;
 
-use super::Seen;
 use crate::output::Out;
-
-/// The target's speed is measured on at most so many bytes, and for about so long.
-const SAMPLE_BYTES: u64 = 64 << 20;
-const SAMPLE_TIME: Duration = Duration::from_secs(3);
 
 pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failure> {
     let state = &seen.found.state;
@@ -51,8 +46,13 @@ pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failu
         ));
     }
     out.say("nothing was written. To recover, run this again with --in-place or --to DIR in place of --list");
-    Ok(if seen.found.doubt() == Some(Doubt::Older) { exit::INCOMPLETE } else { 0 })
+    Ok(exit_of(seen.found.doubt()))
 }
+
+/// The target's speed is measured on at most so many bytes, and for about so long.
+const SAMPLE_BYTES: u64 = 64 << 20;
+
+const SAMPLE_TIME: Duration = Duration::from_secs(3);
 
 /// The stored bytes of one copy of each sector that holds files.
 fn stored_once(state: &State) -> u64 {

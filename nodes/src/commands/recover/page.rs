@@ -1,10 +1,11 @@
 //! The page that shows a recovery while it runs. Nothing here can fail the recovery.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::restore::Plan;
 use zoneward_sectors::restore::RestoreReport;
 
 use crate::api::{self, Listener};
@@ -16,26 +17,25 @@ use crate::output;
 use crate::progress::recovery::Course;
 use crate::web::RecoveryServer;
 
-/// Restores the files of a recovery. The page is served only where its link can be shown: nobody could sign in otherwise.
+/// Restores the files of a recovery, and prints the result. The page is served only where its link can be shown: nobody could sign in otherwise.
 pub fn run(
     g: &Global,
     place: Option<&str>,
     zone: &Zone,
-    request: &RestoreRequest<'_>,
-    follow: super::Follow,
+    plan: &Plan,
+    course: Arc<Course>,
 ) -> Result<RestoreReport, Failure> {
-    let course = Arc::new(Course::of(zone, request));
-    follow(&course);
+    let started = Instant::now();
     let served = if may_show_link(g.out()) { serve(g, place, zone, &course) } else { Ok(None) };
     let server = served.unwrap_or_else(|why| {
         g.out().warn(format!("the recovery goes on without its page: {why}"));
         None
     });
     let reached = &mut |sources: &[_], stage| course.reached(sources, stage);
-    let done = restore::run_by_source(g, zone, request, course.progress.clone(), reached);
+    let done = restore::run_by_source(g, zone, plan, course.progress.clone(), reached);
     course.end(done.as_ref().is_ok_and(|report| report.failed_count == 0));
     drop(server);
-    done
+    done.inspect(|report| _ = restore::tell(g.out(), report, plan.to(), started.elapsed().as_secs_f64()))
 }
 
 fn serve(g: &Global, place: Option<&str>, zone: &Zone, course: &Arc<Course>) -> Result<Option<RecoveryServer>, String> {

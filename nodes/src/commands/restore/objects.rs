@@ -1,45 +1,23 @@
 //! `restore --in-place` of buckets.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use serde_json::json;
-use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::objects::{self, Action, Preview};
-use zoneward_actors::restore::{Held, RestoreRequest, in_place};
+use zoneward_actors::sources::bucket::restore::{Action, Preview};
 use zoneward_actors::zone::Zone;
-use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::restore::Plan;
 use zoneward_ops::units::{bytes, plural, show_path};
-use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 
 use crate::cli::Global;
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 
-/// The buckets that these names mean. Programs may be using a bucket, so it is never restored in passing.
-pub(super) fn named(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<Vec<Held>, Failure> {
-    let count = names.iter().filter(|name| zone.state().bucket_of(name).is_some()).count();
-    if count == 0 {
-        return Ok(Vec::new());
-    }
-    if count < names.len() {
-        return Err(Failure::new(table::WORKLOAD_UNFIT, "buckets and folders need a restore each"));
-    }
-    let mut all = in_place::choose(zone, checkpoint, names).buckets;
-    all.retain(|held| names.iter().any(|name| is_within(name, &held.name) || is_within(&held.name, name)));
-    Ok(all)
-}
-
-pub(super) fn restore(
-    g: &Global,
-    out: Out,
-    zone: &Zone,
-    buckets: &[Held],
-    request: &RestoreRequest<'_>,
-    dry_run: bool,
-) -> Result<i32, Failure> {
+pub(super) fn restore(g: &Global, out: Out, zone: &Zone, plan: &Plan, dry_run: bool) -> Result<i32, Failure> {
     let [entries, size, kept_count]: [AtomicU64; 3] = Default::default();
     let preview: Preview<'_> = &|name, action, len, kept| {
         let word = match action {
@@ -61,16 +39,7 @@ pub(super) fn restore(
     let (meter, seen) = (Arc::new(Meter::default()), progress.clone());
     meter.bytes.store(true, Relaxed);
     let shown = (!dry_run).then(|| Display::start(g, meter, move |m| m.done.store(seen.bytes.load(Relaxed), Relaxed)));
-    let done = buckets.iter().try_for_each(|held| {
-        // An inner source speaks for its own folder.
-        let inner: Vec<&Held> =
-            buckets.iter().filter(|other| other.name != held.name && is_within(&other.name, &held.name)).collect();
-        let wanted = |name: &[u8], is_folder| {
-            (request.wanted)(name, is_folder) && !inner.iter().any(|other| is_within(name, &other.name))
-        };
-        let request = RestoreRequest { to: None, wanted: &wanted, ..*request };
-        objects::restore(zone, held, &request, dry_run.then_some(preview), &progress, &mut report)
-    });
+    let done = plan.run_buckets(zone, dry_run.then_some(preview), &progress, &mut report);
     drop(shown);
     done.inspect_err(|_| super::tell_aside(out, &report))?;
     if !dry_run {

@@ -9,10 +9,9 @@ use zoneward_consensus::devices::Ambiguous;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::sources::{self, paths};
+use zoneward_ops::stored_names::typed;
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
-
-use crate::commands::stored_names::typed;
 
 /// A source that is backed up, by its path, its name, its id, or the beginning of its id.
 pub(crate) fn find_source(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {

@@ -14,10 +14,10 @@ use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
 use super::find_source;
 use crate::cli::{RuleArgs, SourceArgs};
-use crate::commands::{node_by_name, stored_names};
+use crate::commands::node_by_name;
 
 pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
-    let (device, plain) = stored_names::typed(zone, path)?;
+    let (device, plain) = zoneward_ops::stored_names::typed(zone, path)?;
     if device.is_some() && (a.shared || !a.node.is_empty()) {
         return Err(Failure::new(table::BAD_COMMAND_LINE, "DEVICE:PATH does not go with --node or --shared")
             .help("zoneward source set DEVICE:PATH --node NAME gives a source to another device"));

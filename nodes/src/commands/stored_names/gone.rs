@@ -15,13 +15,13 @@ use zoneward_consensus::devices::meet;
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::sources::paths::other_names;
+use zoneward_ops::stored_names::{FIND, hold, one_name};
 use zoneward_ops::units::{local_time, show_path};
 use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 
-use super::{Spot, hold, one_name};
+use super::Spot;
 use crate::cli::{Global, RestoreArgs};
-use crate::commands::browse::FIND;
 use crate::output::Out;
 
 /// The versions of a name, or else of another name that it has through links.
@@ -121,7 +121,8 @@ impl Spot {
     /// Whether its path is a stored folder, or leads to a source.
     pub fn is_folder(&self, zone: &Zone) -> Result<bool, Failure> {
         let (Some(path), history) = (&self.path, History::new(zone)) else { return Ok(true) };
-        let name = super::name(zone, &[self.checkpoint], one_name(zone, &[self.checkpoint], path)?)?;
+        let name =
+            zoneward_ops::stored_names::name(zone, &[self.checkpoint], one_name(zone, &[self.checkpoint], path)?)?;
         let mut all = history.list(self.checkpoint, std::slice::from_ref(&name), Order::ByPath);
         Ok(all.next().transpose()?.is_some_and(|first| first.name != name || first.meta.kind == Kind::Dir))
     }

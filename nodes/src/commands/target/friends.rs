@@ -11,13 +11,14 @@ use zoneward_actors::log::chain;
 use zoneward_actors::work::foreground::end_stale_leases;
 use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::stored_names::absolute;
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::by_name;
 use zoneward_ops::terms::Said;
 use zoneward_ops::units::{bytes, plural};
 
 use crate::cli::Global;
-use crate::commands::{absolute, node, serving};
+use crate::commands::{node, serving};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 

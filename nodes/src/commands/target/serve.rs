@@ -7,6 +7,7 @@ use std::time::Duration;
 use tracing::{Level, debug, enabled, error, info, warn};
 use zoneward_actors::clock::now_ms;
 use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::machine::host_name;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::ServerUrl;
@@ -14,7 +15,6 @@ use zoneward_targets::server::{Event, GivenCertificate, Server, Settings, addres
 use zoneward_transport::Interfaces;
 
 use crate::cli::ServeArgs;
-use crate::commands::init::host_name;
 use crate::output::Out;
 use crate::version::{COMMIT, RELEASE};
 

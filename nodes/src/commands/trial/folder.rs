@@ -4,19 +4,19 @@ use std::path::Path;
 use std::time::Instant;
 
 use zoneward_actors::health::check::Depth;
-use zoneward_actors::restore::RestoreRequest;
+use zoneward_actors::restore::Options;
 use zoneward_actors::restore::history::{History, Order};
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::machine::host_name;
+use zoneward_ops::restore::{Place, Plan, Selection};
 use zoneward_ops::units::{bytes, duration, plural, show_path};
-use zoneward_sectors::extract::Overwrite;
 
 use super::comparison::is_same;
 use super::{WorkFolder, failed, quoted};
 use crate::cli::{Global, SourceArgs};
-use crate::commands::init::host_name;
 use crate::commands::{backup, check, restore, source, threads};
 use crate::output::Out;
 
@@ -72,23 +72,9 @@ fn run(g: &Global, out: Out, zone: &mut Zone, source: &Path, restored: &Path) ->
     }
     let Some(checkpoint) = report.checkpoint else { return Ok(exit::FAILED) };
     let t = Instant::now();
-    let all = |_: &[u8], _: bool| true;
-    let to = RestoreRequest {
-        checkpoint,
-        to: Some(restored.to_owned()),
-        base: None,
-        within: &[],
-        wanted: &all,
-        overwrite: Overwrite::default(),
-        keep_replaced: false,
-        delete: false,
-        as_stored: false,
-        owners_by_name: false,
-        other_disk: false,
-        verify: false,
-        threads: threads(),
-    };
-    let r = restore::run(g, zone, &to)?;
+    let plan =
+        Plan::new(zone, checkpoint, Selection::of_names(Vec::new()), Place::Below(restored), Options::default(), &out)?;
+    let r = restore::run(g, zone, &plan)?;
     out.say(format!("4. restored to {}: {}", restored.display(), rate(r.bytes, t.elapsed().as_secs_f64())));
     if r.failed_count + r.warnings_count > 0 {
         restore::tell(out, &r, Some(restored), t.elapsed().as_secs_f64());

@@ -15,11 +15,11 @@ use zoneward_consensus::users::User;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
+use zoneward_ops::users::{find_user, path_of, refuse_locked};
 use zoneward_sectors::pack::{PackError, Progress};
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Url;
 
-use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
 use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
@@ -148,7 +148,7 @@ pub(super) fn failed(e: UserError) -> Failure {
                 .help("an export must be complete: bring the target back, or take another backup: --checkpoint CP")
         }
         UserError::Zone(e) => e.into(),
-        UserError::Recover(e) => crate::commands::recover::failed(e),
+        UserError::Recover(e) => zoneward_ops::recover::notes::failed(e),
         UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text)
             .help(format!("zoneward user key {name} --kit FILE makes one, and a kit for them to keep")),
         UserError::Locked(name) => {

@@ -8,28 +8,32 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zoneward_actors::home::target_around;
+use zoneward_actors::restore::destination::{self, Shape};
 use zoneward_actors::restore::recover::{Note, find, zones_on};
 use zoneward_actors::restore::users::import::{begin, begun, dir_of, give_up, go_on};
 use zoneward_actors::restore::users::plan::{Asked, Plan, Said, offer, plan as plan_import};
+use zoneward_actors::sources::Here;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::TargetAccess;
 use zoneward_consensus::devices;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
+use zoneward_ops::recover::find_zone::{Chosen, choose, takes_passphrase};
+use zoneward_ops::recover::refuse_while_pending;
+use zoneward_ops::recover::target::existing;
+use zoneward_ops::stored_names::{absolute, as_stored};
 use zoneward_ops::units::{bytes, duration, plural, show_path, shown};
+use zoneward_ops::users::name_fits;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 
 use super::export::failed;
-use super::name_fits;
 use crate::cli::{Global, UserImportArgs};
 use crate::columns::{left, right, word};
-use crate::commands::find_zone::{Chosen, choose, secret_for};
-use crate::commands::recover::refuse_while_pending;
 use crate::commands::restore::limits;
-use crate::commands::target_place::{existing, parse_url, place};
-use crate::commands::{absolute, as_stored, home, open, threads};
+use crate::commands::target_place::{parse_url, place};
+use crate::commands::{home, open, threads};
 use crate::output::Out;
 use crate::passphrase;
 use crate::progress::{Display, Meter};
@@ -98,29 +102,29 @@ enum Looked {
 /// Opens the export and shows the plan. Begins the import unless it is a dry run or is refused.
 fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Path) -> Result<Looked, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
-    let from = &existing(out, from.clone())?;
+    let from = &existing(&out, from.clone())?;
     let asked =
         Asked { name: a.name.clone(), at: a.at.iter().map(|t| at(t)).collect::<Result<_, _>>()?, grant: a.grant };
     let target = zoneward_targets::open(&from.url, None, from.credentials.as_ref()).map_err(ZoneError::from)?;
     let target: Arc<dyn Target> = Arc::from(target);
     let zones = zones_on(target.as_ref(), "").map_err(ZoneError::from)?;
-    let questions = ("24 words, or passphrase, of the user", "24 words of the user");
+    let questions = ["24 words, or passphrase, of the user", "24 words of the user"];
     let (by_file, variable) = (a.user_passphrase_file.as_deref(), "ZONEWARD_USER_PASSPHRASE");
-    let secret = secret_for((&zones, a.key.as_deref()), (by_file, variable), questions)?;
-    let chosen = choose(out, &target, &zones, a.key.as_deref(), &secret);
+    let secret = passphrase::get_secret(takes_passphrase(&zones, a.key.as_deref()), by_file, variable, questions)?;
+    let chosen = choose(&out, &target, &zones, a.key.as_deref(), &secret);
     let Chosen { alias, file, keys: owner, .. } = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
-    let found = find(&target, alias, &owner, true).map_err(crate::commands::recover::failed)?;
+    let found = find(&target, alias, &owner, true).map_err(zoneward_ops::recover::notes::failed)?;
     if let Some(note) =
         found.notes.iter().find(|n| matches!(n, Note::NoHead { .. } | Note::HeadAway { .. } | Note::Unreadable { .. }))
     {
         return Err(Failure::new(table::EXPORT_DAMAGED, "the export is damaged, or was cut before it was whole")
-            .why(crate::commands::recover::note(note))
+            .why(zoneward_ops::recover::notes::note(note))
             .help("write it again: zoneward user export. To save the remaining files: zoneward recover --target"));
     }
     let offer = offer(&found.state).map_err(failed)?;
     let (plan, mut said) = plan_import(zone.state(), zone.node(), &offer, &asked);
     for coming in &plan.sources {
-        crate::commands::restore::apart_file(zone, &coming.place())?;
+        destination::check(Here::of(zone), &coming.place(), Shape::Any)?;
         if target_around(&coming.place(), std::slice::from_ref(&from.url)).is_some() {
             said.clashes.push(format!("{} lies in the export itself", shown(&coming.place())));
         }

@@ -4,7 +4,7 @@ use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_actors::node::Node;
-use zoneward_actors::node::restore_queue::Ask;
+use zoneward_actors::roles::restorer::Ask;
 use zoneward_ops::units::bytes;
 use zoneward_ops::words::{Lang, capital};
 use zoneward_sectors::crypto::sha256;

@@ -110,11 +110,6 @@ fn release_each(folders: impl Iterator<Item = PathBuf>) -> Result<(), ZoneError>
     Vec::from_iter(folders.map(one)).into_iter().collect()
 }
 
-/// Whether this device has a slot or a log that no source needs.
-pub fn has_left(here: Here<'_>) -> bool {
-    all_folders(here.home).any(|top| !is_wanted(here, &top))
-}
-
 pub fn release_left(here: Here<'_>) -> Result<(), ZoneError> {
     release_each(all_folders(here.home).filter(|top| !is_wanted(here, top)))
 }

@@ -1,0 +1,116 @@
+//! Spreads a change of the owner's sealed keys to all nodes. The state lists the hashes of all key files, the newest
+//! last. A node with an older file fetches the newest over its links.
+//!
+//! A file that the zone does not know is kept: it may come from an interrupted change.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use zoneward_consensus::model::{Standing, State};
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+
+use crate::calls::handler::alive;
+use crate::home::{Home, files, io_at};
+use crate::node::Node;
+use crate::zone::errors::ZoneError;
+use crate::zone::sealed_key::{has_new_words, newer, retire};
+
+/// How long another node may take to hand it over, ms.
+const ASK_MS: u64 = 2_000;
+
+fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
+    Ok(files::OWNER_KEY.read(home.dir()).map_err(io_at("read", &home.owner_key()))?)
+}
+
+/// The nodes that have the owner's key file. The owner may change it on one that is on standby.
+fn holders(state: &State) -> Vec<NodeId> {
+    let holds = |standing| matches!(standing, Standing::Member | Standing::Draining | Standing::Standby);
+    state.nodes.values().filter(|n| holds(n.standing) && n.wipe.is_none()).map(|n| n.id).collect()
+}
+
+/// Hands the sealed keys to the nodes that hold them.
+pub struct KeyFileHandler(pub Weak<Node>);
+
+impl Handler for KeyFileHandler {
+    fn handle(&self, from: NodeId, _: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let node = alive(&self.0)?;
+            if !holders(&node.cluster.view()).contains(&from) {
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data may ask for this"));
+            }
+            let home = node.parts.as_ref().map(|p| p.home.clone());
+            let home = home.ok_or_else(|| Refusal::new(Retry::Never, "a witness has no keys"))?;
+            let file = tokio::task::spawn_blocking(move || read(&home)).await;
+            let file = file.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
+            file.map_err(|_| Refusal::new(Retry::Later, "the owner's key file cannot be read there"))
+        })
+    }
+}
+
+/// A kit with old words must not wait to be printed.
+fn retire_kit(home: &Home) -> Result<(), ZoneError> {
+    let kit = home.recovery_kit();
+    match fsx::rename(&kit, &files::OLD_RECOVERY_KIT.path(home.dir())) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        done => Ok(done.map_err(io_at("rename", &kit))?),
+    }
+}
+
+/// Gets the newest file, if this node's is known to be an older one.
+pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
+    let Some(parts) = &node.parts else { return Ok(()) };
+    let state = node.cluster.view();
+    let Some(zone) = state.zone.as_ref().filter(|z| z.owner_files.len() > 1) else { return Ok(()) };
+    let own = read(&parts.home)?;
+    let Some(wanted) = newer(zone, sha256(&[&own])) else { return Ok(()) };
+    let others: Vec<NodeId> = holders(&state).into_iter().filter(|id| *id != node.id()).collect();
+    for (_, answer) in node.cluster.ask_all(&others, kind::OWNER_KEY, &[], Duration::from_millis(ASK_MS)) {
+        let Ok(bytes) = answer else { continue };
+        let right = sha256(&[&bytes]) == wanted
+            && OwnerKeyFile::from_bytes(&bytes).is_ok_and(|f| f.public().sign_public() == parts.owner().sign_public());
+        if right {
+            if has_new_words(&own, &bytes) {
+                retire_kit(&parts.home)?;
+            }
+            retire(&parts.home, &[own])?;
+            return Ok(files::OWNER_KEY.write(parts.home.dir(), &bytes)?);
+        }
+    }
+    // Whoever has it is away: it is asked for again.
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_sectors::ids::Digest;
+
+    use super::*;
+
+    #[test]
+    fn only_a_key_file_known_to_be_older_is_replaced() {
+        let d = |n| Digest([n; 32]);
+        let mut state = zoneward_consensus::model::State::default();
+        let create = zoneward_consensus::command::Command::CreateZone {
+            zone: zoneward_sectors::ids::ZoneId([1; 16]),
+            name: "home".into(),
+            owner_fingerprint: d(0),
+            owner_public: String::new(),
+            owner_sign_public: String::new(),
+            sector_min_log2: 20,
+            sector_max_log2: 36,
+            zstd_level: 3,
+            secret_epoch: 1,
+        };
+        zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
+        let mut zone = state.zone.unwrap();
+        assert_eq!(newer(&zone, d(1)), None);
+        zone.owner_files = vec![d(1), d(2), d(3)];
+        assert_eq!((newer(&zone, d(1)), newer(&zone, d(2))), (Some(d(3)), Some(d(3))));
+        assert_eq!((newer(&zone, d(3)), newer(&zone, d(4))), (None, None), "one that is unknown may be newer still");
+    }
+}

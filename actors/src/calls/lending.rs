@@ -1,0 +1,317 @@
+//! Targets that this node uses through other nodes: it finds a node that has one at hand, and carries calls there.
+//! `lend` is the other side.
+
+pub(super) mod lend;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+use tracing::debug;
+use zoneward_consensus::model::{Standing, State, Target};
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::raft::Role;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_targets::Capabilities;
+use zoneward_targets::lent::{CALL_TIME, Failed, Line};
+use zoneward_transport::{CallError, Status, kind};
+
+use self::lend::Purpose;
+use crate::node::{Node, NodeReport};
+use crate::sync::lock;
+use crate::zone::borrowed_targets::{LenderSearch, device_name};
+use crate::zone::copy_reader::Targets;
+use crate::zone::failure_log;
+
+/// How long a node may take to say whether it has a target.
+const LOOK_TIME: Duration = Duration::from_secs(2);
+/// Looks in a row without an answer, after which a node counts as off.
+const MISSES_MAX: u32 = 3;
+/// Such looks that a waiting person sits through, if the node answers other calls.
+const SLOW_MISSES_MAX: u32 = 10;
+/// Calls under way at once. The link keeps room for commands and reports.
+const CALLS_MAX: usize = 6;
+/// How often a waiting call looks whether this node stops.
+const STOP_LOOK: Duration = Duration::from_millis(100);
+
+/// This node's routes to targets that it cannot open.
+pub(crate) struct Routes {
+    ways: Mutex<BTreeMap<TargetId, LenderSearch>>,
+    misses: Mutex<BTreeMap<(TargetId, NodeId), Misses>>,
+    /// On the leader: the targets that nodes without one of their own use through others.
+    of_others: Mutex<BTreeMap<NodeId, BTreeSet<TargetId>>>,
+    /// The node that lent each target last. It may have died before the state learnt that it had the target.
+    last_lender: Mutex<BTreeMap<TargetId, NodeId>>,
+    calls: Semaphore,
+}
+
+/// Looks in a row that a node did not answer.
+#[derive(Clone, Copy)]
+struct Misses {
+    count: u32,
+    /// The last one ran out of time.
+    late: bool,
+    /// The number of the node's start then.
+    start: u64,
+}
+
+impl Default for Routes {
+    fn default() -> Self {
+        let (ways, misses, of_others, last_lender) = Default::default();
+        Self { ways, misses, of_others, last_lender, calls: Semaphore::new(CALLS_MAX) }
+    }
+}
+
+struct Link(Arc<Node>, TargetId);
+
+impl Line for Link {
+    fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, Failed> {
+        self.0.carry(self.1, call)
+    }
+}
+
+/// The nodes that lend and borrow targets. A person can still restore on a node on standby.
+fn sharers(state: &State) -> BTreeSet<NodeId> {
+    let shares = |s| matches!(s, Standing::Member | Standing::Draining | Standing::Standby);
+    state.nodes.values().filter(|n| shares(n.standing)).map(|n| n.id).collect()
+}
+
+fn refused_as(e: &CallError, status: Status) -> bool {
+    matches!(e, CallError::Refused { source, .. } if source.status == status)
+}
+
+fn is_late(e: &CallError) -> bool {
+    matches!(e, CallError::Deadline { .. }) || refused_as(e, Status::Deadline)
+}
+
+/// Why a device that had a target does not lend it.
+fn hint(device: &str, e: Option<&CallError>) -> String {
+    match e {
+        Some(e) if refused_as(e, Status::UnknownKind) => {
+            format!("{device} has it, but runs an older release or is still starting: update zoneward there")
+        }
+        Some(e @ CallError::Refused { source, .. }) if !is_late(e) => format!("{device} refuses it: {}", source.text),
+        _ => format!("{device} had it last and does not answer: switch {device} on"),
+    }
+}
+
+impl Node {
+    /// The node through which this one uses a target.
+    pub(crate) fn lender(&self, target: TargetId) -> Option<NodeId> {
+        lock(&self.routes.ways).get(&target).and_then(LenderSearch::lender)
+    }
+
+    /// For the report: the targets that are not at hand and may be used all the same, each with its lender. `None`: this
+    /// node is still looking for one.
+    pub(crate) fn lenders(&self) -> BTreeMap<TargetId, Option<NodeId>> {
+        let (away, ways) = (self.away(), lock(&self.routes.ways).clone());
+        let has_others = sharers(&self.cluster.view()).len() > 1;
+        let lender = |id| match ways.get(&id) {
+            Some(way) => way.lender().map(|node| (id, Some(node))),
+            None => has_others.then_some((id, None)),
+        };
+        away.into_keys().filter_map(lender).collect()
+    }
+
+    /// The targets that this node uses through others.
+    pub(crate) fn borrowed(self: &Arc<Self>) -> Targets {
+        let (view, ways) = (self.cluster.view(), lock(&self.routes.ways).clone());
+        let open =
+            |(id, way): (TargetId, LenderSearch)| Some((id, way.open(&view, id, Arc::new(Link(self.clone(), id)))?));
+        ways.into_iter().filter_map(open).collect()
+    }
+
+    /// Whether a node uses a target through another one that takes sectors. Only the leader knows that of others.
+    pub(crate) fn borrows(&self, state: &State, node: NodeId) -> bool {
+        state.usable_targets().any(|t| match node == self.id() {
+            true => self.lender(t.id).is_some(),
+            false => lock(&self.routes.of_others).get(&node).is_some_and(|all| all.contains(&t.id)),
+        })
+    }
+
+    /// Whether this work is better done by a lender. Repacking here would send each byte over the link twice.
+    pub(crate) fn leaves_to_lender(&self, state: &State, work: &Work) -> bool {
+        let Work::Pack { checkpoint, .. } = work else { return false };
+        let works = |id| state.nodes.get(&id).is_some_and(|n| n.standing == Standing::Member);
+        state.checkpoints.get(checkpoint).is_some_and(|c| c.rewrite.is_some())
+            && !state.usable_targets().any(|t| self.reaches(t.id))
+            && state.usable_targets().filter_map(|t| self.lender(t.id)).any(works)
+    }
+
+    /// Looks for a way to each target that is not at hand.
+    pub(crate) fn look_for_lenders(&self) {
+        let (view, away) = (self.cluster.view(), self.away());
+        lock(&self.routes.ways).retain(|id, _| away.contains_key(id));
+        lock(&self.routes.last_lender).retain(|id, _| away.contains_key(id));
+        lock(&self.routes.misses).retain(|(t, n), _| away.contains_key(t) && view.nodes.contains_key(n));
+        std::thread::scope(|scope| {
+            for t in view.targets.values().filter(|t| away.contains_key(&t.id)) {
+                scope.spawn(|| self.search(&view, t, &t.reached_by, true));
+            }
+        });
+    }
+
+    /// The leader asks the nodes without a target whether they use one through another node.
+    pub(crate) fn hear_borrowers(&self) {
+        let (view, leads) = (self.cluster.view(), self.cluster.metrics().role == Role::Leader);
+        let lacks = |id: &NodeId| leads && *id != self.id() && view.reaches_none(*id);
+        lock(&self.routes.of_others).retain(|id, _| view.nodes.contains_key(id) && lacks(id));
+        let is_heard = |id: &NodeId| self.cluster.silence(*id).is_some_and(|s| s < LOOK_TIME);
+        let nodes: Vec<NodeId> = sharers(&view).into_iter().filter(lacks).filter(is_heard).collect();
+        for (id, answer) in self.cluster.ask_all(&nodes, kind::REPORT, &[], LOOK_TIME) {
+            // Without an answer, the last one stands.
+            let Some(report) = answer.ok().and_then(|a| serde_json::from_slice::<NodeReport>(&a).ok()) else {
+                continue;
+            };
+            let found = report.through.into_iter().filter_map(|(target, lender)| lender.map(|_| target));
+            lock(&self.routes.of_others).insert(id, found.collect());
+        }
+    }
+
+    /// The way to a target for somebody who waits. If none is known, the nodes that are on are asked now.
+    pub fn lender_of(&self, target: TargetId) -> LenderSearch {
+        if let Some(known) = lock(&self.routes.ways).get(&target).filter(|w| w.lender().is_some()) {
+            return known.clone();
+        }
+        let view = self.cluster.view();
+        let Some(t) = view.targets.get(&target).filter(|_| view.nodes.len() > 1) else {
+            return LenderSearch::Closed { hint: None };
+        };
+        // A disk may have come or gone since the last round.
+        if t.url.starts_with("file:") && self.look_at(t).is_some() {
+            return LenderSearch::Closed { hint: None };
+        }
+        let mut way = self.search(&view, t, &t.reached_by, false);
+        for _ in 0..SLOW_MISSES_MAX {
+            let slow = if way.lender().is_some() || self.stopping() { BTreeSet::new() } else { self.slow(&view, t) };
+            if slow.is_empty() {
+                break;
+            }
+            debug!(target = t.name, "the device with the target is slow, and is asked again");
+            way = self.search(&view, t, &(&slow | &t.reached_by), true);
+        }
+        way
+    }
+
+    /// The nodes that may have the target and were late to say so, if one of them is on: its disk has to spin up, or it is
+    /// busy. A disk that was just plugged in is slow before the state knows where it is.
+    fn slow(&self, state: &State, t: &Target) -> BTreeSet<NodeId> {
+        let may_have = |id: &NodeId| {
+            t.reached_by.contains(id) || (t.is_disk() && self.cluster.endpoint().linked_at(*id).is_some())
+        };
+        let is_late = |id: &NodeId| {
+            lock(&self.routes.misses).get(&(t.id, *id)).is_some_and(|m| m.late && m.count < SLOW_MISSES_MAX)
+        };
+        let late: Vec<NodeId> = state.nodes.keys().copied().filter(may_have).filter(is_late).collect();
+        if !late.is_empty() && self.answers(&late) { late.into_iter().collect() } else { BTreeSet::new() }
+    }
+
+    /// Asks who has a target, and remembers the result. `patient`: the `likely` nodes are asked even if they seem off.
+    fn search(&self, state: &State, t: &Target, likely: &BTreeSet<NodeId>, patient: bool) -> LenderSearch {
+        let known = lock(&self.routes.ways).get(&t.id).cloned();
+        let (before, is_disk) = (known.as_ref().and_then(LenderSearch::lender), t.url.starts_with("file:"));
+        let start = |id: &NodeId| state.nodes.get(id).map_or(0, |n| n.incarnation);
+        let misses = |id: &NodeId| {
+            lock(&self.routes.misses).get(&(t.id, *id)).filter(|m| m.start == start(id)).map_or(0, |m| m.count)
+        };
+        let is_worth = |id: &NodeId| match likely.contains(id) || before == Some(*id) {
+            true => patient || misses(id) < MISSES_MAX,
+            // The disk may have been plugged in there a moment ago.
+            false => is_disk && misses(id) == 0,
+        };
+        let others: Vec<NodeId> = sharers(state).into_iter().filter(|id| *id != self.id()).collect();
+        let nodes: Vec<NodeId> = others.iter().copied().filter(is_worth).collect();
+        // Each question to a target behind a network may cost money.
+        let purpose = if is_disk || before.is_none() { Purpose::Look } else { Purpose::Recall };
+        let (mut found, mut errors) = (BTreeMap::new(), BTreeMap::new());
+        for (id, answer) in self.cluster.ask_all(&nodes, kind::TARGET, &purpose.head(t.id), LOOK_TIME) {
+            let count = match &answer {
+                Err(e) if is_late(e) => misses(&id).saturating_add(1),
+                Ok(_) | Err(CallError::Refused { .. }) => 0,
+                Err(_) => MISSES_MAX,
+            };
+            let late = answer.as_ref().is_err_and(is_late);
+            lock(&self.routes.misses).insert((t.id, id), Misses { count, late, start: start(&id) });
+            match answer {
+                Ok(can) => found.extend(serde_json::from_slice::<Capabilities>(&can).ok().map(|can| (id, can))),
+                Err(e) => drop(errors.insert(id, e)),
+            }
+        }
+        // Open sectors lie with the lender, so it is kept while it has the target, even if it is busy for a moment.
+        let is_busy = |id| errors.contains_key(&id) && (1..MISSES_MAX).contains(&misses(&id));
+        let way = match (known, found.into_iter().min_by_key(|(id, _)| Some(*id) != before)) {
+            (Some(known), _) if before.is_some_and(is_busy) => known,
+            (_, Some((node, can))) => {
+                lock(&self.routes.last_lender).insert(t.id, node);
+                LenderSearch::Found { node, can }
+            }
+            (_, None) => {
+                let is_mute = |id: &&NodeId| errors.contains_key(*id) || !nodes.contains(id);
+                let mut last = lock(&self.routes.last_lender);
+                last.retain(|target, id| *target != t.id || is_mute(&&*id));
+                let had =
+                    others.iter().filter(is_mute).find(|id| t.reached_by.contains(*id) || last.get(&t.id) == Some(*id));
+                LenderSearch::Closed { hint: had.map(|id| hint(&device_name(state, *id), errors.get(id))) }
+            }
+        };
+        match &way {
+            LenderSearch::Found { node, .. } if before != Some(*node) => {
+                failure_log::target_through(t.id, &t.name, &device_name(state, *node));
+            }
+            LenderSearch::Closed { hint: Some(hint) } if is_disk => failure_log::lender_away(t.id, &t.name, hint),
+            _ => {}
+        }
+        let mut ways = lock(&self.routes.ways);
+        // Another search may have found a way while this one waited.
+        if let Some(newer) = ways.get(&t.id).filter(|w| w.lender().is_some_and(|node| Some(node) != before)) {
+            return newer.clone();
+        }
+        ways.insert(t.id, way.clone());
+        way
+    }
+
+    /// Carries a call to the node that has the target. If that fails, it looks for the target and tries once more.
+    pub fn carry(self: &Arc<Self>, target: TargetId, call: &[Bytes]) -> Result<Vec<u8>, Failed> {
+        let body = [&[Purpose::Call.head(target).into()], call].concat();
+        if let Some(node) = self.lender(target) {
+            match self.call_lender(node, &body) {
+                Err(Failed::Lost(_)) if !self.stopping() => drop(lock(&self.routes.ways).remove(&target)),
+                done => return done,
+            }
+        }
+        match self.lender_of(target) {
+            LenderSearch::Found { node, .. } => self.call_lender(node, &body),
+            // The disk has moved here.
+            LenderSearch::Closed { .. } if self.reaches(target) => {
+                self.lend(self.id(), target, &call.concat()).map_err(|e| Failed::Lost(e.text))
+            }
+            LenderSearch::Closed { hint } => {
+                Err(Failed::Lost(hint.unwrap_or_else(|| "no device has it now: connect it to one of them".into())))
+            }
+        }
+    }
+
+    fn call_lender(&self, node: NodeId, body: &[Bytes]) -> Result<Vec<u8>, Failed> {
+        let call = async {
+            let _place = self.routes.calls.acquire().await;
+            self.cluster.endpoint().call_with_parts(node, kind::TARGET, body, CALL_TIME).await
+        };
+        let stopped = async {
+            while !self.stopping() {
+                tokio::time::sleep(STOP_LOOK).await;
+            }
+        };
+        let failed = |e| match is_late(&e) {
+            true => Failed::Late,
+            false => Failed::Lost(hint(&device_name(&self.cluster.view(), node), Some(&e))),
+        };
+        self.cluster.runtime().block_on(async {
+            tokio::select! {
+                answer = call => answer.map_err(failed),
+                () = stopped => Err(Failed::Lost("this device is stopping".into())),
+            }
+        })
+    }
+}

@@ -1,0 +1,60 @@
+//! Asks the nodes for their mandates before a removal without the owner, while those who lose their votes still answer.
+//!
+//! A node does not answer with its signature. It proposes it, so under an honest leader every device shows it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::mandate::Mandate;
+use zoneward_consensus::secrets::keepers;
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+
+use crate::calls::handler::{alive, question};
+use crate::node::Node;
+use crate::zone::errors::ZoneError;
+
+/// How long a node may take. A stolen one can delay its removal by so much.
+const ASK: Duration = Duration::from_secs(3);
+
+pub(super) struct MandateHandler(pub Weak<Node>);
+
+impl Handler for MandateHandler {
+    fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let (node, voters) = (alive(&self.0)?, question::<BTreeSet<NodeId>>(&body, "the voters")?);
+            // A witness asks when it leads and moves votes.
+            if !keepers(&node.cluster.view()).contains(&from) && node.cluster.metrics().leader != Some(from) {
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data removes others"));
+            }
+            let given = tokio::task::spawn_blocking(move || give(&node, &voters)).await;
+            let given = given.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
+            given.map(|()| Vec::new()).map_err(|e| Refusal::new(Retry::Later, crate::log::chain(&e)))
+        })
+    }
+}
+
+fn give(node: &Node, voters: &BTreeSet<NodeId>) -> Result<(), ZoneError> {
+    let state = node.cluster.linearizable()?;
+    if let Some(mandate) = Mandate::new(&state, node.id(), node.cluster.identity(), voters.clone()) {
+        node.cluster.propose(&Command::GiveMandate { mandate })?;
+    }
+    Ok(())
+}
+
+/// Has this node and those `asked` give their mandates for these voters. A node that does not is only logged: it must
+/// not hold up its own removal.
+pub fn collect(node: &Arc<Node>, asked: &[NodeId], voters: &BTreeSet<NodeId>) -> Result<(), ZoneError> {
+    give(node, voters)?;
+    let body = serde_json::to_vec(voters).map_err(|_| ZoneError::State { what: "the voters" })?;
+    let others: Vec<NodeId> = asked.iter().copied().filter(|id| *id != node.id()).collect();
+    for (_, answer) in node.cluster.ask_all(&others, kind::MANDATE, &body, ASK) {
+        crate::log::dropped("ask for a mandate", answer);
+    }
+    // Whoever asked counts the mandates in this node's state.
+    node.cluster.linearizable()?;
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! Hands the zone's secrets from node to node over their links.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+use zoneward_consensus::raft::Role;
+use zoneward_consensus::secrets::{holders, keepers};
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::zonekeys::{ZoneSecret, ZoneSecrets};
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+
+use crate::calls::handler::{alive, question};
+use crate::node::Node;
+use crate::zone::errors::ZoneError;
+use crate::zone::secrets::{held, renew};
+
+/// How long another node may take to hand a secret over.
+const ASK_MS: u64 = 2_000;
+
+/// Which secret is asked for.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Which {
+    epoch: u32,
+    check: Digest,
+}
+
+/// Hands secrets to the nodes that keep the zone's data.
+pub struct SecretHandler(pub Weak<Node>);
+
+impl Handler for SecretHandler {
+    fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let (node, which) = (alive(&self.0)?, question::<Which>(&body, "the question for a secret")?);
+            if !keepers(&node.cluster.view()).contains(&from) {
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data gets its secret"));
+            }
+            let secret = node.parts.as_ref().and_then(|p| held(&p.keys, which.epoch, which.check));
+            let secret = secret.ok_or_else(|| Refusal::new(Retry::Later, "this device does not hold that secret"))?;
+            Ok(ZoneSecrets::from(secret).to_json().to_vec())
+        })
+    }
+}
+
+/// Does this node's part for the zone's next secret.
+pub(crate) fn step(node: &Node) -> Result<(), ZoneError> {
+    let Some(parts) = &node.parts else { return Ok(()) };
+    renew(node, &parts.home, &parts.keys, node.id(), node.cluster.metrics().role == Role::Leader)
+}
+
+/// Gets a secret from the nodes that hold it.
+pub(crate) fn fetch(node: &Node, epoch: u32, check: Digest) -> Result<ZoneSecret, ZoneError> {
+    let which = Which { epoch, check };
+    let parts = node.parts.as_ref().ok_or(ZoneError::Witness)?;
+    let body = serde_json::to_vec(&which).map_err(|_| ZoneError::State { what: "the question for a secret" })?;
+    let from = holders(&node.cluster.view(), node.id(), which.epoch);
+    let answers = node.cluster.ask_all(&from, kind::SECRET, &body, Duration::from_millis(ASK_MS));
+    for (_, answer) in answers {
+        let Ok(answer) = answer.map(Zeroizing::new) else { continue };
+        let Ok(secrets) = ZoneSecrets::from_json(&answer) else { continue };
+        let it = secrets.first();
+        if it.epoch == which.epoch && it.check(parts.keys.zone()) == which.check {
+            return Ok(it.clone());
+        }
+    }
+    Err(ZoneError::SecretAway { epoch: which.epoch })
+}

@@ -1,0 +1,150 @@
+//! Work under a lease: choosing it, having the executor do it, showing its progress, and remembering its failure.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use zoneward_consensus::choose::{Kind, Me, choose_for};
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::raft;
+use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
+use zoneward_sectors::pack::Progress;
+
+use crate::backup::Event;
+use crate::backup::plan_source::Surveyed;
+use crate::copies::copy_sector::{CopyProgress, Unfinished};
+use crate::node::Node;
+use crate::node::running_steps::Running;
+use crate::roles::uploader;
+use crate::work::{Context, Daemon, run_one, under_lease};
+use crate::zone::errors::ZoneError;
+use crate::zone::{Authority, Zone};
+
+/// How often figures are taken from a step under way, ms.
+pub const METER_MS: u64 = 100;
+
+/// This node's next work of a kind, as far as it `fits`. `busy` are the targets of the steps that the role runs already.
+pub fn choose(
+    kind: Kind,
+    state: &State,
+    node: &Node,
+    busy: &[TargetId],
+    fits: impl Fn(&Work) -> bool,
+) -> Option<Vec<Work>> {
+    let leads = node.cluster.metrics().role == raft::Role::Leader;
+    // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
+    let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
+    let is_busy = |w: &Work| w.target().is_some_and(|t| busy.contains(&t));
+    let me = Me { id: node.id(), reaches: &reaches, rests: &|w| is_busy(w) || node.memory.rests(w), leads };
+    let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.takes(state));
+    work.retain(|w| !is_busy(w) && fits(w));
+    Some(work).filter(|work| !work.is_empty())
+}
+
+/// Claims work and does it. `false`: another node was faster.
+pub fn run(node: &Arc<Node>, work: &[Work]) -> Result<bool, ZoneError> {
+    run_as(work.first().map_or("nothing", Work::kind), node, work)
+}
+
+/// Like [`run`]. People see the work as this `kind`.
+pub fn run_as(kind: &'static str, node: &Arc<Node>, work: &[Work]) -> Result<bool, ZoneError> {
+    let done = under_lease(&mut node.zone(None)?, node.incarnation, work, |zone, epoch| {
+        // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
+        let borrows = work.iter().any(|w| matches!(w, Work::Pack { .. }) || uploader::is_for(node, &node.view(), w));
+        *zone = if borrows { node.zone(Some(epoch)) } else { node.zone_at_hand(Some(epoch)) }?;
+        // An open sector could not be deleted.
+        node.close_left_sectors();
+        let shown = node.board.show(Running::new(epoch, kind, work.to_vec()));
+        Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, work, e))
+    });
+    Ok(done?.is_some())
+}
+
+/// Notes a failure, so that other work comes first for a while.
+fn remember(node: &Node, work: &[Work], e: &ZoneError) {
+    work.first().and_then(Work::target).into_iter().for_each(|t| node.doubt(t));
+    if let (ZoneError::OlderHome { .. }, Some(target)) = (e, work.first().and_then(Work::target)) {
+        node.saw_unknown_head(target);
+    }
+    // The fault may as well lie with the targets that were read or packed to.
+    if matches!(work.first(), Some(Work::Pack { .. } | Work::WriteSystem { .. })) || e.is_unreadable() {
+        node.reached().into_keys().for_each(|t| node.doubt(t));
+    }
+    if let Some(word) = crate::node::no_room::NoRoom::of(&node.view(), work, e) {
+        node.memory.pruning(|p| p.no_room = Some(word));
+    }
+    // A step that was told to stop did not fail. A full target still gets short sectors.
+    let stopped = matches!(e, ZoneError::LeaseEnded | ZoneError::Interrupted);
+    if !stopped && !node.memory.refused.note(&node.view(), work, e) {
+        node.memory.failed(work, e.is_unreadable());
+    }
+}
+
+/// A step on this node.
+pub(super) struct Step<'a> {
+    pub node: &'a Arc<Node>,
+    pub running: &'a Running,
+}
+
+impl Step<'_> {
+    fn run(&self, zone: &mut Zone) -> Result<(), ZoneError> {
+        self.metered(|pack, copy, tell| {
+            let (threads, surveyed, unfinished) = (self.node.threads_now(), Surveyed::new(), Unfinished::Keep);
+            let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
+            run_one(zone, &self.running.work, cx).map(drop)
+        })
+    }
+
+    /// Runs work, while a second thread carries its figures to the board.
+    pub fn metered<T>(&self, work: impl FnOnce(&Arc<Progress>, &CopyProgress, &mut dyn FnMut(Event<'_>)) -> T) -> T {
+        let pack = &Arc::new(Progress { stop: self.running.stop.clone(), ..Progress::default() });
+        let copy = &CopyProgress { stop: self.running.stop.clone(), ..CopyProgress::default() };
+        let (end, ended) = crossbeam_channel::bounded::<()>(0);
+        std::thread::scope(|scope| {
+            // Dropped on a panic too, or the scope would wait for ever.
+            let _end = end;
+            scope.spawn(|| {
+                while ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout()) {
+                    self.count(pack, copy);
+                }
+            });
+            work(pack, copy, &mut |event: Event<'_>| self.show(event, pack))
+        })
+    }
+
+    fn count(&self, pack: &Progress, copy: &CopyProgress) {
+        let total = copy.total.load(Relaxed);
+        if total > 0 {
+            self.running.total.store(total, Relaxed);
+            self.running.done.store(copy.done.load(Relaxed), Relaxed);
+        } else {
+            // Staging counts on the board itself.
+            self.running.done.fetch_max(pack.read.load(Relaxed), Relaxed);
+        }
+    }
+
+    fn show(&self, event: Event<'_>, pack: &Progress) {
+        if let Event::Packing { path, bytes } = event {
+            self.running.begin_source(path.to_string_lossy().into_owned(), bytes, pack.read.load(Relaxed));
+        }
+        self.running.total.fetch_add(event.bytes_found(), Relaxed);
+        if let Some(label) = event.label() {
+            self.running.say(label);
+        }
+    }
+}
+
+impl Daemon for Step<'_> {
+    fn answers(&self, nodes: &[NodeId]) -> bool {
+        self.node.answers(nodes)
+    }
+
+    fn doubt(&self, target: TargetId) {
+        self.node.doubt(target);
+    }
+
+    fn stage(&self, zone: &mut Zone, sector: SectorId) -> Result<(), ZoneError> {
+        crate::roles::stager::stage(zone, self.node, sector, self.running)
+    }
+}

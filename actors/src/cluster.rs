@@ -1,0 +1,515 @@
+//! A node in its zone's cluster: raft over authenticated links, on a runtime of its own.
+//!
+//! Nothing that works on data runs on this runtime, so that no step can hold up a heartbeat. [`Cluster`] is a handle that
+//! blocks: it is called from worker threads. The links obey the replicated membership: what is applied closes the links of
+//! a removed node before the next entry is applied. A crash leaves nothing to tidy: all that lasts is in the store.
+
+pub(super) mod door;
+mod forward;
+pub mod member_change;
+mod peers;
+pub(super) mod probe;
+mod search;
+mod tasks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::runtime::Runtime;
+use tokio::time::Instant;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::{Command, Entry};
+use zoneward_consensus::decide::Move;
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings, ZoneClock};
+use zoneward_consensus::store::Store;
+use zoneward_consensus::time::{Reading, Said};
+use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::{NodeId, ZoneId};
+use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services};
+
+use crate::clock::here;
+use crate::cluster::member_change::MemberChange;
+use crate::health_board::HealthBoard;
+use crate::node::known::Known;
+use crate::zone::credited_time::HomeClock;
+use crate::zone::errors::{ClusterError, CommandError};
+
+/// Threads of the runtime: consensus and links, never data.
+const THREADS: usize = 2;
+/// How often a node looks for what no entry tells it: a newer membership that others vouch for, its own address.
+const LOOK_MS: u64 = 200;
+/// Wait before a leader is looked for again, ms.
+const LEADER_WAIT_MS: u64 = 50;
+
+/// How a node takes part.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    pub zone: ZoneId,
+    /// Where to listen (UDP).
+    pub listen: SocketAddr,
+    /// How others reach this node, `host:port`; empty: the node finds that out.
+    pub address: String,
+    /// Whether the node may use mDNS.
+    pub discovery: bool,
+    /// Directory for snapshots.
+    pub snapshots: PathBuf,
+    /// The node's home.
+    pub home: PathBuf,
+    /// The number of this start: see [`next_incarnation`](crate::home::next_incarnation).
+    pub incarnation: u64,
+    /// The members that a node knows before its log does: those that the one that let it join told it.
+    pub introduced: BTreeMap<NodeId, Peer>,
+}
+
+/// A running node. Dropping it stops it.
+pub struct Cluster {
+    runtime: Option<Runtime>,
+    handle: tokio::runtime::Handle,
+    parts: Arc<Parts>,
+}
+
+/// State shared by a node's tasks.
+pub(crate) struct Parts {
+    me: NodeId,
+    identity: Arc<NodeIdentity>,
+    key: String,
+    position: search::Position,
+    consensus: Consensus,
+    endpoint: Endpoint,
+    services: Services,
+    /// Those it knew before its log did.
+    introduced: Vec<NodeId>,
+    home: PathBuf,
+    /// The content of `known.json`.
+    known: Mutex<Option<Known>>,
+    /// The members of which a second machine has knocked, and when it did last.
+    doubled: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The number of this start, until another node has said whether it is new.
+    unchecked_start: tokio::sync::Mutex<Option<u64>>,
+    wait: Duration,
+    clock: ZoneClock,
+    /// Of the cluster's tasks, and of the node's services.
+    health: Arc<HealthBoard>,
+    /// Set when the node stops: nobody waits for an answer any more.
+    stopping: tokio::sync::watch::Sender<bool>,
+}
+
+impl Parts {
+    /// The time for a command.
+    fn stamp(&self) -> u64 {
+        self.clock.stamp(&self.consensus, here())
+    }
+}
+
+impl std::fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Cluster({} at {})", self.parts.me, self.address())
+    }
+}
+
+impl Cluster {
+    /// Starts this node on its store.
+    pub fn start(store: Store, identity: Arc<NodeIdentity>, settings: ClusterSettings) -> Result<Self, ClusterError> {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(THREADS).thread_name("cluster").enable_all().build();
+        let runtime = runtime.map_err(ClusterError::Threads)?;
+        let parts = runtime.block_on(Self::start_parts(store, identity, settings))?;
+        let handle = runtime.handle().clone();
+        Ok(Self { runtime: Some(runtime), handle, parts })
+    }
+
+    async fn start_parts(
+        store: Store,
+        identity: Arc<NodeIdentity>,
+        settings: ClusterSettings,
+    ) -> Result<Arc<Parts>, ClusterError> {
+        let me = identity.node();
+        let key = STANDARD.encode(identity.public_key());
+        let begun: BTreeMap<NodeId, Peer> = match store.membership().nodes().next() {
+            Some(_) => store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
+            None => settings.introduced.clone(),
+        };
+        let view = MemberView::new(peers::members(settings.zone, 0, &begun, &BTreeMap::new(), (me, &key))?);
+        let services = Services::new();
+        let config = Config {
+            identity: identity.clone(),
+            members: view.clone(),
+            incarnation: settings.incarnation,
+            services: services.clone(),
+            clock: zoneward_transport::system_clock(),
+        };
+        let endpoint = Endpoint::bind(settings.listen, config)?;
+        peers::set_addresses(&endpoint, me, &begun);
+        peers::introduce(&endpoint, &settings.introduced);
+        let links = Arc::new(peers::Links(endpoint.clone()));
+        let (introduced, is_forked) = (settings.introduced, crate::home::files::FORKED.path(&settings.home).exists());
+        let raft = Settings { introduced, is_forked, ..raft_settings(settings.snapshots, settings.home.clone()) };
+        let wait = Duration::from_millis(raft.wait_ms);
+        let consensus = Consensus::start(store, me, &raft, links).await?;
+        let position = search::Position::new(endpoint.local_addr(), settings.address);
+        let introduced = begun.keys().copied().filter(|id| *id != me).collect();
+        let parts = Arc::new(Parts {
+            me,
+            identity,
+            key,
+            position,
+            consensus,
+            endpoint,
+            services: services.clone(),
+            introduced,
+            known: Mutex::new(Known::file(&settings.home).load_if_readable()),
+            doubled: Mutex::default(),
+            unchecked_start: tokio::sync::Mutex::new(Some(settings.incarnation)),
+            home: settings.home,
+            wait,
+            clock: ZoneClock::default(),
+            health: Arc::default(),
+            stopping: tokio::sync::watch::Sender::new(false),
+        });
+        forward::serve(&services, &parts);
+        parts.endpoint.set_door(Arc::new(door::Porter(Arc::downgrade(&parts))));
+        tasks::keep(&parts, "cluster-refusals", door::watch_refusals);
+        tasks::keep(&parts, "cluster-known", door::keep_known);
+        tasks::keep(&parts, "cluster-members", move |parts| peers::follow(parts, view.clone(), begun.clone()));
+        tasks::keep(&parts, "cluster-address", forward::announce);
+        tasks::keep(&parts, "cluster-search", move |parts| {
+            search::Search::new(settings.zone, settings.discovery).run(parts)
+        });
+        Ok(parts)
+    }
+
+    pub(crate) fn health(&self) -> &HealthBoard {
+        &self.parts.health
+    }
+
+    /// This node.
+    pub fn node(&self) -> NodeId {
+        self.parts.me
+    }
+
+    /// Who votes, as of the last entry that this node applied, and whether that is settled: during a change two sets are in
+    /// force.
+    pub fn electorate(&self) -> (BTreeSet<NodeId>, bool) {
+        let members = self.parts.consensus.membership();
+        (members.voter_ids().collect(), members.membership().get_joint_config().len() == 1)
+    }
+
+    pub(crate) fn home(&self) -> &std::path::Path {
+        &self.parts.home
+    }
+
+    /// True if this node's history is not its leader's.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.parts.consensus.is_forked()
+    }
+
+    /// On a leader: the members that have another history.
+    pub(crate) fn forked_members(&self) -> BTreeSet<NodeId> {
+        self.parts.consensus.forked_members()
+    }
+
+    /// This node's signing identity.
+    pub(crate) fn identity(&self) -> &NodeIdentity {
+        &self.parts.identity
+    }
+
+    /// Where others reach it.
+    pub fn address(&self) -> String {
+        self.parts.position.address()
+    }
+
+    /// The state as this node last applied it: it may be behind.
+    pub fn view(&self) -> Arc<State> {
+        self.parts.consensus.view()
+    }
+
+    /// The state with everything in it that was acknowledged before this was called.
+    pub fn linearizable(&self) -> Result<Arc<State>, CommandError> {
+        self.unless_stopping(async { self.parts.consensus.linearizable().await.map_err(CommandError::from) })
+    }
+
+    /// Asks whether a majority of the voters is there. The error has those that do not answer.
+    pub(crate) fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
+        self.block(self.parts.consensus.roll_call())
+    }
+
+    /// True if this node has links to a majority of the voters, and is not known to have another history.
+    pub(crate) fn is_linked_with_majority(&self) -> bool {
+        let voters = self.metrics().voters;
+        let linked = voters.iter().filter(|id| **id == self.node() || self.endpoint().linked_at(**id).is_some());
+        linked.count() > voters.len() / 2 && !self.is_forked()
+    }
+
+    /// Ends all waiting for the zone: what was proposed may or may not come about.
+    pub fn stop_waiting(&self) {
+        self.parts.stopping.send_replace(true);
+    }
+
+    fn unless_stopping<T>(&self, what: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
+        let mut stopping = self.parts.stopping.subscribe();
+        self.block(async {
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|s| *s) => Err(CommandError::Unknown),
+                done = what => done,
+            }
+        })
+    }
+
+    /// How the node stands.
+    pub fn metrics(&self) -> Metrics {
+        self.parts.consensus.metrics()
+    }
+
+    /// The zone's time by all clocks that this node hears, and whether the state was ahead of them.
+    pub fn time(&self) -> Reading {
+        self.parts.clock.time(&self.parts.consensus, here())
+    }
+
+    /// Remembers how the clocks stand of all that answered when they were asked.
+    pub(crate) fn hear(&self, answers: &BTreeMap<NodeId, Said>) {
+        self.parts.clock.hear(answers, here());
+    }
+
+    /// Whether every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.
+    pub(crate) fn all_speak(&self, level: u32) -> bool {
+        self.parts.clock.all_speak(&self.parts.consensus, level)
+    }
+
+    /// True if the others are there, and this node knows none of their clocks.
+    pub(crate) fn lacks_clocks(&self) -> bool {
+        self.parts.clock.should_ask(&self.parts.consensus)
+    }
+
+    /// Proposes a command, on whichever node leads. When this returns `Ok`, a majority has it on disk.
+    pub fn propose(&self, command: &Command) -> Result<Reply, CommandError> {
+        let entry = Entry::new(self.parts.stamp(), self.parts.me, command)?;
+        let reply = self.unless_stopping(forward::propose(&self.parts, entry))?;
+        let refused = reply.refused.as_ref().map(|why| why.code.as_str());
+        // Whoever asked is told with it by the span: from here on the revision leads through all nodes.
+        tracing::debug!(revision = reply.revision, kind = command.kind(), lease = command.lease(), refused, "proposed");
+        match reply.refused {
+            Some(why) => Err(CommandError::Refused { code: why.code, text: why.text }),
+            None => Ok(reply),
+        }
+    }
+
+    /// The last word of a node whose actors have stopped: brought through within this time, or it may or may not count.
+    pub fn say_last(&self, command: &Command, within: Duration) -> Result<(), CommandError> {
+        let entry = Entry::new(self.parts.stamp(), self.parts.me, command)?;
+        let said = self.block(async { tokio::time::timeout(within, forward::propose(&self.parts, entry)).await });
+        match said.unwrap_or(Err(CommandError::Unknown))?.refused {
+            Some(why) => Err(CommandError::Refused { code: why.code, text: why.text }),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until entry `revision` is applied here.
+    pub fn applied(&self, revision: u64) -> Result<Arc<State>, CommandError> {
+        let stopped = || CommandError::Stopped("this device stops".into());
+        let mut at = None;
+        // An entry that the leader acknowledged will arrive here, unless this node is removed.
+        while self.view().revision < revision {
+            let next = self
+                .block(async { tokio::time::timeout(self.parts.wait, self.parts.consensus.applied_beyond(at)).await });
+            at = match next {
+                Ok(Some(index)) => Some(index),
+                Ok(None) => return Err(stopped()),
+                Err(_) => return Err(CommandError::Unknown),
+            };
+        }
+        Ok(self.view())
+    }
+
+    /// Waits until this node knows another one. Runs on any runtime.
+    pub async fn applied_node(&self, node: NodeId) -> Result<Arc<State>, CommandError> {
+        let wait = async {
+            let mut at = None;
+            while !self.view().nodes.contains_key(&node) {
+                at = Some(
+                    self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped("this device stops".into()))?,
+                );
+            }
+            Ok(self.view())
+        };
+        tokio::time::timeout(self.parts.wait, wait).await.unwrap_or(Err(CommandError::Unknown))
+    }
+
+    /// Waits until an entry after `applied` is applied here; `None` once the node has stopped. Runs on any runtime.
+    pub async fn applied_beyond(&self, applied: Option<u64>) -> Option<u64> {
+        self.parts.consensus.applied_beyond(applied).await
+    }
+
+    /// The leader that spoke to this node last, and how long ago; `None` if none ever did.
+    pub fn last_leader(&self) -> Option<(NodeId, Duration)> {
+        self.parts.consensus.last_leader()
+    }
+
+    /// How long ago this node last heard a leader, which may be itself; `None` if it never did. What it shows is at most so old.
+    pub fn heard(&self) -> Option<Duration> {
+        match self.metrics().role == zoneward_consensus::raft::Role::Leader && self.takes_part() {
+            true => Some(Duration::ZERO),
+            false => self.last_leader().map(|(_, age)| age),
+        }
+    }
+
+    /// For how long another node has not answered this one as its leader; `None` if it never did.
+    pub fn silence(&self, node: NodeId) -> Option<Duration> {
+        self.parts.consensus.silence(node)
+    }
+
+    /// Whether this node takes part now: it leads and a majority answers, or a leader spoke to it a moment ago.
+    pub fn takes_part(&self) -> bool {
+        self.parts.consensus.takes_part()
+    }
+
+    /// Who belongs to the zone, and where.
+    pub fn members(&self) -> BTreeMap<NodeId, Peer> {
+        self.parts.consensus.known()
+    }
+
+    /// Asks another node.
+    pub fn ask(&self, node: NodeId, kind: u16, body: &[u8], wait: Duration) -> Result<Vec<u8>, CallError> {
+        self.block(self.parts.endpoint.call(node, kind, body, wait))
+    }
+
+    /// Asks several nodes at once.
+    pub fn ask_all(
+        &self,
+        nodes: &[NodeId],
+        kind: u16,
+        body: &[u8],
+        wait: Duration,
+    ) -> Vec<(NodeId, Result<Vec<u8>, CallError>)> {
+        self.block(async {
+            let mut asked = tokio::task::JoinSet::new();
+            for id in nodes {
+                let (id, endpoint, body) = (*id, self.parts.endpoint.clone(), body.to_vec());
+                asked.spawn(async move { (id, endpoint.call(id, kind, &body, wait).await) });
+            }
+            asked.join_all().await
+        })
+    }
+
+    /// The links.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.parts.endpoint
+    }
+
+    /// The services that answer other nodes. Callers may add more.
+    pub fn services(&self) -> &Services {
+        &self.parts.services
+    }
+
+    /// The runtime of consensus and links: nothing that blocks may run there.
+    pub fn runtime(&self) -> &tokio::runtime::Handle {
+        &self.handle
+    }
+
+    /// Changes who belongs to the zone. Asked of the leader.
+    pub async fn change(&self, change: &MemberChange) -> Result<(), CommandError> {
+        let consensus = &self.parts.consensus;
+        let done = match change {
+            MemberChange::Add { node, public_key } => {
+                // A joiner whose connection broke comes back; where it said it is, it stays.
+                if consensus.known().contains_key(node) {
+                    return Ok(());
+                }
+                if consensus.view().awaits_signature(*node) {
+                    return Err(ProposeError::Members(format!("the owner did not let the device {node} in")).into());
+                }
+                consensus.add_learner(*node, MemberChange::peer(public_key)).await
+            }
+            MemberChange::Promote { node } => consensus.promote(*node).await,
+            MemberChange::Demote { node } => consensus.demote(*node).await,
+            MemberChange::Remove { node } => consensus.remove(*node).await,
+        };
+        done.map_err(CommandError::from)
+    }
+
+    /// The same, from a thread that may block.
+    pub fn change_here(&self, change: &MemberChange) -> Result<(), CommandError> {
+        self.block(self.change(change))
+    }
+
+    /// Adds a node that proved its key; it gets the log and has no vote until it is promoted. Asked of the leader.
+    pub fn add(&self, node: NodeId, peer: Peer) -> Result<(), CommandError> {
+        self.block(self.parts.consensus.add_learner(node, peer)).map_err(CommandError::from)
+    }
+
+    /// Gives a node a vote. Asked of the leader.
+    pub fn promote(&self, node: NodeId) -> Result<(), CommandError> {
+        self.block(self.parts.consensus.promote(node)).map_err(CommandError::from)
+    }
+
+    /// Moves votes or the lead. Asked of the leader.
+    pub(crate) fn make_move(&self, step: Move) -> Result<(), CommandError> {
+        self.unless_stopping(async { self.parts.consensus.make_move(step).await.map_err(CommandError::from) })
+    }
+
+    /// Removes a node: its links are closed on each node as soon as this is applied there. Asked of the leader.
+    pub fn remove(&self, node: NodeId) -> Result<(), CommandError> {
+        self.block(self.parts.consensus.remove(node)).map_err(CommandError::from)
+    }
+
+    fn block<T>(&self, what: impl Future<Output = T>) -> T {
+        self.handle.block_on(what)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let Some(runtime) = self.runtime.take() else { return };
+        let parts = self.parts.clone();
+        let end = move || {
+            runtime.block_on(async move {
+                // Whoever waits for this node finds out by itself; nothing acknowledged depends on a clean end.
+                if let Err(e) = parts.consensus.shutdown().await {
+                    tracing::debug!(error = %e, "the consensus did not end cleanly");
+                }
+                parts.endpoint.close().await;
+            });
+            // Calls of the disk that are under way end by themselves.
+            runtime.shutdown_timeout(Duration::from_secs(2));
+        };
+        // Who lets go of it last may be a thread of a server, which must not wait for another runtime.
+        match tokio::runtime::Handle::try_current() {
+            Ok(_) => drop(std::thread::Builder::new().name("cluster-end".into()).spawn(end)),
+            Err(_) => end(),
+        }
+    }
+}
+
+impl From<ProposeError> for CommandError {
+    fn from(e: ProposeError) -> Self {
+        match e {
+            ProposeError::NotLeader { .. } => Self::NoLeader,
+            ProposeError::Unknown => Self::Unknown,
+            ProposeError::Busy => Self::Busy,
+            ProposeError::Decode(e) => Self::Decode(e),
+            ProposeError::Members(text) => Self::Refused { code: RefusalCode::Members, text },
+            ProposeError::Stopped(text) => Self::Stopped(text),
+        }
+    }
+}
+
+/// The settings of the consensus for a home.
+pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> Settings {
+    Settings { clock: Some(Arc::new(HomeClock(home))), ..Settings::new(snapshots) }
+}
+
+/// Waits a moment, unless that would pass `until`.
+async fn pause(until: Instant) -> bool {
+    let next = Instant::now() + Duration::from_millis(LEADER_WAIT_MS);
+    tokio::time::sleep_until(next.min(until)).await;
+    next < until
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,186 @@
+//! Connects the door of the links with that of the consensus, acts on refused dials, and keeps `known.json`.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, error, info};
+use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::{Boxed, CallError, Door, Endpoint, Refusal, Retry};
+
+use super::{Cluster, LOOK_MS, Parts, peers};
+use crate::calls::handler::{alive, question};
+use crate::home::{HomeError, files, io_at};
+use crate::log;
+use crate::node::known::Known;
+use crate::node::refetch;
+
+/// The pause between two knocks at a node that refuses this one's key.
+const KNOCK_EVERY: Duration = Duration::from_secs(2);
+/// The pause between two looks whether `known.json` is still right.
+const KEEP_EVERY: Duration = Duration::from_millis(500);
+
+/// A second machine counts as running for so long after its last knock.
+const DOUBLED_FOR: Duration = refetch::DOUBLED_EVERY.saturating_mul(3);
+
+/// This node's door.
+pub(super) struct Porter(pub Weak<Parts>);
+
+impl Door for Porter {
+    fn hears_strangers(&self) -> bool {
+        self.0.upgrade().is_some_and(|p| p.consensus.hears_strangers())
+    }
+
+    fn answer(&self, visitor: zoneward_transport::Visitor, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let (p, knock) = (alive(&self.0)?, question::<Knock>(&body, "the question at the door")?);
+            let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
+            let answer = p.consensus.answer_door(Visitor { peer, member: visitor.member }, knock, p.stamp()).await;
+            match (&answer, visitor.member) {
+                (Answer::Welcome, None) => info!(at = %visitor.from, "a node that joined meanwhile is let in"),
+                (Answer::Offer(_), Some(id)) => {
+                    info!(node = p.consensus.view().label(id), "a node refetches the state")
+                }
+                (Answer::Doubled, Some(id)) if crate::sync::lock(&p.doubled).insert(id, Instant::now()).is_none() => {
+                    error!(node = p.consensus.view().label(id), at = %visitor.from, "a second machine runs as this node");
+                }
+                _ => {}
+            }
+            serde_json::to_vec(&answer).map_err(|e| Refusal::new(Retry::Never, e.to_string()))
+        })
+    }
+}
+
+/// Asks at the door of a node. An answer that this release cannot read means that it should ask again.
+pub(crate) async fn knock(endpoint: &Endpoint, node: NodeId, knock: &Knock) -> Result<Answer, CallError> {
+    let answer = endpoint.knock(node, &serde_json::to_vec(knock).unwrap_or_default()).await?;
+    Ok(serde_json::from_slice(&answer).unwrap_or(Answer::Later))
+}
+
+/// Looks why members refuse this node, until it stops. One that does not know its key is shown the roster. One that has
+/// seen a later start proves that this store is an old copy.
+pub(super) async fn watch_refusals(parts: Weak<Parts>) {
+    let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
+    while let Some(p) = parts.upgrade() {
+        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < KNOCK_EVERY);
+        for id in p.consensus.known().into_keys().filter(|id| *id != p.me) {
+            let Some(failure) = p.endpoint.hints(id).failure else { continue };
+            if failure.start_refused() {
+                p.consensus.doubt_store();
+            } else if failure.key_refused()
+                && !knocks.contains_key(&id)
+                && let Some(introduction) = p.consensus.introduction()
+            {
+                let endpoint = p.endpoint.clone();
+                let task = tokio::spawn(async move {
+                    let answer = knock(&endpoint, id, &introduction).await;
+                    debug!(node = %id, ?answer, "knocked");
+                });
+                knocks.insert(id, (Instant::now(), task));
+            }
+        }
+        drop(p);
+        sleep(Duration::from_millis(LOOK_MS)).await;
+    }
+}
+
+/// Keeps `known.json` and the mark of a fork right, until the node stops.
+pub(super) async fn keep_known(parts: Weak<Parts>) {
+    while let Some(p) = parts.upgrade() {
+        if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
+            log::dropped("note the zone's devices", written);
+        }
+        sleep(KEEP_EVERY).await;
+    }
+}
+
+impl Parts {
+    /// Asks the others whether this start's number is new, unless one has said so. A copy of a running node may have
+    /// the same number as its original, and links cannot tell the two apart. False if this node gives up its store.
+    pub(super) async fn check_start(&self) -> bool {
+        let mut unchecked = self.unchecked_start.lock().await;
+        if let Some(incarnation) = *unchecked {
+            let mut asked = JoinSet::new();
+            for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
+                let endpoint = self.endpoint.clone();
+                asked.spawn(
+                    async move { timeout(KNOCK_EVERY, knock(&endpoint, id, &Knock::Start { incarnation })).await },
+                );
+            }
+            while let Some(answer) = asked.join_next().await {
+                match answer {
+                    Ok(Ok(Ok(Answer::Counted))) => self.consensus.doubt_store(),
+                    Ok(Ok(Ok(Answer::Welcome))) => {}
+                    _ => continue,
+                }
+                *unchecked = None;
+                break;
+            }
+        }
+        !self.consensus.has_forgotten()
+    }
+
+    fn write_known(&self) -> Result<(), HomeError> {
+        let (mut written, view) = (crate::sync::lock(&self.known), self.consensus.view());
+        let mut members = peers::with_keys(self.consensus.known(), &view);
+        // A state that is given up may have old addresses.
+        for (id, peer) in members.iter_mut().filter(|_| self.consensus.has_forgotten()) {
+            let hints = self.endpoint.hints(*id);
+            let met = hints.addresses.first().filter(|_| hints.names.is_empty());
+            met.into_iter().for_each(|at| peer.address = at.to_string());
+        }
+        let now = Known::of(&view, self.me, members);
+        if let Some(known) = now.filter(|now| written.as_ref() != Some(now)) {
+            Known::file(&self.home).store(&known)?;
+            *written = Some(known);
+        }
+        let mark = files::FORKED.path(&self.home);
+        match (self.consensus.is_forked(), mark.exists()) {
+            (true, false) => files::FORKED.write(&self.home, b""),
+            (false, true) => zoneward_sectors::fsx::remove_file(&mark).map_err(io_at("remove", &mark)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Cluster {
+    /// The members of which a second machine has knocked here lately.
+    pub(crate) fn doubled(&self) -> Vec<NodeId> {
+        let mut doubled = crate::sync::lock(&self.parts.doubled);
+        doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
+        doubled.keys().copied().collect()
+    }
+
+    /// True if this node may announce its start. Nobody is asked afterwards, because the zone will know the number.
+    pub(crate) fn may_announce_start(&self) -> bool {
+        self.block(async {
+            let is_new = self.parts.check_start().await;
+            *self.parts.unchecked_start.lock().await = None;
+            is_new
+        })
+    }
+
+    /// Records that the zone knows a later start of this node than this one. True if the node will refetch its state.
+    pub(crate) fn doubt_store(&self) -> bool {
+        self.parts.consensus.doubt_store();
+        self.parts.consensus.has_forgotten()
+    }
+
+    /// True if this node's store is older than it was. The home then has a note of that, and the node must stop: its
+    /// next start refetches the state.
+    pub fn gives_up_store(&self) -> Result<bool, HomeError> {
+        if !self.parts.consensus.has_forgotten() {
+            return Ok(false);
+        }
+        self.parts.write_known()?;
+        if self.parts.consensus.yields() {
+            crate::heads::adoption::put_aside(&self.parts.home, &self.view())?;
+        }
+        refetch::begin(&self.parts.home).map(|()| true)
+    }
+}

@@ -1,0 +1,243 @@
+//! Keeps this node findable, and looks for the members to which it has no link. `docs/dev/transport.md` lists the
+//! hints.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use tracing::{info, warn};
+use zoneward_consensus::raft::{NotePace, Peer};
+use zoneward_sectors::ids::{NodeId, ZoneId};
+use zoneward_transport::limits::ADDRESSES_MAX;
+use zoneward_transport::{Interfaces, Nearby, NearbyError, Origin};
+
+use super::{Cluster, Parts};
+use crate::log;
+use crate::sync::lock;
+
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A node without a leader asks the local network this often, and says after this time whom it looks for.
+const ASK_EVERY: Duration = Duration::from_secs(10);
+/// All hints, the note on the targets too, have been tried this long after the last leader was heard.
+const ALL_TRIED: Duration = Duration::from_secs(30);
+
+/// Where this node is.
+pub(super) struct Position {
+    listen: SocketAddr,
+    /// The address that a person gave, or the only one on which the node listens.
+    fixed: Option<String>,
+    now: Mutex<Found>,
+    /// The address from which the last node joined here. The membership has none for it until it starts.
+    joiner: Mutex<Option<IpAddr>>,
+    /// When this node last took part, or else when it started.
+    took_part: Mutex<Instant>,
+}
+
+#[derive(Default)]
+struct Found {
+    /// The best first. Empty without a network.
+    addresses: Vec<String>,
+    /// A link shows which address is the best, or there is nobody to link with.
+    sure: bool,
+}
+
+impl Position {
+    /// `given` is empty unless a person gave an address.
+    pub fn new(listen: SocketAddr, given: String) -> Self {
+        let only = || (!listen.ip().is_unspecified()).then(|| listen.to_string());
+        let fixed = Some(given).filter(|given| !given.is_empty()).or_else(only);
+        let position = Self {
+            listen,
+            fixed,
+            now: Mutex::default(),
+            joiner: Mutex::default(),
+            took_part: Mutex::new(Instant::now()),
+        };
+        position.update(&position.interfaces().unwrap_or_default(), &[], false);
+        position
+    }
+
+    /// The address for the membership.
+    pub fn address(&self) -> String {
+        let best = lock(&self.now).addresses.first().cloned();
+        best.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, self.listen.port())).to_string())
+    }
+
+    /// True if the membership should have [`Self::address`] instead of `recorded`. A guess replaces nothing.
+    pub fn outdates(&self, recorded: &str) -> bool {
+        let sure = self.fixed.is_some() || lock(&self.now).sure;
+        sure && self.address() != recorded
+    }
+
+    /// `None` if the node listens on loopback, or the kernel does not tell.
+    fn interfaces(&self) -> Option<Interfaces> {
+        if self.listen.ip().to_canonical().is_loopback() {
+            return None;
+        }
+        let failed = |e: &std::io::Error| {
+            if log::again("interfaces", e.kind()).is_some() {
+                warn!(error = %e, "this device's addresses cannot be listed: give one with --address");
+            }
+        };
+        Interfaces::now().inspect_err(failed).ok()
+    }
+
+    fn update(&self, interfaces: &Interfaces, linked: &[SocketAddr], alone: bool) {
+        let own = interfaces.facing(linked).into_iter().filter(|_| self.listen.ip().is_unspecified());
+        let own = own.chain(interfaces.to_tell(self.listen.ip()));
+        let own = own.chain(Some(self.listen.ip()).filter(|ip| !ip.is_unspecified()));
+        let mut addresses: Vec<String> = self.fixed.iter().cloned().collect();
+        for address in own.map(|ip| SocketAddr::new(ip, self.listen.port()).to_string()) {
+            if !addresses.contains(&address) && addresses.len() < ADDRESSES_MAX {
+                addresses.push(address);
+            }
+        }
+        // Without a network the address is loopback. That is of use only to peers on this machine.
+        let useful = !addresses.is_empty() || linked.iter().all(|peer| peer.ip().is_loopback());
+        *lock(&self.now) = Found { addresses, sure: useful && (alone || !linked.is_empty()) };
+    }
+}
+
+impl Cluster {
+    /// All addresses at which others may reach this node, `host:port`, the best first. Empty without a network.
+    pub fn addresses(&self) -> Vec<String> {
+        lock(&self.parts.position.now).addresses.clone()
+    }
+
+    /// True if this node has lost the others so recently that it may still find them at new addresses.
+    pub fn is_searching(&self) -> bool {
+        let missed = |id: &NodeId| *id != self.node() && self.endpoint().linked_at(*id).is_none();
+        let recently = lock(&self.parts.position.took_part).elapsed() < ALL_TRIED;
+        recently && !self.takes_part() && self.members().keys().any(missed)
+    }
+
+    /// The pause between two visits to the note on a target. `None` if nobody is missed.
+    pub(crate) fn note_pause(&self, pace: &mut NotePace) -> Option<Duration> {
+        pace.pause(&self.parts.consensus, |id| self.endpoint().linked_at(id).is_some())
+    }
+
+    /// Records the address from which a node has joined.
+    pub(crate) fn joined_from(&self, ip: IpAddr) {
+        *lock(&self.parts.position.joiner) = Some(ip);
+    }
+}
+
+/// The memory of the search.
+pub(super) struct Search {
+    zone: ZoneId,
+    discovery: bool,
+    /// mDNS, with the addresses that it announces.
+    nearby: Option<(Nearby, Vec<IpAddr>)>,
+    /// When a leader was last heard, or the network was asked for lack of one.
+    calm: Instant,
+    /// The members at the last look.
+    others: Vec<NodeId>,
+}
+
+impl Search {
+    pub fn new(zone: ZoneId, discovery: bool) -> Self {
+        Self { zone, discovery, nearby: None, calm: Instant::now(), others: Vec::new() }
+    }
+
+    /// Runs until the node stops.
+    pub async fn run(mut self, parts: Weak<Parts>) {
+        while let Some(p) = parts.upgrade() {
+            // The kernel may take its time to list interfaces while they change.
+            let looked = tokio::task::spawn_blocking(move || {
+                self.look(&p);
+                self
+            });
+            self = match looked.await {
+                Ok(search) => search,
+                Err(e) => return e.try_into_panic().map_or((), |panic| std::panic::resume_unwind(panic)),
+            };
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    fn look(&mut self, p: &Parts) {
+        let known = p.consensus.known();
+        let others = match known.is_empty() {
+            true => p.introduced.clone(),
+            false => known.keys().copied().filter(|id| *id != p.me).collect(),
+        };
+        let linked: Vec<_> = others.iter().filter_map(|id| p.endpoint.linked_at(*id)).collect();
+        let interfaces = p.position.interfaces();
+        if let Some(interfaces) = &interfaces {
+            p.position.update(interfaces, &linked, others.is_empty());
+        }
+        let led = p.consensus.takes_part();
+        if led {
+            *lock(&p.position.took_part) = Instant::now();
+        }
+        let lost = !led && self.calm.elapsed() >= ASK_EVERY;
+        if led || lost {
+            self.calm = Instant::now();
+        }
+        let ask = lost || others != self.others;
+        self.others = others;
+        let interfaces = interfaces.filter(|i| self.discovery && self.spans_machines(p, &known, i));
+        let announced = interfaces.map(|i| i.serving(p.position.listen.ip())).unwrap_or_default();
+        if let Err(e) = self.look_nearby(p, announced, ask) {
+            self.nearby = None;
+            if log::again("mDNS", e.to_string()).is_some() {
+                warn!(error = %e, "mDNS does not work: free UDP port 5353, or turn it off with --no-discovery");
+            }
+        }
+        for id in self.others.iter().filter(|id| p.endpoint.linked_at(**id).is_none()) {
+            // The call also shows the other node where this one is.
+            p.endpoint.look_for(*id);
+            if lost {
+                say_missing(p, *id);
+            }
+        }
+    }
+
+    /// True if a member is known at an address that is not this machine's. Only then is there anybody to find.
+    fn spans_machines(&self, p: &Parts, known: &BTreeMap<NodeId, Peer>, interfaces: &Interfaces) -> bool {
+        // This node's record counts too: after two devices swap addresses, each has the other's.
+        let mine = known.get(&p.me).filter(|_| p.position.fixed.is_none()).and_then(|me| me.address.parse().ok());
+        let joiner = lock(&p.position.joiner).filter(|_| known.values().any(|peer| peer.address.is_empty()));
+        let hinted = self.others.iter().flat_map(|id| p.endpoint.hints(*id).addresses).chain(mine);
+        !self.others.is_empty() && hinted.map(|a| a.ip()).chain(joiner).any(|ip| !interfaces.is_own(ip))
+    }
+
+    /// Keeps mDNS running on these addresses, and hands its answers to the links. Without addresses it is off.
+    fn look_nearby(&mut self, p: &Parts, addresses: Vec<IpAddr>, ask: bool) -> Result<(), NearbyError> {
+        match &mut self.nearby {
+            Some((nearby, announced)) if *announced == addresses => {
+                for (id, places) in nearby.answers(&self.others) {
+                    log::dropped("note where a device is", p.endpoint.set_hints(id, Origin::Nearby, &places));
+                }
+                if ask {
+                    nearby.ask_again()?;
+                }
+            }
+            // The next look starts it again, so that its farewell does not cancel the new announcement.
+            Some(_) => self.nearby = None,
+            None if addresses.is_empty() => {}
+            None => {
+                let nearby = Nearby::start(self.zone, p.me, &addresses, p.position.listen.port())?;
+                self.nearby = Some((nearby, addresses));
+                if log::again("mDNS", ()).is_some() {
+                    info!("this node announces itself on the local network (mDNS)");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Logs whom this node looks for and where: once, and again when that changes.
+fn say_missing(p: &Parts, id: NodeId) {
+    let hints = p.endpoint.hints(id);
+    let places: Vec<_> = hints.names.into_iter().chain(hints.addresses.iter().map(SocketAddr::to_string)).collect();
+    let at = if places.is_empty() { "no address yet".to_owned() } else { places.join(", ") };
+    if log::again(("missing", id), &at).is_some() {
+        let node = p.consensus.view().nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
+        let error = hints.failure.map(|e| e.to_string());
+        warn!(node, at, error, "looking for a node: does zoneward up run there?");
+    }
+}

@@ -1,0 +1,29 @@
+//! The lasting tasks of a cluster. They begin before the node has a supervisor, and are shown among its services.
+
+use std::sync::{Arc, Weak};
+
+use tokio::time::sleep;
+
+use super::Parts;
+use crate::health_board::{Backoff, panic_if_planted};
+
+/// Runs a task until it ends by itself, and starts it again after a panic.
+pub(super) fn keep<F>(parts: &Arc<Parts>, name: &'static str, task: impl Fn(Weak<Parts>) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let health = parts.health.clone();
+    let parts = Arc::downgrade(parts);
+    tokio::spawn(async move {
+        let mut backoff = Backoff::default();
+        loop {
+            health.note(name, |health| health.state = "running".into());
+            let mut task = Box::pin(task(parts.clone()));
+            let run = async move { while tokio::time::timeout(panic_if_planted(name), &mut task).await.is_err() {} };
+            let Some(panic) = tokio::spawn(run).await.err().and_then(|e| e.try_into_panic().ok()) else { return };
+            let pause = backoff.next();
+            health.note_failure(name, health.note_panic(name, &*panic), pause);
+            sleep(pause).await;
+        }
+    });
+}

@@ -1,0 +1,90 @@
+//! How actors and services do, and how long they wait after a failure.
+
+use std::any::Any;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tracing::{debug, error};
+use zoneward_sectors::planted;
+
+use crate::clock::now_ms;
+use crate::log::millis;
+use crate::sync::lock;
+
+/// How an actor or a service does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Health {
+    /// `idle` or `busy` for an actor, `running` for a service, or `waiting` after a failure.
+    pub state: Cow<'static, str>,
+    pub done: u64,
+    pub failed: u64,
+    /// Steps that ended by a panic: each is a fault of the program.
+    pub panics: u64,
+    /// How often the actor itself was made anew.
+    pub restarts: u64,
+    pub last_error: Option<String>,
+    /// When it tries again after its last failure, by this node's clock.
+    #[serde(skip)]
+    pub next_try_ms: Option<u64>,
+}
+
+/// The health of each, by name.
+#[derive(Debug, Default)]
+pub struct HealthBoard(Mutex<BTreeMap<&'static str, Health>>);
+
+impl HealthBoard {
+    pub fn all(&self) -> BTreeMap<String, Health> {
+        lock(&self.0).iter().map(|(name, health)| ((*name).to_owned(), health.clone())).collect()
+    }
+
+    pub(crate) fn note(&self, name: &'static str, change: impl FnOnce(&mut Health)) {
+        change(lock(&self.0).entry(name).or_default());
+    }
+
+    /// Notes a failure, and the pause until the next try.
+    pub(crate) fn note_failure(&self, name: &'static str, text: String, pause: Duration) {
+        self.note(name, |health| {
+            health.state = "waiting".into();
+            health.failed += 1;
+            health.last_error = Some(text);
+            health.next_try_ms = Some(now_ms() + millis(pause));
+        });
+    }
+
+    /// Logs and counts a panic. Returns its message.
+    pub(crate) fn note_panic(&self, name: &'static str, panic: &(dyn Any + Send)) -> String {
+        let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+        let text = text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_else(|| "a panic without words".into());
+        debug!(work = name, error = text, "panic");
+        error!(work = name, "a step panicked, and is tried again: report this");
+        self.note(name, |health| health.panics += 1);
+        text
+    }
+}
+
+/// The pause after a failure. It doubles with each failure in a row.
+#[derive(Debug, Default)]
+pub(crate) struct Backoff(Duration);
+
+impl Backoff {
+    const FIRST: Duration = Duration::from_millis(200);
+    pub const LONGEST: Duration = Duration::from_secs(30);
+
+    pub fn next(&mut self) -> Duration {
+        self.0 = (self.0 * 2).clamp(Self::FIRST, Self::LONGEST);
+        self.0
+    }
+}
+
+/// For tests, with the feature `faults`: under `ZONEWARD_PLANTED=PanicIn:DIR`, a file `DIR/NAME` makes that work panic
+/// once. Returns the longest pause before the next look.
+pub(crate) fn panic_if_planted(name: &str) -> Duration {
+    let Some(dir) = planted::name().and_then(|bug| bug.strip_prefix("PanicIn:")) else { return Duration::MAX };
+    if std::fs::remove_file(Path::new(dir).join(name)).is_ok() {
+        std::panic::resume_unwind(Box::new(name.to_owned()));
+    }
+    Duration::from_millis(100)
+}

@@ -1,0 +1,168 @@
+//! Memory of a node between two looks. None of it is in the state, and each start begins without it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
+
+use crate::roles::health_checker::pruning::Pruning;
+use crate::roles::scheduler::calendar::Seen;
+use crate::sync::lock;
+
+/// Failed work comes after everything else for so long.
+const RESTS: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    /// When schedules were last looked at.
+    scheduled: Mutex<Option<Instant>>,
+    /// When it was last looked whether a device that is back is fit for what was put off for it.
+    returned: Mutex<Option<Instant>>,
+    /// When checkpoints were seen, while their dates tell nothing.
+    dated: Mutex<Seen>,
+    /// Sectors whose content was stored again because no copy was left.
+    repairs: Mutex<Repairs>,
+    pruning: Mutex<Pruning>,
+    stalled: Mutex<Stalled>,
+    failed: Mutex<Failed>,
+    /// Refusals of targets that had no room.
+    pub refused: crate::copies::target_capacity::Refused,
+}
+
+impl Memory {
+    /// Whether schedules were last looked at longer ago than `period`; then they count as looked at.
+    pub fn schedules_due(&self, period: Duration) -> bool {
+        is_due(&mut lock(&self.scheduled), period)
+    }
+
+    /// The same for devices that are back.
+    pub fn returned_due(&self, period: Duration) -> bool {
+        is_due(&mut lock(&self.returned), period)
+    }
+
+    /// The state for the calendar, where the zone is dated ahead of all clocks.
+    pub fn dated(&self, state: &State, now_ms: u64) -> Option<State> {
+        lock(&self.dated).dated(state, now_ms)
+    }
+
+    pub fn repairs<T>(&self, f: impl FnOnce(&mut Repairs) -> T) -> T {
+        f(&mut lock(&self.repairs))
+    }
+
+    pub fn pruning<T>(&self, f: impl FnOnce(&mut Pruning) -> T) -> T {
+        f(&mut lock(&self.pruning))
+    }
+
+    /// For how long this checkpoint has waited for devices alone; `None`: none does now.
+    pub fn stalled(&self, checkpoint: Option<CheckpointId>) -> Duration {
+        lock(&self.stalled).look(checkpoint, Instant::now())
+    }
+
+    /// Work failed. `alone`: by itself, and not because of its target.
+    pub fn failed(&self, work: &[Work], alone: bool) {
+        lock(&self.failed).note(work, alone, Instant::now());
+    }
+
+    /// Whether this work failed of late, or what else its target was to get.
+    pub fn rests(&self, work: &Work) -> bool {
+        lock(&self.failed).rests(work, Instant::now())
+    }
+}
+
+/// Whether something was last done longer ago than `period`; then it counts as done now.
+fn is_due(last: &mut Option<Instant>, period: Duration) -> bool {
+    let due = last.is_none_or(|at| at.elapsed() > period);
+    if due {
+        *last = Some(Instant::now());
+    }
+    due
+}
+
+/// A leader's attempts to replace sectors that have no copy left.
+#[derive(Debug, Default)]
+pub(crate) struct Repairs {
+    /// A checkpoint was begun for these.
+    pub tried: BTreeSet<SectorId>,
+    looked: Option<Instant>,
+}
+
+impl Repairs {
+    /// Whether it was last looked at longer ago than `period`; then it counts as looked at.
+    pub fn is_due(&mut self, period: Duration) -> bool {
+        is_due(&mut self.looked, period)
+    }
+}
+
+/// Since when the checkpoint that is being made waits for devices alone.
+#[derive(Debug, Default)]
+struct Stalled(Option<(CheckpointId, Instant)>);
+
+impl Stalled {
+    fn look(&mut self, checkpoint: Option<CheckpointId>, now: Instant) -> Duration {
+        let since = self.0.filter(|(id, _)| checkpoint == Some(*id));
+        self.0 = since.or(checkpoint.map(|id| (id, now)));
+        self.0.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since))
+    }
+}
+
+/// When work failed last, and on which targets.
+#[derive(Debug, Default)]
+struct Failed {
+    works: BTreeMap<Work, Instant>,
+    targets: BTreeMap<TargetId, Instant>,
+}
+
+impl Failed {
+    fn note(&mut self, work: &[Work], alone: bool, now: Instant) {
+        self.works.retain(|_, at| of_late(*at, now));
+        let target = work.first().and_then(Work::target).filter(|_| !alone);
+        self.targets.extend(target.map(|t| (t, now)));
+        if target.is_none() {
+            self.works.extend(work.iter().map(|w| (*w, now)));
+        }
+    }
+
+    fn rests(&self, work: &Work, now: Instant) -> bool {
+        let target = work.target().and_then(|t| self.targets.get(&t));
+        self.works.get(work).into_iter().chain(target).any(|at| of_late(*at, now))
+    }
+}
+
+fn of_late(at: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(at) < RESTS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_work_pauses_alone_or_with_all_work_for_its_target() {
+        let (now, mut failed) = (Instant::now(), Failed::default());
+        let copy = |s, t| Work::Copy { sector: SectorId([s; 16]), target: TargetId([t; 16]) };
+        let system = Work::WriteSystem { checkpoint: CheckpointId([1; 16]) };
+        // A full target takes nothing more. A sector that nobody can read says nothing of where it was to go.
+        failed.note(&[copy(1, 1)], false, now);
+        failed.note(&[copy(1, 2)], true, now);
+        failed.note(&[system], false, now);
+        let resting = |now| {
+            let all = [copy(1, 1), copy(2, 1), copy(1, 2), copy(2, 2), copy(1, 3), system];
+            all.iter().map(|w| failed.rests(w, now)).collect::<Vec<_>>()
+        };
+        assert_eq!(resting(now), [true, true, true, false, false, true]);
+        assert_eq!(resting(now + RESTS), [false; 6]);
+    }
+
+    #[test]
+    fn a_device_that_came_back_once_is_waited_for_anew() {
+        let (start, mut stalled) = (Instant::now(), Stalled::default());
+        let minute = |n: u64| start + Duration::from_secs(60 * n);
+        let (one, two) = (Some(CheckpointId([1; 16])), Some(CheckpointId([2; 16])));
+        let mut look = |checkpoint, n| stalled.look(checkpoint, minute(n)).as_secs() / 60;
+        assert_eq!([look(one, 1), look(one, 4), look(None, 5), look(one, 6), look(one, 8)], [0, 3, 0, 0, 2]);
+        assert_eq!([look(two, 9), look(two, 10)], [0, 1]);
+    }
+}

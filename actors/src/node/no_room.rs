@@ -1,0 +1,38 @@
+//! Backups that wait because their target is full. People are told how to free room, and a prune may give them up.
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_targets::TargetError;
+
+use crate::copies::target_capacity::target_error;
+use crate::zone::errors::ZoneError;
+
+/// A node's word that it found no room for a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoRoom {
+    checkpoint: CheckpointId,
+    /// Its sealed sectors then. One more shows that there is room again.
+    sealed: usize,
+}
+
+fn sealed(state: &State, checkpoint: CheckpointId) -> usize {
+    state.sectors.values().filter(|s| s.checkpoint == checkpoint && s.is_sealed()).count()
+}
+
+impl NoRoom {
+    /// `None` unless this work packs, and failed for a full target.
+    pub(crate) fn of(state: &State, work: &[Work], e: &ZoneError) -> Option<Self> {
+        let Some(&Work::Pack { checkpoint, .. }) = work.first() else { return None };
+        matches!(target_error(e)?, TargetError::Full { .. })
+            .then(|| Self { checkpoint, sealed: sealed(state, checkpoint) })
+    }
+}
+
+/// The backups that still wait for room, by the words of these nodes.
+pub fn waiting(state: &State, words: impl IntoIterator<Item = NoRoom>) -> Vec<&Checkpoint> {
+    let words: Vec<NoRoom> = words.into_iter().collect();
+    let waits = |c: &&Checkpoint| words.iter().any(|w| w.checkpoint == c.id && w.sealed == sealed(state, c.id));
+    state.running_all().into_iter().filter(|c| c.rewrite.is_none()).filter(waits).collect()
+}

@@ -1,0 +1,128 @@
+//! The health checker looks after stored copies. Under a lease it audits their bytes, by [`crate::health::audit`].
+//! Without one it compares the lists of targets with the state, looks at copies that readers found damaged, measures
+//! backlogs, and begins the zone's own prunes.
+
+pub mod backlog;
+pub(crate) mod pruning;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::debug;
+use zoneward_consensus::choose::Kind;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::{limits, raft};
+use zoneward_sectors::ids::{SourceId, TargetId};
+
+use super::scheduler::tell;
+use super::{Chosen, Role};
+use crate::clock::now_ms;
+use crate::copies::bucket_locks::Round;
+use crate::copies::listing;
+use crate::node::Node;
+use crate::zone::Authority;
+use crate::zone::copy_reader::Targets;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log::{self, whole};
+use crate::{claim, log};
+
+pub(super) const ROLE: Role = Role { name: "health-checker", width: 1, choose: choose, run: run };
+
+/// The pause after a look at a target that failed.
+const CHECK_SOON: Duration = Duration::from_secs(3600);
+
+fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
+    let is_due = pruning::is_due(state, node) || check_is_due(state, node);
+    is_due.then(Vec::new).or_else(|| claim::choose(Kind::Audit, state, node, busy, |_| true))
+}
+
+fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
+    if work.is_empty() { Ok(pruning::step(node)? || check(node)?) } else { claim::run(node, &work) }
+}
+
+/// Whether this node should look after something now.
+fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
+    has_suspects(node) || !copies_are_due(state, node).is_empty() || waiting_source(state, node).is_some()
+}
+
+fn has_suspects(node: &Node) -> bool {
+    node.parts.as_ref().is_some_and(|parts| !parts.suspects.is_empty())
+}
+
+/// Targets whose copies are to be looked after: the leader does it.
+fn copies_are_due(state: &State, node: &Arc<Node>) -> Targets {
+    let leads = node.cluster.metrics().role == raft::Role::Leader;
+    if !leads || state.copies.is_empty() {
+        return Targets::new();
+    }
+    node.check_due()
+}
+
+/// A source whose backup is old and that this node should look at.
+fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
+    let leads = node.cluster.metrics().role == raft::Role::Leader;
+    node.parts.as_ref()?;
+    backlog::next(state, node.id(), leads, &node.backlog(), node.cluster.time().now_ms)
+}
+
+/// Compares the lists of reachable targets with the state. A copy that is missing or has another length is marked as
+/// lost. A lost copy that is back counts again.
+fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    if has_suspects(node) {
+        let mut zone = node.zone(None)?;
+        let suspects = zone.suspects().clone();
+        crate::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
+    }
+    let state = node.view();
+    if let Some(source) = waiting_source(&state, node) {
+        let unknown = backlog::Backlog { source, bytes: None, files: 0, at_ms: now_ms() };
+        // One that cannot be read says so in its backup; it is looked at again when its time comes.
+        let found = backlog::look(node, source).unwrap_or_else(|e| {
+            debug!(%source, error = whole(&e), "a source whose backup is old cannot be looked at");
+            Some(unknown)
+        });
+        node.found(source, found);
+    }
+    let (mut whole, mut failed) = (Vec::new(), None);
+    for (id, target) in copies_are_due(&state, node) {
+        // One that fails now is asked again when its time comes.
+        node.check_in(id, CHECK_SOON);
+        let Some(alias) = state.targets.get(&id).map(|t| t.alias) else { continue };
+        // After a failure the next look tries again. The target's list counts all the same.
+        let (mut hidden, mut pause) = (Vec::new(), CHECK_SOON);
+        match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
+            Ok(Round { guard, hidden: found, pause: next }) => {
+                (hidden, pause) = (found, next);
+                failure_log::alarms(id, &state, guard.alarms());
+                if !guard.is_plain() {
+                    node.guarded(id, guard);
+                }
+            }
+            Err(e) => log::dropped("check how a target keeps deleted data", Err::<(), _>(e)),
+        }
+        match target.list(alias) {
+            Ok(listed) => whole.extend(listing::compare(&**node, &state, (id, listed), |c| hidden.contains(&c.id))?),
+            Err(e) => {
+                failed.get_or_insert(e);
+                continue;
+            }
+        }
+        crate::heads::freshness::check_head(&**node, id, target.as_ref())?;
+        node.look_for_unknown_head(id)?;
+        node.check_in(id, pause);
+        let home = node.parts.as_ref().map(|p| &*p.home);
+        let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
+        if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
+            tell(node, command)?;
+        }
+    }
+    for some in whole.chunks(limits::VERIFIED_MAX) {
+        node.propose(Command::Verified { copies: some.to_vec(), read: false, sampled: false })?;
+    }
+    match failed {
+        Some(e) => Err(e.into()),
+        None => Ok(true),
+    }
+}

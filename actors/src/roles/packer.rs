@@ -1,0 +1,77 @@
+//! The packer packs sources into sectors, by [`crate::work`]. Another thread then indexes their catalogs, so that no backup
+//! waits for that.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use zoneward_consensus::choose::Kind;
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::TargetId;
+
+use super::health_checker::pruning;
+use super::{Chosen, Role};
+use crate::claim;
+use crate::log::dropped;
+use crate::node::Node;
+use crate::restore::history::{History, Watch, aside};
+use crate::sync::lock;
+use crate::work::until_it_fits;
+use crate::zone::errors::ZoneError;
+
+pub(super) const ROLE: Role = Role { name: "packer", width: 1, choose: choose, run: run };
+
+fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
+    claim::choose(Kind::Pack, state, node, busy, |work| {
+        !node.leaves_to_lender(state, work)
+            && !pruning::leaves_to_others(state, node, work)
+            && !node.makes_side_backup()
+    })
+}
+
+fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
+    let is_done = until_it_fits(|| claim::run(node, &work))?;
+    if is_done {
+        wake_indexer(node);
+    }
+    Ok(is_done)
+}
+
+/// One thread at most does the work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Indexer {
+    #[default]
+    Idle,
+    Running,
+    /// More was packed since the thread read the state.
+    Again,
+}
+
+/// Has the catalogs indexed that this node has packed.
+fn wake_indexer(node: &Arc<Node>) {
+    let mut indexer = lock(&node.indexer);
+    if *indexer != Indexer::Idle {
+        *indexer = Indexer::Again;
+        return;
+    }
+    let node = node.clone();
+    let started = aside(move || index(&node));
+    *indexer = if started.is_ok() { Indexer::Running } else { Indexer::Idle };
+    dropped("start a thread for an index", started);
+}
+
+fn index(node: &Arc<Node>) {
+    loop {
+        let watch = Arc::new(Watch { stop: node.stop.clone(), ..Watch::default() });
+        let all = || node.zone_at_hand(None).map(|zone| History::watched(&zone, watch).index_ahead(node.threads_now()));
+        match catch_unwind(AssertUnwindSafe(all)) {
+            Ok(done) => dropped("index the catalogs of a backup", done),
+            Err(panic) => drop(node.actors.note_panic(ROLE.name, &*panic)),
+        }
+        let mut indexer = lock(&node.indexer);
+        *indexer = if *indexer == Indexer::Again { Indexer::Running } else { Indexer::Idle };
+        if *indexer == Indexer::Idle {
+            return;
+        }
+    }
+}

@@ -1,0 +1,437 @@
+//! The restorer has this node's queue of restores. They run one after another, into a folder or back in their place.
+//!
+//! A restore does not change the zone, so it needs no lease and no command. The queue is kept in the home. A restore
+//! that a restart interrupts runs again, and keeps the files that are already right.
+//!
+//! Limits: [`WAITING_MAX`] may wait, and the last [`ENDED_MAX`] finished ones are remembered.
+
+mod admit;
+mod files;
+mod new_folder;
+pub mod put_back;
+mod work;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::State;
+use zoneward_consensus::names::inside;
+use zoneward_sectors::entry::is_at_or_below;
+use zoneward_sectors::extract::Overwrite;
+use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
+use zoneward_sectors::restore::RestoreReport;
+use zoneward_sectors::shown::show_path;
+
+use super::Role;
+use crate::clock::now_ms;
+use crate::node::Node;
+use crate::node::running_steps::{Running, StepReport};
+use crate::paths::{absolute, is_within};
+use crate::restore::held_by;
+use crate::restore::moment::{Taken, View};
+use crate::restore::tree::{below, join};
+use crate::restore::when::When;
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+pub use admit::{Refused, check_new};
+use files::Files;
+pub use work::{foresee, held_paths};
+
+pub(super) const ROLE: Role = Role {
+    name: "restorer",
+    width: 1,
+    choose: |_, node, _| node.restores.waits().then(Vec::new),
+    run: |node, _| work::run(node),
+};
+
+/// Restores that wait at most.
+pub const WAITING_MAX: usize = 16;
+/// Paths of one restore.
+pub const PATHS_MAX: usize = 1000;
+/// Restores that ended and are still told of.
+pub const ENDED_MAX: usize = 64;
+
+/// A requested restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ask {
+    pub checkpoint: CheckpointId,
+    /// With a moment, `checkpoint` is only settled when the restore runs.
+    #[serde(default)]
+    pub when: When,
+    /// Names as this node shows them, and what lies below them; all if there are none.
+    pub paths: Vec<Vec<u8>>,
+    /// An absolute path: everything comes to lie below it.
+    #[serde(with = "files::path")]
+    pub to: PathBuf,
+    /// The rule for existing files.
+    #[serde(with = "files::StoredOverwrite")]
+    pub overwrite: Overwrite,
+    /// Puts aside what lies in the wanted folders, and not in the checkpoint.
+    #[serde(default)]
+    pub delete: bool,
+    /// Reads everything back and compares.
+    pub verify: bool,
+    /// Files of other devices keep their special rights too.
+    #[serde(default)]
+    pub as_stored: bool,
+    /// Owners and groups get the numbers that their names have on this system.
+    #[serde(default)]
+    pub owners_by_name: bool,
+    /// The restore makes `to` itself, and `to` stands for this stored folder: see [`folder_around`].
+    #[serde(default)]
+    pub new_folder_for: Option<Vec<u8>>,
+    /// The files go to their own place, and all that they replace is put aside. `to` is the folder around them.
+    #[serde(default)]
+    pub in_place: bool,
+    /// Another device asks for it, or a token that was made on one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_foreign: bool,
+}
+
+/// The deepest folder that holds all of these names, as a path of the checkpoint's one tree.
+pub fn folder_around(names: &[Vec<u8>]) -> Vec<u8> {
+    let places: Vec<Vec<u8>> = names.iter().map(|name| inside(name)).collect();
+    let mut folder = places.first().map_or(&[][..], Vec::as_slice);
+    while !folder.is_empty() && !places.iter().all(|place| place != folder && is_at_or_below(place, folder)) {
+        folder = &folder[..folder.iter().rposition(|b| *b == b'/').unwrap_or(0)];
+    }
+    absolute(b"/", folder)
+}
+
+impl Ask {
+    /// The zone and the checkpoint to read. This may wait for targets.
+    pub fn view(&self, node: &Arc<Node>, stop: &Arc<AtomicBool>) -> Result<View, ZoneError> {
+        self.when.open(node.zone(None)?, self.checkpoint, &self.paths, stop)
+    }
+
+    fn wants(&self, name: &[u8]) -> bool {
+        self.paths.is_empty() || self.paths.iter().any(|path| is_within(name, path))
+    }
+
+    /// The name of something that a report of this restore tells by its place below `to`, if it was asked for.
+    fn name_at(&self, state: &State, me: NodeId, at: &[u8]) -> Option<Vec<u8>> {
+        let place = join(&self.new_folder_for.as_deref().map(inside).unwrap_or_default(), at);
+        let held = held_by(state, me, self.checkpoint);
+        let (source, top) = held.iter().map(|h| (h, inside(&h.name))).find(|(_, top)| is_at_or_below(&place, top))?;
+        let name = absolute(&source.name, below(&place, &top));
+        self.wants(&name).then_some(name)
+    }
+}
+
+/// How far a restore is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    #[default]
+    Waiting,
+    Running,
+    /// Everything is there.
+    Done,
+    /// Some of it is there; the figures say what is not.
+    Incomplete,
+    Failed,
+    Stopped,
+}
+
+/// Figures of a restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Figures {
+    pub files: u64,
+    pub dirs: u64,
+    pub others: u64,
+    pub bytes: u64,
+    /// Files that were right already.
+    pub kept: u64,
+    pub failed: u64,
+    pub damaged: u64,
+    pub unreachable: u64,
+    pub warnings: u64,
+    /// Number of existing entries that were put aside because no checkpoint holds them.
+    pub put_aside: u64,
+    /// Number of existing entries that were left as they are.
+    pub stayed: u64,
+    /// Number of entries from other devices that lost special rights, or were left out.
+    pub withheld: u64,
+}
+
+/// A restore.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Job {
+    pub id: RestoreId,
+    pub ask: Ask,
+    pub stage: Stage,
+    pub asked_ms: u64,
+    pub ended_ms: Option<u64>,
+    /// Bytes of the wanted files. Until they are counted, those of the whole checkpoint.
+    pub total_bytes: u64,
+    /// Wanted entries that are no folders, once they are counted.
+    #[serde(default)]
+    pub total_files: Option<u64>,
+    pub figures: Figures,
+    /// Paths that could not be restored, and why; the first ones.
+    pub failures: Vec<String>,
+    /// The same, with the path and the reason apart.
+    #[serde(default)]
+    pub failed_paths: Vec<(String, String)>,
+    /// The first paths that were put aside, each with its new place.
+    pub put_aside: Vec<(String, String)>,
+    /// Users and groups whose files did not get their name, in words; the first ones.
+    #[serde(default)]
+    pub owner_warnings: Vec<String>,
+    /// The moments that its last run took, and why later ones may exist.
+    #[serde(default)]
+    pub taken: Vec<Taken>,
+    #[serde(default)]
+    pub doubts: Vec<String>,
+    pub why: Option<String>,
+    /// The files and bytes that all runs have written so far. Those that were cut count too, so that no bar goes back.
+    #[serde(default)]
+    reached: (u64, u64),
+    /// The names of all that failed. Empty if not all are known.
+    #[serde(default)]
+    again: Vec<Vec<u8>>,
+    /// Its new folder was made, by itself or by the restore that it repeats.
+    #[serde(default)]
+    has_folder: bool,
+    /// The reason why it waits, if it is the next one.
+    #[serde(skip)]
+    hindrance: Option<String>,
+    #[serde(skip)]
+    running: Option<Arc<Running>>,
+    /// An earlier start of this node took it on.
+    #[serde(skip)]
+    inherited: bool,
+    /// Somebody asked to stop it.
+    cancelled: bool,
+    /// Runs that began and never came to an orderly end.
+    crashes: u32,
+    /// The top folder of the destination's file system when it was asked for.
+    #[serde(with = "files::path")]
+    disk: PathBuf,
+    order: u64,
+}
+
+impl Job {
+    /// Bytes restored so far. Files that were right already count once the restore is done.
+    pub fn done_bytes(&self) -> u64 {
+        match self.stage {
+            Stage::Done => self.total_bytes,
+            Stage::Waiting | Stage::Running => self.reached.1.min(self.total_bytes),
+            _ => self.figures.bytes.min(self.total_bytes),
+        }
+    }
+
+    /// Entries restored so far that are no folders.
+    pub fn done_files(&self) -> u64 {
+        let total = self.total_files.unwrap_or(0);
+        if self.stage == Stage::Done { total } else { self.reached.0.min(total) }
+    }
+
+    /// Whether it was asked to stop, and still waits for a target's answer.
+    pub fn is_stopping(&self) -> bool {
+        self.cancelled && !self.ended()
+    }
+
+    /// Its speed and time left, while it runs.
+    pub fn step(&self) -> Option<StepReport> {
+        self.running.as_ref().map(|running| running.report(Instant::now()))
+    }
+
+    fn ended(&self) -> bool {
+        !matches!(self.stage, Stage::Waiting | Stage::Running)
+    }
+
+    fn set_stage(&mut self, stage: Stage, why: Option<String>) {
+        (self.stage, self.why, self.running, self.hindrance) = (stage, why, None, None);
+        self.ended_ms = self.ended().then(now_ms);
+    }
+
+    /// Takes the result of a run. The bytes that earlier runs wrote, and the files that they put aside, still count.
+    fn record(&mut self, run: &RestoreReport) {
+        let put_aside = self.figures.put_aside + run.put_aside_count + run.left_by_cut.len() as u64;
+        self.figures = Figures { bytes: self.figures.bytes + run.bytes, put_aside, ..figures(run) };
+        let moved = run.put_aside.iter().map(|m| (&m.from, &m.to));
+        let all = run.left_by_cut.iter().map(|folder| (folder, folder)).chain(moved);
+        self.put_aside.extend(all.map(|(from, to)| (show_path(from), show_path(to))));
+        self.put_aside.truncate(FAILURES_MAX);
+        self.owner_warnings = run.owners.iter().take(FAILURES_MAX).cloned().collect();
+        let apart = |(path, why): &(Vec<u8>, String)| (show_path(path), why.clone());
+        self.failed_paths = run.failed.iter().take(FAILURES_MAX).map(apart).collect();
+        self.failures = self.failed_paths.iter().map(|(path, why)| format!("{path}: {why}")).collect();
+    }
+}
+
+/// Failures that are told of each restore.
+const FAILURES_MAX: usize = 100;
+
+type Jobs = BTreeMap<RestoreId, Job>;
+
+/// The restores of a node.
+#[derive(Debug, Default)]
+pub struct Restores {
+    jobs: Mutex<Jobs>,
+    /// A witness has none. They have their own lock, so that no reader waits for the disk.
+    files: Option<Mutex<Files>>,
+}
+
+impl Restores {
+    /// Reads the queue of a home.
+    pub(crate) fn load(home: &Path) -> Self {
+        let files = Files::of(home);
+        let mut jobs = files.read();
+        for job in jobs.values_mut().filter(|j| !j.ended()) {
+            (job.stage, job.inherited) = (Stage::Waiting, true);
+        }
+        Self { jobs: Mutex::new(jobs), files: Some(Mutex::new(files)) }
+    }
+
+    /// All of them, by id.
+    pub fn all(&self) -> Jobs {
+        lock(&self.jobs).clone()
+    }
+
+    pub fn get(&self, id: RestoreId) -> Option<Job> {
+        lock(&self.jobs).get(&id).cloned()
+    }
+
+    /// Takes a restore on. The same id again changes nothing. This waits for disks.
+    pub fn ask(&self, node: &Node, id: RestoreId, ask: Ask) -> Result<Job, Refused> {
+        let (total_bytes, disk) = (admit::check_new(node, &ask)?, admit::disk_of(&ask.to));
+        self.take(Job { id, ask, total_bytes, disk, ..Job::default() })
+    }
+
+    /// Takes on the rest of a restore that has ended: the paths that failed if all are known, or else all of it. Files
+    /// that are right are kept. This waits for disks.
+    pub fn again(&self, node: &Node, id: RestoreId, before: Job, is_foreign: bool) -> Result<Job, Refused> {
+        if !before.ended() || before.stage == Stage::Done {
+            return Err(Refused::NothingLeft);
+        }
+        let Job { mut ask, again, disk, has_folder, .. } = before;
+        ask.is_foreign = is_foreign;
+        if !again.is_empty() {
+            ask.paths = again;
+        }
+        let total_bytes = admit::check(node, &ask)?;
+        self.take(Job { id, ask, total_bytes, disk, has_folder, ..Job::default() })
+    }
+
+    fn take(&self, job: Job) -> Result<Job, Refused> {
+        let (id, mut jobs) = (job.id, lock(&self.jobs));
+        if let Some(known) = jobs.get(&id) {
+            return Ok(known.clone());
+        }
+        if jobs.values().filter(|j| j.stage == Stage::Waiting).count() >= WAITING_MAX {
+            return Err(Refused::Full);
+        }
+        let is_taken = |other: &Job| !other.ended() && other.ask.to == job.ask.to;
+        if job.ask.new_folder_for.is_some() && !job.has_folder && jobs.values().any(is_taken) {
+            return Err(Refused::NotNew);
+        }
+        let forgotten = forget_oldest(&mut jobs);
+        let order = jobs.values().map(|j| j.order).max().map_or(0, |o| o + 1);
+        let job = Job { asked_ms: now_ms(), order, ..job };
+        jobs.insert(id, job.clone());
+        drop(jobs);
+        forgotten.into_iter().chain([id]).for_each(|id| self.save(id));
+        Ok(job)
+    }
+
+    /// Stops a restore, waiting or running. What it wrote stays. `false`: there is none, or it has ended.
+    pub fn stop(&self, id: RestoreId) -> bool {
+        self.change_and_save(id, |job| {
+            job.cancelled = true;
+            match &job.running {
+                Some(r) => r.stop.store(true, Ordering::SeqCst),
+                None => job.set_stage(Stage::Stopped, None),
+            }
+        })
+    }
+
+    /// The number of those that have not ended.
+    pub fn open(&self) -> usize {
+        lock(&self.jobs).values().filter(|j| !j.ended()).count()
+    }
+
+    /// Whether one has not ended.
+    pub fn waits(&self) -> bool {
+        self.open() > 0
+    }
+
+    /// The reason why a restore waits; `None` if it does not.
+    pub fn waits_for(&self, job: &Job) -> Option<String> {
+        (job.stage == Stage::Waiting).then(|| match next(&lock(&self.jobs)) {
+            Some(first) if first.order < job.order => format!("restore {} comes first", first.id),
+            _ => job.hindrance.clone().unwrap_or_else(|| "its files are being counted".into()),
+        })
+    }
+
+    /// Changes a restore in memory. `false`: there is none, or it has ended.
+    fn change(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
+        lock(&self.jobs).get_mut(&id).filter(|j| !j.ended()).map(change).is_some()
+    }
+
+    fn change_and_save(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
+        self.change(id, change).then(|| self.save(id)).is_some()
+    }
+
+    fn save(&self, id: RestoreId) {
+        if let Some(files) = &self.files {
+            // The job is read under the lock of the files, so the last write has its newest form.
+            lock(files).write(id, self.get(id).as_ref());
+        }
+    }
+}
+
+/// The oldest restore that has not ended.
+fn next(jobs: &Jobs) -> Option<&Job> {
+    jobs.values().filter(|j| !j.ended()).min_by_key(|j| j.order)
+}
+
+/// Makes room for one more ended restore, and returns those that it dropped.
+fn forget_oldest(jobs: &mut Jobs) -> Vec<RestoreId> {
+    let mut ended: Vec<_> = jobs.values().filter(|j| j.ended()).map(|j| (j.order, j.id)).collect();
+    ended.sort();
+    let oldest: Vec<_> = ended.into_iter().rev().skip(ENDED_MAX - 1).map(|(_, id)| id).collect();
+    jobs.retain(|id, _| !oldest.contains(id));
+    oldest
+}
+
+fn figures(r: &RestoreReport) -> Figures {
+    Figures {
+        files: r.files,
+        dirs: r.dirs,
+        others: r.others,
+        bytes: r.bytes,
+        kept: r.kept,
+        failed: r.failed_count,
+        damaged: r.damage_count,
+        unreachable: r.unreachable_count,
+        warnings: r.warnings_count,
+        put_aside: r.put_aside_count,
+        stayed: r.stayed,
+        withheld: r.limits.withheld(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_folder_stands_for_the_folder_around_all_names() {
+        let around = |names: &[&str]| folder_around(&names.iter().map(|n| n.as_bytes().to_vec()).collect::<Vec<_>>());
+        assert_eq!(around(&["/home/ann/a.txt"]), b"/home/ann");
+        assert_eq!(around(&["/home/ann/a", "/home/anna/b"]), b"/home");
+        assert_eq!(around(&["/home/ann/a/b", "/home/ann/a"]), b"/home/ann");
+        assert_eq!(around(&["laptop:/home/ann", "laptop:/home/bo"]), b"/laptop:/home");
+        assert_eq!(around(&["dfs://pool/a"]), b"/dfs:/pool");
+        for apart in [&[][..], &["/"], &["/etc"], &["/home/ann", "laptop:/home/ann"]] {
+            assert_eq!(around(apart), b"/");
+        }
+    }
+}

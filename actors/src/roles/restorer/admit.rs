@@ -1,0 +1,123 @@
+//! The checks of a restore. They run when it is asked for, and again when it begins, which may be days later.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::NodeId;
+
+use super::{Ask, WAITING_MAX};
+use crate::home::real;
+use crate::node::Node;
+use crate::paths::is_within;
+use crate::restore::destination::{self, Shape, meets_a_source};
+use crate::sources::allowed::others_may_put_back;
+use crate::sources::folder::permitted::is_listed;
+use crate::sources::{Here, live_path};
+use crate::zone::ZoneParts;
+use crate::zone::errors::BadDestination;
+
+/// Why a restore is not taken.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refused {
+    #[error("{WAITING_MAX} restores wait already")]
+    Full,
+    #[error("the folder must be an absolute path without . and ..")]
+    NotAbsolute,
+    #[error(transparent)]
+    Destination(#[from] BadDestination),
+    #[error("the restored files would lie in a source, or over one")]
+    InSource,
+    #[error("no complete backup has this id")]
+    NoCheckpoint,
+    #[error("a path lies in no source of the backup")]
+    NotHeld,
+    #[error("the folder must be new, and this name is taken")]
+    NotNew,
+    #[error("this device may not make a folder in {0}")]
+    NotWritable(String),
+    #[error("{0} is there already, and is not a folder")]
+    NotFolder(String),
+    #[error("this restore is done, or has not ended")]
+    NothingLeft,
+    #[error("files are put back only into a folder that this device backs up")]
+    NotOwn,
+    #[error(
+        "this device writes for another one only in its allowed paths, and only if its console allows that: use a token that was made on this device"
+    )]
+    Foreign,
+}
+
+/// Checks a restore that is asked for now. Returns the bytes of its whole checkpoint.
+pub fn check_new(node: &Node, ask: &Ask) -> Result<u64, Refused> {
+    // The other refusals would tell what lies there.
+    require_consent(node, ask)?;
+    if ask.new_folder_for.is_some() && ask.to.is_absolute() && ask.to.symlink_metadata().is_ok() {
+        return Err(Refused::NotNew);
+    }
+    let bytes = check(node, ask)?;
+    match destination::obstacle(&ask.to) {
+        Some((there, _)) if !there.is_dir() => Err(Refused::NotFolder(there.display().to_string())),
+        Some((above, _)) => Err(Refused::NotWritable(above.display().to_string())),
+        None => Ok(bytes),
+    }
+}
+
+/// The guard of writing for another device. [`are_own`] judges the paths of files that go back to their place.
+fn require_consent(node: &Node, ask: &Ask) -> Result<(), Refused> {
+    let may_write = |parts: &ZoneParts| {
+        let is_allowed = |paths| ask.to.is_absolute() && is_listed(&paths, &ask.to);
+        others_may_put_back(parts.home.dir()).is_ok_and(|may| may)
+            && (ask.in_place || parts.consent(&node.cluster.view()).paths().is_ok_and(is_allowed))
+    };
+    if !ask.is_foreign || node.parts.as_ref().is_some_and(may_write) { Ok(()) } else { Err(Refused::Foreign) }
+}
+
+/// Checks a restore. Returns the bytes of its whole checkpoint.
+pub(super) fn check(node: &Node, ask: &Ask) -> Result<u64, Refused> {
+    if !ask.to.is_absolute() || ask.to.components().any(|c| matches!(c, Component::ParentDir | Component::CurDir)) {
+        return Err(Refused::NotAbsolute);
+    }
+    require_consent(node, ask)?;
+    let to = real(&ask.to);
+    let view = node.cluster.view();
+    let here = Here { home: node.cluster.home(), state: &view, node: node.id() };
+    destination::judge(here, &to, Shape::Any).map_or(Ok(()), Err)?;
+    let held = view.checkpoints.get(&ask.checkpoint).filter(|c| c.is_complete()).ok_or(Refused::NoCheckpoint)?;
+    let sources: Vec<&Source> = match ask.when.at_ms() {
+        Some(_) => ask.when.sources(&view, node.id(), &ask.paths),
+        None => held.tasks.iter().filter_map(|t| view.source_ever(t.source)).collect(),
+    };
+    if !ask.paths.iter().all(|p| may_hold(&view, node.id(), &sources, p)) {
+        return Err(Refused::NotHeld);
+    }
+    if ask.in_place && !are_own(node, &view, &sources, &ask.paths) {
+        return Err(Refused::NotOwn);
+    }
+    if !ask.in_place && meets_a_source(&view, node.id(), &sources, &to, ask.new_folder_for.is_some()) {
+        return Err(Refused::InSource);
+    }
+    Ok(held.tasks.iter().map(|t| t.stats.bytes).sum())
+}
+
+/// Whether each path lies in a folder of this device. The zone's state alone does not decide that: any device can change it.
+fn are_own(node: &Node, state: &State, held: &[&Source], paths: &[Vec<u8>]) -> bool {
+    let Some(Ok(allowed)) = node.parts.as_ref().map(|parts| parts.consent(state).paths()) else { return false };
+    let is_allowed = |s: &Source| live_path(state, node.id(), &s.path).is_some_and(|at| is_listed(&allowed, &at));
+    let own: Vec<_> = held.iter().filter(|s| s.path.starts_with(b"/") && s.is_on(node.id()) && is_allowed(s)).collect();
+    let lies_in_own = |path: &Vec<u8>| path.starts_with(b"/") && own.iter().any(|s| is_within(path, &s.path));
+    !paths.is_empty() && paths.iter().all(lies_in_own)
+}
+
+/// The top folder of the file system that a path would lie on. Unlike a device number, it is the same after a boot.
+pub(super) fn disk_of(path: &Path) -> PathBuf {
+    let path = real(path);
+    let mut folders = path.ancestors().filter_map(|p| Some((p, p.metadata().ok()?.dev()))).peekable();
+    let device = folders.peek().map(|(_, device)| *device);
+    folders.take_while(|(_, d)| Some(*d) == device).last().map(|(p, _)| p.to_owned()).unwrap_or_default()
+}
+
+/// Whether a path can be in a checkpoint: it lies in a source, or above one.
+fn may_hold(state: &State, node: NodeId, held: &[&Source], path: &[u8]) -> bool {
+    held.iter().map(|s| state.name_on(node, s)).any(|name| is_within(path, &name) || is_within(&name, path))
+}

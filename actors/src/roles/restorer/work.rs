@@ -1,0 +1,231 @@
+//! Runs the next restore of the queue.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::Receiver;
+use tracing::{debug, info, warn};
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
+
+use super::new_folder::NewFolder;
+use super::{Ask, FAILURES_MAX, Job, PATHS_MAX, Stage, admit, next};
+use crate::claim::METER_MS;
+use crate::clock::now_ms;
+use crate::log::{chain, millis};
+use crate::node::Node;
+use crate::node::running_steps::Running;
+use crate::paths::is_within;
+use crate::restore::moment::View;
+use crate::restore::size::wanted_size;
+use crate::restore::{Foretold, Options, RestoreRequest, Wanted, foresee_checkpoint, restore_checkpoint};
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log::{Shown, whole};
+
+/// How long after the node's start a restore waits for disks and networks, ms.
+const BOOT_MS: u64 = 300_000;
+/// A restore is given up after so many crashes, because it may be their cause.
+const CRASHES_MAX: u32 = 5;
+/// How often the progress is written down, for the run after a crash.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// Does the restore that has waited longest. `false`: none can begin now.
+pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    let queue = &node.restores;
+    let Some(job) = next(&lock(&queue.jobs)).cloned() else { return Ok(false) };
+    if job.cancelled {
+        return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Stopped, None)));
+    }
+    let is_booting = now_ms().abs_diff(node.started_ms) < BOOT_MS;
+    if is_booting && let Some(why) = missing_disk(&job).or_else(|| missing_target(node, &job)) {
+        queue.change(job.id, |j| j.hindrance = Some(why));
+        return Ok(false);
+    }
+    if let Some(why) = obstacle(node, &job) {
+        warn!(restore = %job.id, "restore given up: the API tells why");
+        return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Failed, Some(why))));
+    }
+    let folder = match job.ask.new_folder_for.as_ref().map(|_| NewFolder::open(&job.ask.to, job.has_folder)).transpose()
+    {
+        Ok(folder) => folder,
+        Err(e) => {
+            warn!(restore = %job.id, error = %e.kind(), "restore given up: its folder cannot be made");
+            let why = format!("the new folder cannot be made: {e}");
+            return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Failed, Some(why))));
+        }
+    };
+    // Zero is no lease: nothing that is claimed has this number.
+    let shown = node.board.show(Running::new(0, "restore", Vec::new()));
+    let begin = |j: &mut Job| {
+        (j.running, j.hindrance, j.crashes) = (Some(shown.running.clone()), None, j.crashes + 1);
+        j.has_folder = folder.is_some();
+    };
+    // A stop of the node before this line did not find the step on the board.
+    if !node.stopping() && queue.change_and_save(job.id, begin) {
+        run_and_record(node, &job, folder.as_ref(), &shown.running);
+    }
+    // Its end is told in the list: it is no reason for the next one to wait.
+    Ok(true)
+}
+
+/// The reason why a restore must not begin.
+fn obstacle(node: &Node, job: &Job) -> Option<String> {
+    if job.crashes >= CRASHES_MAX {
+        return Some(format!(
+            "the daemon crashed {CRASHES_MAX} times during this restore: read its log, then ask again"
+        ));
+    }
+    missing_disk(job).or_else(|| admit::check(node, &job.ask).err().map(|e| e.to_string()))
+}
+
+/// Names the destination's disk if it is gone. The files would fill the disk below its mount point.
+fn missing_disk(job: &Job) -> Option<String> {
+    let is_there = admit::disk_of(&job.ask.to).starts_with(&job.disk);
+    (!is_there).then(|| format!("the disk at {} is not mounted", job.disk.display()))
+}
+
+/// Names a target that the checkpoint needs and that may still come. A new restore waits only for the node's first look.
+fn missing_target(node: &Node, job: &Job) -> Option<String> {
+    let (state, away) = (node.cluster.view(), node.away());
+    let tasks = &state.checkpoints.get(&job.ask.checkpoint)?.tasks;
+    let (mut lacking, _) = state.needed_by(tasks.iter().flat_map(|t| &t.layers));
+    let stored = || state.copies.values().filter(|c| c.is_stored());
+    for copy in stored().filter(|c| node.reaches(c.target) || node.lender(c.target).is_some()) {
+        lacking.remove(&copy.sector);
+    }
+    let copy = stored().find(|c| lacking.contains(&c.sector) && (job.inherited || !away.contains_key(&c.target)))?;
+    Some(format!("target {} has not been reached yet", state.targets.get(&copy.target)?.name))
+}
+
+fn run_and_record(node: &Arc<Node>, job: &Job, folder: Option<&NewFolder>, running: &Running) {
+    let (checkpoint, begun) = (node.cluster.view().checkpoints.get(&job.ask.checkpoint).map(|c| c.seq), Instant::now());
+    info!(restore = %job.id, checkpoint, "restore begun");
+    let mut total = RestoreReport::default();
+    let done = restore(node, job, folder, running, &mut total);
+    folder.into_iter().for_each(|folder| folder.name_in(&mut total));
+    let met = total.files + total.dirs + total.others + total.kept + total.stayed + total.failed_count;
+    let (stage, why) = match &done {
+        Ok(()) if met == 0 && !job.ask.paths.is_empty() => {
+            (Stage::Failed, Some("the backup holds none of these paths".into()))
+        }
+        Ok(()) if total.failed_count == 0 => (Stage::Done, None),
+        // A node that stops also loses its links, so any failure may come from that.
+        _ if node.stopping() => (Stage::Waiting, None),
+        Ok(()) => (Stage::Incomplete, None),
+        Err(ZoneError::Interrupted | ZoneError::Restore(RestoreError::Interrupted)) => (Stage::Stopped, None),
+        Err(e) => (Stage::Failed, Some(chain(e))),
+    };
+    let (restore, files, bytes, failed) = (job.id, total.files, total.bytes, total.failed_count);
+    let ms = millis(begun.elapsed());
+    match &done {
+        Err(e) if stage == Stage::Failed => {
+            debug!(%restore, error = whole(e), "restore failed");
+            warn!(%restore, checkpoint, error = %Shown(e), files, bytes, ms, "restore failed");
+        }
+        _ => info!(%restore, checkpoint, ?stage, files, bytes, failed, ms, "restore ended"),
+    }
+    let again = if stage == Stage::Incomplete { failed_names(node, &job.ask, &total) } else { None };
+    node.restores.change_and_save(job.id, |j| {
+        (j.crashes, j.again) = (job.crashes, again.unwrap_or_default());
+        j.record(&total);
+        j.set_stage(stage, why);
+    });
+}
+
+/// The names of all that failed; `None` if the report does not tell each of them.
+fn failed_names(node: &Node, ask: &Ask, report: &RestoreReport) -> Option<Vec<Vec<u8>>> {
+    let (state, is_whole) = (node.cluster.view(), report.failed.len() as u64 == report.failed_count);
+    let is_short = report.failed.len() <= PATHS_MAX;
+    (is_whole && is_short).then(|| report.failed.iter().map(|(at, _)| ask.name_at(&state, node.id(), at)).collect())?
+}
+
+fn request<'a>(node: &Node, view: &View, ask: &'a Ask, wanted: Wanted<'a>) -> RestoreRequest<'a> {
+    RestoreRequest {
+        checkpoint: view.checkpoint,
+        to: (!ask.in_place).then(|| ask.to.clone()),
+        base: ask.new_folder_for.as_deref(),
+        within: &ask.paths,
+        wanted,
+        options: Options {
+            overwrite: ask.overwrite,
+            keep_replaced: ask.in_place,
+            delete: ask.delete,
+            as_stored: ask.as_stored,
+            owners_by_name: ask.owners_by_name,
+            other_disk: false,
+            verify: ask.verify,
+        },
+        threads: node.threads_now(),
+    }
+}
+
+fn restore(
+    node: &Arc<Node>,
+    job: &Job,
+    folder: Option<&NewFolder>,
+    running: &Running,
+    total: &mut RestoreReport,
+) -> Result<(), ZoneError> {
+    let view = job.ask.view(node, &running.stop)?;
+    let doubts = view.doubts.iter().take(FAILURES_MAX).map(|doubt| doubt.why.clone()).collect();
+    let taken = view.taken.iter().take(FAILURES_MAX).cloned().collect();
+    node.restores.change(job.id, |j| (j.ask.checkpoint, j.taken, j.doubts) = (view.checkpoint, taken, doubts));
+    let (zone, wanted) = (&view.zone, |name: &[u8], _| job.ask.wants(name));
+    let mut request = request(node, &view, &job.ask, &wanted);
+    request.to = folder.map(NewFolder::path).or(request.to);
+    running.say(format!("restoring to {}", job.ask.to.display()));
+    // If a catalog cannot be read, the restore brings back what comes before it, and then reports the same error.
+    let size = wanted_size(zone, &request, &running.stop).ok();
+    let (bytes, files) = (size.map_or(job.total_bytes, |s| s.bytes), size.map(|s| s.files));
+    running.total.store(bytes.saturating_sub(job.reached.1), Ordering::Relaxed);
+    node.restores.change(job.id, |j| (j.stage, j.total_bytes, j.total_files) = (Stage::Running, bytes, files));
+    let progress = Progress { stop: running.stop.clone(), ..Progress::default() };
+    let (end, ended) = crossbeam_channel::bounded::<()>(0);
+    std::thread::scope(|scope| {
+        let _end = end;
+        scope.spawn(|| meter(node, job, running, &progress, &ended));
+        restore_checkpoint(zone, &request, &progress, &mut |r| total.add(r))
+    })
+}
+
+/// Carries the figures of a run to its step and its record, until the run has ended.
+fn meter(node: &Node, job: &Job, running: &Running, progress: &Progress, ended: &Receiver<()>) {
+    let (mut saved, mut goes_on) = (Instant::now(), true);
+    while goes_on {
+        goes_on = ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout());
+        let (files, bytes) = (progress.entries.load(Ordering::Relaxed), progress.bytes.load(Ordering::Relaxed));
+        running.done.store(bytes, Ordering::Relaxed);
+        node.restores.change(job.id, |j| j.reached = (job.reached.0 + files, job.reached.1 + bytes));
+        if saved.elapsed() >= SAVE_EVERY {
+            node.restores.save(job.id);
+            saved = Instant::now();
+        }
+    }
+}
+
+/// Tells what a restore would do with each path, and changes nothing. Returns the folders in which an earlier restore
+/// that was cut has put files aside.
+pub fn foresee(
+    node: &Arc<Node>,
+    view: &View,
+    ask: &Ask,
+    stop: Arc<AtomicBool>,
+    each: &mut Foretold<'_>,
+) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
+    let (wanted, progress) = (|name: &[u8], _| ask.wants(name), Progress { stop, ..Progress::default() });
+    foresee_checkpoint(&view.zone, &request(node, view, ask, &wanted), &progress, each).map(|told| told.left_by_cut)
+}
+
+/// Those of a request's paths under which its checkpoint holds something. This reads catalogs.
+pub fn held_paths(node: &Arc<Node>, ask: &Ask) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
+    let held = Mutex::new(BTreeSet::new());
+    let note = |path: &[u8], _| {
+        lock(&held).extend(ask.paths.iter().filter(|p| is_within(path, p)));
+        false
+    };
+    let view = ask.view(node, &node.stop)?;
+    wanted_size(&view.zone, &request(node, &view, ask, &note), &node.stop)?;
+    Ok(lock(&held).iter().map(|path| path.to_vec()).collect())
+}

@@ -1,0 +1,234 @@
+//! The scheduler makes the leader's decisions, which need no lease: schedules, repairs, retention, leases and members.
+
+pub mod calendar;
+pub mod turns;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::decide::{self, Facts};
+use zoneward_consensus::model::{CheckpointKind, State};
+use zoneward_consensus::raft;
+use zoneward_consensus::time::SLACK_MS;
+use zoneward_consensus::turns::OFF_MS;
+use zoneward_sectors::ids::NodeId;
+
+use super::Role;
+use crate::backup::retention;
+use crate::clock::now_ms;
+use crate::node::Node;
+use crate::node::machine_load::MachineLoad;
+use crate::zone::Authority;
+use crate::zone::errors::{CommandError, ZoneError};
+
+pub(super) const ROLE: Role = Role {
+    name: "scheduler",
+    width: 1,
+    choose: |_, node, _| schedule_is_due(node).then(Vec::new),
+    run: |node, _| schedule(node),
+};
+
+/// Whether this node leads and finds something to decide.
+fn schedule_is_due(node: &Arc<Node>) -> bool {
+    !decide(node).is_empty()
+        || handover(node).is_some()
+        || retention_is_due(node)
+        || redate(node).is_some()
+        || turns::is_due(node)
+        || (calendar_waits(node) && node.memory.schedules_due(SCHEDULES_EVERY))
+        || (leads(node)
+            && node.memory.repairs(|r| r.is_due(SCHEDULES_EVERY))
+            && repair(node, &all_idle(&node.view())).is_some())
+}
+
+/// Nodes are asked so often how busy they are while a schedule waits for them.
+const SCHEDULES_EVERY: Duration = Duration::from_secs(5);
+
+/// On the leader: whether a schedule would begin if the nodes were idle. Asks nobody.
+fn calendar_waits(node: &Arc<Node>) -> bool {
+    if !leads(node) {
+        return false;
+    }
+    scheduled(node, &all_idle(&node.view())).is_some()
+}
+
+/// The first schedule that is due by the clocks that this node hears, for those of these devices that reach a target.
+fn scheduled(node: &Arc<Node>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::Due> {
+    let (state, now_ms) = (node.view(), node.cluster.time().now_ms);
+    let dated = node.memory.dated(&state, now_ms);
+    let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
+    calendar::due(dated.as_ref().unwrap_or(&state), now_ms, &able)
+}
+
+/// On the leader: begins the schedule that is due, if there is one. `false`: there is none, or it waits.
+fn begin_scheduled(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    if !calendar_waits(node) {
+        return Ok(false);
+    }
+    // First the others are asked: that tells how their clocks stand, too.
+    let heard = heard(node);
+    let Some(due) = scheduled(node, &heard) else { return Ok(false) };
+    let calendar::Due { name, after_ms, due_ms, sources } = due;
+    turns::begin(node, sources, |checkpoint, sources| Command::RunSchedule {
+        name,
+        after_ms,
+        due_ms,
+        checkpoint: Some(checkpoint),
+        sources,
+    })
+}
+
+pub(super) fn began(node: &Arc<Node>, command: Command) -> Result<bool, ZoneError> {
+    match node.propose(command) {
+        Ok(_) => Ok(true),
+        // Another leader was faster, or somebody began a checkpoint by hand.
+        Err(ZoneError::Command(CommandError::Refused { .. })) => Ok(false),
+        Err(e) => Err(e),
+    }
+}
+
+pub(super) fn leads(node: &Arc<Node>) -> bool {
+    node.cluster.metrics().role == raft::Role::Leader
+}
+
+/// The nodes as if all were there and had nothing to do.
+fn all_idle(state: &State) -> BTreeMap<NodeId, MachineLoad> {
+    state.nodes.keys().map(|id| (*id, MachineLoad::default())).collect()
+}
+
+/// How nodes that were heard of late do. Asks them: not from where the actors run.
+pub(super) fn heard(node: &Arc<Node>) -> BTreeMap<NodeId, MachineLoad> {
+    let now = now_ms();
+    let fresh = |at_ms: u64| now.saturating_sub(at_ms) < REPORT_FRESH_MS;
+    node.reports().into_iter().filter(|(_, r)| fresh(r.at_ms)).map(|(id, r)| (id, r.machine_load)).collect()
+}
+
+/// An older report says nothing about the present, ms.
+const REPORT_FRESH_MS: u64 = 10_000;
+
+/// Sources to store again, because a part of them has no copy left.
+fn repair(node: &Arc<Node>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::Repair> {
+    let state = node.view();
+    let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
+    node.memory.repairs(|r| calendar::repair(&state, &able, &r.tried))
+}
+
+/// On the leader: begins a checkpoint that stores anew what was lost. Each lost sector brings about one.
+fn begin_repair(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    if !leads(node) || repair(node, &all_idle(&node.view())).is_none() {
+        return Ok(false);
+    }
+    let Some(calendar::Repair { sources, gone }) = repair(node, &heard(node)) else { return Ok(false) };
+    let (checkpoint_kind, last_seq) = (CheckpointKind::Incremental, node.view().next_seq);
+    let begun = turns::begin(node, sources.clone(), |checkpoint, sources| Command::OpenCheckpoint {
+        checkpoint,
+        checkpoint_kind,
+        sources,
+        allow_empty: false,
+    })?;
+    if begun {
+        node.memory.repairs(|r| r.tried.extend(gone));
+        let state = node.view();
+        let own = state.checkpoints.values().filter(|c| c.seq > last_seq && c.node == node.id() && c.tags.is_empty());
+        for c in own.filter(|c| c.reads().any(|source| sources.contains(&source))) {
+            tell(node, Command::SetTags { checkpoint: c.id, tags: [retention::REPAIR.to_owned()].into() })?;
+        }
+    }
+    Ok(begun)
+}
+
+fn decide(node: &Arc<Node>) -> Vec<decide::Act> {
+    let m = node.cluster.metrics();
+    let leading = node.leading(|l| l.look(m.role == raft::Role::Leader));
+    let Some(leading) = leading else { return Vec::new() };
+    let facts = Facts {
+        me: node.id(),
+        leading,
+        silence: m.voters.iter().chain(&m.learners).map(|id| (*id, node.cluster.silence(*id))).collect(),
+        deposed: node.cluster.last_leader(),
+        voters: m.voters,
+        lag: m.lag,
+        settled: node.cluster.electorate().1,
+        habits: node.habits(),
+    };
+    let mut acts = decide::decide(&node.view(), &facts);
+    acts.retain(|act| !matches!(act, decide::Act::Move(_)) || node.may_move());
+    acts
+}
+
+/// Moves votes if fresh reports still ask for it: a node's last one may be from before its sleep.
+fn make_move(node: &Arc<Node>, step: decide::Move) -> Result<(), ZoneError> {
+    node.reports();
+    if !decide(node).contains(&decide::Act::Move(step.clone())) {
+        return Ok(());
+    }
+    node.moved();
+    tracing::info!("votes move, so that the majority lies with devices that stay on");
+    // Until the owner signs, the votes can only be followed by their mandates.
+    if let decide::Move::Votes { from, to } = &step
+        && !node.cluster.view().mandates().is_empty()
+    {
+        crate::calls::mandates::collect(node, &Vec::from_iter(from.iter().copied()), to)?;
+    }
+    Ok(node.cluster.make_move(step)?)
+}
+
+/// On the leader: what follows from the state alone.
+fn schedule(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    let mut did = false;
+    for act in decide(node) {
+        let done = match act {
+            decide::Act::Propose(command) => node.propose(command).map(|_| ()),
+            decide::Act::Promote(id) => node.cluster.promote(id).map_err(ZoneError::from),
+            decide::Act::Move(step) => make_move(node, step),
+        };
+        match done {
+            Ok(()) => did = true,
+            // The state moved on while this was decided.
+            Err(ZoneError::Command(CommandError::Refused { .. })) => {}
+            Err(e) => return Err(e),
+        }
+    }
+    for command in [handover(node), redate(node)].into_iter().flatten() {
+        did |= tell(node, command)?;
+    }
+    did |= retention_is_due(node) && retention::apply(&**node)?.forgotten > 0;
+    // Last: nodes are asked how busy they are, and one that is dead takes its time.
+    Ok(turns::step(node)? || begin_scheduled(node)? || begin_repair(node)? || did)
+}
+
+/// On the leader: whether checkpoints are to be forgotten now, without the owner's word.
+fn retention_is_due(node: &Arc<Node>) -> bool {
+    let state = node.view();
+    // Days that a wrong clock dated are no days to judge by.
+    let dated_right = || node.cluster.time().now_ms.saturating_add(SLACK_MS) >= state.last_time_ms;
+    leads(node)
+        && (state.is_parallel() || state.running().is_none())
+        && dated_right()
+        && !retention::unkept(&state).goes.is_empty()
+}
+
+/// On the leader: sets the zone's time back where it was ahead of all clocks, once every node can follow.
+fn redate(node: &Arc<Node>) -> Option<Command> {
+    let reading = Some(node.cluster.time()).filter(|r| r.back && leads(node))?;
+    let command = Command::Redate { to_ms: reading.now_ms };
+    node.cluster.all_speak(command.level()).then_some(command)
+}
+
+/// On the leader: the head with which voters that changed hand over to each other.
+fn handover(node: &Arc<Node>) -> Option<Command> {
+    let leads = node.cluster.metrics().role == raft::Role::Leader;
+    let (voters, settled) = node.cluster.electorate();
+    if leads && settled { crate::heads::system::handover(&node.view(), &voters) } else { None }
+}
+
+/// Says something that the zone may have moved past. Answers whether it counts.
+pub(super) fn tell(node: &Arc<Node>, command: Command) -> Result<bool, ZoneError> {
+    match node.propose(command) {
+        Ok(_) => Ok(true),
+        Err(ZoneError::Command(CommandError::Refused { .. })) => Ok(false),
+        Err(e) => Err(e),
+    }
+}

@@ -1,0 +1,47 @@
+//! Services: work that lasts as long as the node runs. The supervisor starts one again after a failure or a panic.
+//!
+//! The crates above hand in further ones, by [`Supervisor::keep`](crate::supervisor::Supervisor::keep).
+
+pub mod awake;
+pub mod chores;
+mod cleaner;
+pub mod garage;
+pub(crate) mod journaler;
+mod stop;
+mod threads;
+mod watcher;
+
+use std::sync::Arc;
+
+pub use self::stop::Stop;
+pub use self::threads::Threads;
+use crate::node::Node;
+use crate::zone::errors::ZoneError;
+
+pub trait Service: Send + Sync + 'static {
+    /// Its name in `status --json`.
+    fn name(&self) -> &'static str;
+
+    /// Works until `stop` is set. It may block, and it leaves no thread at work when it panics.
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError>;
+}
+
+pub(crate) fn of_every_node() -> impl Iterator<Item = Arc<dyn Service>> {
+    let all: [Arc<dyn Service>; 5] = [
+        Arc::new(chores::Chores::default()),
+        Arc::new(cleaner::Cleaner::default()),
+        Arc::new(awake::Recorder),
+        Arc::new(journaler::Journaler),
+        Arc::new(watcher::Watcher),
+    ];
+    all.into_iter()
+}
+
+/// Runs at the end of its scope, also after a panic.
+pub struct Finally<F: Fn()>(pub F);
+
+impl<F: Fn()> Drop for Finally<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}

@@ -1,0 +1,108 @@
+//! This node's record of when it ran. Its habit follows from it, and the votes follow the habits.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+use zoneward_consensus::habit::{Habit, Week};
+
+use crate::home::{HomeFile, files};
+use crate::node::Node;
+use crate::services::{Service, Stop};
+use crate::sync::lock;
+use crate::zone::credited_time::Look;
+use crate::zone::errors::ZoneError;
+
+/// The node looks at its clock so often a day: every ten minutes.
+const LOOKS_A_DAY: u32 = 144;
+/// An idle node writes its record so often a day, so that its disk can sleep.
+const IDLE_SAVES_A_DAY: u32 = 4;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Record {
+    week: Week,
+    last: Option<Look>,
+}
+
+/// The record of a running node.
+pub struct Awake {
+    file: HomeFile<Record>,
+    day_ms: u64,
+    record: Mutex<Record>,
+}
+
+impl Awake {
+    /// Continues the record of a home. Without one that can be read, the node counts as new.
+    pub fn open(home: &Path, day_ms: u64) -> Self {
+        let file = HomeFile::of(&files::AWAKE, home);
+        let record = file.load().unwrap_or_else(|_| {
+            warn!("{} cannot be read: this node learns anew whether it stays on", files::AWAKE.name());
+            None
+        });
+        Self { file, day_ms, record: Mutex::new(record.unwrap_or_default()) }
+    }
+
+    pub(crate) fn day(&self) -> Duration {
+        Duration::from_millis(self.day_ms)
+    }
+
+    /// The habit up to this moment, with a sleep that has just ended.
+    pub(crate) fn habit(&self, battery: bool) -> Habit {
+        crate::log::dropped("read the clocks", self.look());
+        lock(&self.record).week.habit(self.day_ms, battery)
+    }
+
+    fn look(&self) -> std::io::Result<()> {
+        let mut record = lock(&self.record);
+        let now = Look::now()?;
+        let passed = record.last.as_ref().map_or(0, |last| now.steadily_since(last));
+        record.week.pass(passed, self.day_ms);
+        record.last = Some(now);
+        Ok(())
+    }
+
+    /// Writes the record without a sync: its loss costs little, and the wait for a disk must not count as sleep.
+    fn save(&self) -> std::io::Result<()> {
+        self.look()?;
+        let record = lock(&self.record).clone();
+        Ok(self.file.store(&record)?)
+    }
+}
+
+/// Keeps the record. It is no chore, because a dead mount may hold those up for hours.
+pub(super) struct Recorder;
+
+impl Service for Recorder {
+    fn name(&self) -> &'static str {
+        "awake"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let mut failing = false;
+        let mut saved = None::<Instant>;
+        let mut revision = 0;
+        loop {
+            // The disk is awake if the state was written since the last look.
+            let now = node.cluster.view().revision;
+            let is_written = std::mem::replace(&mut revision, now) != now;
+            let is_due = saved.is_none_or(|at| at.elapsed() >= node.awake.day() / IDLE_SAVES_A_DAY);
+            let is_last = stop.is_set();
+            let done = if is_written || is_due || is_last || failing {
+                saved = Some(Instant::now());
+                node.awake.save()
+            } else {
+                node.awake.look()
+            };
+            if let (Err(e), false) = (&done, failing) {
+                warn!(error = %e, "{} cannot be written: after a restart, this time counts as an absence", files::AWAKE.name());
+            }
+            failing = done.is_err();
+            if is_last {
+                return Ok(());
+            }
+            stop.pause(node.awake.day() / LOOKS_A_DAY);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Chores: small jobs that a node repeats every few seconds. A chore that fails runs again in a later round.
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{keyfile, secrets};
+use crate::clock::now_ms;
+use crate::node::Node;
+use crate::services::{Service, Stop};
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
+
+/// The pause between two rounds.
+pub(crate) const PAUSE: Duration = Duration::from_secs(3);
+
+const SWEEP: &str = "delete old indexes of file names";
+/// The pause between two sweeps, ms. Each one lists all local catalogs.
+const SWEEP_MS: u64 = 5 * 60_000;
+
+const DISKS: &str = "ask the disks for their health";
+/// The pause between two looks for new disks, ms. Each disk is asked once a day.
+const DISKS_MS: u64 = 5 * 60_000;
+
+type Run = fn(&Arc<Node>) -> Result<(), ZoneError>;
+
+struct Chore {
+    name: &'static str,
+    is_due: fn(&Node) -> bool,
+    run: Run,
+}
+
+/// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
+const ROUND: [Chore; 16] = [
+    each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
+    each_round("check this node's membership", |node| node.look_for_removal()),
+    each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
+    each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
+    each_round("report the targets within reach", |node| node.report_reach()),
+    each_round("look for the targets of other nodes", |node| infallible(node, Node::look_for_lenders)),
+    each_round("hear the nodes without a target", |node| infallible(node, Node::hear_borrowers)),
+    each_round("close the sectors that other nodes left", |node| infallible(node, Node::close_left_sectors)),
+    each_round("find the places of targets", |node| infallible(node, Node::look_at_places)),
+    Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
+    each_round("keep the zone's secrets", |node| secrets::step(node)),
+    each_round("keep the owner's key file", keyfile::step),
+    Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
+    each_round("tidy the spool", |node| node.tidy_spool()),
+    Chore {
+        name: SWEEP,
+        is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()),
+        run: |node| infallible(node, sweep_indexes),
+    },
+    Chore {
+        name: DISKS,
+        is_due: |node| node.chores.is_due(DISKS, DISKS_MS, now_ms()),
+        run: |node| infallible(node, ask_disks),
+    },
+];
+
+const fn each_round(name: &'static str, run: Run) -> Chore {
+    Chore { name, is_due: |_| true, run }
+}
+
+fn infallible(node: &Node, run: fn(&Node)) -> Result<(), ZoneError> {
+    run(node);
+    Ok(())
+}
+
+fn lacks_list(node: &Node) -> bool {
+    let lacks = node.parts.as_ref().is_some_and(|parts| !parts.consent(&node.cluster.view()).has_list());
+    lacks && node.cluster.metrics().leader.is_some()
+}
+
+/// Gives a home of the first release its list. The state must be current: sources may have come while it was off.
+fn begin_list(node: &Arc<Node>) -> Result<(), ZoneError> {
+    let state = node.cluster.linearizable()?;
+    node.parts.iter().for_each(|parts| parts.consent(&state).begin());
+    Ok(())
+}
+
+/// Another device may have made a source write-only. Its names must go even if nobody runs a command here.
+fn sweep_indexes(node: &Node) {
+    if let Some(parts) = &node.parts {
+        crate::restore::history::sweep(&parts.home, &node.cluster.view());
+    }
+}
+
+fn ask_disks(node: &Node) {
+    node.disks.look(&node.cluster.view(), node.id(), node.parts.as_ref().map(|parts| parts.home.dir()));
+}
+
+/// The last run of one chore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChoreReport {
+    pub name: Cow<'static, str>,
+    /// When the last run ended, by this node's clock.
+    pub last_run_ms: u64,
+    /// The error of the last run; `None` if it succeeded.
+    pub last_error: Option<String>,
+    /// The error is not one that passes by itself, as that of an election does.
+    pub failing: bool,
+}
+
+/// The reports of all chores that have run, in the order of a round.
+#[derive(Debug, Default)]
+pub struct ChoreBoard(Mutex<Vec<ChoreReport>>);
+
+impl ChoreBoard {
+    pub fn report(&self) -> Vec<ChoreReport> {
+        lock(&self.0).clone()
+    }
+
+    /// True unless the chore ran within `pause_ms` of `at_ms`. A clock that was set far back does not hold it up.
+    fn is_due(&self, name: &str, pause_ms: u64, at_ms: u64) -> bool {
+        !lock(&self.0).iter().any(|r| r.name == name && r.last_run_ms.abs_diff(at_ms) < pause_ms)
+    }
+
+    fn record(&self, name: &'static str, last_run_ms: u64, error: Option<&ZoneError>) {
+        // A refusal means that the state has moved on. The next round sees the new state.
+        let failing = error.is_some_and(|e| !failure_log::passes(e) && !e.is_refusal());
+        let report = ChoreReport { name: name.into(), last_run_ms, last_error: error.map(failure_log::whole), failing };
+        let mut all = lock(&self.0);
+        match all.iter_mut().find(|r| r.name == name) {
+            Some(known) => *known = report,
+            None => all.push(report),
+        }
+    }
+}
+
+/// Runs the chores. They have their own thread, because a dead mount may block a call for minutes.
+#[derive(Default)]
+pub(super) struct Chores {
+    /// Chores that were begun. After a panic the round goes on with the next one.
+    begun: AtomicUsize,
+    has_tidied: AtomicBool,
+}
+
+impl Service for Chores {
+    fn name(&self) -> &'static str {
+        "chores"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        if !self.has_tidied.swap(true, Ordering::SeqCst) {
+            remove_leftovers(node);
+        }
+        while !stop.is_set() {
+            let at = self.begun.fetch_add(1, Ordering::SeqCst) % ROUND.len();
+            if let Some(chore) = ROUND.get(at).filter(|chore| (chore.is_due)(node)) {
+                let error = (chore.run)(node).err();
+                error.iter().for_each(|e| failure_log::failed(chore.name, e));
+                node.chores.record(chore.name, now_ms(), error.as_ref());
+            }
+            if at + 1 == ROUND.len() {
+                pause(node, stop);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Waits for the next round. A new target ends the wait, so that it is opened at once.
+fn pause(node: &Node, stop: &Stop) {
+    let known = node.cluster.view().targets.len();
+    let until = Instant::now() + PAUSE;
+    while stop.pause(Duration::from_millis(50)) && Instant::now() < until && node.cluster.view().targets.len() == known
+    {
+    }
+}
+
+/// Deletes the leftovers of an earlier start. A failure stops nothing: the next start tries again.
+fn remove_leftovers(node: &Node) {
+    if let Err(e) = node.clean_spool() {
+        failure_log::failed("clean the spool", &e);
+    }
+    let Some(parts) = &node.parts else { return };
+    let view = node.cluster.view();
+    if let Err(e) = crate::sources::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
+        failure_log::failed("write the list of allowed commands", &ZoneError::from(e));
+    }
+    // Side backups have catalogs and pieces that the zone's state does not know yet.
+    if !crate::zone::side_state::exists(&parts.home) {
+        parts.home.forget_catalogs(|l| view.layers.contains_key(l));
+        crate::copies::keyless::forget_pieces(&parts.home, &view);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zone::errors::CommandError;
+
+    #[test]
+    fn a_chore_is_failing_only_while_its_last_error_is_a_lasting_one() {
+        let board = ChoreBoard::default();
+        let refused = CommandError::Refused { code: zoneward_consensus::RefusalCode::State, text: "late".into() };
+        let runs = [
+            (1, Some(ZoneError::Sector("the disk is full".into())), true),
+            (2, None, false),
+            (3, Some(CommandError::NoLeader.into()), false),
+            (4, Some(refused.into()), false),
+        ];
+        for (last_run_ms, error, failing) in runs {
+            board.record("tidy", last_run_ms, error.as_ref());
+            let last_error = error.map(|e| e.to_string());
+            assert_eq!(board.report(), [ChoreReport { name: "tidy".into(), last_run_ms, last_error, failing }]);
+        }
+    }
+
+    #[test]
+    fn an_occasional_chore_is_due_at_first_after_its_pause_and_after_a_clock_jump() {
+        let board = ChoreBoard::default();
+        board.record("tidy", 1000, None);
+        assert!(board.is_due(SWEEP, 100, 1000));
+        board.record(SWEEP, 1000, None);
+        assert_eq!([1000, 1099, 1100, 5].map(|at_ms| board.is_due(SWEEP, 100, at_ms)), [false, false, true, true]);
+    }
+
+    #[test]
+    fn each_chore_has_one_report_in_the_order_of_a_round() {
+        let (board, names) = (ChoreBoard::default(), ROUND.map(|chore| chore.name));
+        for name in names.into_iter().chain(names.into_iter().rev()) {
+            board.record(name, 1, None);
+        }
+        assert_eq!(board.report().into_iter().map(|r| r.name).collect::<Vec<_>>(), names);
+    }
+}

@@ -1,0 +1,50 @@
+//! The cleaner undoes what killed backups have left in live services, and what removed sources no longer need.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use super::{Service, Stop};
+use crate::log::dropped;
+use crate::node::Node;
+use crate::sources::{Cleaning, Depth, Here, clean_up};
+use crate::supervisor::TICK;
+use crate::zone::errors::ZoneError;
+
+/// The pause between two calls of a server that is away.
+const SERVERS_EVERY: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Cleaner {
+    has_begun: AtomicBool,
+}
+
+impl Service for Cleaner {
+    fn name(&self) -> &'static str {
+        "cleaner"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let clean = |depth| {
+            let Some(parts) = &node.parts else { return Vec::new() };
+            clean_up(Cleaning::of(Here { home: parts.home.dir(), state: &node.cluster.view(), node: node.id() }, depth))
+        };
+        // The next backup reports a snapshot that stays, and the server of a removed source may be gone for good.
+        let try_to_clean = |depth| clean(depth).into_iter().for_each(|e| dropped::<(), _>("clean up", Err(e)));
+        if !self.has_begun.swap(true, Ordering::SeqCst) {
+            try_to_clean(if node.makes_side_backup() { Depth::Servers } else { Depth::Whole });
+        }
+        let mut asked = Instant::now();
+        loop {
+            // A service that stays stopped is a trouble.
+            clean(Depth::Stopped).into_iter().try_for_each(Err)?;
+            if asked.elapsed() >= SERVERS_EVERY {
+                try_to_clean(Depth::Servers);
+                asked = Instant::now();
+            }
+            if !stop.pause(TICK) {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The service that runs the zone's own store (decision 0192).
+//!
+//! | module | job |
+//! | --- | --- |
+//! | [`engine`] | all that is known of Garage: its program, its files and its admin API |
+//! | `keeper` | runs the engine while this device has its disks, and watches it |
+//! | `relay` | serves S3, and holds back the answer to a write until the write is durable |
+//! | `round` | checks this device's copy, and has the engine mend it |
+//! | `upkeep` | brings the layout, the buckets and their keys in line with the state |
+//! | `pace` | says how often the engine is asked |
+//! | `count` | works out from all reports how many copies there are |
+
+mod count;
+pub mod engine;
+mod keeper;
+mod pace;
+mod relay;
+mod round;
+mod upkeep;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::own_store::Roles;
+use zoneward_sectors::ids::Digest;
+
+pub use self::count::Count;
+pub use self::keeper::{Addresses, Garage};
+use crate::services::garage::engine::admin::Admin;
+use crate::services::garage::engine::folder::{Folder, Settings};
+use crate::services::garage::engine::program::Unfit;
+use crate::sync::lock;
+
+/// An engine that has not answered for so long counts for nothing, and is started again.
+const SILENCE: Duration = Duration::from_secs(60);
+
+/// How a device's part of the store does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EngineReport {
+    /// `None` while the engine does not run.
+    pub cluster: Option<ClusterView>,
+    /// Why it does not.
+    pub fault: Option<Fault>,
+    /// Free bytes of each disk that is there.
+    pub free: BTreeMap<String, u64>,
+    /// The last round that found this copy whole.
+    pub check: Option<Check>,
+    /// Blocks that the present round is waiting for.
+    pub missing_blocks: u64,
+    /// Some of the objects whose blocks the engine cannot fetch, as `BUCKET/KEY`.
+    pub unfetched: BTreeSet<String>,
+    /// Why the last round failed, and the last upkeep.
+    pub round_failure: Option<String>,
+    pub upkeep_failure: Option<String>,
+    pub buckets: BTreeMap<String, Usage>,
+    /// The buckets and keys of this turn work.
+    pub ready_turn: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fault {
+    Program(Unfit),
+    /// Folders without their mark.
+    DisksMissing(Vec<String>),
+    Other(String),
+}
+
+/// All engines, as one of them sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterView {
+    /// The number of the layout; 0 if there is none.
+    pub layout: u64,
+    pub roles: Roles,
+    /// An older layout is still in use.
+    pub is_draining: bool,
+    /// The engines that this one reaches, itself included.
+    pub up: BTreeSet<Digest>,
+    /// Engines that only older layouts have, and that are down.
+    pub dead: usize,
+    pub takes_all_writes: bool,
+    pub takes_some_writes: bool,
+}
+
+/// A device had its copy of every object that was stored before `begun_ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Check {
+    pub turn: u64,
+    pub layout: u64,
+    pub begun_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub objects: u64,
+    pub bytes: u64,
+    /// It takes nothing more, because the store is full.
+    pub is_closed: bool,
+}
+
+/// One run of this device's engine.
+struct Run {
+    id: Digest,
+    settings: Settings,
+    folder: Folder,
+    admin: Admin,
+    has_ended: AtomicBool,
+    /// How often something was written to a disk that is nearly full.
+    fillings: AtomicU64,
+    /// How many of those times came before the last reading of every block.
+    fillings_read: AtomicU64,
+}
+
+impl Run {
+    fn may_have_cut_blocks(&self) -> bool {
+        self.fillings.load(Ordering::SeqCst) != self.fillings_read.load(Ordering::SeqCst)
+    }
+}
+
+/// The news of this device's engine. Only memory has them, so no copy counts after a restart.
+#[derive(Default)]
+pub(crate) struct Board(Mutex<Option<Posted>>);
+
+struct Posted {
+    report: EngineReport,
+    run: Option<Arc<Run>>,
+    /// When the keeper last looked. It may hang on a dying disk.
+    looked: Instant,
+}
+
+impl Board {
+    /// `None` on a device without a disk.
+    pub fn report(&self) -> Option<EngineReport> {
+        let fault = || Some(Fault::Other("its disk or its engine does not answer".into()));
+        lock(&self.0).as_ref().map(|posted| match posted.looked.elapsed() > SILENCE && posted.run.is_some() {
+            true => EngineReport { fault: fault(), ..EngineReport::default() },
+            false => posted.report.clone(),
+        })
+    }
+
+    fn begin(&self, report: EngineReport, run: Option<Arc<Run>>) {
+        *lock(&self.0) = Some(Posted { report, run, looked: Instant::now() });
+    }
+
+    fn end(&self) {
+        *lock(&self.0) = None;
+    }
+
+    fn run(&self) -> Option<Arc<Run>> {
+        lock(&self.0).as_ref()?.run.clone()
+    }
+
+    fn cluster(&self) -> Option<ClusterView> {
+        lock(&self.0).as_ref()?.report.cluster.clone()
+    }
+
+    fn note(&self, change: impl FnOnce(&mut EngineReport)) {
+        if let Some(posted) = lock(&self.0).as_mut() {
+            change(&mut posted.report);
+        }
+    }
+
+    fn note_look(&self, change: impl FnOnce(&mut EngineReport)) {
+        self.note(change);
+        lock(&self.0).iter_mut().for_each(|posted| posted.looked = Instant::now());
+    }
+}

@@ -1,0 +1,45 @@
+//! Garage, the engine of the zone's own store: its program, its files and its admin API (decision 0192).
+//!
+//! All that Zoneward assumes about Garage is in this module. `docs/dev/decisions/store.md` lists each assumption with
+//! its source. The daemon's part is [`crate::services::garage`].
+
+pub(crate) mod admin;
+pub(crate) mod blocks;
+pub mod buckets;
+pub mod disks;
+pub mod folder;
+pub mod program;
+
+use std::path::{Path, PathBuf};
+
+use crate::zone::errors::{WorkloadError, ZoneError};
+
+/// Why a step on the store failed. No text has the name of an object.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error("{}: {source}", .path.display())]
+    Io { path: PathBuf, source: std::io::Error },
+    #[error("Garage refuses {call}: {why}")]
+    Refused { call: &'static str, status: u16, why: String },
+    #[error("Garage gives no answer to {call}: {why}")]
+    Silent { call: &'static str, why: String },
+    #[error("Garage's list of blocks cannot be read: {0}")]
+    Records(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Program(#[from] WorkloadError),
+    #[error(transparent)]
+    Zone(#[from] ZoneError),
+    /// The engine was stopped, or the store has changed, so the work begins again.
+    #[error("interrupted")]
+    Outdated,
+}
+
+pub(crate) fn io_at(path: &Path) -> impl Fn(std::io::Error) -> StoreError {
+    move |source| StoreError::Io { path: path.to_owned(), source }
+}
+
+impl StoreError {
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, .. })
+    }
+}

@@ -1,0 +1,302 @@
+//! Runs this device's engine while all its disks are there, and starts it again when its settings change.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tracing::{info, warn};
+use zeroize::Zeroizing;
+use zoneward_consensus::model::State;
+use zoneward_consensus::own_store::Disk;
+use zoneward_sectors::crypto::hkdf32;
+use zoneward_sectors::ids::{Digest, hex};
+
+use super::pace::{Pace, TICK};
+use super::relay::Relay;
+use super::{ClusterView, EngineReport, Fault, Run, SILENCE, round, upkeep};
+use crate::clock::steady_ms;
+use crate::log::{again, chain};
+use crate::node::Node;
+use crate::services::garage::engine::admin::Admin;
+use crate::services::garage::engine::folder::{ADMIN_SOCKET, Folder, Settings};
+use crate::services::garage::engine::program::Program;
+use crate::services::garage::engine::{StoreError, disks};
+use crate::services::{Finally, Service, Stop};
+use crate::sources::tool::{Patience, Tool};
+use crate::zone::errors::{WorkloadError, ZoneError};
+
+/// The longest pause between two whole looks, and between two calls to an engine that is away.
+const AT_REST: Duration = Duration::from_secs(30);
+/// The pauses after a failed start: doubled up to the second.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// After a power cut, SQLite first reads its log.
+const START_S: u64 = 600;
+
+/// Where this device serves the store.
+#[derive(Clone, Copy, Debug)]
+pub struct Addresses {
+    /// For the other engines.
+    pub listen: SocketAddr,
+    /// For S3.
+    pub api: SocketAddr,
+}
+
+/// The service that runs Garage.
+pub struct Garage(pub Addresses);
+
+impl Service for Garage {
+    fn name(&self) -> &'static str {
+        "garage"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let _off = Finally(|| node.store.end());
+        Post { node, addresses: self.0, stop }.keep();
+        Ok(())
+    }
+}
+
+/// The settings that the state asks of this device's engine. `None` if it has no disk, or lacks the zone's newest secret.
+pub(super) fn settings_of(node: &Node, state: &State, listen: SocketAddr) -> Option<Settings> {
+    let (store, engine, zone) = (state.own_store()?, state.engine_on(node.id())?, state.zone.as_ref()?);
+    // A device that is removed never gets the next secret, and so its engine is shut out too.
+    let secrets = node.parts.as_ref()?.keys.secrets();
+    let secret = hkdf32(&secrets.get(zone.secret_epoch)?.secret.0, &zone.id.0, &[b"zoneward/3 store"]);
+    // Garage needs a disk that it may write to. A layout without the engine brings it nothing.
+    let disk = |disk: &Disk| Disk { is_leaving: disk.is_leaving && engine.stays(), reserve: 0, ..disk.clone() };
+    let disks = engine.disks.iter().map(disk).collect();
+    Some(Settings { copies: store.copies, disks, listen, secret: Zeroizing::new(hex(&secret.0)) })
+}
+
+struct Post<'a> {
+    node: &'a Arc<Node>,
+    addresses: Addresses,
+    stop: &'a Stop,
+}
+
+impl From<StoreError> for Fault {
+    fn from(e: StoreError) -> Self {
+        Self::Other(chain(&e))
+    }
+}
+
+impl Post<'_> {
+    fn goes_on(&self) -> bool {
+        !self.stop.is_set()
+    }
+
+    fn settings(&self) -> Option<Settings> {
+        settings_of(self.node, &self.node.cluster.view(), self.addresses.listen)
+    }
+
+    fn keep(&self) {
+        let (board, mut relay, mut pause) = (&self.node.store, None, RETRY.0);
+        while self.goes_on() {
+            let Some(settings) = self.settings() else {
+                if self.node.cluster.view().engine_on(self.node.id()).is_none() {
+                    relay = None;
+                }
+                board.end();
+                self.stop.pause(TICK);
+                continue;
+            };
+            let begun = Instant::now();
+            let Err(fault) = self.serve(&settings, &mut relay) else { continue };
+            // Garage crashes on a port that is taken, and does not name it.
+            let fault = match (fault, std::net::TcpListener::bind(settings.listen).err()) {
+                (Fault::Other(_), Some(e)) => {
+                    Fault::Other(format!("--store-listen {} cannot be used: {e}", settings.listen))
+                }
+                (fault, _) => fault,
+            };
+            if again("store", format!("{fault:?}")).is_some() {
+                warn!(error = ?fault, "the store's engine does not run");
+            }
+            // A disk that is mounted again is noticed at once.
+            let is_cheap = matches!(fault, Fault::DisksMissing(_));
+            pause = if is_cheap || begun.elapsed() > RETRY.1 { RETRY.0 } else { RETRY.1.min(pause * 2) };
+            board.begin(EngineReport { fault: Some(fault), free: free_of(&settings), ..Default::default() }, None);
+            let failed = Instant::now();
+            while self.goes_on() && failed.elapsed() < pause && self.settings().as_ref() == Some(&settings) {
+                self.stop.pause(TICK);
+            }
+        }
+    }
+
+    /// Runs the engine until it fails, or until it is to stop or to get other settings.
+    fn serve(&self, settings: &Settings, relay: &mut Option<Relay>) -> Result<(), Fault> {
+        require_disks(settings)?;
+        let (program, home) = (Program::find().map_err(Fault::Program)?, self.node.cluster.home());
+        let relay = match relay {
+            Some(relay) => relay,
+            None => relay.insert(Relay::start(self.node, self.addresses.api)?),
+        };
+        let (folder, patience) =
+            (Folder::of(home)?, Patience { stop: self.stop.flag.clone(), ..Patience::unstoppable(START_S) });
+        let id = folder.id()?;
+        relay.note_address(home)?;
+        let (engine, token) = folder.start(&program, settings, &patience)?;
+        let admin = Admin::new(folder.socket(ADMIN_SOCKET), token, relay.runtime())?;
+        let mut engine = engine.until(|| admin.health().is_ok()).map_err(StoreError::from)?;
+        folder.sync_names()?;
+        if admin.layout()?.0 == 0 && folder.has_kept_layout() {
+            drop(engine);
+            return Ok(folder.put_layout_back()?);
+        }
+        info!(engine = %format!("{:.16}", id.to_string()), "the store's engine runs");
+        let run = Arc::new(Run {
+            id,
+            settings: settings.clone(),
+            fillings: u64::from(!folder.has_whole_blocks()).into(),
+            fillings_read: 0.into(),
+            folder,
+            admin,
+            has_ended: false.into(),
+        });
+        self.node.store.begin(EngineReport::default(), Some(run.clone()));
+        let addresses = Addresses { api: relay.address, ..self.addresses };
+        let jobs: [&(dyn Fn() + Sync); 3] =
+            [&|| round::keep_checking(self.node, &run), &|| upkeep::keep_up(self.node, &run, addresses), &|| {
+                self.keep_connected(&run)
+            }];
+        let watched = std::thread::scope(|scope| {
+            // A panic of one thread ends the others.
+            let together = || Finally(|| run.has_ended.store(true, Ordering::SeqCst));
+            let _all = together();
+            for job in jobs {
+                let all = together();
+                scope.spawn(move || {
+                    let _all = all;
+                    job();
+                });
+            }
+            let watched = self.watch(&run, &mut engine);
+            run.has_ended.store(true, Ordering::SeqCst);
+            self.node.store.begin(EngineReport::default(), None);
+            // This ends the calls that the other threads wait for.
+            drop(engine);
+            watched
+        });
+        self.node.store.begin(EngineReport::default(), None);
+        watched
+    }
+
+    fn watch(&self, run: &Run, engine: &mut Tool) -> Result<(), Fault> {
+        let (mut layout_file, mut last_layout, mut answered_ms) = (Vec::new(), 0, steady_ms());
+        let (mut pace, mut last_look, mut free) = (Pace::new(AT_REST), None, BTreeMap::new());
+        while self.goes_on() && !run.has_ended.load(Ordering::SeqCst) && self.settings().as_ref() == Some(&run.settings)
+        {
+            require_disks(&run.settings)?;
+            free = self.look_at_room(run, &free)?;
+            if !engine.runs().map_err(StoreError::from)? {
+                return Err(Fault::Other("the engine has ended".into()));
+            }
+            // Its errors may name objects, and would hide the cause of a later end.
+            engine.take_errors().map_err(|e| StoreError::from(WorkloadError::from(e)))?;
+            let is_late = u128::from(steady_ms().saturating_sub(answered_ms)) > SILENCE.as_millis();
+            let seen = run.admin.pulse().and_then(|pulse| {
+                let signs = (pulse, layout_file.clone(), self.node.cluster.view().own_store().cloned());
+                let is_due = pace.is_due(signs, Instant::now());
+                last_look.take().filter(|_| !is_due).map_or_else(|| look(&run.admin), Ok)
+            });
+            match seen {
+                Ok(cluster) => {
+                    last_look = Some(cluster.clone());
+                    let is_kept = cluster.layout == 0 || run.folder.keep_layout(&mut layout_file)?;
+                    // Nothing builds on a layout that a power cut could take back.
+                    let is_new = self.node.store.cluster().is_some_and(|known| known.layout != cluster.layout);
+                    if is_new && !(is_kept && std::mem::replace(&mut last_layout, cluster.layout) == cluster.layout) {
+                        self.stop.pause(TICK / 4);
+                        continue;
+                    }
+                    self.node.store.note_look(|report| {
+                        if is_late
+                            || report.cluster.as_ref().is_some_and(|before| has_missed_writes(run, before, &cluster))
+                        {
+                            report.check = None;
+                        }
+                        (report.cluster, report.free) = (Some(cluster), free.clone());
+                    });
+                    answered_ms = steady_ms();
+                }
+                Err(e) if is_late => return Err(e.into()),
+                Err(_) => {}
+            }
+            self.stop.pause(TICK);
+        }
+        Ok(())
+    }
+
+    /// Returns the free bytes of each disk. A copy no longer counts if a disk that is nearly full has taken more.
+    fn look_at_room(&self, run: &Run, before: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, StoreError> {
+        let free = free_of(&run.settings);
+        let nearly_full = || free.iter().filter(|(_, now)| **now < disks::NEARLY_FULL);
+        if nearly_full().any(|(path, now)| before.get(path).is_none_or(|before| before > now)) {
+            run.fillings.fetch_add(1, Ordering::SeqCst);
+            self.node.store.note(|report| report.check = None);
+        }
+        run.folder.note_whole_blocks(nearly_full().next().is_none() && !run.may_have_cut_blocks())?;
+        Ok(free)
+    }
+
+    /// Calls the engines that this one does not reach. Their devices may have new addresses.
+    fn keep_connected(&self, run: &Run) {
+        let mut pace = Pace::new(AT_REST);
+        while !run.has_ended.load(Ordering::SeqCst) {
+            let away = self.node.store.cluster().map(|cluster| self.addresses_of(|id| !cluster.up.contains(id)));
+            if let Some(away) = away.filter(|away| pace.is_due(away.clone(), Instant::now()) && !away.is_empty()) {
+                // The next look shows who has answered.
+                let _ = run.admin.connect(&away);
+            }
+            std::thread::sleep(TICK);
+        }
+    }
+
+    fn addresses_of(&self, is_wanted: impl Fn(&Digest) -> bool) -> Vec<(Digest, SocketAddr)> {
+        let (state, members) = (self.node.cluster.view(), self.node.cluster.members());
+        let engines = state.own_store().into_iter().flat_map(|store| &store.engines);
+        let wanted = engines.filter_map(|(node, e)| Some((node, e.contact.as_ref().filter(|c| is_wanted(&c.id))?)));
+        let address = |node, listen: SocketAddr| {
+            if !listen.ip().is_unspecified() {
+                return Some(listen);
+            }
+            let fits = |ip: &IpAddr| listen.is_ipv6() || ip.is_ipv4();
+            let ip = members.get(node)?.address.to_socket_addrs().ok()?.map(|a| a.ip().to_canonical()).find(fits)?;
+            Some((ip, listen.port()).into())
+        };
+        wanted.filter_map(|(node, contact)| Some((contact.id, address(node, contact.listen)?))).collect()
+    }
+}
+
+fn require_disks(settings: &Settings) -> Result<(), Fault> {
+    let missing: Vec<String> = settings.disks.iter().filter(|d| !disks::is_there(d)).map(|d| d.path.clone()).collect();
+    if missing.is_empty() { Ok(()) } else { Err(Fault::DisksMissing(missing)) }
+}
+
+fn free_of(settings: &Settings) -> BTreeMap<String, u64> {
+    let there = settings.disks.iter().filter(|disk| disks::is_there(disk));
+    there.filter_map(|disk| Some((disk.path.clone(), disks::free_bytes(Path::new(&disk.path))?))).collect()
+}
+
+fn look(admin: &Admin) -> Result<ClusterView, StoreError> {
+    let ((layout, roles), is_draining, peers) = (admin.layout()?, admin.is_draining()?, admin.peers()?);
+    let health = admin.health()?;
+    Ok(ClusterView {
+        layout,
+        roles,
+        is_draining,
+        up: peers.iter().filter(|peer| peer.is_up).map(|peer| peer.id).collect(),
+        dead: peers.iter().filter(|peer| peer.draining && !peer.is_up).count(),
+        takes_all_writes: health.partitions > 0 && health.partitions_quorum == health.partitions,
+        takes_some_writes: health.partitions_quorum > 0,
+    })
+}
+
+/// Whether an engine is back with others that were enough to take writes without it.
+fn has_missed_writes(run: &Run, before: &ClusterView, now: &ClusterView) -> bool {
+    let away = before.roles.keys().filter(|id| !before.up.contains(id)).count();
+    run.settings.copies > 2 && away > 1 && !now.up.is_subset(&before.up)
+}

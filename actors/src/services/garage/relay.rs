@@ -1,0 +1,255 @@
+//! Serves S3 by passing each connection on to the engine.
+//!
+//! Garage answers a write before the record of the object is on any disk, so a power cut of the house would lose the
+//! last objects. The relay holds such an answer back until the devices have synced their records.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+
+use super::Fault;
+use super::pace::TICK;
+use crate::calls::handler::alive;
+use crate::home::{HomeFile, files};
+use crate::log::chain;
+use crate::node::Node;
+use crate::services::garage::engine::folder::{S3_SOCKET, sync_records};
+
+const CONNECTIONS_MAX: usize = 256;
+const PIECE_LEN: usize = 128 << 10;
+/// A new connection waits so long for an engine that is starting again.
+const RESTART: Duration = Duration::from_secs(20);
+/// The time that a device has for a sync.
+const SYNC: Duration = Duration::from_secs(30);
+/// Once enough devices have synced, the others get this much more.
+const STRAGGLERS: Duration = Duration::from_millis(250);
+const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+
+pub(super) struct Relay {
+    pub address: SocketAddr,
+    runtime: Runtime,
+}
+
+impl Relay {
+    pub fn start(node: &Arc<Node>, address: SocketAddr) -> Result<Self, Fault> {
+        let start = || {
+            let mut threads = tokio::runtime::Builder::new_multi_thread();
+            let runtime = threads.worker_threads(2).thread_name("store").enable_all().build()?;
+            let listener = runtime.block_on(TcpListener::bind(address))?;
+            let address = listener.local_addr()?;
+            node.cluster.services().serve(kind::STORE_SYNC, Arc::new(SyncHandler(Arc::downgrade(node))));
+            runtime.spawn(accept(node.clone(), listener));
+            Ok(Self { address, runtime })
+        };
+        start().map_err(|e: io::Error| Fault::Other(format!("--store-api {address} cannot be used: {e}")))
+    }
+
+    pub fn runtime(&self) -> Handle {
+        self.runtime.handle().clone()
+    }
+
+    /// Tells the backups and restores of this device where the store is.
+    pub fn note_address(&self, home: &Path) -> Result<(), Fault> {
+        HomeFile::of(&files::STORE_API, home).store(&self.address).map_err(|e| Fault::Other(chain(&e)))
+    }
+}
+
+async fn accept(node: Arc<Node>, listener: TcpListener) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(place) = places.clone().acquire_owned().await {
+        let Ok((client, _)) = listener.accept().await else {
+            // The process has too many open files.
+            sleep(TICK).await;
+            continue;
+        };
+        let node = node.clone();
+        tokio::spawn(async move {
+            if let Err(e) = serve(&node, client).await {
+                debug!(error = %e, "a connection to the store has failed");
+            }
+            drop(place);
+        });
+    }
+}
+
+async fn serve(node: &Arc<Node>, client: TcpStream) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    // A client that has vanished must not keep its place.
+    socket2::SockRef::from(&client).set_keepalive(true)?;
+    let is_failing = || node.store.report().is_some_and(|report| report.fault.is_some());
+    // An engine that is new would refuse the right key until it has heard of it, and no client tries that again.
+    let is_ready = || {
+        let (report, run) = (node.store.report()?, node.store.run()?);
+        let cluster = report.cluster?;
+        Some(!report.buckets.is_empty() || (cluster.roles.contains_key(&run.id) && !cluster.is_draining))
+    };
+    let started = async {
+        while is_ready() != Some(true) && !is_failing() {
+            sleep(TICK / 10).await;
+        }
+        node.store.run()
+    };
+    let run = timeout(RESTART, started).await?.ok_or(io::ErrorKind::NotConnected)?;
+    let engine = UnixStream::connect(run.folder.socket(S3_SOCKET)).await?;
+    pass(client, engine, || sync_all(node)).await
+}
+
+/// Whether a piece from a client is a whole request that changes nothing.
+fn only_reads(piece: &[u8]) -> bool {
+    let end = piece.windows(4).position(|four| four == b"\r\n\r\n");
+    (piece.starts_with(b"GET ") || piece.starts_with(b"HEAD ")) && end.is_some_and(|at| at + 4 == piece.len())
+}
+
+/// Copies both ways. No answer that may confirm a write passes before `sync` has succeeded.
+///
+/// The content of an object may look like a request. So once a connection has carried anything but reads, each answer on
+/// it begins with a sync.
+async fn pass<F: Future<Output = io::Result<()>>>(
+    client: impl AsyncRead + AsyncWrite,
+    engine: impl AsyncRead + AsyncWrite,
+    sync: impl Fn() -> F,
+) -> io::Result<()> {
+    let ((mut from_client, mut to_client), (mut from_engine, mut to_engine)) =
+        (tokio::io::split(client), tokio::io::split(engine));
+    let (is_owed, is_writing) = (AtomicBool::new(false), AtomicBool::new(false));
+    let requests = async {
+        let (mut piece, mut has_written) = (vec![0; PIECE_LEN], false);
+        while let Ok(len @ 1..) = from_client.read(&mut piece).await {
+            is_writing.store(!only_reads(&piece[..len]), SeqCst);
+            has_written |= is_writing.load(SeqCst);
+            is_owed.store(has_written, SeqCst);
+            if to_engine.write_all(&piece[..len]).await.is_err() {
+                // The engine may have answered before it closed the connection.
+                break;
+            }
+        }
+        let _ = to_engine.shutdown().await;
+        std::future::pending().await
+    };
+    let answers = async {
+        let mut piece = vec![0; PIECE_LEN];
+        while let len @ 1.. = from_engine.read(&mut piece).await? {
+            // The answer to a long write may come in pieces, of which the last confirms it.
+            if &piece[..len] != CONTINUE && (is_owed.swap(false, SeqCst) || is_writing.load(SeqCst)) {
+                sync().await?;
+            }
+            to_client.write_all(&piece[..len]).await?;
+        }
+        to_client.shutdown().await
+    };
+    tokio::select! { ended = requests => ended, ended = answers => ended }
+}
+
+/// Syncs the records of all engines that are up. It fails unless one of them is in each quorum that may have written.
+async fn sync_all(node: &Arc<Node>) -> io::Result<()> {
+    let (state, cluster) = (node.cluster.view(), node.store.cluster().unwrap_or_default());
+    let store = state.own_store().ok_or(io::ErrorKind::NotConnected)?;
+    let (mut syncs, mut up) = (JoinSet::new(), 0);
+    for (&id, engine) in &store.engines {
+        // One that has just come back may have taken the write, so it is asked too.
+        let is_up = id == node.id() || engine.id().is_some_and(|id| cluster.up.contains(&id));
+        let (own, endpoint) = (node.clone(), node.cluster.endpoint().clone());
+        let sync = async move {
+            let is_done = match id == own.id() {
+                true => sync_here(own).await.is_ok(),
+                false => endpoint.call(id, kind::STORE_SYNC, &[], SYNC).await.is_ok(),
+            };
+            (is_up, is_done)
+        };
+        up += usize::from(is_up);
+        syncs.spawn_on(sync, node.cluster.runtime());
+    }
+    let mut needed = up.min((store.engines.len() + 1).saturating_sub(store.write_quorum().into())).max(1);
+    while needed > 0 && up > 0 {
+        let (is_up, is_done) = syncs.join_next().await.ok_or(io::ErrorKind::NotConnected)??;
+        (up, needed) = (up - usize::from(is_up), needed - usize::from(is_done));
+    }
+    if needed > 0 {
+        return Err(io::Error::other("too few devices have synced"));
+    }
+    // An object that one device alone has would be missed for a moment after the power is back.
+    let stragglers = async {
+        while up > 0 {
+            up -= usize::from(syncs.join_next().await.is_none_or(|done| done.is_ok_and(|(is_up, _)| is_up)));
+        }
+    };
+    let _ = timeout(STRAGGLERS, stragglers).await;
+    Ok(())
+}
+
+async fn sync_here(node: Arc<Node>) -> io::Result<()> {
+    tokio::task::spawn_blocking(move || sync_records(node.cluster.home())).await?
+}
+
+struct SyncHandler(Weak<Node>);
+
+impl Handler for SyncHandler {
+    fn handle(&self, _: NodeId, _: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let synced = sync_here(alive(&self.0)?).await;
+            synced.map(|()| Vec::new()).map_err(|e| Refusal::new(Retry::Later, e.to_string()))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GET: &[u8] = b"GET /photos/a HTTP/1.1\r\n\r\n";
+    const PUT: &[u8] = b"PUT /photos/a HTTP/1.1\r\nExpect: 100-continue\r\n\r\n";
+    const OK: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
+
+    /// Plays requests, each with the pieces of its answer, while only so many syncs succeed. Returns the pieces that the
+    /// client got.
+    fn pieces_through(talk: &[(&[u8], &[&[u8]])], syncs: usize) -> usize {
+        let ((mut client, client_side), (mut engine, engine_side)) = (tokio::io::duplex(999), tokio::io::duplex(999));
+        let left = std::cell::Cell::new(syncs);
+        let sync =
+            || std::future::ready(left.get().checked_sub(1).map(|n| left.set(n)).ok_or(io::ErrorKind::Other.into()));
+        let play = async move {
+            let mut got = 0;
+            for (request, answer) in talk {
+                client.write_all(request).await.unwrap();
+                engine.read_exact(&mut request.to_vec()).await.unwrap();
+                for piece in *answer {
+                    engine.write_all(piece).await.unwrap();
+                    if client.read_exact(&mut piece.to_vec()).await.is_err() {
+                        return got;
+                    }
+                    got += 1;
+                }
+            }
+            got
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(async { tokio::join!(play, pass(client_side, engine_side, sync)).0 })
+    }
+
+    #[test]
+    fn reads_need_no_sync_and_no_write_is_confirmed_without_one() {
+        assert_eq!(pieces_through(&[(GET, &[OK, b"content"]), (GET, &[OK])], 0), 3);
+        // The content of this object is a request to read.
+        let put: [(&[u8], &[&[u8]]); 2] = [(PUT, &[CONTINUE]), (GET, &[OK])];
+        assert_eq!((pieces_through(&put, 0), pieces_through(&put, 1)), (1, 2));
+        let copy: [(&[u8], &[&[u8]]); 1] = [(PUT, &[OK, b"<Done/>"])];
+        assert_eq!((pieces_through(&copy, 1), pieces_through(&copy, 2)), (1, 2));
+        assert_eq!(pieces_through(&[(&[GET, PUT].concat(), &[OK])], 0), 0);
+        assert_eq!(pieces_through(&[(PUT, &[OK]), (GET, &[OK, b"long", b"content"])], 2), 4);
+    }
+}

@@ -1,0 +1,262 @@
+//! A round proves that this device has its copy of every object. Garage's own "healthy" counts servers, not data.
+//!
+//! First all engines send each other the records that one of them lacks. Then this device looks for each block that its
+//! records name, and waits until the engine has fetched those that are missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use tracing::{info, warn};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::own_store::Change;
+use zoneward_sectors::ids::Digest;
+
+use super::keeper::settings_of;
+use super::pace::{TICK, pause};
+use super::{Check, ClusterView, Run};
+use crate::clock::{now_ms, steady_ms};
+use crate::log::{again, chain};
+use crate::node::Node;
+use crate::services::garage::engine::StoreError;
+use crate::services::garage::engine::admin::Worker;
+use crate::services::garage::engine::blocks::{Blocks, Missing};
+
+type Result<T> = std::result::Result<T, StoreError>;
+
+/// The tables in which an object is recorded.
+const TABLES: [&str; 3] = ["object", "version", "block_ref"];
+/// The pauses after a failed round: doubled up to the second.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The last copy of a new block may be on its way for so long.
+const ON_ITS_WAY: Duration = Duration::from_secs(3);
+/// The longest pause between two requests to fetch blocks that do not come.
+const FETCH_AGAIN: Duration = Duration::from_secs(6 * 3600);
+/// The longest pause between two looks at a step that lasts.
+const LOOK_AGAIN: Duration = Duration::from_secs(30);
+/// The objects of so many missing blocks are looked up at a time, and so many are named.
+const NAMED_MAX: usize = 32;
+
+/// Makes a round whenever the last one no longer counts, an engine has come back, or a day has passed.
+pub(super) fn keep_checking(node: &std::sync::Arc<Node>, run: &Run) {
+    let (mut pause, mut not_before) = (RETRY.0, Instant::now());
+    let mut passed = None::<(BTreeSet<Digest>, u64)>;
+    while !run.has_ended.load(Ordering::SeqCst) {
+        std::thread::sleep(TICK / 2);
+        let Some(round) = Round::of(node, run).filter(|_| Instant::now() >= not_before) else { continue };
+        let check = node.store.report().and_then(|report| report.check);
+        let counts = check.is_some_and(|c| c.layout == round.cluster.layout && c.turn >= round.due);
+        if let Some((up, at_ms)) = passed.as_mut().filter(|_| counts) {
+            up.retain(|id| round.cluster.up.contains(id));
+            if *up == round.cluster.up && steady_ms().saturating_sub(*at_ms) < DAY_MS {
+                continue;
+            }
+        }
+        let (begun_ms, at_ms) = (now_ms(), steady_ms());
+        match round.make() {
+            Ok(()) => {
+                let check = Check { turn: round.turn, layout: round.cluster.layout, begun_ms };
+                let is_sure = || !run.may_have_cut_blocks();
+                node.store.note(|r| (r.check, r.round_failure) = (is_sure().then_some(check), None));
+                info!(layout = check.layout, "this device's copy of the store is whole");
+                (passed, pause) = (Some((round.cluster.up, at_ms)), RETRY.0);
+            }
+            Err(_) if round.go_on().is_err() => {}
+            Err(e) => {
+                let why = chain(&e);
+                if again("store-round", &why).is_some() {
+                    warn!(error = why, "this device's copy of the store cannot be checked");
+                }
+                // A disk that cannot be read holds no copy.
+                let is_own = matches!(e, StoreError::Io { .. } | StoreError::Records(_));
+                node.store.note(|r| (r.check, r.round_failure) = (r.check.filter(|_| !is_own), Some(why)));
+                (not_before, pause) = (Instant::now() + pause, RETRY.1.min(pause * 2));
+            }
+        }
+    }
+}
+
+struct Round<'a> {
+    node: &'a std::sync::Arc<Node>,
+    run: &'a Run,
+    cluster: ClusterView,
+    turn: u64,
+    due: u64,
+    must_read: bool,
+}
+
+impl<'a> Round<'a> {
+    /// `None` while the records cannot be brought together, or the engine is about to start again.
+    fn of(node: &'a std::sync::Arc<Node>, run: &'a Run) -> Option<Self> {
+        let (state, cluster) = (node.cluster.view(), node.store.cluster()?);
+        let (store, engine) = (state.own_store()?, state.engine_on(node.id())?);
+        let is_current = settings_of(node, &state, run.settings.listen).as_ref() == Some(&run.settings);
+        let can = is_current && engine.id() == Some(run.id) && cluster.roles.contains_key(&run.id);
+        (can && cluster.takes_all_writes && !cluster.is_draining && !run.has_ended.load(Ordering::SeqCst))
+            .then_some(Self { node, run, cluster, turn: store.turn, due: engine.due, must_read: engine.must_read })
+    }
+
+    /// Fails if the round would no longer count.
+    fn go_on(&self) -> Result<()> {
+        let now = Self::of(self.node, self.run).filter(|now| now.due <= self.turn);
+        let is_same = |now: Self| (now.cluster.layout, &now.cluster.up) == (self.cluster.layout, &self.cluster.up);
+        now.is_some_and(is_same).then_some(()).ok_or(StoreError::Outdated)
+    }
+
+    /// Waits before the next look at a step that began at `step`.
+    fn wait(&self, step: Instant) -> Result<()> {
+        let (begun, time) = (Instant::now(), pause(step.elapsed() / 2, LOOK_AGAIN));
+        while begun.elapsed() < time {
+            std::thread::sleep(TICK / 2);
+            self.go_on()?;
+        }
+        Ok(())
+    }
+
+    fn make(&self) -> Result<()> {
+        self.share_records()?;
+        if self.run.settings.disks.len() > 1 {
+            self.spread_over_disks()?;
+        }
+        let fillings = self.run.fillings.load(Ordering::SeqCst);
+        if self.must_read || self.run.may_have_cut_blocks() {
+            self.read_all()?;
+            self.run.fillings_read.store(fillings, Ordering::SeqCst);
+        }
+        let staying = self.run.settings.disks.iter().filter(|disk| !disk.is_leaving);
+        let blocks = Blocks::open(&self.run.folder.records(), staying.map(|disk| (&disk.path).into()).collect())?;
+        loop {
+            let Missing { named, more } = blocks.count(|| self.go_on())?;
+            self.fetch(&blocks, named, more)?;
+            if more == 0 {
+                return self.go_on();
+            }
+        }
+    }
+
+    /// Waits until each engine has shown its worker `job` of each table to be `done`.
+    fn await_each(&self, job: &str, mut done: impl FnMut(Digest, &Worker, &[Worker]) -> bool) -> Result<()> {
+        let names = || TABLES.map(|table| format!("{table} {job}")).to_vec();
+        let mut open: BTreeMap<Digest, Vec<String>> = self.cluster.up.iter().map(|id| (*id, names())).collect();
+        let begun = Instant::now();
+        while !open.is_empty() {
+            self.wait(begun)?;
+            for (engine, names) in &mut open {
+                let all = self.run.admin.workers(*engine)?;
+                names.retain(|name| !all.iter().any(|worker| worker.name == *name && done(*engine, worker, &all)));
+            }
+            open.retain(|_, names| !names.is_empty());
+        }
+        Ok(())
+    }
+
+    /// An engine only sends records, and never asks for any. So all must do it.
+    fn share_records(&self) -> Result<()> {
+        // It compares trees of hashes, which follow the records.
+        self.await_each("Merkle", |_, worker, _| worker.is("idle") || worker.queue_length == Some(0))?;
+        self.cluster.up.iter().try_for_each(|engine| self.run.admin.repair(*engine, json!("tables")))?;
+        let (mut began, mut always_busy) = (BTreeSet::new(), BTreeMap::new());
+        self.await_each("sync", |engine, worker, all| {
+            if !worker.is("idle") {
+                began.insert((engine, worker.id));
+            }
+            // Workers take turns. Until each has ended a turn, this one may not have heard of the request.
+            let busy: BTreeSet<u64> = all.iter().filter(|other| other.is("busy")).map(|other| other.id).collect();
+            let in_turn = always_busy.entry(engine).or_insert_with(|| busy.clone());
+            in_turn.retain(|id| busy.contains(id));
+            worker.is("idle") && (began.contains(&(engine, worker.id)) || in_turn.is_empty())
+        })
+    }
+
+    /// Empties the disks that are leaving, and gives a new one its share.
+    fn spread_over_disks(&self) -> Result<()> {
+        let (admin, id) = (&self.run.admin, self.run.id);
+        let last = || {
+            Ok::<_, StoreError>(
+                admin.workers(id)?.into_iter().filter(|w| w.name.contains("rebalance")).max_by_key(|w| w.id),
+            )
+        };
+        // Once is enough for one set of disks, and the engine starts again for another.
+        if last()?.is_none() {
+            admin.repair(id, json!("rebalance"))?;
+        }
+        let begun = Instant::now();
+        while !last()?.is_some_and(|worker| worker.is("done")) {
+            self.wait(begun)?;
+        }
+        Ok(())
+    }
+
+    /// The engine compares each block with its hash, and takes the name from one that differs.
+    fn read_all(&self) -> Result<()> {
+        let (admin, id) = (&self.run.admin, self.run.id);
+        // One that is under way has passed some blocks already.
+        admin.repair(id, json!({"scrub": "cancel"}))?;
+        let before = admin.variable(id, "scrub-last-completed")?;
+        admin.repair(id, json!({"scrub": "start"}))?;
+        let begun = Instant::now();
+        while admin.variable(id, "scrub-last-completed")? == before {
+            self.wait(begun)?;
+        }
+        if self.must_read {
+            self.node.request(Command::Store { change: Change::Read { turn: self.turn } })?;
+        }
+        Ok(())
+    }
+
+    /// Waits until no object lacks one of these blocks. `more` are missing besides.
+    fn fetch(&self, blocks: &Blocks, mut missing: BTreeSet<Digest>, more: u64) -> Result<()> {
+        let (admin, id, begun) = (&self.run.admin, self.run.id, Instant::now());
+        let (mut patience, mut mark) = (ON_ITS_WAY, (begun, usize::MAX));
+        loop {
+            let mut failure = None;
+            missing.retain(|block| blocks.lacks(*block).map_err(|e| failure = Some(e)).unwrap_or(true));
+            failure.map_or(Ok(()), Err)?;
+            let unfetched = self.sift(&mut missing)?;
+            let is_incomplete = !missing.is_empty() && begun.elapsed() >= ON_ITS_WAY;
+            self.node.store.note(|report| {
+                report.check = report.check.filter(|_| !is_incomplete);
+                report.missing_blocks = if is_incomplete { missing.len() as u64 + more } else { 0 };
+                (report.unfetched, report.round_failure) = (unfetched, None);
+            });
+            if missing.is_empty() {
+                return Ok(());
+            }
+            mark.1 = if mark.1 == usize::MAX { missing.len() } else { mark.1 };
+            if mark.0.elapsed() >= patience {
+                if missing.len() == mark.1 {
+                    // Garage's own pace leaves the disk idle for two thirds of the time.
+                    admin.set_variable(id, "resync-worker-count", "4")?;
+                    admin.set_variable(id, "resync-tranquility", "0")?;
+                    admin.repair(id, json!("blocks"))?;
+                    admin.retry_blocks(id)?;
+                    patience = FETCH_AGAIN.min(patience * 4);
+                }
+                mark = (Instant::now(), missing.len());
+            }
+            self.wait(begun)?;
+        }
+    }
+
+    /// Drops blocks that only an unfinished upload needs. Returns objects whose blocks the engine has failed to fetch.
+    fn sift(&self, missing: &mut BTreeSet<Digest>) -> Result<BTreeSet<String>> {
+        let (admin, id, state) = (&self.run.admin, self.run.id, self.node.cluster.view());
+        let failed = if missing.is_empty() { BTreeSet::new() } else { admin.failed_blocks(id)? };
+        let is_doubted = |block: &&Digest| missing.len() <= NAMED_MAX || failed.contains(block);
+        let doubted: Vec<Digest> = missing.iter().filter(is_doubted).take(NAMED_MAX).copied().collect();
+        let mut named = BTreeSet::new();
+        for block in doubted {
+            let objects = admin.objects_of(id, block, NAMED_MAX)?;
+            if objects.is_empty() {
+                missing.remove(&block);
+            }
+            for (bucket, key) in objects.into_iter().filter(|_| failed.contains(&block)) {
+                let mut buckets = state.own_store().into_iter().flat_map(|store| &store.buckets);
+                named.extend(buckets.find(|(_, id)| **id == Some(bucket)).map(|(name, _)| format!("{name}/{key}")));
+            }
+        }
+        Ok(named.into_iter().take(NAMED_MAX).collect())
+    }
+}

@@ -1,0 +1,190 @@
+//! Brings the engines in line with the state. Each reads; only the first of those that reach each other changes anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tracing::{info, warn};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::own_store::{Change, Contact, OwnStore};
+use zoneward_sectors::ids::Digest;
+
+use super::keeper::Addresses;
+use super::pace::{Pace, TICK};
+use super::{ClusterView, Count, Run, Usage};
+use crate::clock::now_ms;
+use crate::log::{again, chain};
+use crate::node::Node;
+use crate::places::machine_name;
+use crate::services::garage::engine::StoreError;
+use crate::services::garage::engine::buckets::{KEY, SECRET, key_of};
+use crate::services::garage::engine::disks::require_writable;
+use crate::zone::Authority;
+
+type Result<T> = std::result::Result<T, StoreError>;
+
+/// The pause between two looks at a store in which nothing changes. A used-up store takes objects for so long.
+const AT_REST: Duration = Duration::from_secs(10);
+/// An upload that has not ended after so long is given up. Each engine looks for those once a day.
+const UPLOAD: Duration = Duration::from_secs(7 * 86_400);
+const SWEEP: Duration = Duration::from_secs(86_400);
+
+pub(super) fn keep_up(node: &Arc<Node>, run: &Run, addresses: Addresses) {
+    let (mut pace, mut swept) = (Pace::new(AT_REST), Instant::now());
+    while !run.has_ended.load(Ordering::SeqCst) {
+        std::thread::sleep(TICK / 2);
+        let state = node.cluster.view();
+        let (Some(store), Some(cluster)) = (state.own_store(), node.store.cluster()) else { continue };
+        let is_full = Count::of(&state, &node.reports(), now_ms()).is_full();
+        let signs = (store.turn, is_full, cluster.clone(), node.store.report().and_then(|report| report.check));
+        if !pace.is_due(signs, Instant::now()) {
+            continue;
+        }
+        let upkeep = Upkeep { node, run, state: &state, store, cluster };
+        let mut made = upkeep.make(addresses).and_then(|()| run.settings.disks.iter().try_for_each(require_writable));
+        if swept.elapsed() > SWEEP && upkeep.cluster.takes_all_writes {
+            (made, swept) = (made.and_then(|()| upkeep.sweep()), Instant::now());
+        }
+        let failure = made.err().map(|e| chain(&e));
+        if run.has_ended.load(Ordering::SeqCst) {
+            return;
+        }
+        if let Some(why) = failure.as_ref().filter(|why| again("store-upkeep", why).is_some()) {
+            warn!(error = why, "the store cannot be brought in line with the zone");
+        }
+        // The first tries after a change often come too early.
+        node.store.note(|report| report.upkeep_failure = failure.filter(|_| pace.unchanged() > AT_REST));
+    }
+}
+
+struct Upkeep<'a> {
+    node: &'a Arc<Node>,
+    run: &'a Run,
+    state: &'a State,
+    store: &'a OwnStore,
+    cluster: ClusterView,
+}
+
+impl Upkeep<'_> {
+    fn propose(&self, change: Change) -> Result<()> {
+        self.node.request(Command::Store { change })?;
+        Ok(())
+    }
+
+    /// Whether no change has come since this look began. A step that cannot be undone asks first.
+    fn is_newest(&self) -> Result<bool> {
+        Ok(self.node.confirmed_view()?.own_store() == Some(self.store))
+    }
+
+    fn make(&self, Addresses { listen, api }: Addresses) -> Result<()> {
+        let me = self.node.id();
+        let machine = machine_name(self.state).unwrap_or_else(|| me.to_string());
+        let contact = Contact { id: self.run.id, machine, listen, api };
+        if self.state.engine_on(me).is_some_and(|engine| engine.contact.as_ref() != Some(&contact)) {
+            return self.propose(Change::Contact { contact });
+        }
+        let mut reached = self.store.staying().filter(|(_, e)| e.id().is_some_and(|id| self.cluster.up.contains(&id)));
+        if reached.next().is_none_or(|(first, _)| first != me) {
+            return self.look_at_buckets(None);
+        }
+        let reports = self.node.reports();
+        let count = Count::of(self.state, &reports, now_ms());
+        self.arrange(&count)?;
+        if count.is_whole && self.store.has_leaving_disks() {
+            return self.propose(Change::Release { turn: self.store.turn });
+        }
+        self.look_at_buckets(Some(&count))
+    }
+
+    fn sweep(&self) -> Result<()> {
+        self.store.buckets.values().flatten().try_for_each(|id| self.run.admin.abort_uploads(*id, UPLOAD))
+    }
+
+    /// Changes the layout only while all engines are there and have the same one. So no two make the same number.
+    fn arrange(&self, count: &Count<'_>) -> Result<()> {
+        let (admin, cluster) = (&self.run.admin, &self.cluster);
+        let Some(wanted) = self.store.roles() else { return Ok(()) };
+        let view = |node| count.running.get(node)?.cluster.as_ref().filter(|view| view.layout == cluster.layout);
+        let Some(views) = self.store.engines.keys().map(view).collect::<Option<Vec<_>>>() else { return Ok(()) };
+        if !self.store.engines.values().all(|engine| engine.id().is_some_and(|id| cluster.up.contains(&id))) {
+            return Ok(());
+        }
+        if views.iter().any(|view| view.roles != wanted) {
+            // The view may be older than the last layout that this engine made.
+            if self.is_newest()? && admin.layout()?.0 == cluster.layout {
+                admin.apply_layout(cluster.layout + 1, &wanted)?;
+                info!(layout = cluster.layout + 1, devices = wanted.len(), "the store has a new layout");
+            }
+        } else if cluster.is_draining && cluster.dead > 0 && self.is_newest()? {
+            // The state no longer has those engines, so a person has given them up.
+            let spare = self.store.copies - self.store.write_quorum();
+            admin.skip_dead(cluster.layout, cluster.dead > usize::from(spare))?;
+        } else if cluster.is_draining {
+            admin.nudge_drain()?;
+        }
+        Ok(())
+    }
+
+    /// Reports the buckets. With `count`, it also makes, opens and closes them.
+    fn look_at_buckets(&self, count: Option<&Count<'_>>) -> Result<()> {
+        let (admin, Some(parts)) = (&self.run.admin, &self.node.parts) else { return Ok(()) };
+        if !self.cluster.takes_all_writes {
+            return Ok(());
+        }
+        let (mut usage, mut keys) = (BTreeMap::new(), BTreeSet::new());
+        for (name, id) in &self.store.buckets {
+            let Some((id, info)) = id.map(|id| admin.bucket(id).map(|info| Some(id).zip(info))).transpose()?.flatten()
+            else {
+                // An engine that is new may not have heard of a bucket yet.
+                return match count.is_some_and(|count| id.is_none() || count.is_whole) {
+                    true => self.make_bucket(name, *id),
+                    false => Ok(()),
+                };
+            };
+            let credentials = key_of(self.state, &parts.keys, name)?;
+            let [key, secret] = [KEY, SECRET].map(|field| credentials.get(field).unwrap_or_default());
+            let (is_named, is_open) = (info.global_aliases.contains(name), info.opens_to(key));
+            if let Some(count) = count {
+                if !is_named {
+                    admin.name_bucket(id, name)?;
+                }
+                if !is_open {
+                    admin.allow(id, key, secret)?;
+                }
+                if info.is_closed() != count.is_full() {
+                    admin.close_bucket(id, count.is_full())?;
+                }
+            }
+            let [objects, bytes] = [info.objects, info.bytes].map(|n| n.try_into().unwrap_or(0));
+            if is_named && is_open {
+                usage.insert(name.clone(), Usage { objects, bytes, is_closed: info.is_closed() });
+            }
+            keys.insert(key.to_owned());
+        }
+        let former = admin.keys()?.into_iter().filter(|key| !keys.contains(key)).collect::<Vec<_>>();
+        let ready_turn = (usage.len() == self.store.buckets.len() && former.is_empty()).then_some(self.store.turn);
+        self.node.store.note(|report| (report.buckets, report.ready_turn) = (usage, ready_turn.unwrap_or(0)));
+        count.map_or(Ok(()), |_| self.remove_former(&former))
+    }
+
+    /// The bucket gets its name only when the zone has agreed on it. Otherwise a second one could take that name, and
+    /// hide all objects of the first.
+    fn make_bucket(&self, name: &str, before: Option<Digest>) -> Result<()> {
+        let left = self.run.admin.named_buckets()?.into_iter().find(|(_, known)| known == name);
+        let id = left.map_or_else(|| self.run.admin.make_bucket(), |(id, _)| Ok(id))?;
+        self.propose(Change::Made { name: name.to_owned(), before, id })
+    }
+
+    fn remove_former(&self, keys: &[String]) -> Result<()> {
+        let admin = &self.run.admin;
+        let mut buckets = admin.named_buckets()?;
+        buckets.retain(|(_, name)| !self.store.buckets.contains_key(name));
+        if keys.len() + buckets.len() == 0 || !self.is_newest()? {
+            return Ok(());
+        }
+        keys.iter().try_for_each(|key| admin.delete_key(key))?;
+        buckets.iter().try_for_each(|(id, _)| admin.delete_bucket(*id))
+    }
+}

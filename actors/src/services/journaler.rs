@@ -1,0 +1,139 @@
+//! Keeps a device's continuous sources protected: a thread for each source and each target, and the hourly fold.
+//!
+//! None of this needs a majority, except the fold. The device that read a source last follows it.
+
+mod folding;
+mod following;
+mod sending;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::continuous::LEVEL;
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::{SourceId, TargetId};
+
+use crate::follow::Wish;
+use crate::journal::spool::Spool;
+use crate::node::Node;
+use crate::services::{Service, Stop, Threads};
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log::failed;
+use crate::zone::following::Following;
+use crate::zone::{Authority, ZoneParts};
+
+const TICK: Duration = Duration::from_secs(1);
+/// A daemon that stops waits so long for the last records, and then for their targets. Either may hang on a share.
+const STOP_WAIT: Duration = Duration::from_secs(5);
+
+/// The news of the threads.
+#[derive(Default)]
+pub(crate) struct Board {
+    sources: Mutex<BTreeMap<SourceId, (Following, Wish)>>,
+    /// Why targets do not take the journals.
+    unsent: Mutex<BTreeMap<TargetId, String>>,
+    spool: OnceLock<Arc<Spool>>,
+}
+
+impl Board {
+    /// Closes the journals, and waits a little for moments that are being written.
+    pub fn close(&self) {
+        if let Some(spool) = self.spool.get() {
+            spool.close();
+            let begun = Instant::now();
+            while spool.is_closing() && begun.elapsed() < STOP_WAIT {
+                std::thread::sleep(STOP_WAIT / 250);
+            }
+        }
+    }
+}
+
+impl Node {
+    /// The continuous sources that this device follows.
+    pub fn followed_here(&self) -> Vec<Following> {
+        lock(&self.journaler.sources).values().map(|(following, _)| following.clone()).collect()
+    }
+
+    /// Whether the line is metered, and the zone spares such lines.
+    fn spares_line(&self) -> bool {
+        !self.view().policy.conditions.on_metered && lock(&self.machine_load).1.metered == Some(true)
+    }
+}
+
+fn is_ours(node: &Node, source: &Source) -> bool {
+    source.continuous && source.can_be_continuous() && source.is_on(node.id())
+}
+
+fn is_member(node: &Node, state: &State) -> bool {
+    node.refused().is_none() && state.nodes.get(&node.id()).is_some_and(|me| me.wipe.is_none())
+}
+
+/// The targets that need a sender.
+fn receivers(node: &Node, spool: &Spool) -> BTreeSet<TargetId> {
+    let state = node.view();
+    state.usable_targets().filter(|_| is_member(node, &state) && spool.len() > 0).map(|target| target.id).collect()
+}
+
+/// Waits until this device needs its journals, and opens them. `None` if the service stops first.
+fn spool(node: &Arc<Node>, stop: &Stop) -> Option<Arc<Spool>> {
+    let has_journals = |parts: &ZoneParts| node.view().feature_level() >= LEVEL && Spool::exists(parts.home.dir());
+    let had_journals = node.parts.as_ref().is_some_and(has_journals);
+    while node.journaler.spool.get().is_none() {
+        if had_journals || node.parts.is_some() && node.view().sources.values().any(|source| is_ours(node, source)) {
+            match node.zone_at_hand(None).and_then(|zone| Spool::open(&zone)) {
+                Ok(spool) => return Some(node.journaler.spool.get_or_init(|| Arc::new(spool)).clone()),
+                Err(e) => failed("open_journals", &e),
+            }
+        }
+        stop.pause(TICK).then_some(())?;
+    }
+    node.journaler.spool.get().cloned()
+}
+
+fn threads<K: Ord + Copy + Send + 'static>(
+    node: &Arc<Node>,
+    spool: Arc<Spool>,
+    name: &'static str,
+    body: fn(&Arc<Node>, &Arc<Spool>, K, &Stop),
+) -> Threads<K> {
+    Threads::new(node, Journaler.name(), name, move |node, key, stop| body(node, &spool, key, stop))
+}
+
+pub(super) struct Journaler;
+
+impl Service for Journaler {
+    fn name(&self) -> &'static str {
+        "journaler"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let Some(spool) = spool(node, stop) else { return Ok(()) };
+        let mut followers = threads(node, spool.clone(), "follower", following::run);
+        let mut senders = threads(node, spool.clone(), "sender", sending::run);
+        let mut folds = threads(node, spool.clone(), "fold", folding::run);
+        loop {
+            let state = node.view();
+            let is_member = is_member(node, &state);
+            let sources = state.sources.values().filter(|source| is_member && is_ours(node, source));
+            followers.keep(sources.map(|source| source.id));
+            senders.keep(receivers(node, &spool));
+            folds.keep(is_member.then_some(()));
+            drop(state);
+            if !stop.pause(TICK) {
+                break;
+            }
+        }
+        let in_time = |waited| waited < STOP_WAIT;
+        folds.keep(None);
+        // Each takes a last look: people save, and then shut down.
+        followers.wait(in_time);
+        followers.end(in_time);
+        // That look may have begun the only journal.
+        senders.keep(receivers(node, &spool));
+        senders.end(in_time);
+        folds.end(in_time);
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! The thread that begins the backups which empty the journals, and then deletes those.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::continuous::FOLD;
+use zoneward_consensus::model::{CheckpointKind, State};
+use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId};
+
+use super::TICK;
+use crate::clock::now_ms;
+use crate::follow::Wish;
+use crate::journal::spool::{FOLD_LEN, Spool};
+use crate::journal::tidy::{is_settled, tidy};
+use crate::log::{dropped, millis};
+use crate::node::Node;
+use crate::services::Stop;
+use crate::sync::lock;
+use crate::zone::Authority;
+use crate::zone::errors::ZoneError;
+
+/// A source with news is folded when its last reading is so old.
+const FOLD_EVERY: Duration = Duration::from_secs(3600);
+/// A fold that could not begin is tried again after this time.
+const AGAIN: Duration = Duration::from_secs(60);
+/// A source that needs a backup gets one after this time, unless a person has made one.
+const URGENT_WAIT: Duration = Duration::from_secs(15);
+/// The journals are looked at once more after this time, when the followers have taken the new base.
+const TIDY_AGAIN: Duration = Duration::from_secs(30);
+
+struct Folding<'a> {
+    node: &'a Arc<Node>,
+    spool: &'a Spool,
+    not_before: Instant,
+    /// When a fold of each source began, and its last reading then. A source that it refuses waits for another hour.
+    begun: BTreeMap<SourceId, (Instant, u64)>,
+    /// For each source that needs a backup: when it gets one, and the wait after that, in case it does not help.
+    urgent: BTreeMap<SourceId, (Instant, Duration)>,
+    /// The sources that closed journals wait for.
+    waiting: BTreeSet<SourceId>,
+    /// The revision of the last look whether the state is settled.
+    looked: Option<(u64, BTreeSet<TargetId>)>,
+    /// The heads of the targets at the last tidying.
+    tidied: Option<BTreeMap<TargetId, Option<u64>>>,
+    tidy_again: Option<Instant>,
+}
+
+pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
+    let (begun, urgent, waiting, looked, tidied, tidy_again) = Default::default();
+    let mut folding =
+        Folding { node, spool, not_before: Instant::now(), begun, urgent, waiting, looked, tidied, tidy_again };
+    while stop.pause(TICK) {
+        dropped("delete spent journals", folding.tidy());
+        dropped("begin a fold", folding.fold());
+    }
+}
+
+/// When a source was read last; 0 if never.
+fn read_ms(state: &State, source: SourceId) -> u64 {
+    let task = state.newest().and_then(|c| c.tasks.iter().find(|task| task.source == source));
+    task.map_or(0, |task| task.base.as_ref().map_or(task.as_of_ms, |base| base.read_ms))
+}
+
+impl Folding<'_> {
+    /// Asks the targets only when a head has changed, or a target has come back.
+    fn tidy(&mut self) -> Result<(), ZoneError> {
+        let zone = self.node.zone(None)?;
+        if lock(&self.node.journaler.sources).is_empty() {
+            self.spool.close();
+        }
+        let (state, at_hand) = (zone.state(), zone.targets().keys().copied().collect::<BTreeSet<_>>());
+        let is_again = self.tidy_again.take_if(|at| *at <= Instant::now()).is_some();
+        let seen = Some((state.revision, at_hand.clone()));
+        let is_new = std::mem::replace(&mut self.looked, seen.clone()) != seen;
+        let heads =
+            Some(at_hand.iter().map(|id| (*id, state.targets.get(id).and_then(|t| Some(t.pointer?.n)))).collect());
+        let awaited = if self.spool.is_crowded() { BTreeSet::new() } else { at_hand };
+        if (is_again || (is_new && heads != self.tidied)) && is_settled(state, &awaited) {
+            let after_backup = state.newest().is_some_and(|c| c.started_ms > self.node.started_ms);
+            (self.waiting, self.tidied) = (tidy(&zone, self.spool, after_backup), heads);
+            self.tidy_again = (!is_again && !self.waiting.is_empty()).then(|| Instant::now() + TIDY_AGAIN);
+        }
+        Ok(())
+    }
+
+    /// The sources to back up now.
+    fn due(&mut self) -> BTreeSet<SourceId> {
+        let (now, state) = (Instant::now(), self.node.view());
+        let wishes: BTreeMap<_, _> = lock(&self.node.journaler.sources)
+            .iter()
+            .map(|(id, (told, wish))| (*id, (*wish, told.mark.is_some())))
+            .collect();
+        self.urgent.retain(|id, _| wishes.get(id).is_some_and(|(wish, _)| *wish == Wish::Backup));
+        for (id, _) in wishes.iter().filter(|(_, (wish, _))| *wish == Wish::Backup) {
+            let (at, _) = self.urgent.entry(*id).or_insert((now + URGENT_WAIT, URGENT_WAIT * 4));
+            if state.obstacle(*id).is_some() {
+                *at = (*at).max(now + URGENT_WAIT);
+            }
+        }
+        self.begun.retain(|id, (at, before)| at.elapsed() < FOLD_EVERY && read_ms(&state, *id) == *before);
+        let is_free = |id: &SourceId| {
+            state.sources.get(id).is_some_and(|s| s.is_on(self.node.id())) && state.obstacle(*id).is_none()
+        };
+        let is_ripe = |id: &SourceId| {
+            now_ms().abs_diff(read_ms(&state, *id)) >= millis(FOLD_EVERY) && !self.begun.contains_key(id)
+        };
+        let mut due: BTreeSet<_> = self.urgent.iter().filter(|(_, (at, _))| *at <= now).map(|(id, _)| *id).collect();
+        let with_news =
+            wishes.iter().filter(|(_, (wish, _))| *wish == Wish::Fold).map(|(id, _)| id).chain(&self.waiting);
+        due.extend(with_news.filter(|id| is_ripe(id) && is_free(id)));
+        // Sources share their journal, so all are folded together.
+        if !due.is_empty() || self.spool.open_len() >= FOLD_LEN {
+            due.extend(
+                wishes.iter().filter(|(_, (_, is_recorded))| *is_recorded).map(|(id, _)| id).chain(&self.waiting),
+            );
+        }
+        due.retain(|id| now >= self.not_before && is_free(id));
+        due
+    }
+
+    fn fold(&mut self) -> Result<(), ZoneError> {
+        let (node, sources) = (self.node, Vec::from_iter(self.due()));
+        if sources.is_empty()
+            || node.spares_line()
+            || !node.cluster.is_linked_with_majority()
+            || node.zone(None)?.targets().is_empty()
+        {
+            return Ok(());
+        }
+        let now = Instant::now();
+        self.not_before = now + AGAIN;
+        let begun: Vec<_> = sources.iter().map(|id| (*id, (now, read_ms(&node.view(), *id)))).collect();
+        for (at, wait) in self.urgent.values_mut().filter(|(at, _)| *at <= now) {
+            (*at, *wait) = (now + *wait, FOLD_EVERY.min(*wait * 4));
+        }
+        self.spool.close();
+        let is_fold = sources.iter().all(|id| !node.view().bases(*id).is_empty());
+        let (checkpoint, checkpoint_kind) = (CheckpointId::random(), CheckpointKind::Incremental);
+        crate::sources::folder::watch::expect_fold(node.id(), &sources, checkpoint);
+        if node.offer(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })? {
+            self.begun.extend(begun);
+            if is_fold {
+                node.propose(Command::SetTags { checkpoint, tags: [FOLD.to_owned()].into() })?;
+            }
+        }
+        Ok(())
+    }
+}

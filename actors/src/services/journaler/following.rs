@@ -1,0 +1,140 @@
+//! The thread of one continuous source.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::continuous::Base;
+use zoneward_consensus::model::{CheckpointState, Source, State};
+use zoneward_sectors::ids::{LayerId, SourceId};
+
+use crate::follow::{Follower, Recorder, Wish, follower};
+use crate::journal::spool::Spool;
+use crate::log::{chain, dropped};
+use crate::node::Node;
+use crate::services::Stop;
+use crate::sync::lock;
+use crate::zone::Authority;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log::failed;
+use crate::zone::following::{Following, LOOK_EVERY};
+
+/// The pause after a failure doubles up to this, or is twice as long as the try. A new base ends it.
+const AGAIN_MAX: Duration = Duration::from_secs(30);
+const NO_BASE: &str = "it waits for its first backup on this device";
+const ROLLBACK: &str = "this device is restoring its files";
+
+/// The newest base that a target leads to, with its catalog.
+fn base_of(state: &State, source: &Source) -> Option<(Base, Vec<LayerId>)> {
+    let published =
+        state.checkpoints.values().filter(|c| c.state == CheckpointState::Published).max_by_key(|c| c.seq)?;
+    let task = published.tasks.iter().find(|task| task.source == source.id)?;
+    let base = task.base.as_deref().filter(|base| state.readers(source).any(|node| node == base.node))?;
+    Some((*base, task.layers.clone()))
+}
+
+/// A source without the fields that backups change.
+fn settings(source: &Source) -> Source {
+    Source { grounds: Default::default(), last_entries: 0, drill: None, mirrors: Default::default(), ..source.clone() }
+}
+
+struct Thread<'a> {
+    node: &'a Arc<Node>,
+    spool: &'a Arc<Spool>,
+    stop: &'a Stop,
+    at_work: Option<(Source, Box<dyn Follower>, Recorder)>,
+    told: Following,
+    /// The last failure: when, on which base, and how long the pause is.
+    failed: Option<(Instant, Base, Duration)>,
+}
+
+pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: &Stop) {
+    let told = Following { source, ..Following::default() };
+    let mut thread = Thread { node, spool, stop, at_work: None, told, failed: None };
+    let goes_on = || stop.pause(Duration::ZERO) && !node.stopping();
+    while goes_on() {
+        let (begun, wish) = (Instant::now(), thread.turn());
+        let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
+        let unsent_since_ms = spool.unsent_since_ms(source);
+        let unsent_why = unsent_since_ms.and_then(|_| lock(&node.journaler.unsent).values().next().cloned());
+        let since_ms = thread.told.trouble_since_ms.unwrap_or_else(crate::clock::now_ms);
+        thread.told.trouble_since_ms = thread.told.trouble.as_ref().map(|_| since_ms);
+        let told = Following { mark, unsent_since_ms, unsent_why, ..thread.told.clone() };
+        match wish {
+            Some(wish) => lock(&node.journaler.sources).insert(source, (told, wish)),
+            None => lock(&node.journaler.sources).remove(&source),
+        };
+        while goes_on() {
+            std::thread::park_timeout(LOOK_EVERY.saturating_sub(begun.elapsed()).max(LOOK_EVERY / 4));
+            if begun.elapsed() >= LOOK_EVERY {
+                break;
+            }
+        }
+    }
+    if thread.at_work.is_some() && !stop.is_set() {
+        thread.turn();
+    }
+    thread.end_run();
+    lock(&node.journaler.sources).remove(&source);
+}
+
+impl Thread<'_> {
+    /// `None` if another device follows the source.
+    fn turn(&mut self) -> Option<Wish> {
+        let (state, me) = (self.node.view(), self.node.id());
+        let source = state.sources.get(&self.told.source)?;
+        let Some((base, layers)) = base_of(&state, source) else {
+            self.rest(NO_BASE);
+            return (state.readers(source).next() == Some(me)).then_some(Wish::Backup);
+        };
+        if base.node != me || state.policy.maintenance.contains_key(&me) {
+            self.rest(ROLLBACK);
+            return (base.node == me).then_some(Wish::None);
+        }
+        if self.at_work.as_ref().is_some_and(|(known, ..)| *known != settings(source)) {
+            self.end_run();
+        }
+        if self.failed.is_some_and(|(at, on, pause)| on == base && at.elapsed() < pause) {
+            return Some(Wish::None);
+        }
+        let begun = Instant::now();
+        let wish = self.look(source, base, &layers).inspect(|_| self.failed = None);
+        Some(wish.unwrap_or_else(|e| {
+            if !self.stop.is_set() {
+                failed("follow", &e);
+            }
+            self.rest(&chain(&e));
+            let pause =
+                self.failed.map_or(LOOK_EVERY, |(_, _, pause)| AGAIN_MAX.min(pause * 2)).max(begun.elapsed() * 2);
+            self.failed = Some((Instant::now(), base, pause));
+            Wish::None
+        }))
+    }
+
+    fn look(&mut self, source: &Source, base: Base, layers: &[LayerId]) -> Result<Wish, ZoneError> {
+        let mut zone = self.node.zone(None)?;
+        let (_, follower, recorder) = match &mut self.at_work {
+            Some(at_work) => at_work,
+            None => {
+                self.told.trouble = None;
+                // An empty board closes the journals, also during a slow first look.
+                lock(&self.node.journaler.sources).entry(source.id).or_insert_with(|| (self.told.clone(), Wish::None));
+                let recorder = Recorder::new(self.spool.clone(), source, base, self.stop.flag.clone());
+                self.at_work.insert((settings(source), follower(&zone, source, &self.stop.flag)?, recorder))
+            }
+        };
+        recorder.begin_look(&mut zone, base, layers);
+        follower.look(&zone, source, recorder, &mut self.told)
+    }
+
+    fn rest(&mut self, why: &str) {
+        self.end_run();
+        self.told.trouble = Some(why.to_owned());
+    }
+
+    fn end_run(&mut self) {
+        if let Some((_, _, mut recorder)) = self.at_work.take() {
+            // Without the mark, the gap only begins earlier.
+            dropped("end a run of moments", self.node.zone_at_hand(None).and_then(|zone| recorder.write_mark(&zone)));
+        }
+    }
+}

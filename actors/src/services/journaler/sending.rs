@@ -1,0 +1,62 @@
+//! The thread that sends the journals to one target. A slow target holds up nothing else.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::Journals;
+
+use crate::journal::sender::Sender;
+use crate::journal::spool::Spool;
+use crate::log::chain;
+use crate::node::Node;
+use crate::services::Stop;
+use crate::sync::lock;
+use crate::zone::Authority;
+use crate::zone::failure_log::failed;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// A target that cannot append gets a new object so often.
+const PIECE_EVERY: Duration = Duration::from_secs(60);
+/// The pause after a failure doubles within these.
+const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+
+pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, id: TargetId, stop: &Stop) {
+    let (mut sender, mut again, mut goes_on) = (Sender::new(spool.clone(), id), AGAIN.0, true);
+    loop {
+        let (begun, mut wait) = (Instant::now(), LOOK_EVERY);
+        if sender.has_news(&node.view()) {
+            match send(node, &mut sender, id) {
+                Ok(kind) => {
+                    lock(&node.journaler.unsent).remove(&id);
+                    (wait, again) = (if kind == Journals::Pieces { PIECE_EVERY } else { wait }, AGAIN.0);
+                }
+                Err(why) => {
+                    lock(&node.journaler.unsent).insert(id, why);
+                    (wait, again) = (begun.elapsed() + again, AGAIN.1.min(again * 2));
+                }
+            }
+        }
+        if !goes_on {
+            break;
+        }
+        // One more round follows the stop, for the marks.
+        goes_on = stop.pause(wait.saturating_sub(begun.elapsed()));
+    }
+    lock(&node.journaler.unsent).remove(&id);
+}
+
+fn send(node: &Arc<Node>, sender: &mut Sender, id: TargetId) -> Result<Journals, String> {
+    let zone = node.zone(None).map_err(|e| chain(&e))?;
+    let Some(known) = zone.state().usable_targets().find(|t| t.id == id) else { return Ok(Journals::None) };
+    let name = &known.name;
+    let target = zone.target(id).ok_or_else(|| format!("target {name} is not reachable"))?;
+    if target.journals() == Journals::None {
+        return Err(format!("target {name} takes no journals, and gets the moments each hour"));
+    }
+    if node.spares_line() && (!known.url.starts_with("file:") || target.through().is_some()) {
+        return Err(format!("the line to target {name} is metered"));
+    }
+    let sent = sender.send(&zone, &**target).inspect_err(|e| failed("send_journal", e));
+    sent.map(|()| target.journals()).map_err(|e| chain(&e))
+}

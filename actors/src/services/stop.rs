@@ -1,0 +1,64 @@
+//! The order to end, for a service or one of its threads.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+
+use super::Finally;
+use crate::health_board::panic_if_planted;
+
+#[derive(Debug)]
+pub struct Stop {
+    name: &'static str,
+    /// For work that takes a plain flag. Setting that wakes nobody.
+    pub flag: Arc<AtomicBool>,
+    /// The thread at work.
+    thread: Mutex<Option<Thread>>,
+    left: Condvar,
+}
+
+impl Stop {
+    pub(crate) fn new(name: &'static str) -> Self {
+        Self { name, flag: Arc::default(), thread: Mutex::default(), left: Condvar::new() }
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.flag.load(SeqCst)
+    }
+
+    pub fn set(&self) {
+        self.flag.store(true, SeqCst);
+        self.thread.lock().iter().for_each(Thread::unpark);
+    }
+
+    /// Waits, and returns false if the work is to end.
+    pub fn pause(&self, time: Duration) -> bool {
+        let begun = Instant::now();
+        loop {
+            let longest = panic_if_planted(self.name);
+            match time.checked_sub(begun.elapsed()).filter(|_| !self.is_set()) {
+                Some(left) => std::thread::park_timeout(left.min(longest)),
+                None => return !self.is_set(),
+            }
+        }
+    }
+
+    /// Runs work on this thread, unless the order has come already.
+    pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        *self.thread.lock() = Some(std::thread::current());
+        let _leave = Finally(|| {
+            *self.thread.lock() = None;
+            self.left.notify_all();
+        });
+        (!self.is_set()).then(work)
+    }
+
+    /// Waits until that work has ended.
+    pub(crate) fn wait(&self) {
+        self.left.wait_while(&mut self.thread.lock(), |thread| thread.is_some());
+    }
+}

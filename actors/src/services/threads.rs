@@ -1,0 +1,83 @@
+//! A thread for each subject of a service, such as each source. A panic of one leaves the others alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use super::Stop;
+use crate::log::dropped;
+use crate::node::Node;
+
+type Body<K> = dyn Fn(&Arc<Node>, K, &Stop) + Send + Sync;
+
+/// No subject ever has two threads. So dropping this ends them and waits, unless the node stops.
+pub struct Threads<K> {
+    node: Arc<Node>,
+    service: &'static str,
+    name: &'static str,
+    body: Arc<Body<K>>,
+    all: BTreeMap<K, (Arc<Stop>, JoinHandle<()>)>,
+}
+
+impl<K: Ord + Copy + Send + 'static> Threads<K> {
+    /// Panics of these threads count as those of `service`.
+    pub fn new(
+        node: &Arc<Node>,
+        service: &'static str,
+        name: &'static str,
+        body: impl Fn(&Arc<Node>, K, &Stop) + Send + Sync + 'static,
+    ) -> Self {
+        Self { node: node.clone(), service, name, body: Arc::new(body), all: BTreeMap::new() }
+    }
+
+    /// Stops the threads of other subjects, and starts those that are missing or have ended.
+    pub fn keep(&mut self, wanted: impl IntoIterator<Item = K>) {
+        let wanted = BTreeSet::from_iter(wanted);
+        self.all.retain(|_, (_, thread)| !thread.is_finished());
+        self.all.iter().filter(|(key, _)| !wanted.contains(key)).for_each(|(_, (stop, thread))| {
+            stop.set();
+            thread.thread().unpark();
+        });
+        for key in &wanted - &self.all.keys().copied().collect() {
+            let stop = Arc::new(Stop::new(self.name));
+            let started = self.start(key, stop.clone());
+            dropped("start a thread of a service", started.map(|thread| self.all.insert(key, (stop, thread))));
+        }
+    }
+
+    fn start(&self, key: K, stop: Arc<Stop>) -> std::io::Result<JoinHandle<()>> {
+        let node = self.node.clone();
+        let body = self.body.clone();
+        let service = self.service;
+        std::thread::Builder::new().name(self.name.into()).spawn(move || {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| body(&node, key, &stop))) {
+                node.services().note_panic(service, &*panic);
+            }
+        })
+    }
+}
+
+impl<K> Threads<K> {
+    /// Wakes the threads, and waits until they have ended by themselves or `goes_on` says no.
+    pub fn wait(&self, mut goes_on: impl FnMut(Duration) -> bool) {
+        let begun = Instant::now();
+        self.all.values().for_each(|(_, thread)| thread.thread().unpark());
+        while self.all.values().any(|(_, thread)| !thread.is_finished()) && goes_on(begun.elapsed()) {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Stops the threads, and waits for them while `goes_on` says so.
+    pub fn end(&self, goes_on: impl FnMut(Duration) -> bool) {
+        self.all.values().for_each(|(stop, _)| stop.set());
+        self.wait(goes_on);
+    }
+}
+
+impl<K> Drop for Threads<K> {
+    fn drop(&mut self) {
+        self.end(|_| !self.node.stopping());
+    }
+}

@@ -1,0 +1,43 @@
+//! The watcher follows each change of the state. It logs what the node sees around it, leaves the node's address on the
+//! targets, and watches the folders of continuous sources.
+
+mod address_note;
+mod note_visits;
+mod watch_log;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Service, Stop};
+use crate::node::Node;
+use crate::sources::folder::watch::Watches;
+use crate::supervisor::TICK;
+use crate::zone::errors::ZoneError;
+
+pub(super) struct Watcher;
+
+impl Service for Watcher {
+    fn name(&self) -> &'static str {
+        "watcher"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let mut log = watch_log::Watch::new();
+        let mut visits = note_visits::Visits::default();
+        let mut folders = Watches::default();
+        let mut applied = None;
+        let mut pause = Duration::ZERO;
+        while stop.pause(pause) && !node.stopping() {
+            log.look(node);
+            visits.look(node);
+            folders.keep(&node.cluster.view(), node.id());
+            let next = async { tokio::time::timeout(TICK, node.cluster.applied_beyond(applied)).await };
+            match node.cluster.runtime().block_on(next) {
+                Ok(None) => pause = TICK,
+                Ok(index) => applied = index,
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}

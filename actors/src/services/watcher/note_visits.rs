@@ -1,0 +1,91 @@
+//! Visits the [note](super::address_note) on a node's targets, as often as [`NotePace`] says.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use tracing::warn;
+use zoneward_consensus::raft::NotePace;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_transport::Origin;
+use zoneward_transport::limits::ADDRESSES_MAX;
+
+use super::address_note::{Places, Visit};
+use crate::log::{self, chain};
+use crate::node::Node;
+
+/// The visits of one node.
+#[derive(Default)]
+pub(super) struct Visits {
+    pace: NotePace,
+    addresses: Vec<String>,
+    targets: BTreeMap<TargetId, Visited>,
+}
+
+#[derive(Default)]
+struct Visited {
+    begun: Option<Instant>,
+    /// Each target has a thread of its own, so that one that hangs holds up no other.
+    running: Option<JoinHandle<Places>>,
+    found: Places,
+}
+
+impl Visits {
+    /// Takes in the visits that have ended, and begins those that are due. It never waits.
+    pub fn look(&mut self, node: &Node) {
+        let Some(parts) = &node.parts else { return };
+        let view = node.cluster.view();
+        let others: Vec<NodeId> = node.cluster.members().into_keys().filter(|id| *id != node.id()).collect();
+        self.targets.retain(|id, _| view.targets.contains_key(id));
+        self.take_in(node, &others);
+        self.follow_own_addresses(node);
+        let Some(pause) = node.cluster.note_pause(&mut self.pace) else { return };
+        for (id, target) in node.reached() {
+            let Some(record) = view.targets.get(&id).filter(|t| !t.paused) else { continue };
+            let visited = self.targets.entry(id).or_default();
+            if visited.running.is_some() || visited.begun.is_some_and(|at| at.elapsed() < pause) {
+                continue;
+            }
+            let (keys, me, name) = (parts.keys.clone(), node.id(), record.name.clone());
+            let (addresses, others) = (self.addresses.clone(), others.clone());
+            let thread = std::thread::Builder::new().name("note".into()).spawn(move || {
+                let visit = Visit { keys: &keys, target: id, me, addresses: &addresses, others: &others };
+                let mut found = Places::new();
+                if let Err(e) = visit.make(&*target, &mut found)
+                    && log::again(("note", id), ()).is_some()
+                {
+                    warn!(target = name, error = chain(&e), "this node cannot leave its address on a target");
+                }
+                found
+            });
+            visited.begun = Some(Instant::now());
+            log::dropped("visit the note on a target", thread.map(|thread| visited.running = Some(thread)));
+        }
+    }
+
+    fn follow_own_addresses(&mut self, node: &Node) {
+        let addresses = node.cluster.addresses();
+        if BTreeSet::from_iter(&addresses) != BTreeSet::from_iter(&self.addresses) {
+            self.addresses = addresses;
+            self.pace.moved();
+            // The new network may lead to targets that the old one did not.
+            node.away().into_keys().for_each(|target| node.doubt(target));
+        }
+    }
+
+    fn take_in(&mut self, node: &Node, others: &[NodeId]) {
+        let mut news = false;
+        for visited in self.targets.values_mut() {
+            if let Some(Ok(found)) = visited.running.take_if(|thread| thread.is_finished()).map(JoinHandle::join) {
+                (visited.found, news) = (found, true);
+            }
+        }
+        for id in others.iter().filter(|_| news) {
+            // The targets take turns, so that an old line on one cannot push out the new line on another.
+            let nth = |n| self.targets.values().filter_map(move |visited| visited.found.get(id)?.get(n));
+            let mut seen = BTreeSet::<&String>::new();
+            let places: Vec<String> = (0..ADDRESSES_MAX).flat_map(nth).filter(|p| seen.insert(*p)).cloned().collect();
+            log::dropped("note where a device is", node.cluster.endpoint().set_hints(*id, Origin::Note, &places));
+        }
+    }
+}

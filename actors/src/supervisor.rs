@@ -1,0 +1,173 @@
+//! The supervisor of a node. It makes an actor for each [role](crate::roles) and each [service](crate::services), wakes
+//! them when the state changes or the clock ticks, and makes those anew that have ended.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use actix::prelude::*;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tracing::{error, info};
+use zoneward_consensus::plan::Work;
+
+use crate::health_board::Backoff;
+use crate::node::Node;
+use crate::services::{self, Service, Stop};
+use crate::worker::{self, Job, Wake, Worker};
+use crate::{log, roles};
+
+/// The actors look around at least so often: what time alone brings, no entry tells.
+pub(crate) const TICK: Duration = Duration::from_millis(500);
+/// A leader looks so often whether others still hold what they claimed.
+const LEADER_TICK: Duration = Duration::from_millis(100);
+
+/// Dropping it stops all work of the node.
+pub struct Supervisor {
+    pub node: Arc<Node>,
+    added: UnboundedSender<Job>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// A service that was handed in. Dropping it stops the service and waits for it, while the node still works.
+#[must_use]
+pub struct ServiceHandle(Arc<Stop>);
+
+impl Drop for ServiceHandle {
+    fn drop(&mut self) {
+        self.0.set();
+        self.0.wait();
+    }
+}
+
+impl Supervisor {
+    /// Starts the actors of a node, on a thread of their own.
+    pub fn start(node: Arc<Node>) -> std::io::Result<Self> {
+        let (added, jobs) = unbounded_channel();
+        let own = node.clone();
+        let run = move || System::new().block_on(supervise(own, jobs));
+        Ok(Self { node, added, thread: Some(std::thread::Builder::new().name("actors".into()).spawn(run)?) })
+    }
+
+    /// Runs a further service.
+    pub fn keep(&self, service: impl Service) -> ServiceHandle {
+        let stop = Arc::new(Stop::new(service.name()));
+        // This fails only if the node has stopped.
+        let _ = self.added.send(Job::Service(Arc::new(service), stop.clone()));
+        ServiceHandle(stop)
+    }
+
+    /// Tells all steps and services to stop, and waits for their threads.
+    pub fn stop(&mut self) {
+        self.node.stop.store(true, SeqCst);
+        self.node.cluster.stop_waiting();
+        if let Some(parts) = &self.node.parts {
+            parts.pace.open();
+        }
+        for step in self.node.board.running() {
+            step.stop.store(true, SeqCst);
+        }
+        self.thread.take().into_iter().for_each(|thread| join("actors", thread));
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Waits for a thread. Its panic was shown when it happened.
+fn join(thread: &'static str, handle: JoinHandle<()>) {
+    if handle.join().is_err() {
+        error!(thread, "a thread panicked: report this");
+    }
+}
+
+/// One actor under watch.
+struct Watched {
+    job: Job,
+    address: Option<Addr<Worker>>,
+    backoff: Backoff,
+    not_before: Instant,
+}
+
+async fn supervise(node: Arc<Node>, mut added: UnboundedReceiver<Job>) {
+    let watched = |job| Watched { job, address: None, backoff: Backoff::default(), not_before: Instant::now() };
+    let service = |service: Arc<dyn Service>| Job::Service(service.clone(), Arc::new(Stop::new(service.name())));
+    let jobs = roles::ALL.into_iter().map(Job::Role).chain(services::of_every_node().map(service));
+    let mut all: Vec<Watched> = jobs.map(watched).collect();
+    let starting = node.clone();
+    let start = std::thread::spawn(move || starting.announce_start());
+    let mut applied = None;
+    while !node.stopping() {
+        tokio::select! {
+            Some(job) = added.recv() => all.push(watched(job)),
+            () = tokio::time::sleep(if watches(&node) { LEADER_TICK } else { TICK }) => {}
+            next = node.cluster.applied_beyond(applied) => match next {
+                Some(_) => applied = next,
+                None => break,
+            },
+        }
+        node.board.tick();
+        node.take_over_limits();
+        stop_what_is_lost(&node);
+        all.iter_mut().for_each(|actor| actor.wake(&node));
+    }
+    // Services outlast the cluster: a mirror's program must still be stopped on time.
+    while !node.stopping() {
+        tokio::time::sleep(LEADER_TICK).await;
+    }
+    for actor in &all {
+        if let Job::Service(_, stop) = &actor.job {
+            stop.set();
+        }
+    }
+    for address in all.into_iter().filter_map(|actor| actor.address) {
+        log::dropped("stop an actor", address.send(worker::End).await);
+    }
+    join("start", start);
+}
+
+impl Watched {
+    fn wake(&mut self, node: &Arc<Node>) {
+        match &self.address {
+            Some(address) if address.connected() => {
+                // A full mailbox holds a wake-up already.
+                let _ = address.try_send(Wake);
+            }
+            Some(_) => {
+                self.address = None;
+                self.not_before = Instant::now() + self.backoff.next();
+                self.job.board(node).note(self.job.name(), |health| health.restarts += 1);
+                error!(actor = self.job.name(), "an actor ended and is made again: report this");
+            }
+            None if Instant::now() >= self.not_before => {
+                self.address = Some(Worker::new(self.job.clone(), node.clone()).start());
+            }
+            None => {}
+        }
+    }
+}
+
+/// Whether this node leads while others hold work.
+fn watches(node: &Node) -> bool {
+    node.cluster.metrics().role == zoneward_consensus::raft::Role::Leader
+        && node.cluster.view().leases.values().any(|l| l.node != node.id())
+}
+
+/// A step whose lease has ended stops by itself: another node may do it by now.
+fn stop_what_is_lost(node: &Node) {
+    let view = node.cluster.view();
+    for r in node.board.running() {
+        // A side backup reads the same sources, runs their commands, and removes their old snapshots.
+        if r.epoch > 0 && matches!(r.work.first(), Some(Work::Pack { .. })) && node.makes_side_backup() {
+            r.stop.store(true, SeqCst);
+        }
+        // Work without a lease cannot lose one. The view may not have the claim yet; then it is older than the lease.
+        let lost = r.epoch > 0 && view.revision >= r.epoch && !view.leases.contains_key(&r.epoch);
+        if lost && !r.stop.swap(true, SeqCst) {
+            info!(lease = r.epoch, work = r.kind, "lease lost: another node may do this by now");
+        }
+    }
+}

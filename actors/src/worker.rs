@@ -1,0 +1,208 @@
+//! One actor. When woken, it asks its role for work, starts a thread for it, and waits for the thread. The work of a
+//! service lasts until it is stopped.
+//!
+//! A handler never blocks and never touches data. A mailbox holds one wake-up; a second adds nothing and is dropped.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Instant;
+
+use actix::prelude::*;
+use tokio::sync::oneshot;
+use tracing::warn;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::TargetId;
+
+use crate::health_board::{Backoff, Health, HealthBoard, panic_if_planted};
+use crate::log::chain;
+use crate::node::Node;
+use crate::roles::Role;
+use crate::services::{Service, Stop};
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
+
+/// Something may have changed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Wake;
+
+/// The node stops: answered when no thread of the actor runs any more.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct End;
+
+/// The work of one actor.
+#[derive(Clone)]
+pub(crate) enum Job {
+    Role(&'static Role),
+    Service(Arc<dyn Service>, Arc<Stop>),
+}
+
+impl Job {
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Role(role) => role.name,
+            Self::Service(service, _) => service.name(),
+        }
+    }
+
+    pub fn board<'n>(&self, node: &'n Node) -> &'n HealthBoard {
+        if matches!(self, Self::Role(_)) { &node.actors } else { node.services() }
+    }
+
+    fn run(&self, node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
+        match self {
+            Self::Role(role) => (role.run)(node, work),
+            Self::Service(service, stop) => stop.during(|| service.run(node, stop)).unwrap_or(Ok(())).map(|()| false),
+        }
+    }
+}
+
+pub(crate) struct Worker {
+    job: Job,
+    node: Arc<Node>,
+    /// The steps that run, each with its target if it has one.
+    running: Vec<Option<TargetId>>,
+    /// Something changed while a step ran.
+    woken: bool,
+    backoff: Backoff,
+    not_before: Instant,
+    ending: Vec<oneshot::Sender<()>>,
+}
+
+/// The outcome of a thread: whether it did anything, its failure, or its panic.
+type Outcome = Result<Result<bool, ZoneError>, Box<dyn Any + Send>>;
+
+impl Worker {
+    pub fn new(job: Job, node: Arc<Node>) -> Self {
+        let backoff = Backoff::default();
+        Self { job, node, running: Vec::new(), woken: false, backoff, not_before: Instant::now(), ending: Vec::new() }
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Health)) {
+        self.job.board(&self.node).note(self.job.name(), change);
+    }
+
+    fn note_state(&self) {
+        let state = match self.job {
+            _ if self.running.is_empty() => "idle",
+            Job::Role(_) => "busy",
+            Job::Service(..) => "running",
+        };
+        self.note(|health| health.state = state.into());
+    }
+
+    fn choose(&self) -> Option<Vec<Work>> {
+        match &self.job {
+            Job::Role(role) => {
+                panic_if_planted(role.name);
+                let busy: Vec<_> = self.running.iter().flatten().copied().collect();
+                (role.choose)(&self.node.cluster.view(), &self.node, &busy)
+            }
+            Job::Service(_, stop) => (!stop.is_set()).then(Vec::new),
+        }
+    }
+
+    fn look(&mut self, ctx: &mut Context<Self>) {
+        let is_full = self.running.len() >= if let Job::Role(role) = self.job { role.width } else { 1 };
+        if is_full || self.node.stopping() || Instant::now() < self.not_before {
+            self.woken = is_full;
+            return;
+        }
+        // The actor outlives a panic of its role, or a second one would not know of the threads that still run.
+        let work = match catch_unwind(AssertUnwindSafe(|| self.choose())) {
+            Ok(Some(work)) => work,
+            Ok(None) => return self.note_state(),
+            Err(panic) => return self.panicked(&*panic),
+        };
+        let target = work.first().and_then(Work::target);
+        let job = self.job.clone();
+        let node = self.node.clone();
+        let (tell, told) = oneshot::channel::<Outcome>();
+        // If the actor is gone, nobody waits for the outcome.
+        let run = move || drop(tell.send(catch_unwind(AssertUnwindSafe(|| job.run(&node, work)))));
+        if let Err(e) = std::thread::Builder::new().name(self.job.name().into()).spawn(run) {
+            warn!(work = self.job.name(), error = %e, "no thread could be started");
+            return self.failed(format!("no thread could be started: {e}"));
+        }
+        self.running.push(target);
+        self.note_state();
+        let begun = Instant::now();
+        ctx.spawn(told.into_actor(self).map(move |outcome, me, ctx| {
+            // A service never succeeds. A long run shows that its failures do not come in a row.
+            if matches!(me.job, Job::Service(..)) && begun.elapsed() > Backoff::LONGEST {
+                me.backoff = Backoff::default();
+            }
+            me.ended(target, outcome.unwrap_or_else(|_| Err(Box::new("the thread vanished"))), ctx);
+        }));
+    }
+
+    fn ended(&mut self, target: Option<TargetId>, outcome: Outcome, ctx: &mut Context<Self>) {
+        self.running.retain(|other| *other != target);
+        for waiting in self.ending.extract_if(.., |_| self.running.is_empty()) {
+            // This fails only if the caller no longer waits.
+            let _ = waiting.send(());
+        }
+        match outcome {
+            Ok(Ok(did)) => {
+                self.backoff = Backoff::default();
+                self.note_state();
+                self.note(|health| health.done += u64::from(did));
+                if did || std::mem::take(&mut self.woken) {
+                    self.look(ctx);
+                }
+            }
+            // The lease went elsewhere, or the node stops: no fault of the step.
+            Ok(Err(ZoneError::LeaseEnded | ZoneError::Interrupted)) => self.look(ctx),
+            Ok(Err(e)) => {
+                failure_log::failed(self.job.name(), &e);
+                self.failed(chain(&e));
+            }
+            Err(panic) => self.panicked(&*panic),
+        }
+    }
+
+    fn panicked(&mut self, panic: &(dyn Any + Send)) {
+        self.failed(self.job.board(&self.node).note_panic(self.job.name(), panic));
+    }
+
+    fn failed(&mut self, text: String) {
+        let pause = self.backoff.next();
+        self.not_before = Instant::now() + pause;
+        self.job.board(&self.node).note_failure(self.job.name(), text, pause);
+    }
+}
+
+impl Actor for Worker {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.set_mailbox_capacity(1);
+        self.note_state();
+        if matches!(self.job, Job::Service(..)) {
+            self.look(ctx);
+        }
+    }
+}
+
+impl Handler<Wake> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, _: Wake, ctx: &mut Self::Context) {
+        self.look(ctx);
+    }
+}
+
+impl Handler<End> for Worker {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, _: End, _: &mut Self::Context) -> Self::Result {
+        let (ended, when) = oneshot::channel();
+        if !self.running.is_empty() {
+            self.ending.push(ended);
+        }
+        // An error means that no thread ran, or that the actor is gone.
+        Box::pin(async move { drop(when.await) })
+    }
+}

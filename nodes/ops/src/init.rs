@@ -1,0 +1,85 @@
+//! Makes a zone and its recovery kit.
+
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{NewZone, TargetAccess, init as make_zone};
+use zoneward_sectors::fsx;
+use zoneward_sectors::owner::RsaSize;
+use zoneward_targets::Url;
+
+use crate::errors::Failure;
+use crate::kit::file::refuse_foreign;
+use crate::kit::printing::{kit_is_apart, write_kit};
+use crate::machine::host_name;
+use crate::retention::{self, SET_STANDARD, SetRetention, standard};
+use crate::targets::place::{apart, separate};
+use crate::targets::{caveat, folder};
+use crate::{Context, Voice};
+
+pub struct Init<'a> {
+    pub zone: NewZone,
+    /// As it is sealed.
+    pub passphrase: &'a str,
+    /// `None` puts the kit into the home.
+    pub kit: Option<&'a Path>,
+    /// Whether the zone gets the standard rules. This is asked once nothing else is in the way.
+    pub has_rules: &'a dyn Fn() -> bool,
+}
+
+pub struct Made {
+    pub zone: Zone,
+    pub kit: PathBuf,
+    /// The zone stays if its rules could not be set, so its kit must be named in any case.
+    pub ruled: Result<(), Failure>,
+}
+
+pub const NAME: &str = "home";
+pub const SECTOR_MIN: &str = "2GiB";
+const SECTOR_MIN_LOG2: u8 = 31;
+pub const COMPRESSION: i32 = 2;
+
+/// A zone with the usual settings.
+pub fn usual(targets: Vec<TargetAccess>) -> NewZone {
+    NewZone {
+        name: NAME.into(),
+        node_name: host_name(),
+        targets,
+        sector_min_log2: SECTOR_MIN_LOG2,
+        zstd_level: COMPRESSION,
+        rsa: RsaSize::Rsa3072,
+        passphrase_on_targets: false,
+    }
+}
+
+pub fn init(home: &Path, request: &Init<'_>, voice: &dyn Voice) -> Result<Made, Failure> {
+    let urls: Vec<Url> = request.zone.targets.iter().map(|t| t.url.clone()).collect();
+    apart(home, &urls)?;
+    urls.iter().try_for_each(|url| separate(url, &urls))?;
+    if let Some(kit) = request.kit {
+        kit_is_apart(kit, &urls)?;
+        refuse_foreign(kit, None)?;
+    }
+    for url in &urls {
+        if let Url::File(at) = url {
+            folder::warn_of_doubts(voice, url, &folder::of_place(at));
+        }
+    }
+    let has_rules = (request.has_rules)();
+    let kit = |zone: &Zone| request.kit.map_or_else(|| zone.home.recovery_kit(), Path::to_owned);
+    let new_kit = request.kit.filter(|kit| kit.symlink_metadata().is_err());
+    let made = make_zone(home, &request.zone, request.passphrase, |zone, words| write_kit(zone, words, &kit(zone)));
+    // Its words would open nothing. If it cannot be removed, it was not written either.
+    let mut zone = made.inspect_err(|_| new_kit.iter().for_each(|kit| drop(fsx::remove_file(kit))))?;
+    request.zone.targets.iter().filter_map(caveat).for_each(|caveat| voice.warn(&caveat));
+    let ruled = if has_rules { set_rules(&mut zone, voice) } else { Ok(()) };
+    Ok(Made { kit: kit(&zone), zone, ruled })
+}
+
+fn set_rules(zone: &mut Zone, voice: &dyn Voice) -> Result<(), Failure> {
+    let request = SetRetention { rules: Some(Some(standard())), auto_prune: Some(true), ..SetRetention::default() };
+    let done = retention::set(&Context::of_zone(zone, || None), request);
+    let done = done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {SET_STANDARD}")))?;
+    done.warnings.iter().for_each(|warning| voice.warn(warning));
+    Ok(())
+}

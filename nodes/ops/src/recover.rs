@@ -1,0 +1,253 @@
+//! A zone that was lost comes back on this machine, from one target and the owner's keys: first its [`state`], then its
+//! [`files()`]. Until those are back, the zone is read-only.
+
+mod channels;
+pub mod devices;
+mod files;
+pub mod find_zone;
+mod judge;
+pub mod notes;
+pub mod slips;
+pub mod target;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use zoneward_actors::home::files::STATE;
+use zoneward_actors::home::{Home, HomeError};
+use zoneward_actors::log::chain;
+use zoneward_actors::restore::moment::View;
+use zoneward_actors::restore::recover::{Doubt, Found, find, finish, pending, take_over, zones_on};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
+use zoneward_actors::zone::{Zone, sealed_key};
+use zoneward_consensus::model::State;
+use zoneward_consensus::store::Store;
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::restore::RestoreReport;
+use zoneward_targets::Target;
+
+pub use self::files::{Files, files};
+use self::find_zone::{Chosen, choose, lacking, takes_passphrase};
+use self::notes::failed;
+use crate::Voice;
+use crate::errors::{Failure, exit, table, typed};
+use crate::kit::grouped;
+use crate::machine::host_name;
+use crate::restore::Plan;
+use crate::targets::place::apart;
+
+/// The person who recovers, at a terminal or in a browser. The provided methods are those of somebody who is not asked.
+pub trait Person: Voice {
+    /// The target of the lost zone.
+    fn place(&self) -> Result<TargetAccess, Failure>;
+
+    /// Gets the 24 words or a passphrase, and has `open` try them.
+    fn unlock(&self, takes_passphrase: bool, open: &dyn Fn(&str) -> Result<Chosen, Failure>)
+    -> Result<Chosen, Failure>;
+
+    /// The owner's keys, for a recovery that goes on.
+    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure>;
+
+    fn hear_of_state(&self, found: &Found, owner: &Digest);
+
+    fn hear_of_moment(&self, zone: &Zone, view: &View);
+
+    /// Runs the plan, with its progress and its result shown.
+    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure>;
+
+    /// Whether a service of the system starts the daemon.
+    fn has_service(&self) -> bool;
+
+    /// Whether files without a destination go back to their old places.
+    fn wants_old_places(&self) -> bool;
+
+    fn is_asked(&self) -> bool {
+        false
+    }
+
+    /// Whether a removal that the owner never signed was the household's own.
+    fn removed_a_device(&self) -> bool {
+        true
+    }
+
+    /// The lost device that this one replaces, or none for all. `None` is no answer.
+    fn choose_device(&self, _: &State, _offers_all: bool) -> Option<Option<NodeId>> {
+        None
+    }
+
+    /// Each further device is let in with the owner's keys. With a passphrase, nobody types the 24 words again for that.
+    fn offer_passphrase(&self, _: &mut OwnerKeyFile, _: &OwnerKeys) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+/// Where the lost zone is looked for, and which of its states is believed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Search<'a> {
+    /// The beginning of its alias, on a target with several zones.
+    pub zone: Option<&'a str>,
+    /// A key file, or the kit's third sheet.
+    pub key: Option<&'a Path>,
+    /// The head code that the person has kept.
+    pub head: Option<&'a str>,
+    pub only_this_target: bool,
+    pub no_side: bool,
+    /// The checkpoint whose gaps are named, if no files follow.
+    pub gaps_of: Option<&'a str>,
+}
+
+pub struct Recover<'a> {
+    /// `None` only goes on with a recovery that was begun.
+    pub search: Option<Search<'a>>,
+    /// The lost device whose place this one takes.
+    pub replaces: Option<&'a str>,
+    pub node_name: Option<&'a str>,
+    /// The files do not just go into a folder.
+    pub in_place: bool,
+}
+
+/// The lost zone, as a target shows it.
+pub struct Seen {
+    pub target: Arc<dyn Target>,
+    place: TargetAccess,
+    pub chosen: Chosen,
+    pub found: Found,
+}
+
+/// A home that has its state back.
+pub struct Recovered {
+    owner: Option<OwnerKeys>,
+    /// That the state is the newest.
+    pub doubt: Option<Doubt>,
+}
+
+/// The exit code of a recovery that has met no other trouble.
+pub fn exit_of(doubt: Option<Doubt>) -> i32 {
+    if doubt == Some(Doubt::Older) { exit::INCOMPLETE } else { exit::OK }
+}
+
+/// Refuses a command that writes while the zone is still being recovered.
+pub fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
+    let Some(p) = pending(dir)? else { return Ok(()) };
+    let what = p.checkpoint.map_or_else(String::new, |seq| format!(" from backup {seq}"));
+    Err(Failure::new(
+        table::ZONE_RECOVERING,
+        format!("this zone is being recovered{what}, and is read-only until that is done"),
+    )
+    .why("a backup now would count the missing files as deleted")
+    .help(
+        "go on with zoneward recover --to DIR or --in-place. If the files are back already: zoneward recover --finish",
+    ))
+}
+
+/// Finds the newest state with the owner's keys. It writes nothing. For a mere list, a doubtful state is only a warning.
+pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person) -> Result<Seen, Failure> {
+    let known = judge::head_code(search.head)?;
+    let place = target::existing(person, person.place()?)?;
+    apart(home, std::slice::from_ref(&place.url))?;
+    let opened = zoneward_targets::open(&place.url, None, place.credentials.as_ref());
+    let target: Arc<dyn Target> = Arc::from(opened.map_err(target::unopened)?);
+    let zones = zones_on(target.as_ref(), &search.zone.unwrap_or_default().to_lowercase()).map_err(ZoneError::from)?;
+    let open = |secret: &str| choose(person, &target, &zones, search.key, secret);
+    let chosen = person.unlock(takes_passphrase(&zones, search.key), &open)?;
+    let mut found = find(&target, chosen.alias, &chosen.keys, search.only_this_target).map_err(failed)?;
+    if !search.no_side {
+        found.adopt_side_backups(&chosen.keys)?;
+    }
+    person.hear_of_state(&found, &chosen.keys.public().fingerprint());
+    judge::judge(person, search, is_list, known, &found)?;
+    if let Some(checkpoint) = search.gaps_of.and_then(|text| found.state.find_checkpoint(text).ok()) {
+        judge::tell_gap(person, &found.state, checkpoint, &found.at_hand);
+    }
+    Ok(Seen { target, place, chosen, found })
+}
+
+/// Recovers the zone's state and makes this the home of its only node, unless an earlier run has done that.
+pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<Recovered, Failure> {
+    if let Some(begun) = pending(dir)? {
+        request.replaces.iter().try_for_each(|device| refuse_other_device(&Zone::open(dir)?, device))?;
+        person.say("the zone's state is here already; going on with its files");
+        return Ok(Recovered { owner: None, doubt: begun.doubt });
+    }
+    let Some(search) = &request.search else {
+        return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
+            .help("name a target of the lost zone: zoneward recover --target URL"));
+    };
+    if STATE.path(dir).exists() {
+        return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
+    }
+    let Seen { target, place, chosen, mut found } = look(dir, search, false, person)?;
+    let channels = channels::inherit(&mut found);
+    let Chosen { alias, mut file, keys: owner, fresh } = chosen;
+    let is_shown = sealed_key::lies_on(target.as_ref(), alias, &file).map_err(ZoneError::from)?;
+    let doubt = found.doubt();
+    let lacking = if fresh { lacking(&found.state, &owner) } else { None };
+    let replaces = devices::replaced(&found.state, request.replaces, request.in_place, person)?;
+    let inherited = replaces.and_then(|id| found.state.device_name(id)).map(str::to_owned);
+    let name = request.node_name.map(str::to_owned).or(inherited).unwrap_or_else(host_name);
+    let waiting = replaces.map(|id| devices::waiting(&found.state, id)).unwrap_or_default();
+    let waiting: Vec<_> = waiting
+        .iter()
+        .map(|old| format!("the sources of {old} wait for a new device: zoneward node invite --as {}", typed(old)))
+        .collect();
+    let others = found.state.devices().len() > 1;
+    if others && request.in_place && !file.has_passphrase() {
+        person.offer_passphrase(&mut file, &owner)?;
+    }
+    take_over(dir, found, &owner, (&file, is_shown), (target.id(), &place), &name, replaces).map_err(failed)?;
+    // The login that was given has outlasted the loss of the zone, as the kit must.
+    let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
+    crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
+    waiting.iter().chain(&channels).for_each(|line| person.say(line));
+    match lacking {
+        Some(key) => person.warn(&format!(
+            "some copies are sealed for an owner key that was not given, {}: the key files on the targets stay as they are. The \
+             third sheet of the recovery kit has a code for each key: scan all of them into one file, and recover again with it, \
+             into an empty home",
+            grouped(&key)
+        )),
+        None if fresh => put_fresh(dir, &file, person)?,
+        None => {}
+    }
+    if !file.has_passphrase() {
+        person
+            .say("this home's owner key is sealed under the 24 words alone: zoneward key passphrase sets a passphrase");
+    }
+    person.say(&        "devices of the old zone that still run must not be used any more: they would write as if nothing had happened",
+    );
+    Ok(Recovered { owner: Some(owner), doubt })
+}
+
+/// Refuses `--as` for a resumed recovery that began as another device.
+fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
+    if zone.state().device_called(device).is_none_or(|id| id == zone.node()) {
+        return Ok(());
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, format!("this recovery did not begin as {device}"))
+        .help("go on without --as, or recover into an empty home"))
+}
+
+/// Gives the targets the key file that was made of printed keys. One that cannot take it now gets it with the next backup.
+fn put_fresh(home: &Path, file: &OwnerKeyFile, voice: &dyn Voice) -> Result<(), Failure> {
+    if let Err(e) = put_owner_key(&mut Zone::open(home)?, file, false) {
+        voice.warn(&format!(
+            "a target does not have the owner's sealed key yet, and gets it with the next backup: {}",
+            chain(&e)
+        ));
+    }
+    Ok(())
+}
+
+/// Ends a recovery whose files are back, and names the next steps.
+pub fn end(home: &Path, person: &dyn Person) -> Result<(), Failure> {
+    if pending(home)?.is_none() {
+        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
+    }
+    let zone = Zone::open(home)?;
+    finish(home)?;
+    devices::tell_steps(person, &zone);
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! The channels of a zone that is recovered.
+
+use zeroize::Zeroizing;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::restore::recover::Found;
+
+use crate::channels::delivery_state::DeliveryState;
+use crate::escape::one_line;
+
+/// Leaves in `found` the channels that a new device can use. Returns what to say once they are in its home.
+pub fn inherit(found: &mut Found) -> Vec<String> {
+    let Some(stored) = found.notices.take() else { return Vec::new() };
+    let Ok(old) = serde_json::from_slice::<DeliveryState>(&stored) else {
+        return vec![
+            "the zone's channels for notices cannot be read. Add them again: zoneward notify add --help".into(),
+        ];
+    };
+    let (book, left) = old.after_loss(now_ms());
+    found.notices = serde_json::to_vec(&book).ok().map(Zeroizing::new);
+    let back = book.live().map(|(_, c)| format!("channel {} is back, and leads to {}", c.name, c.way.destination()));
+    let left = left.iter().map(|c| format!("channel {} ran a command on a lost device: add it again", c.name));
+    back.chain(left).map(|line| one_line(&line)).collect()
+}

@@ -1,0 +1,79 @@
+//! Whose place the new device takes, and the steps that bring the rest of the household back.
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::NodeId;
+
+use super::Person;
+use crate::errors::{Failure, table, typed};
+use crate::escape::one_line;
+use crate::sources::devices::listed;
+
+/// The lost device whose place this one takes. `None` takes the place of all, which works if no sources clash. A person
+/// is asked, unless the files only go into a folder and none clash.
+pub(super) fn replaced(
+    state: &State,
+    named: Option<&str>,
+    in_place: bool,
+    person: &dyn Person,
+) -> Result<Option<NodeId>, Failure> {
+    let choices: Vec<String> =
+        state.devices().into_iter().map(|id| format!("--as {}", typed(&state.label(id)))).collect();
+    let help = format!("say whose place this device takes: {}. Nothing was changed", choices.join(", or "));
+    if let Some(name) = named {
+        let unknown = || Failure::new(table::DEVICE_NEEDED, format!("the zone had no device {name:?}")).help(help);
+        return state.device_called(name).map(Some).ok_or_else(unknown);
+    }
+    let clashing = state.sources.values().filter(|s| state.sources.values().any(|other| s.clashes(other)));
+    let names: Vec<Vec<u8>> = clashing.map(|s| state.full_name(s)).collect();
+    if person.is_asked() && readers(state).len() > 1 && (in_place || !names.is_empty()) {
+        let unanswered = || Failure::new(table::DEVICE_NEEDED, "no device was chosen").help(help);
+        return person.choose_device(state, names.is_empty()).ok_or_else(unanswered);
+    }
+    if names.is_empty() {
+        return Ok(None);
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, "several devices had the same path").why(listed(&names)).help(help))
+}
+
+/// The devices that have sources of their own, by name.
+pub fn readers(state: &State) -> Vec<NodeId> {
+    let mut all: Vec<_> =
+        state.devices().into_iter().filter(|id| state.sources.values().any(|s| s.is_on(*id))).collect();
+    all.sort_by_key(|id| state.label(*id));
+    all
+}
+
+/// The devices that have sources which `me` does not read.
+pub(super) fn waiting(state: &State, me: NodeId) -> Vec<String> {
+    let waits = |id: &NodeId| state.sources.values().any(|s| s.is_on(*id) && !s.is_on(me));
+    readers(state).into_iter().filter(waits).map(|id| state.label(id)).collect()
+}
+
+/// The steps after the files are back, in their order.
+pub(super) fn tell_steps(voice: &dyn Person, zone: &Zone) {
+    voice.say("the zone works as before from now on, with this device alone");
+    for target in zone.not_at_hand() {
+        let (name, quoted) = (one_line(&target.name), typed(&target.name));
+        voice.say(&format!(
+            "target {name} does not answer. If it was destroyed: zoneward target remove {quoted} --lose-copies"
+        ));
+        let state = zone.state();
+        for source in state.sources.values().filter(|s| state.is_last_of(&s.targets, target.target)) {
+            let path = crate::words::next::path(&state.full_name(source));
+            voice
+                .say(&format!("before that, give this source other targets: zoneward source set {path} --target NAME"));
+        }
+    }
+    voice.say("next: zoneward backup");
+    if !voice.has_service() {
+        voice.say("next: zoneward up");
+    }
+    let waiting = waiting(zone.state(), zone.node());
+    for name in &waiting {
+        voice.say(&format!("next, to bring {} back: zoneward node invite --as {}", one_line(name), typed(name)));
+    }
+    if waiting.is_empty() {
+        voice.say("for each further device: zoneward node invite");
+    }
+}

@@ -1,0 +1,107 @@
+//! Decides whether `recover` goes on with the state that it found, and says what the targets lack of it.
+
+use std::collections::BTreeSet;
+
+use zoneward_actors::restore::recover::{Found, Gap, Incomplete, Note, gap};
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::ids::TargetId;
+
+use super::{Person, Search};
+use crate::Voice;
+use crate::errors::{Failure, table};
+use crate::units::{local_time, plural, show_path};
+use crate::words::next;
+
+/// The head that the user wrote down.
+pub(super) fn head_code(typed: Option<&str>) -> Result<Option<HeadCode>, Failure> {
+    typed.map(HeadCode::parse).transpose().map_err(|e| {
+        Failure::new(table::BAD_HEAD_CODE, e.to_string())
+            .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
+    })
+}
+
+/// Refuses a state that goes against the known head, or that neither the voters nor the user stand behind. A
+/// person is asked about one that has only mandates; a script goes on.
+pub(super) fn judge(
+    person: &dyn Person,
+    search: &Search<'_>,
+    is_list: bool,
+    known: Option<HeadCode>,
+    found: &Found,
+) -> Result<(), Failure> {
+    known.iter().try_for_each(|known| compare(known, found))?;
+    if known.is_some() && known == found.head_code() {
+        return Ok(());
+    }
+    let is_mandated = found.notes.iter().any(|note| matches!(note, Note::Mandated { .. }));
+    if is_mandated && !search.only_this_target && !is_list && !person.removed_a_device() {
+        return Err(forgeable().help("nothing was recovered. Name another target, which may show the true state"));
+    }
+    let Some(signer) = &found.lone_signer else { return Ok(()) };
+    let time = local_time(found.time_ms);
+    let why = format!("{signer} sealed this state on {time}, and nothing shows that most of the zone's voters agreed");
+    if search.only_this_target || is_list {
+        person.warn(&why);
+        return Ok(());
+    }
+    let option = found.head_code().map_or_else(|| "--only-this-target".to_owned(), |code| format!("--head {code}"));
+    Err(forgeable()
+        .why(why)
+        .help(format!("nothing was recovered. Name another target, or, if date and device are right, add {option}")))
+}
+
+fn forgeable() -> Failure {
+    Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+}
+
+/// Refuses a head that is older than the one the user knows, or of another history.
+fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
+    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
+    let Some(code) = found.head_code() else {
+        return Err(Failure::new(
+            table::TARGETS_BEHIND,
+            "no target shows a head that can be compared with the one you know",
+        )
+        .why(format!("you know of head {}", known.n))
+        .help(help));
+    };
+    if code.n < known.n {
+        let text = format!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
+        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
+    }
+    if code.n == known.n && code != *known {
+        return Err(Failure::new(
+            table::HISTORIES_DIFFER,
+            format!("the targets show another head {} than the one you know", code.n),
+        )
+        .why("the code was mistyped, or somebody wrote another history of this zone")
+        .help(help));
+    }
+    Ok(())
+}
+
+/// Warns of a checkpoint that these targets do not hold whole. Names its incomplete sources, and older backups of them.
+pub(super) fn tell_gap(voice: &dyn Voice, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
+    let Some(Gap { sectors, whole, sources }) = gap(state, checkpoint, at_hand) else { return };
+    let (seq, sectors) = (checkpoint.seq, plural(sectors as u64, "sector", "sectors"));
+    voice.warn(&format!("backup {seq} lacks {sectors} on the targets that can be reached"));
+    for Incomplete { source, on, whole } in sources {
+        let name = state.full_name(source);
+        let (shown, on) = (show_path(&name), on.iter().map(|t| &*t.name).collect::<Vec<_>>().join(", "));
+        voice.warn(&match on.is_empty() {
+            true => format!("{shown} is incomplete, and no target has the rest"),
+            false => format!("{shown} is incomplete without the target {on}"),
+        });
+        if let Some(whole) = whole {
+            let (seq, time, typed) = (whole.seq, local_time(whole.content_ms()), next::path(&name));
+            voice.warn(&format!(
+                "backup {seq} of {time} has it whole: run zoneward recover with --checkpoint {seq} --only {typed}"
+            ));
+        }
+    }
+    if let Some(whole) = whole {
+        let (seq, time) = (whole.seq, local_time(whole.content_ms()));
+        voice.warn(&format!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+    }
+}

@@ -1,0 +1,111 @@
+//! The findings and the failures of a recovery, in words.
+
+use zoneward_actors::heads::adoption::SideBackup;
+use zoneward_actors::log::chain;
+use zoneward_actors::restore::recover::{Note, RecoverError};
+use zoneward_actors::zone::errors::ZoneError;
+
+use super::target::write_marker;
+use crate::errors::{Failure, table};
+use crate::units::local_time;
+
+/// The question that follows [`Note::Mandated`].
+pub const WAS_IT_YOU: &str = "Did one of you remove a device? [y/N]";
+
+pub fn note(n: &Note) -> String {
+    match n {
+        Note::NoHead { target } => format!(
+            "target {target} shows no valid head. This is the newest system data among its sectors, \
+             and newer data may lie elsewhere"
+        ),
+        Note::HeadAway { target, why } => format!(
+            "target {target} does not let its head be read ({why}). This is the newest system data among its sectors, \
+             and newer data may lie elsewhere"
+        ),
+        Note::Unreadable { target, n, time_ms } => format!(
+            "the newest system data that target {target} names ({n}, of {}) cannot be read there. Another target's \
+             copy is used if there is one. Otherwise older data is used, and the next backup needs --allow-older-home",
+            local_time(*time_ms)
+        ),
+        Note::Older { target, n, time_ms } => {
+            format!(
+                "target {target} shows an older state ({n}, of {}): it is behind, or rolled back",
+                local_time(*time_ms)
+            )
+        }
+        Note::Overruled { target, n, time_ms } => format!(
+            "target {target} shows a state ({n}, of {}) signed by devices that no longer speak for the zone: it is \
+             ignored",
+            local_time(*time_ms)
+        ),
+        Note::Unvouched { n } => format!(
+            "head {n} is signed by a device of the zone, but nothing shows that most of its voters agreed: compare it \
+             with the head code that you kept"
+        ),
+        Note::Mandated { voters } => format!(
+            "the zone's votes went to {} in a removal that the owner never confirmed. If none of you removed a device, \
+             a thief did: then do not trust this state",
+            voters.join(", ")
+        ),
+        Note::Away { target, why } => format!("target {target} cannot be asked, and may know of newer data: {why}"),
+        Note::Wasteful { target } => format!(
+            "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there \
+             may wrongly count as lost"
+        ),
+        Note::Unsearched { target } => format!(
+            "target {target} has too many sectors to look through all of them for a state that overrules this one"
+        ),
+        Note::SideUnread { why } => format!("a silent device may have made backups that the zone does not know: {why}"),
+        Note::Silent { target } => format!("target {target} shows no valid data of this zone"),
+    }
+}
+
+pub fn side_note(SideBackup { device, time_ms, refused }: &SideBackup) -> String {
+    let time = local_time(*time_ms);
+    match refused {
+        None => {
+            format!("{device} made a backup without the other devices on {time}. If a thief had it then: --no-side")
+        }
+        Some(why) => format!("a backup that {device} made without the other devices on {time} is left out: {why}"),
+    }
+}
+
+pub fn failed(e: RecoverError) -> Failure {
+    let why = chain(&e);
+    match e {
+        RecoverError::Zone(e) => e.into(),
+        RecoverError::Target(e) => ZoneError::Target(e).into(),
+        RecoverError::NothingFound => {
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "no system data of this zone was found")
+                .why(why)
+                .help("try another target; docs/rescue/README.md shows how to read the remaining sectors")
+        }
+        RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(
+            table::SYSTEM_DATA_UNREADABLE,
+            "the newest system data cannot be read",
+        )
+        .why(why)
+        .help(
+            "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out",
+        ),
+        RecoverError::WrongMarker { right, .. } => {
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "the target's marker is wrong")
+                .why(why)
+                .help(write_marker(right))
+        }
+        RecoverError::Unvouched { .. } => {
+            Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
+                .why(why)
+                .help(
+                    "a stolen device may have forged it, or the voters changed while most of them were lost. Compare \
+                     the head code that you kept; name the target that you trust with --target, and add \
+                     --only-this-target",
+                )
+        }
+        RecoverError::Forked { .. } => {
+            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
+                .why(why)
+                .help("name the target that you trust with --target, and add --only-this-target")
+        }
+    }
+}

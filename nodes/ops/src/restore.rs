@@ -1,0 +1,237 @@
+//! Restores of stored files, into a folder or in place.
+//!
+//! A command runs its [`Plan`] itself. REST and the console hand theirs to the node's restorer, which outlasts them. Both
+//! ways end in one executor, which judges the [`destination`].
+
+mod selection;
+
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::paths::is_within as within;
+use zoneward_actors::restore::history::{History, Order};
+use zoneward_actors::restore::{
+    Foresight, Foretold, Held, Options, RestoreRequest, Stage, destination, foresee_checkpoint, in_place,
+    restore_by_source, sources_of,
+};
+use zoneward_actors::sources::bucket::restore::{Preview, Request, restore as restore_bucket};
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::extract::ExtractError;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
+
+pub use self::selection::{Selection, missing};
+use crate::Voice;
+use crate::errors::{Failure, exit, table};
+use crate::sources::devices::listed;
+use crate::stored_names::{absolute, name, one_name};
+use crate::words::next;
+
+/// A restore that was checked, and can be run or foreseen.
+pub struct Plan {
+    checkpoint: CheckpointId,
+    selection: Selection,
+    to: Option<PathBuf>,
+    base: Option<Vec<u8>>,
+    options: Options,
+    /// The buckets that go back in place. A plan that has any has nothing else.
+    pub buckets: Vec<Held>,
+}
+
+/// The place where files go.
+#[derive(Clone, Copy, Debug)]
+pub enum Place<'a> {
+    Own,
+    /// Each file gets its whole path below this folder.
+    Below(&'a Path),
+    /// The folder stands for a typed path of the backup, or for the folder around a file.
+    Instead {
+        to: &'a Path,
+        of: &'a Path,
+    },
+}
+
+impl Plan {
+    pub fn new(
+        zone: &Zone,
+        checkpoint: CheckpointId,
+        selection: Selection,
+        place: Place<'_>,
+        options: Options,
+        voice: &dyn Voice,
+    ) -> Result<Self, Failure> {
+        let mut plan = Self { checkpoint, selection, to: None, base: None, options, buckets: Vec::new() };
+        if let Place::Instead { of, .. } = place {
+            plan.base = Some(base(zone, checkpoint, of)?);
+        }
+        if let Place::Below(to) | Place::Instead { to, .. } = place {
+            plan.to = Some(absolute(to)?);
+            plan.with_request(|request| destination::check_request(zone, request))?;
+            return Ok(plan);
+        }
+        plan.buckets = buckets(zone, checkpoint, plan.selection.paths())?;
+        if plan.buckets.is_empty() {
+            check_devices(voice, zone, checkpoint, &plan.selection)?;
+        }
+        Ok(plan)
+    }
+
+    /// `None`: in place.
+    pub fn to(&self) -> Option<&Path> {
+        self.to.as_deref()
+    }
+
+    pub fn with_request<T>(&self, work: impl FnOnce(&RestoreRequest<'_>) -> T) -> T {
+        work(&RestoreRequest {
+            checkpoint: self.checkpoint,
+            to: self.to.clone(),
+            base: self.base.as_deref(),
+            within: self.selection.paths(),
+            wanted: &|path, is_dir| self.selection.wants(path, is_dir),
+            options: self.options,
+            threads: crate::machine::threads(),
+        })
+    }
+
+    /// Tells what would happen to each path, and fails where the restore would.
+    pub fn foresee(&self, zone: &Zone, progress: &Progress, each: &mut Foretold<'_>) -> Result<Foresight, Failure> {
+        if let Some((_, source)) = self.to().and_then(destination::obstacle) {
+            let what = "make the directory to restore to";
+            let why = match source.kind() {
+                std::io::ErrorKind::PermissionDenied => ExtractError::NotPermitted { what, source },
+                _ => ExtractError::Io { what, source },
+            };
+            return Err(ZoneError::from(RestoreError::from(why)).into());
+        }
+        self.with_request(|request| foresee_checkpoint(zone, request, progress, each)).map_err(not_restored)
+    }
+
+    /// Restores the files. The report grows also if that fails. `reached` hears of each group of sources.
+    pub fn run(
+        &self,
+        zone: &Zone,
+        progress: &Progress,
+        report: &mut RestoreReport,
+        reached: &mut dyn FnMut(&[SourceId], Stage),
+    ) -> Result<(), Failure> {
+        self.with_request(|request| restore_by_source(zone, request, progress, &mut |more| report.add(more), reached))
+            .map_err(not_restored)
+    }
+
+    /// Like [`Self::run`], for buckets. With `preview` it changes nothing.
+    pub fn run_buckets(
+        &self,
+        zone: &Zone,
+        preview: Option<Preview<'_>>,
+        progress: &Progress,
+        report: &mut RestoreReport,
+    ) -> Result<(), Failure> {
+        let Options { overwrite, delete, verify, .. } = self.options;
+        for Held { source, path, name, layers, .. } in &self.buckets {
+            // An inner source speaks for its own folder.
+            let inner: Vec<_> =
+                self.buckets.iter().filter(|other| other.name != *name && within(&other.name, name)).collect();
+            let wanted = &|name: &[u8], is_folder| {
+                self.selection.wants(name, is_folder) && !inner.iter().any(|other| within(name, &other.name))
+            };
+            let request = Request { source: *source, path, name, layers, wanted, overwrite, delete, verify };
+            restore_bucket(zone, &request, preview, progress, report)?;
+        }
+        Ok(())
+    }
+}
+
+/// The exit code of a restore that ran to its end.
+pub fn exit_code(report: &RestoreReport) -> i32 {
+    match (report.damage_count, report.unreachable_count, report.failed_count + report.flaws_count) {
+        (0, 0, 0) => exit::OK,
+        (0, 0, _) => exit::INCOMPLETE,
+        (0, ..) => exit::TARGET,
+        _ => exit::DAMAGE,
+    }
+}
+
+/// The stored folder that `--to` stands for with `CP:PATH`: the path itself, or the folder around a file.
+fn base(zone: &Zone, checkpoint: CheckpointId, path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut top = name(zone, &[checkpoint], one_name(zone, &[checkpoint], path)?)?;
+    let leads_to_source = sources_of(zone, checkpoint).iter().any(|h| h.name != top && within(&h.name, &top));
+    let history = History::new(zone);
+    // An outer source may hold a link where an inner one has a folder.
+    let has_more = || history.list(checkpoint, std::slice::from_ref(&top), Order::ByPath).nth(1).is_some();
+    let is_file = history.item(checkpoint, &top)?.is_some_and(|item| item.meta.kind != Kind::Dir);
+    if is_file && !(leads_to_source && has_more()) {
+        top.truncate(top.iter().rposition(|b| *b == b'/').unwrap_or(0));
+        // The folder around `stream://NAME` is `stream:`.
+        top.pop_if(|last| *last == b'/');
+    }
+    Ok(top)
+}
+
+/// The buckets that these names mean. Programs may be using a bucket, so it is never restored in passing.
+fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<Vec<Held>, Failure> {
+    let count = names.iter().filter(|name| zone.state().bucket_of(name).is_some()).count();
+    if count == 0 {
+        return Ok(Vec::new());
+    }
+    if count < names.len() {
+        return Err(Failure::new(table::WORKLOAD_UNFIT, "buckets and folders need a restore each"));
+    }
+    let mut all = in_place::choose(zone, checkpoint, names).buckets;
+    all.retain(|held| names.iter().any(|name| within(name, &held.name) || within(&held.name, name)));
+    Ok(all)
+}
+
+/// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
+/// files of two devices would go to one place.
+fn check_devices(voice: &dyn Voice, zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> Result<(), Failure> {
+    let choice = in_place::choose(zone, checkpoint, s.paths());
+    if !choice.colliding.is_empty() {
+        return Err(Failure::new(table::DEVICE_NEEDED, "the files of several devices would go to one place")
+            .why(listed(choice.colliding.iter().map(|h| &h.name)))
+            .help("name the paths of one device, or restore with --to DIR; nothing was changed"));
+    }
+    if !choice.workloads.is_empty() {
+        let names = listed(choice.workloads.iter().map(|h| &h.name));
+        let text = format!("these are no folders, and need zoneward restore with --into or --to: {names}");
+        if s.paths().iter().any(|path| choice.workloads.iter().any(|h| within(path, &h.name))) {
+            return Err(Failure::new(table::WORKLOAD_UNFIT, text));
+        } else if s.paths().iter().all(|path| path == b"/") {
+            voice.warn(&text);
+        }
+    }
+    for bucket in &choice.buckets {
+        let text = only_by_itself(bucket);
+        if s.paths().iter().any(|path| within(path, &bucket.name)) {
+            return Err(Failure::new(table::WORKLOAD_UNFIT, text));
+        } else if s.paths().iter().all(|path| path == b"/") {
+            voice.warn(&text);
+        }
+    }
+    if choice.left.is_empty() || s.paths().iter().any(|path| path != b"/") {
+        return Ok(());
+    }
+    let left = listed(choice.left.iter().map(|h| &h.name));
+    if choice.taken.is_empty() {
+        return Err(Failure::new(table::DEVICE_NEEDED, "the backup holds no source of this device")
+            .help(format!("restore with --to DIR, or name the sources to bring here: {left}")));
+    }
+    voice.say(&format!("sources of other devices are restored in place only if you name them: {left}"));
+    Ok(())
+}
+
+/// Translates a restore's error. A disk that is not mounted gets help that fits a restore.
+fn not_restored(e: ZoneError) -> Failure {
+    match e {
+        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, e.to_string())
+            .help("mount it, or confirm that this is right: --allow-other-disk; nothing was changed"),
+        e => e.into(),
+    }
+}
+
+pub(crate) fn only_by_itself(bucket: &Held) -> String {
+    format!(
+        "a bucket is restored in place only by itself: zoneward restore latest {} --in-place",
+        next::path(&bucket.name)
+    )
+}

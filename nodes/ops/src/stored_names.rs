@@ -1,0 +1,227 @@
+//! Finds the stored names of typed paths and patterns. A typed path may go through links, or lie behind a source that
+//! is a link.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::paths::is_within;
+use zoneward_actors::restore::history::{History, Item, Order};
+use zoneward_actors::restore::moment::View;
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::devices::{bare, labelled, split};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::names::SourceName;
+use zoneward_sectors::glob::Excludes;
+use zoneward_sectors::ids::{CheckpointId, NodeId};
+
+use crate::Voice;
+use crate::errors::{Failure, table};
+use crate::moments::When;
+use crate::restore::{Selection, missing};
+use crate::sources::devices::{device_and_path, held, listed};
+use crate::sources::paths::other_names;
+use crate::sources::typed_patterns::PatternResolver;
+use crate::units::shown;
+
+/// Makes a path absolute without following links. A dfs path stays as it is.
+pub fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
+    if SourceName::parse(path.as_os_str().as_bytes()).has_scheme() {
+        return Ok(path.to_owned());
+    }
+    std::path::absolute(path)
+        .map_err(|e| Failure::new(table::BAD_PATH, format!("{} is not a path", path.display())).why(e.to_string()))
+}
+
+/// A path as checkpoints spell it: from the root, without `.`, `..` and slashes at the end. Links in it are not looked
+/// at: they may be gone.
+pub fn as_stored(path: &std::path::Path) -> Result<PathBuf, Failure> {
+    use std::path::Component;
+    let (mut plain, path) = (PathBuf::new(), absolute(path)?);
+    let name = SourceName::parse(path.as_os_str().as_bytes());
+    if name.has_scheme() {
+        return Ok(PathBuf::from(OsString::from_vec(name.normalised())));
+    }
+    for part in path.components() {
+        match part {
+            Component::ParentDir => {
+                plain.pop();
+            }
+            Component::CurDir => {}
+            part => plain.push(part),
+        }
+    }
+    Ok(plain)
+}
+
+/// The device that a typed path names, if any, and the path as checkpoints spell it.
+pub fn typed(zone: &Zone, text: &Path) -> Result<(Option<NodeId>, Vec<u8>), Failure> {
+    let (device, path) = device_and_path(zone.state(), text.as_os_str().as_bytes());
+    Ok((device, as_stored(Path::new(OsStr::from_bytes(path)))?.into_os_string().into_vec()))
+}
+
+/// The names that a typed path means in these checkpoints: the files of one device. There is at least one.
+pub fn meant(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Vec<Vec<u8>>, Failure> {
+    let (device, path) = typed(zone, text)?;
+    Ok(zone.state().names_of(zone.node(), &held(zone.state(), checkpoints), device, &path)?)
+}
+
+/// The one name that holds all that a typed path means.
+pub fn one_name(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Vec<u8>, Failure> {
+    let (names, (_, path)) = (meant(zone, checkpoints, text)?, typed(zone, text)?);
+    let top = labelled(names.first().and_then(|name| split(name)).map(|(label, _)| label), &path);
+    if names.iter().all(|name| is_within(name, &top)) {
+        return Ok(top);
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, "the sources at this path are not shown in one folder")
+        .help(format!("name one: {}", listed(&names))))
+}
+
+/// The part of a listing that a typed path asks for. A path without a device lists the files of all devices.
+#[derive(Clone)]
+pub struct Listed {
+    /// The path, without its device.
+    pub path: Vec<u8>,
+    /// Its names, if a device was typed.
+    pub names: Option<Vec<Vec<u8>>>,
+}
+
+impl Listed {
+    pub fn new(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Self, Failure> {
+        let (device, path) = typed(zone, text)?;
+        Ok(Self { path, names: device.map(|_| meant(zone, checkpoints, text)).transpose()? })
+    }
+
+    pub fn everything() -> Self {
+        Self { path: b"/".to_vec(), names: None }
+    }
+
+    pub fn items(
+        &self,
+        history: &History,
+        checkpoint: CheckpointId,
+        order: Order,
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> {
+        let names = self.names.clone().unwrap_or_else(|| history.on_each_device(checkpoint, &self.path));
+        history.list(checkpoint, &names, order).filter(|item| item.as_ref().map_or(true, |item| self.shows(&item.name)))
+    }
+
+    fn shows(&self, name: &[u8]) -> bool {
+        match &self.names {
+            Some(tops) => tops.iter().any(|top| is_within(name, top) && name.first() == top.first()),
+            None => is_within(bare(name), &self.path),
+        }
+    }
+
+    /// The path for a message.
+    pub fn text(&self) -> String {
+        listed(self.names.as_deref().unwrap_or(std::slice::from_ref(&self.path)))
+    }
+}
+
+/// Whether one of these checkpoints holds a path.
+pub fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<bool, Failure> {
+    let wanted = Selection::of_names(vec![path.to_vec()]);
+    for checkpoint in checkpoints {
+        if missing(zone, *checkpoint, &wanted)?.is_none() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Another name of `path` that one of these checkpoints holds.
+pub fn other_name(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<Option<Vec<u8>>, Failure> {
+    for name in other_names(zone.state(), Path::new(OsStr::from_bytes(path))) {
+        if hold(zone, checkpoints, name.as_os_str().as_bytes())? {
+            return Ok(Some(name.into_os_string().into_vec()));
+        }
+    }
+    Ok(None)
+}
+
+/// A path as one of these checkpoints has it; as it was typed if none does.
+pub fn name(zone: &Zone, checkpoints: &[CheckpointId], path: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    let known = hold(zone, checkpoints, &path)?;
+    let other = if known { None } else { other_name(zone, checkpoints, &path)? };
+    Ok(other.unwrap_or(path))
+}
+
+/// The typed patterns, and their forms under each source that they lead into.
+pub fn patterns(zone: &Zone, given: &[String]) -> Vec<String> {
+    let mut all = given.to_vec();
+    let absolute: Vec<&String> = given.iter().filter(|p| p.starts_with('/')).collect();
+    for s in zone.state().sources.values().filter(|_| !absolute.is_empty()) {
+        let mut meant = PatternResolver::of(&s.path, &s.nodes, zone.node());
+        for led in absolute.iter().filter_map(|p| meant.led(p).ok()) {
+            // The pattern now has folder names in it, which may make it invalid.
+            if !all.contains(&led) && Excludes::new(std::slice::from_ref(&led), false).is_ok() {
+                all.push(led);
+            }
+        }
+    }
+    all
+}
+
+/// The devices whose files a path means, unless it names one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    One,
+    All,
+    /// Like `One`, and without any path only this device's folders.
+    InPlace,
+}
+
+/// The sources in and around typed paths.
+pub fn touched<'z>(zone: &'z Zone, when: When, paths: &[PathBuf], reach: Reach) -> Result<Vec<&'z Source>, Failure> {
+    let (state, me, mut names) = (zone.state(), zone.node(), Vec::new());
+    let every: Vec<_> = state.sources_ever().collect();
+    for path in paths {
+        let (device, path) = typed(zone, path)?;
+        if reach == Reach::All && device.is_none() {
+            names.extend(every.iter().map(|s| labelled(split(&state.name_on(me, s)).map(|(label, _)| label), &path)));
+        } else {
+            // The command itself refuses a path that several devices had at that time.
+            names.extend(state.names_of(me, &every, device, &path).unwrap_or_else(|several| several.0));
+        }
+        if device.is_none() && path != b"/" {
+            let linked = other_names(state, Path::new(OsStr::from_bytes(&path)));
+            names.extend(linked.into_iter().map(|name| name.into_os_string().into_vec()));
+        }
+    }
+    let mut sources = when.sources(state, me, &names);
+    let is_own = |s: &&Source| s.is_on(me) && state.is_folder(s);
+    if reach == Reach::InPlace && names.iter().all(|name| name == b"/") && sources.iter().any(is_own) {
+        sources.retain(is_own);
+    }
+    Ok(sources)
+}
+
+/// Help for a path that no checkpoint in question holds.
+pub const FIND: &str = "zoneward find PATTERN looks in all backups";
+
+/// The moment that holds typed paths at a time, or at their newest. `None`: the checkpoint itself is meant.
+pub fn view_of(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    when: When,
+    paths: &[PathBuf],
+    reach: Reach,
+    voice: &dyn Voice,
+) -> Result<Option<View>, Failure> {
+    if when == When::Checkpoint {
+        return Ok(None);
+    }
+    let sources = touched(zone, when, paths, reach)?;
+    if let Some(path) = paths.first().filter(|_| when.at_ms().is_some() && sources.is_empty()) {
+        return Err(Failure::new(table::NO_SUCH_PATH, format!("no backup holds {}", shown(path))).help(FIND));
+    }
+    // A signal ends the process, and the temporary files go with it.
+    let view = when.view(zone, &sources, &Default::default());
+    if view.is_err() && when == When::Newest {
+        let seq = zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq);
+        voice.warn(&format!("the newest moment cannot be read. For the newest backup, write {seq} in place of latest"));
+    }
+    Ok(view?)
+}
