@@ -37,7 +37,7 @@ pub(crate) fn each<T: Copy + Send, R: Send>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Condvar, Mutex};
+    use parking_lot::{Condvar, Mutex};
     use std::time::Duration;
 
     use super::*;
@@ -46,10 +46,10 @@ mod tests {
     fn all_questions_are_open_together_and_answers_keep_their_order() {
         let (open, changed) = (Mutex::new(0), Condvar::new());
         let ask = |n: u32| {
-            *open.lock().unwrap() += 1;
+            *open.lock() += 1;
             changed.notify_all();
-            let all = changed.wait_timeout_while(open.lock().unwrap(), Duration::from_secs(60), |open| *open < 4);
-            assert!(!all.unwrap().1.timed_out());
+            let all = changed.wait_while_for(&mut open.lock(), |open| *open < 4, Duration::from_secs(60));
+            assert!(!all.timed_out());
             n * 10
         };
         assert_eq!(both(|| ask(1), || each([2, 3, 4], ask)), (10, vec![20, 30, 40]));

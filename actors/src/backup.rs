@@ -4,9 +4,9 @@
 pub(crate) mod chunk_index;
 pub mod dropped;
 mod fold;
-pub(crate) mod footing;
 pub mod patches;
 pub(crate) mod plan_source;
+pub(crate) mod reachable_base;
 pub mod repack;
 pub mod retention;
 pub(crate) mod sector_provider;
@@ -26,7 +26,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings};
 
-use crate::backup::footing::Footing;
+use crate::backup::reachable_base::ReachableBase;
 use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::sector_time::SectorTime;
 use crate::backup::unread::{Lacking, Unread};
@@ -39,7 +39,6 @@ use crate::sources::source_path;
 use crate::sources::survey::{Base, Compare, Survey};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
-
 use plan_source::{PackOptions, Planned, Surveyed, plan_second_pass, plan_source};
 pub use source_report::SourceReport;
 use source_report::{recount, report_of};
@@ -110,7 +109,7 @@ pub(crate) fn pack_sources(
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
-    let (mut planned, mut refused, mut footing) = (Vec::new(), Vec::new(), Footing::of(zone, others));
+    let (mut planned, mut refused, mut reachable_base) = (Vec::new(), Vec::new(), ReachableBase::of(zone, others));
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
             let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: "the source was removed".into() };
@@ -119,7 +118,8 @@ pub(crate) fn pack_sources(
         };
         let mut left: Vec<NodeId> = zone.state().left_to(checkpoint, &source, now_ms()).into_iter().collect();
         left.retain(|id| *id != zone.node());
-        let survey = || plan_source(zone, source, &request, Some(checkpoint), &mut footing, &progress.stop, tell);
+        let survey =
+            || plan_source(zone, source, &request, Some(checkpoint), &mut reachable_base, &progress.stop, tell);
         match surveyed.remove(id).unwrap_or_else(survey) {
             Ok(p) => planned.push(p),
             Err(e) if e.is_about_the_source() => {

@@ -4,15 +4,14 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing::{debug, error};
 use zoneward_sectors::planted;
 
 use crate::clock::now_ms;
 use crate::log::millis;
-use crate::sync::lock;
 
 /// How an actor or a service does.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -37,11 +36,11 @@ pub struct HealthBoard(Mutex<BTreeMap<&'static str, Health>>);
 
 impl HealthBoard {
     pub fn all(&self) -> BTreeMap<String, Health> {
-        lock(&self.0).iter().map(|(name, health)| ((*name).to_owned(), health.clone())).collect()
+        self.0.lock().iter().map(|(name, health)| ((*name).to_owned(), health.clone())).collect()
     }
 
     pub(crate) fn note(&self, name: &'static str, change: impl FnOnce(&mut Health)) {
-        change(lock(&self.0).entry(name).or_default());
+        change(self.0.lock().entry(name).or_default());
     }
 
     /// Notes a failure, and the pause until the next try.

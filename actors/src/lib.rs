@@ -51,7 +51,6 @@ pub mod roles;
 pub mod services;
 pub mod sources;
 pub mod supervisor;
-mod sync;
 pub mod work;
 mod worker;
 pub mod zone;

@@ -21,10 +21,11 @@ pub mod wipe;
 pub use reach::Tries;
 pub use reports::{NodeReport, role_name};
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::error;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
@@ -50,7 +51,6 @@ use crate::roles::{adopter, packer, restorer};
 use crate::services::awake::Awake;
 use crate::services::chores::ChoreBoard;
 use crate::services::{garage, journaler};
-use crate::sync::lock;
 use crate::zone::credited_time::IDLE_REPORT_MS;
 use crate::zone::errors::{CommandError, ZoneError};
 use crate::zone::{Authority, Zone, ZoneParts};
@@ -199,12 +199,12 @@ impl Node {
         let may_wait = !is_written && view.older_devices(self.id()).is_empty();
         let most = if may_wait { Duration::from_millis(IDLE_REPORT_MS) } else { CREDIT_EVERY.1 };
         let every = (Duration::from_secs(view.policy.grace_s.into()) / 20).clamp(CREDIT_EVERY.0, most);
-        lock(&self.credited).is_none_or(|at| at.elapsed() >= every)
+        self.credited.lock().is_none_or(|at| at.elapsed() >= every)
     }
 
     /// Reports how much time has passed. A failure can only make a grace period longer.
     pub(crate) fn report_credit(&self) -> Result<(), ZoneError> {
-        *lock(&self.credited) = Some(Instant::now());
+        *self.credited.lock() = Some(Instant::now());
         let Some(parts) = &self.parts else { return Ok(()) };
         crate::zone::credited_time::report(self, &parts.home, self.id())?;
         Ok(())
@@ -233,7 +233,7 @@ impl Node {
 
     /// Why the zone does not take this start: it runs on an old copy of its disk, or was removed.
     pub fn refused(&self) -> Option<String> {
-        lock(&self.refused).clone()
+        self.refused.lock().clone()
     }
 
     /// Tells the zone of this start: what earlier ones held is free from then on.
@@ -252,7 +252,7 @@ impl Node {
         }
         let count = || {
             let counted = crate::home::count_start(self.cluster.home(), incarnation);
-            counted.map_err(|e| *lock(&self.refused) = Some(log::chain(&e))).is_ok()
+            counted.map_err(|e| *self.refused.lock() = Some(log::chain(&e))).is_ok()
         };
         let has_met = self.cluster.takes_part();
         if has_met && !count() {
@@ -267,7 +267,7 @@ impl Node {
             Err(ZoneError::Command(ref e @ CommandError::Refused { ref code, .. })) => {
                 error!(error = %e, "the zone refuses this start of the node");
                 if !(*code == RefusalCode::Differs && self.cluster.doubt_store()) {
-                    *lock(&self.refused) = Some(e.to_string());
+                    *self.refused.lock() = Some(e.to_string());
                 }
             }
             done => log::dropped("tell of this start", done),
@@ -284,13 +284,13 @@ impl Node {
     /// Looks at the machine.
     pub(crate) fn look_around(&self) {
         let machine_load = {
-            let mut watch = lock(&self.machine_load);
+            let mut watch = self.machine_load.lock();
             // Nobody else looks: the lock is free while a slow answer is waited for.
             std::mem::take(&mut watch.0)
         };
         let mut watch = machine_load;
         let seen = watch.look();
-        *lock(&self.machine_load) = (watch, seen);
+        *self.machine_load.lock() = (watch, seen);
     }
 
     /// Finds out where targets and sources lie. A witness has none, and only hears the others.
@@ -303,13 +303,13 @@ impl Node {
 
     /// Unsaved changes in the sources that this node scanned.
     pub(crate) fn backlog(&self) -> Vec<Backlog> {
-        lock(&self.backlog).clone()
+        self.backlog.lock().clone()
     }
 
     /// Remembers what was found in a source, and forgets sources that are gone.
     pub(crate) fn found(&self, source: SourceId, found: Option<Backlog>) {
         let view = self.cluster.view();
-        let mut all = lock(&self.backlog);
+        let mut all = self.backlog.lock();
         all.retain(|b| b.source != source && view.sources.contains_key(&b.source));
         all.extend(found);
     }

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, StatxAttributes};
 use zoneward_consensus::hosts::host_of;
 use zoneward_consensus::levels::{AllFindings, Distance, Findings, Spot};
@@ -29,11 +29,11 @@ use zoneward_targets::Url;
 
 use self::disks::Disks;
 use self::folders::Machine;
-pub(crate) use self::hardware::{Disk, disks_with};
 use crate::home::{HomeFile, files};
 use crate::log::dropped;
 use crate::mounts::{mount_of, mounts};
-use crate::sync::lock;
+
+pub(crate) use self::hardware::{Disk, disks_with};
 
 /// Bytes that are read of a table of the kernel.
 const TABLE_LEN_MAX: u64 = 8 << 20;
@@ -76,37 +76,37 @@ impl Places {
     /// Writes the findings if they have changed. After a failure, the next call tries again.
     pub fn save(&self, home: &Path) {
         let all = self.all();
-        if lock(&self.0).saved != all {
+        if self.0.lock().saved != all {
             let stored = HomeFile::of(&files::PLACES, home).store(&all);
-            dropped("write the places of targets", stored.map(|()| lock(&self.0).saved = all));
+            dropped("write the places of targets", stored.map(|()| self.0.lock().saved = all));
         }
     }
 
     pub fn all(&self) -> AllFindings {
-        lock(&self.0).all.clone()
+        self.0.lock().all.clone()
     }
 
     pub(crate) fn of(&self, node: NodeId) -> Option<Findings> {
-        lock(&self.0).all.get(&node).cloned()
+        self.0.lock().all.get(&node).cloned()
     }
 
     /// Takes the findings from a node's report. A node of the first release reports none.
     pub fn hear(&self, node: NodeId, findings: Option<&Findings>) {
-        lock(&self.0).all.extend(findings.map(|f| (node, f.clone())));
+        self.0.lock().all.extend(findings.map(|f| (node, f.clone())));
     }
 
     /// Takes the addresses of the zone's nodes, each `host:port`. A target at one of them is behind the same router.
     pub(crate) fn know_nodes(&self, addresses: impl Iterator<Item = String>) {
-        lock(&self.0).nodes = addresses.filter_map(|address| host_of(&format!("node://{address}"))).collect();
+        self.0.lock().nodes = addresses.filter_map(|address| host_of(&format!("node://{address}"))).collect();
     }
 
     /// Renews this node's findings if its targets or sources have changed, or if the last look is old.
     pub fn look(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
         self.look_at_places(state, me, is_open);
         // A command may have written a kit since the last look.
-        let home = lock(&self.0).home.clone();
+        let home = self.0.lock().home.clone();
         let logins = home.map(|home| logins::read(&home)).unwrap_or_default();
-        lock(&self.0).all.entry(me).or_default().logins = logins;
+        self.0.lock().all.entry(me).or_default().logins = logins;
     }
 
     fn look_at_places(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
@@ -119,14 +119,14 @@ impl Places {
         let subjects = Subjects {
             targets: state.targets.values().filter(direct).map(|t| (t.id, t.url.clone())).collect(),
             sources: state.sources.values().filter_map(path).collect(),
-            nodes: lock(&self.0).nodes.clone(),
+            nodes: self.0.lock().nodes.clone(),
         };
-        if lock(&self.0).looked.as_ref().is_some_and(|(at, same)| *same == subjects && at.elapsed() < LOOK_EVERY) {
+        if self.0.lock().looked.as_ref().is_some_and(|(at, same)| *same == subjects && at.elapsed() < LOOK_EVERY) {
             return;
         }
         // The lock is free meanwhile, because a resolver may be slow.
         let found = find(state, &subjects, &self.of(me).unwrap_or_default());
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         known.all.retain(|node, _| state.nodes.contains_key(node));
         known.all.insert(me, found);
         known.looked = Some((Instant::now(), subjects));

@@ -3,8 +3,8 @@
 mod claims;
 pub mod destination;
 mod disks;
+pub mod dry_run_summary;
 mod filter;
-pub mod foreseen;
 pub mod from_image;
 pub mod history;
 pub mod in_place;

@@ -16,7 +16,7 @@ pub mod failure_log;
 pub mod following;
 pub mod frozen_zone;
 pub mod init;
-mod own_store;
+mod local_authority;
 pub(crate) mod read_only;
 pub(crate) mod roster;
 mod s3_dialect_cache;
@@ -37,22 +37,20 @@ use zoneward_consensus::store::Store;
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::extents::Overflow;
-use zoneward_sectors::ids::Digest;
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::ids::{Digest, NodeId, TargetId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use self::own_store::OwnStore;
+pub use self::authority::Authority;
 use crate::home::Home;
 use crate::home::consent::Consent;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Means, Opener, PrivateCopies, Suspects, Targets};
 use crate::zone::errors::ZoneError;
+use crate::zone::local_authority::LocalAuthority;
 use crate::zone::speed_limits::Pace;
-
-pub use self::authority::Authority;
 
 /// A target that could not be opened, and why.
 #[derive(Debug)]
@@ -106,7 +104,7 @@ impl Zone {
         if store.state().nodes.len() == 1 {
             parts.consent(store.state()).begin();
         }
-        let authority = Arc::new(OwnStore::new(store, parts.identity.node()));
+        let authority = Arc::new(LocalAuthority::new(store, parts.identity.node()));
         Self::build(&parts, authority)
     }
 

@@ -33,9 +33,9 @@ pub use state::refusal_code::RefusalCode;
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.
+pub use crate::state::{bucket_store, rotation};
 pub use state::{
-    already_done, apart, apply, audits, choose, chosen, command, continuous, decide, devices, edit_check, export,
-    habit, heads, hosts, importance, keyless, levels, mandate, mirrors, model, names, own_store, owner, parallel, plan,
-    policy, reading, retention_rules, reunion, roster, secrets, side, sizes, stripes, terms, time, turns, users, work,
-    workloads,
+    already_done, apply, audits, choose, chosen, command, continuous, decide, devices, edit_check, export, habit,
+    heads, hosts, importance, keyless, levels, mandate, mirrors, model, names, owner, parallel, plan, policy, reading,
+    retention_rules, reunion, roster, secrets, side, sizes, stripes, terms, time, turns, users, work, workloads,
 };

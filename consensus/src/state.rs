@@ -3,10 +3,10 @@
 //! `clippy.toml` forbids the functions that would break this.
 
 pub mod already_done;
-pub mod apart;
 pub mod apply;
 pub mod audits;
 mod bounds;
+pub mod bucket_store;
 pub mod choose;
 pub mod chosen;
 pub mod command;
@@ -25,7 +25,6 @@ pub mod mandate;
 pub mod mirrors;
 pub mod model;
 pub mod names;
-pub mod own_store;
 pub mod owner;
 pub mod parallel;
 pub mod plan;
@@ -35,6 +34,7 @@ pub mod refusal_code;
 pub mod retention_rules;
 pub mod reunion;
 pub mod roster;
+pub mod rotation;
 #[cfg(any(test, feature = "sim"))]
 #[cfg_attr(not(test), allow(dead_code, clippy::unwrap_used))]
 pub mod samples;

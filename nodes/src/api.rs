@@ -51,9 +51,10 @@ pub(crate) mod waits;
 mod watch;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_actors::node::Node;
 use zoneward_consensus::model::State;
 use zoneward_ops::Reports;
@@ -171,16 +172,16 @@ impl Api {
     }
 
     fn kept_reports(&self, age: Duration) -> Option<Reports> {
-        let kept = self.reports.lock().unwrap_or_else(|e| e.into_inner());
+        let kept = self.reports.lock();
         kept.as_ref().filter(|(at, _)| at.elapsed() < age).map(|(_, reports)| reports.clone())
     }
 
     /// Reports that are younger than `age`. It may wait for other nodes.
     fn reports_within(&self, age: Duration) -> Reports {
-        let _alone = self.asking.lock().unwrap_or_else(|e| e.into_inner());
+        let _alone = self.asking.lock();
         self.kept_reports(age).unwrap_or_else(|| {
             let reports = Arc::new(self.node.reports());
-            *self.reports.lock().unwrap_or_else(|e| e.into_inner()) = Some((Instant::now(), reports.clone()));
+            *self.reports.lock() = Some((Instant::now(), reports.clone()));
             reports
         })
     }

@@ -2,10 +2,10 @@
 //!
 //! Nothing here is part of the zone's state, and nothing here reads a clock. Of each secret only a hash is kept.
 
+pub mod audit_log;
 pub mod browsers;
 pub mod certificate;
 pub mod codes;
-pub mod deeds;
 mod guesses;
 pub mod password;
 pub mod people;
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::warn;
@@ -26,9 +26,9 @@ use zoneward_transport::Interfaces;
 
 use self::browsers::Browsers;
 use self::codes::Codes;
-use self::deeds::Deeds;
 use self::guesses::Guesses;
 use self::watchers::Watchers;
+use crate::console_auth::audit_log::AuditLog;
 
 /// The lock closes after this part of a day without use: 15 minutes.
 const LOCKS_A_DAY: u64 = 96;
@@ -89,7 +89,7 @@ pub struct ConsoleAuth {
     /// The cookie's name. Browsers do not keep ports apart, so each device has its own.
     pub cookie: String,
     pub watchers: Watchers,
-    pub deeds: Deeds,
+    pub audit_log: AuditLog,
     /// `None` until the servers have started.
     pub places: watch::Sender<Option<Addresses>>,
     file: HomeFile<Browsers>,
@@ -99,10 +99,6 @@ pub struct ConsoleAuth {
     codes: Mutex<Codes>,
     /// For each password. Otherwise a member's own would end the wait for another's.
     guesses: Mutex<BTreeMap<Account, Guesses>>,
-}
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(|e| e.into_inner())
 }
 
 /// Makes a code in a home that has no daemon yet. The next one to start accepts it.
@@ -137,7 +133,7 @@ impl ConsoleAuth {
         Self {
             cookie: format!("zoneward-{:.8}", node.to_string()),
             watchers: Watchers::default(),
-            deeds: Deeds::of(home),
+            audit_log: AuditLog::of(home),
             places: watch::Sender::default(),
             file,
             browsers: Mutex::new(browsers),
@@ -149,27 +145,27 @@ impl ConsoleAuth {
 
     /// A change holds at once, and lasts from [`Self::save`] on.
     pub fn browsers(&self) -> MutexGuard<'_, Browsers> {
-        lock(&self.browsers)
+        self.browsers.lock()
     }
 
     pub fn codes(&self) -> MutexGuard<'_, Codes> {
-        lock(&self.codes)
+        self.codes.lock()
     }
 
     /// Counts a try of the password before it is checked. The error is the wait until the next one, in ms.
     pub fn guess(&self, account: &Account, from: Option<IpAddr>, now_ms: u64) -> Result<(), u64> {
-        let (browsers, mut all) = (self.browsers(), lock(&self.guesses));
+        let (browsers, mut all) = (self.browsers(), self.guesses.lock());
         all.retain(|known, _| !matches!(known, Account::Person(id) if browsers.person(id).is_none()));
         all.entry(account.clone()).or_default().take(from, now_ms)
     }
 
     pub fn guessed_right(&self, account: &Account, from: Option<IpAddr>) {
-        lock(&self.guesses).get_mut(account).into_iter().for_each(|guesses| guesses.forget(from));
+        self.guesses.lock().get_mut(account).into_iter().for_each(|guesses| guesses.forget(from));
     }
 
     /// Writes the sign-ins and the password, if they changed. It waits for the disk.
     pub fn save(&self) -> io::Result<()> {
-        let _writing = lock(&self.writing);
+        let _writing = self.writing.lock();
         let Some(browsers) = self.browsers().take_unsaved() else { return Ok(()) };
         Ok(self.file.store(&browsers).inspect_err(|_| self.browsers().mark_unsaved())?)
     }

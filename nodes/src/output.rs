@@ -3,11 +3,12 @@
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
+use zoneward_ops::advice::Device;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::{harmless, one_line};
-use zoneward_ops::words::local;
+use zoneward_ops::words::{local, local_for};
 
 /// How this run speaks.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +22,13 @@ impl Out {
     pub fn say(&self, line: impl AsRef<str>) {
         if !self.quiet && !self.json {
             put(&harmless(&local(line.as_ref())));
+        }
+    }
+
+    /// Like [`say`](Self::say), for a line whose command is typed on another device.
+    pub fn say_elsewhere(&self, line: impl AsRef<str>) {
+        if !self.quiet && !self.json {
+            put(&harmless(&local_for(Device::Other, line.as_ref())));
         }
     }
 
@@ -82,7 +90,7 @@ impl Out {
 /// The warnings for a person who sees no terminal, once [`keep_warnings`] was called.
 fn kept() -> MutexGuard<'static, Option<Vec<String>>> {
     static KEPT: Mutex<Option<Vec<String>>> = Mutex::new(None);
-    KEPT.lock().unwrap_or_else(PoisonError::into_inner)
+    KEPT.lock()
 }
 
 /// Forgets the warnings so far, and keeps the next ones.
@@ -139,7 +147,7 @@ pub fn show_failure(failure: &Failure, json: bool) {
     if json {
         put_failure(failure);
     }
-    tell(&failure.to_string());
+    tell_as_it_is(&local_for(failure.device, &failure.to_string()));
 }
 
 /// Writes a failure as JSON on standard output.

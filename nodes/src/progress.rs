@@ -4,10 +4,11 @@ mod rate;
 pub mod recovery;
 
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use zoneward_actors::backup::Event;
 use zoneward_ops::units;
 use zoneward_ops::words::local;
@@ -32,18 +33,18 @@ pub struct Meter {
 impl Meter {
     /// Sets the label; the file under way was of the one before.
     pub fn label(&self, text: String) {
-        *self.label.lock().unwrap_or_else(|e| e.into_inner()) = zoneward_ops::escape::one_line(&text);
-        self.file.lock().unwrap_or_else(|e| e.into_inner()).clear();
+        *self.label.lock() = zoneward_ops::escape::one_line(&text);
+        self.file.lock().clear();
     }
 
     /// Notes the file under way; `path` may be empty.
     pub fn file(&self, path: &[u8]) {
-        *self.file.lock().unwrap_or_else(|e| e.into_inner()) = units::show_path(path);
+        *self.file.lock() = units::show_path(path);
     }
 
     fn now(&self) -> String {
-        let file = self.file.lock().unwrap_or_else(|e| e.into_inner());
-        let label = self.label.lock().unwrap_or_else(|e| e.into_inner());
+        let file = self.file.lock();
+        let label = self.label.lock();
         match (label.is_empty(), file.is_empty()) {
             (_, true) => label.clone(),
             (true, false) => file.clone(),
@@ -100,7 +101,7 @@ impl Display {
 
 impl Drop for Display {
     fn drop(&mut self) {
-        *self.stop.0.lock().unwrap_or_else(|e| e.into_inner()) = true;
+        *self.stop.0.lock() = true;
         self.stop.1.notify_all();
         if let Some(t) = self.thread.take() {
             // A panic there was printed already, and costs only the progress line.
@@ -137,9 +138,9 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
 fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<bool>, Condvar)) {
     let period = Duration::from_millis(if style == Style::Json { 1000 } else { 200 });
     let mut rate = Rate::new(Instant::now());
-    let mut stopped = stop.0.lock().unwrap_or_else(|e| e.into_inner());
+    let mut stopped = stop.0.lock();
     loop {
-        stopped = stop.1.wait_timeout(stopped, period).unwrap_or_else(|e| e.into_inner()).0;
+        stop.1.wait_for(&mut stopped, period);
         if *stopped {
             break;
         }

@@ -18,10 +18,10 @@ mod account;
 mod activity;
 mod assets;
 pub mod assistant;
+mod audit_log;
 mod browsers;
 mod checks;
 mod days;
-mod deeds;
 mod disks;
 mod failed;
 mod files;
@@ -51,8 +51,8 @@ mod visit;
 mod work;
 
 use actix_web::middleware::from_fn;
-use actix_web::web::ServiceConfig;
-use actix_web::{HttpResponse, guard, web};
+use actix_web::web::{self, ServiceConfig};
+use actix_web::{HttpResponse, guard};
 
 use self::frame::{Entry, Page};
 pub use self::recovery::server::RecoveryServer;
@@ -74,13 +74,18 @@ fn configure(config: &mut ServiceConfig) {
     config.service((login::show, login::enter, language::chosen, live::listen, live::in_use));
     config.service((browsers::show, browsers::set_password, browsers::remove_password));
     config.service((browsers::lock, browsers::sign_out));
-    config.service((account::show, account::change, account::sign_out, deeds::show)).configure(people::configure);
+    config.service((account::show, account::change, account::sign_out, audit_log::show)).configure(people::configure);
     setup::configure(config);
     config.service(moments::show);
     config.service((checks::show, checks::act, checks::set_audits, phones::show, phones::let_in, phones::close));
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
     config.service((files::files, files::content, files::versions::versions, recovery::show, recovery::sheet::show));
-    config.service((files::archive, files::glimpse::show, files::glimpse::picture, restores::new::put_back));
+    config.service((
+        files::archive,
+        files::content_preview::show,
+        files::content_preview::picture,
+        restores::new::put_back,
+    ));
     config.service((restores::new::show, restores::new::start, restores::show, restores::stop, restores::retry));
 }
 
@@ -102,7 +107,7 @@ fn examples() -> Vec<Example> {
         assistant::examples(),
         checks::examples(),
         phones::examples(),
-        deeds::examples(),
+        audit_log::examples(),
         people::examples(),
         home::examples::all(),
         safety::examples(),

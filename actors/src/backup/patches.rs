@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use zoneward_consensus::apart::Within;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_consensus::rotation::Within;
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::{blocks, fsx};

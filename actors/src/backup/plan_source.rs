@@ -9,7 +9,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 
 use super::Event;
-use crate::backup::footing::{Footing, Stand};
+use crate::backup::reachable_base::{ReachableBase, Stand};
 use crate::backup::sector_provider::Group;
 use crate::clock::now_ms;
 use crate::copies::first_target::lacks_target;
@@ -89,7 +89,7 @@ pub(crate) fn plan_source(
     source: Source,
     request: &PackOptions,
     resumed: Option<CheckpointId>,
-    footing: &mut Footing,
+    reachable_base: &mut ReachableBase,
     stop: &Arc<AtomicBool>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Planned, ZoneError> {
@@ -114,7 +114,7 @@ pub(crate) fn plan_source(
             (base, compare) = (last, Compare::WholeCatalog);
         }
     }
-    let mut stand = footing.stand(zone.state(), source.id, &base);
+    let mut stand = reachable_base.stand(zone.state(), source.id, &base);
     if stand.moves {
         // The checkpoint's chain is the usual one until a whole catalog replaces it.
         (base, compare) = (stand.older.take().unwrap_or(base), Compare::WholeCatalog);

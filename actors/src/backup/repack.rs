@@ -11,9 +11,9 @@ pub(crate) mod small;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zoneward_consensus::apart::fixed_for_absent;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules;
+use zoneward_consensus::rotation::fixed_for_absent;
 use zoneward_consensus::side::held_chains;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
-use zoneward_consensus::apart::held;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
 use zoneward_consensus::retention_rules::{Hold, Rules, held_back, spared};
+use zoneward_consensus::rotation::held;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use crate::zone::Authority;

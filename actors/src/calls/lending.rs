@@ -4,10 +4,11 @@
 pub(super) mod lend;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::debug;
 use zoneward_consensus::model::{Standing, State, Target};
@@ -20,7 +21,6 @@ use zoneward_transport::{CallError, Status, kind};
 
 use self::lend::Purpose;
 use crate::node::{Node, NodeReport};
-use crate::sync::lock;
 use crate::zone::borrowed_targets::{LenderSearch, device_name};
 use crate::zone::copy_reader::Targets;
 use crate::zone::failure_log;
@@ -100,13 +100,13 @@ fn hint(device: &str, e: Option<&CallError>) -> String {
 impl Node {
     /// The node through which this one uses a target.
     pub(crate) fn lender(&self, target: TargetId) -> Option<NodeId> {
-        lock(&self.routes.ways).get(&target).and_then(LenderSearch::lender)
+        self.routes.ways.lock().get(&target).and_then(LenderSearch::lender)
     }
 
     /// For the report: the targets that are not at hand and may be used all the same, each with its lender. `None`: this
     /// node is still looking for one.
     pub(crate) fn lenders(&self) -> BTreeMap<TargetId, Option<NodeId>> {
-        let (away, ways) = (self.away(), lock(&self.routes.ways).clone());
+        let (away, ways) = (self.away(), self.routes.ways.lock().clone());
         let has_others = sharers(&self.cluster.view()).len() > 1;
         let lender = |id| match ways.get(&id) {
             Some(way) => way.lender().map(|node| (id, Some(node))),
@@ -117,7 +117,7 @@ impl Node {
 
     /// The targets that this node uses through others.
     pub(crate) fn borrowed(self: &Arc<Self>) -> Targets {
-        let (view, ways) = (self.cluster.view(), lock(&self.routes.ways).clone());
+        let (view, ways) = (self.cluster.view(), self.routes.ways.lock().clone());
         let open =
             |(id, way): (TargetId, LenderSearch)| Some((id, way.open(&view, id, Arc::new(Link(self.clone(), id)))?));
         ways.into_iter().filter_map(open).collect()
@@ -127,7 +127,7 @@ impl Node {
     pub(crate) fn borrows(&self, state: &State, node: NodeId) -> bool {
         state.usable_targets().any(|t| match node == self.id() {
             true => self.lender(t.id).is_some(),
-            false => lock(&self.routes.of_others).get(&node).is_some_and(|all| all.contains(&t.id)),
+            false => self.routes.of_others.lock().get(&node).is_some_and(|all| all.contains(&t.id)),
         })
     }
 
@@ -143,9 +143,9 @@ impl Node {
     /// Looks for a way to each target that is not at hand.
     pub(crate) fn look_for_lenders(&self) {
         let (view, away) = (self.cluster.view(), self.away());
-        lock(&self.routes.ways).retain(|id, _| away.contains_key(id));
-        lock(&self.routes.last_lender).retain(|id, _| away.contains_key(id));
-        lock(&self.routes.misses).retain(|(t, n), _| away.contains_key(t) && view.nodes.contains_key(n));
+        self.routes.ways.lock().retain(|id, _| away.contains_key(id));
+        self.routes.last_lender.lock().retain(|id, _| away.contains_key(id));
+        self.routes.misses.lock().retain(|(t, n), _| away.contains_key(t) && view.nodes.contains_key(n));
         std::thread::scope(|scope| {
             for t in view.targets.values().filter(|t| away.contains_key(&t.id)) {
                 scope.spawn(|| self.search(&view, t, &t.reached_by, true));
@@ -157,7 +157,7 @@ impl Node {
     pub(crate) fn hear_borrowers(&self) {
         let (view, leads) = (self.cluster.view(), self.cluster.metrics().role == Role::Leader);
         let lacks = |id: &NodeId| leads && *id != self.id() && view.reaches_none(*id);
-        lock(&self.routes.of_others).retain(|id, _| view.nodes.contains_key(id) && lacks(id));
+        self.routes.of_others.lock().retain(|id, _| view.nodes.contains_key(id) && lacks(id));
         let is_heard = |id: &NodeId| self.cluster.silence(*id).is_some_and(|s| s < LOOK_TIME);
         let nodes: Vec<NodeId> = sharers(&view).into_iter().filter(lacks).filter(is_heard).collect();
         for (id, answer) in self.cluster.ask_all(&nodes, kind::REPORT, &[], LOOK_TIME) {
@@ -166,13 +166,13 @@ impl Node {
                 continue;
             };
             let found = report.through.into_iter().filter_map(|(target, lender)| lender.map(|_| target));
-            lock(&self.routes.of_others).insert(id, found.collect());
+            self.routes.of_others.lock().insert(id, found.collect());
         }
     }
 
     /// The way to a target for somebody who waits. If none is known, the nodes that are on are asked now.
     pub fn lender_of(&self, target: TargetId) -> LenderSearch {
-        if let Some(known) = lock(&self.routes.ways).get(&target).filter(|w| w.lender().is_some()) {
+        if let Some(known) = self.routes.ways.lock().get(&target).filter(|w| w.lender().is_some()) {
             return known.clone();
         }
         let view = self.cluster.view();
@@ -202,7 +202,7 @@ impl Node {
             t.reached_by.contains(id) || (t.is_disk() && self.cluster.endpoint().linked_at(*id).is_some())
         };
         let is_late = |id: &NodeId| {
-            lock(&self.routes.misses).get(&(t.id, *id)).is_some_and(|m| m.late && m.count < SLOW_MISSES_MAX)
+            self.routes.misses.lock().get(&(t.id, *id)).is_some_and(|m| m.late && m.count < SLOW_MISSES_MAX)
         };
         let late: Vec<NodeId> = state.nodes.keys().copied().filter(may_have).filter(is_late).collect();
         if !late.is_empty() && self.answers(&late) { late.into_iter().collect() } else { BTreeSet::new() }
@@ -210,11 +210,11 @@ impl Node {
 
     /// Asks who has a target, and remembers the result. `patient`: the `likely` nodes are asked even if they seem off.
     fn search(&self, state: &State, t: &Target, likely: &BTreeSet<NodeId>, patient: bool) -> LenderSearch {
-        let known = lock(&self.routes.ways).get(&t.id).cloned();
+        let known = self.routes.ways.lock().get(&t.id).cloned();
         let (before, is_disk) = (known.as_ref().and_then(LenderSearch::lender), t.url.starts_with("file:"));
         let start = |id: &NodeId| state.nodes.get(id).map_or(0, |n| n.incarnation);
         let misses = |id: &NodeId| {
-            lock(&self.routes.misses).get(&(t.id, *id)).filter(|m| m.start == start(id)).map_or(0, |m| m.count)
+            self.routes.misses.lock().get(&(t.id, *id)).filter(|m| m.start == start(id)).map_or(0, |m| m.count)
         };
         let is_worth = |id: &NodeId| match likely.contains(id) || before == Some(*id) {
             true => patient || misses(id) < MISSES_MAX,
@@ -233,7 +233,7 @@ impl Node {
                 Err(_) => MISSES_MAX,
             };
             let late = answer.as_ref().is_err_and(is_late);
-            lock(&self.routes.misses).insert((t.id, id), Misses { count, late, start: start(&id) });
+            self.routes.misses.lock().insert((t.id, id), Misses { count, late, start: start(&id) });
             match answer {
                 Ok(can) => found.extend(serde_json::from_slice::<Capabilities>(&can).ok().map(|can| (id, can))),
                 Err(e) => drop(errors.insert(id, e)),
@@ -244,12 +244,12 @@ impl Node {
         let way = match (known, found.into_iter().min_by_key(|(id, _)| Some(*id) != before)) {
             (Some(known), _) if before.is_some_and(is_busy) => known,
             (_, Some((node, can))) => {
-                lock(&self.routes.last_lender).insert(t.id, node);
+                self.routes.last_lender.lock().insert(t.id, node);
                 LenderSearch::Found { node, can }
             }
             (_, None) => {
                 let is_mute = |id: &&NodeId| errors.contains_key(*id) || !nodes.contains(id);
-                let mut last = lock(&self.routes.last_lender);
+                let mut last = self.routes.last_lender.lock();
                 last.retain(|target, id| *target != t.id || is_mute(&&*id));
                 let had =
                     others.iter().filter(is_mute).find(|id| t.reached_by.contains(*id) || last.get(&t.id) == Some(*id));
@@ -263,7 +263,7 @@ impl Node {
             LenderSearch::Closed { hint: Some(hint) } if is_disk => failure_log::lender_away(t.id, &t.name, hint),
             _ => {}
         }
-        let mut ways = lock(&self.routes.ways);
+        let mut ways = self.routes.ways.lock();
         // Another search may have found a way while this one waited.
         if let Some(newer) = ways.get(&t.id).filter(|w| w.lender().is_some_and(|node| Some(node) != before)) {
             return newer.clone();
@@ -277,7 +277,7 @@ impl Node {
         let body = [&[Purpose::Call.head(target).into()], call].concat();
         if let Some(node) = self.lender(target) {
             match self.call_lender(node, &body) {
-                Err(Failed::Lost(_)) if !self.stopping() => drop(lock(&self.routes.ways).remove(&target)),
+                Err(Failed::Lost(_)) if !self.stopping() => drop(self.routes.ways.lock().remove(&target)),
                 done => return done,
             }
         }

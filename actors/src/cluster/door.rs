@@ -46,7 +46,7 @@ impl Door for Porter {
                 (Answer::Offer(_), Some(id)) => {
                     info!(node = p.consensus.view().label(id), "a node refetches the state")
                 }
-                (Answer::Doubled, Some(id)) if crate::sync::lock(&p.doubled).insert(id, Instant::now()).is_none() => {
+                (Answer::Doubled, Some(id)) if p.doubled.lock().insert(id, Instant::now()).is_none() => {
                     error!(node = p.consensus.view().label(id), at = %visitor.from, "a second machine runs as this node");
                 }
                 _ => {}
@@ -126,7 +126,7 @@ impl Parts {
     }
 
     fn write_known(&self) -> Result<(), HomeError> {
-        let (mut written, view) = (crate::sync::lock(&self.known), self.consensus.view());
+        let (mut written, view) = (self.known.lock(), self.consensus.view());
         let mut members = peers::with_keys(self.consensus.known(), &view);
         // A state that is given up may have old addresses.
         for (id, peer) in members.iter_mut().filter(|_| self.consensus.has_forgotten()) {
@@ -151,7 +151,7 @@ impl Parts {
 impl Cluster {
     /// The members of which a second machine has knocked here lately.
     pub(crate) fn doubled(&self) -> Vec<NodeId> {
-        let mut doubled = crate::sync::lock(&self.parts.doubled);
+        let mut doubled = self.parts.doubled.lock();
         doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
         doubled.keys().copied().collect()
     }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Mutex, Weak};
+use std::sync::Weak;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::{info, warn};
 use zoneward_consensus::raft::{NotePace, Peer};
 use zoneward_sectors::ids::{NodeId, ZoneId};
@@ -14,7 +15,6 @@ use zoneward_transport::{Interfaces, Nearby, NearbyError, Origin};
 
 use super::{Cluster, Parts};
 use crate::log;
-use crate::sync::lock;
 
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -61,13 +61,13 @@ impl Position {
 
     /// The address for the membership.
     pub fn address(&self) -> String {
-        let best = lock(&self.now).addresses.first().cloned();
+        let best = self.now.lock().addresses.first().cloned();
         best.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, self.listen.port())).to_string())
     }
 
     /// True if the membership should have [`Self::address`] instead of `recorded`. A guess replaces nothing.
     pub fn outdates(&self, recorded: &str) -> bool {
-        let sure = self.fixed.is_some() || lock(&self.now).sure;
+        let sure = self.fixed.is_some() || self.now.lock().sure;
         sure && self.address() != recorded
     }
 
@@ -96,20 +96,20 @@ impl Position {
         }
         // Without a network the address is loopback. That is of use only to peers on this machine.
         let useful = !addresses.is_empty() || linked.iter().all(|peer| peer.ip().is_loopback());
-        *lock(&self.now) = Found { addresses, sure: useful && (alone || !linked.is_empty()) };
+        *self.now.lock() = Found { addresses, sure: useful && (alone || !linked.is_empty()) };
     }
 }
 
 impl Cluster {
     /// All addresses at which others may reach this node, `host:port`, the best first. Empty without a network.
     pub fn addresses(&self) -> Vec<String> {
-        lock(&self.parts.position.now).addresses.clone()
+        self.parts.position.now.lock().addresses.clone()
     }
 
     /// True if this node has lost the others so recently that it may still find them at new addresses.
     pub fn is_searching(&self) -> bool {
         let missed = |id: &NodeId| *id != self.node() && self.endpoint().linked_at(*id).is_none();
-        let recently = lock(&self.parts.position.took_part).elapsed() < ALL_TRIED;
+        let recently = self.parts.position.took_part.lock().elapsed() < ALL_TRIED;
         recently && !self.takes_part() && self.members().keys().any(missed)
     }
 
@@ -120,7 +120,7 @@ impl Cluster {
 
     /// Records the address from which a node has joined.
     pub(crate) fn joined_from(&self, ip: IpAddr) {
-        *lock(&self.parts.position.joiner) = Some(ip);
+        *self.parts.position.joiner.lock() = Some(ip);
     }
 }
 
@@ -170,7 +170,7 @@ impl Search {
         }
         let led = p.consensus.takes_part();
         if led {
-            *lock(&p.position.took_part) = Instant::now();
+            *p.position.took_part.lock() = Instant::now();
         }
         let lost = !led && self.calm.elapsed() >= ASK_EVERY;
         if led || lost {
@@ -199,7 +199,7 @@ impl Search {
     fn spans_machines(&self, p: &Parts, known: &BTreeMap<NodeId, Peer>, interfaces: &Interfaces) -> bool {
         // This node's record counts too: after two devices swap addresses, each has the other's.
         let mine = known.get(&p.me).filter(|_| p.position.fixed.is_none()).and_then(|me| me.address.parse().ok());
-        let joiner = lock(&p.position.joiner).filter(|_| known.values().any(|peer| peer.address.is_empty()));
+        let joiner = p.position.joiner.lock().filter(|_| known.values().any(|peer| peer.address.is_empty()));
         let hinted = self.others.iter().flat_map(|id| p.endpoint.hints(*id).addresses).chain(mine);
         !self.others.is_empty() && hinted.map(|a| a.ip()).chain(joiner).any(|ip| !interfaces.is_own(ip))
     }

@@ -1,9 +1,10 @@
 //! Further copies: each segment of a stored copy is opened, checked against its leaf hash and sealed under the new
 //! copy's own key while it is sent; nothing is kept on the way.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
 use zoneward_sectors::fsx;
@@ -144,14 +145,14 @@ const NEVER: u64 = u64::MAX;
 
 impl SendOrder {
     fn lock(&self) -> MutexGuard<'_, u64> {
-        self.next.lock().unwrap_or_else(|e| e.into_inner())
+        self.next.lock()
     }
 
     /// Does `write` when all segments before `i` are written; `false` once one failed.
     fn take(&self, i: u64, write: impl FnOnce() -> Result<(), ZoneError>) -> bool {
         let mut next = self.lock();
         while *next < i {
-            next = self.moved.wait(next).unwrap_or_else(|e| e.into_inner());
+            self.moved.wait(&mut next);
         }
         if *next == NEVER {
             return false;
@@ -174,7 +175,7 @@ impl SendOrder {
     }
 
     fn fail(&self, e: ZoneError) {
-        self.failed.lock().unwrap_or_else(|e| e.into_inner()).get_or_insert(e);
+        self.failed.lock().get_or_insert(e);
     }
 }
 
@@ -218,7 +219,7 @@ fn send(
             }
             let piece = hashed.then(|| Piece::from(blake3::hash(&buf)));
             let write = || {
-                pieces.lock().unwrap_or_else(|e| e.into_inner()).extend(piece);
+                pieces.lock().extend(piece);
                 if i < first {
                     return Ok(());
                 }
@@ -238,14 +239,14 @@ fn send(
         }
         work();
     });
-    if let Some(e) = turn.failed.into_inner().unwrap_or_else(|e| e.into_inner()) {
+    if let Some(e) = turn.failed.into_inner() {
         return Err(e);
     }
     let leaves = minted.keys.seal_leaves(leaves);
     minted.out.write_at(layout.leaves_at(), &leaves).map_err(write_error)?;
     let trailer = minted.keys.seal_trailer(reader.sealed_trailer()?).map_err(SectorReadError::from)?;
     minted.out.write_at(layout.trailer_at(), &trailer).map_err(write_error)?;
-    let mut pieces = pieces.into_inner().unwrap_or_else(|e| e.into_inner());
+    let mut pieces = pieces.into_inner();
     pieces.push(last_piece(&leaves, &trailer));
     Ok((layout.file_len() - from, hashed.then_some(pieces)))
 }

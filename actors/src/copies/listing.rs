@@ -1,8 +1,8 @@
 //! Compares a target's list of sectors with the copies that the state has there.
 
-use zoneward_consensus::apart::compare_list;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_consensus::rotation::compare_list;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::{Listing, Target};
 

@@ -1,9 +1,10 @@
 //! Opening copies: a fresh data key, its header, and both in the zone's state before the first byte leaves.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::RwLock;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::RawSector;
 use zoneward_consensus::stripes::StripeSet;
@@ -44,7 +45,7 @@ impl TargetOut {
     }
 
     fn take(&self) -> Option<Box<dyn Incoming>> {
-        self.incoming.write().unwrap_or_else(|e| e.into_inner()).take()
+        self.incoming.write().take()
     }
 
     /// Makes the sector durable and final.
@@ -71,7 +72,7 @@ impl SectorOut for TargetOut {
             s.pass(offset, bytes);
         }
         // Threads are in here together: a target that takes bytes in order lets a stretch wait for those before it.
-        match &*self.incoming.read().unwrap_or_else(|e| e.into_inner()) {
+        match &*self.incoming.read() {
             Some(i) => i.write_at(offset, bytes).map_err(std::io::Error::other),
             None => Err(std::io::Error::other("the sector is closed already")),
         }
@@ -181,7 +182,7 @@ fn is_urgent(zone: &Zone, sector: SectorId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Condvar, Mutex};
+    use parking_lot::{Condvar, Mutex};
     use std::time::Duration;
 
     use super::*;
@@ -192,8 +193,8 @@ mod tests {
 
     impl Ordered {
         fn wait_until(&self, fits: impl Fn(&(u64, bool)) -> bool) -> bool {
-            let state = self.0.0.lock().unwrap();
-            !self.0.1.wait_timeout_while(state, Duration::from_secs(60), |s| !fits(s)).unwrap().1.timed_out()
+            let mut state = self.0.0.lock();
+            !self.0.1.wait_while_for(&mut state, |s| !fits(s), Duration::from_secs(60)).timed_out()
         }
     }
 
@@ -203,10 +204,10 @@ mod tests {
         }
 
         fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
-            self.0.0.lock().unwrap().1 |= offset > 0;
+            self.0.0.lock().1 |= offset > 0;
             self.0.1.notify_all();
             assert!(self.wait_until(|(end, _)| *end == offset), "the stretch before {offset} never came");
-            self.0.0.lock().unwrap().0 += bytes.len() as u64;
+            self.0.0.lock().0 += bytes.len() as u64;
             self.0.1.notify_all();
             Ok(())
         }

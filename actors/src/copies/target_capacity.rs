@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::{Takes, Work, plan_for, stored_len};
 use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_targets::{Op, Target, TargetError};
 
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -160,12 +159,12 @@ impl Refused {
     pub fn note(&self, state: &State, work: &[Work], e: &ZoneError) -> bool {
         let Some((target, len)) = work.first().and_then(|w| content(state, w)) else { return false };
         let Some(most) = taken_after(e, len) else { return false };
-        lock(&self.0).note(target, most, held(state, target), Instant::now());
+        self.0.lock().note(target, most, held(state, target), Instant::now());
         true
     }
 
     pub fn takes(&self, state: &State) -> Takes {
-        lock(&self.0).takes(|target| held(state, target), Instant::now())
+        self.0.lock().takes(|target| held(state, target), Instant::now())
     }
 }
 

@@ -10,10 +10,10 @@ use zoneward_sectors::ids::CheckpointId;
 
 use super::{Follower, Recorder, Wish};
 use crate::sources::Here;
-use crate::sources::database::history::layout::Layout;
-use crate::sources::database::history::mark::{Mark, Position};
-use crate::sources::database::history::shelf::Shelf;
-use crate::sources::database::history::tap::{Access, FULL, IfFull, Tap};
+use crate::sources::database::log_archive::layout::Layout;
+use crate::sources::database::log_archive::log_buffer::LogBuffer;
+use crate::sources::database::log_archive::mark::{Mark, Position};
+use crate::sources::database::log_archive::receiver::{Access, FULL, IfFull, LogReceiver};
 use crate::sources::tool::Patience;
 use crate::zone::Zone;
 use crate::zone::errors::{WorkloadError, ZoneError};
@@ -24,7 +24,7 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 struct Database {
     patience: Patience,
-    tap: Option<Tap>,
+    log_receiver: Option<LogReceiver>,
     /// The base that moments build on, and its files.
     stored: Option<(CheckpointId, Layout)>,
     /// Why nothing can be recorded on that base.
@@ -37,7 +37,7 @@ struct Database {
 
 pub(super) fn follower(_: &Zone, _: &Source, stop: &Arc<AtomicBool>) -> Result<Box<dyn Follower>, ZoneError> {
     let patience = Patience { silence: SILENCE, stop: stop.clone() };
-    Ok(Box::new(Database { patience, tap: None, stored: None, broken: None, recorded: None, quiet: None }))
+    Ok(Box::new(Database { patience, log_receiver: None, stored: None, broken: None, recorded: None, quiet: None }))
 }
 
 impl Follower for Database {
@@ -50,28 +50,28 @@ impl Follower for Database {
     ) -> Result<Wish, ZoneError> {
         if self.stored.as_ref().is_none_or(|(id, _)| *id != recorder.base.id) {
             let stored = Layout::read(zone, &recorder.layers)?;
-            Shelf::trim_to(zone.home.dir(), source, &stored);
+            LogBuffer::trim_to(zone.home.dir(), source, &stored);
             (self.stored, self.broken) = (Some((recorder.base.id, stored)), None);
         }
         self.recorded.take_if(|_| recorder.is_new_run());
         told.trouble = None;
         if self.broken.is_none() {
             match self.catch_up(zone, source) {
-                Ok(Some((shelf, mark))) => told.trouble = self.record(zone, source, recorder, &shelf, mark)?,
+                Ok(Some((buffer, mark))) => told.trouble = self.record(zone, source, recorder, &buffer, mark)?,
                 Ok(None) => self.broken = Some(FULL.into()),
                 Err(WorkloadError::Stopped) => return Err(ZoneError::Interrupted),
-                Err(e) => (told.trouble, self.tap) = (Some(e.to_string()), None),
+                Err(e) => (told.trouble, self.log_receiver) = (Some(e.to_string()), None),
             }
         }
         if let Some(why) = &self.broken {
-            (told.trouble, self.tap) = (Some(format!("it waits for a new base: {why}")), None);
+            (told.trouble, self.log_receiver) = (Some(format!("it waits for a new base: {why}")), None);
         }
         if told.trouble.is_some() {
             recorder.write_mark(zone)?;
         }
         let has_news = self.stored.as_ref().is_some_and(|(_, stored)| self.recorded > stored.end);
-        // A trouble with an open tap is a journal without room.
-        Ok(match self.broken.is_some() || (told.trouble.is_some() && self.tap.is_some()) {
+        // A trouble with an open log receiver is a journal without room.
+        Ok(match self.broken.is_some() || (told.trouble.is_some() && self.log_receiver.is_some()) {
             true => Wish::Backup,
             false if has_news => Wish::Fold,
             false => Wish::None,
@@ -80,12 +80,12 @@ impl Follower for Database {
 }
 
 impl Database {
-    fn catch_up(&mut self, zone: &Zone, source: &Source) -> Result<Option<(Shelf, Mark)>, WorkloadError> {
-        let tap = match &mut self.tap {
-            Some(tap) => tap,
-            None => self.tap.insert(Access::of(Here::of(zone), source, &self.patience)?.open()?),
+    fn catch_up(&mut self, zone: &Zone, source: &Source) -> Result<Option<(LogBuffer, Mark)>, WorkloadError> {
+        let log_receiver = match &mut self.log_receiver {
+            Some(log_receiver) => log_receiver,
+            None => self.log_receiver.insert(Access::of(Here::of(zone), source, &self.patience)?.open()?),
         };
-        tap.catch_up(0, IfFull::Stop)
+        log_receiver.catch_up(0, IfFull::Stop)
     }
 
     /// Records the log up to a mark. Returns why that has to wait.
@@ -94,13 +94,13 @@ impl Database {
         zone: &Zone,
         source: &Source,
         recorder: &mut Recorder,
-        shelf: &Shelf,
+        buffer: &LogBuffer,
         mark: Mark,
     ) -> Result<Option<String>, ZoneError> {
         let of_source = |e: WorkloadError| e.of(&source.path);
-        let joint = self.stored.as_ref().and_then(|(_, stored)| shelf.joint(stored));
+        let joint = self.stored.as_ref().and_then(|(_, stored)| buffer.joint(stored));
         let Some((joint, history)) = joint.zip(recorder.base.log) else {
-            self.broken = Some(shelf.why_apart().into());
+            self.broken = Some(buffer.why_apart().into());
             return Ok(None);
         };
         let (start, span) = (
@@ -117,11 +117,11 @@ impl Database {
             return Ok(None);
         }
         let mut marks = Vec::from_iter(self.quiet.take().into_iter().chain([mark.clone()]));
-        marks.iter().try_for_each(|mark| shelf.note(mark)).map_err(of_source)?;
+        marks.iter().try_for_each(|mark| buffer.note(mark)).map_err(of_source)?;
         if recorder.is_new_run() {
-            marks = shelf.marks(&start, &mark).map_err(of_source)?;
+            marks = buffer.marks(&start, &mark).map_err(of_source)?;
         }
-        let (task, changes) = shelf.changes(source, &shelf.pieces(&start..&mark.end).map_err(of_source)?, &marks);
+        let (task, changes) = buffer.changes(source, &buffer.pieces(&start..&mark.end).map_err(of_source)?, &marks);
         if task.estimate > recorder.room() {
             return Ok(Some(FULL.into()));
         }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Copy as BackupCopy, Target as TargetRecord};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::current::Current;
@@ -20,15 +21,13 @@ use crate::health::verify_copy::{Examined, Room, any_of};
 use crate::home::files;
 use crate::journal::timeline::Timeline;
 use crate::log::chain;
-use crate::zone::Zone;
-use crate::zone::archived;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Zone, archived};
+use lost::{Lost, Reach};
 
 mod catalogs;
 mod lost;
-
-use lost::{Lost, Reach};
 
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -144,8 +143,8 @@ struct Checker<'a> {
 struct Silence(Mutex<HashMap<TargetId, Duration>>);
 
 impl Silence {
-    fn spent(&self) -> std::sync::MutexGuard<'_, HashMap<TargetId, Duration>> {
-        self.0.lock().unwrap_or_else(|e| e.into_inner())
+    fn spent(&self) -> parking_lot::MutexGuard<'_, HashMap<TargetId, Duration>> {
+        self.0.lock()
     }
 
     fn is_too_long(&self, target: TargetId) -> bool {
@@ -450,14 +449,14 @@ impl Checker<'_> {
         let work = || {
             let mut room = Room::new();
             while !self.progress.stop.load(Ordering::Relaxed) {
-                let Some(((i, s), c, copy, _ahead)) = crate::sync::lock(&queue).next() else { return };
+                let Some(((i, s), c, copy, _ahead)) = queue.lock().next() else { return };
                 self.progress.current.tell(labels[*i].as_bytes());
                 let read = self.silence.note(c.target, || copy.read(*s, &mut room, &self.progress.stop));
                 let len = len(&(*i, *s));
                 bytes.fetch_add(len, Ordering::Relaxed);
                 self.progress.done.fetch_add(len, Ordering::Relaxed);
                 if let Err(e) = read {
-                    bad.lock().unwrap_or_else(|e| e.into_inner()).push((*i, *s, e));
+                    bad.lock().push((*i, *s, e));
                 }
             }
         };
@@ -473,7 +472,7 @@ impl Checker<'_> {
         self.report.segments_read = jobs.len() as u64;
         self.report.bytes_read = bytes.into_inner();
         let mut by_copy: BTreeMap<usize, Vec<(u64, SectorReadError)>> = BTreeMap::new();
-        for (i, s, e) in bad.into_inner().unwrap_or_else(|e| e.into_inner()) {
+        for (i, s, e) in bad.into_inner() {
             by_copy.entry(i).or_default().push((s, e));
         }
         for (i, mut errors) in by_copy {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zoneward_consensus::model::State;
@@ -15,7 +15,6 @@ use zoneward_targets::Url;
 
 use crate::places::{Disk, disks_with};
 use crate::sources::tool::{Patience, Tool, which};
-use crate::sync::lock;
 
 const ASK_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// For a disk that slept, or gave no answer.
@@ -47,13 +46,13 @@ pub struct DiskWatch(Mutex<BTreeMap<String, (Instant, Option<FailingDisk>)>>);
 
 impl DiskWatch {
     pub fn failing(&self) -> Vec<FailingDisk> {
-        lock(&self.0).values().filter_map(|(_, found)| found.clone()).collect()
+        self.0.lock().values().filter_map(|(_, found)| found.clone()).collect()
     }
 
     /// Asks the disks whose turn has come, and forgets those that were taken out. Without `smartctl` it does nothing.
     pub fn look(&self, state: &State, me: NodeId, home: Option<&Path>) {
         let Some(program) = which("smartctl") else { return };
-        let (before, mut now) = (lock(&self.0).clone(), BTreeMap::new());
+        let (before, mut now) = (self.0.lock().clone(), BTreeMap::new());
         for disk in disks_with(&[]) {
             let known = before.get(&disk.id).cloned();
             let answer = known.clone().filter(|(next, _)| Instant::now() < *next).unwrap_or_else(|| {
@@ -64,7 +63,7 @@ impl DiskWatch {
             });
             now.insert(disk.id, answer);
         }
-        *lock(&self.0) = now;
+        *self.0.lock() = now;
     }
 }
 

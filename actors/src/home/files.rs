@@ -226,7 +226,7 @@ table! {
     /// The console's people, sign-ins and passwords.
     CONSOLE = "secrets/console.json", WithFolder, len_max(MIB), synced(), unreadable(Empty);
     /// Who did what in the console. It has names of files, and is shortened at half its limit.
-    CONSOLE_DEEDS = "secrets/console-deeds.jsonl", WithFolder, len_max(8 * MIB), unsynced(), unreadable(Empty);
+    AUDIT_LOG = "secrets/console-deeds.jsonl", WithFolder, len_max(8 * MIB), unsynced(), unreadable(Empty);
     /// The hash of the sign-in code that `init` made, until a daemon takes it.
     CONSOLE_CODE = "secrets/console-code.json", WithFolder, len_max(64 * KIB), synced(), unreadable(Empty);
     /// The console's own key and certificate, in one file so that a crash cannot part them.

@@ -15,7 +15,7 @@ use super::files::MIRRORS;
 use super::{HomeError, HomeFile, io_at};
 
 const SETTINGS: &str = "settings.json";
-const JOURNAL: &str = "journal.json";
+const INTENT_LOG: &str = "journal.json";
 const PROGRAM: &str = "program.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl Default for Settings {
 
 /// The trees of files on this device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Journal {
+pub struct IntentLog {
     #[serde(with = "path_text")]
     pub path: Vec<u8>,
     /// Somebody here has let updates write the folder, and it has not been live since.
@@ -104,7 +104,7 @@ pub enum Program {
 pub enum Lock {
     /// Held to run a command for the program, and to keep it stopped.
     Program,
-    /// Held to change the journal or any tree.
+    /// Held to change the intent log or any tree.
     Files,
 }
 
@@ -144,12 +144,12 @@ impl Records {
         self.store(SETTINGS, settings)
     }
 
-    pub fn journal(&self) -> Result<Journal, HomeError> {
-        Ok(self.load(JOURNAL)?.unwrap_or_default())
+    pub fn intent_log(&self) -> Result<IntentLog, HomeError> {
+        Ok(self.load(INTENT_LOG)?.unwrap_or_default())
     }
 
-    pub(crate) fn set_journal(&self, journal: &Journal) -> Result<(), HomeError> {
-        self.store(JOURNAL, journal)
+    pub(crate) fn set_intent_log(&self, intent_log: &IntentLog) -> Result<(), HomeError> {
+        self.store(INTENT_LOG, intent_log)
     }
 
     /// `None` if no command has run yet.

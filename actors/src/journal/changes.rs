@@ -2,8 +2,9 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::Cursor;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
 use zoneward_sectors::entry::{Entry, Extent, path_cmp};
 use zoneward_sectors::extents::Builder;
@@ -17,7 +18,6 @@ use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 use super::folded::{Item, item_of};
 use super::timeline::{Run, Timeline};
 use crate::log::chain;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -87,7 +87,7 @@ impl Changes {
             lines.extend(read.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|e| damage(chain(&e)))?);
         }
         for number in entries(&mut lines).flat_map(|entry| entry.extents.sectors().collect::<Vec<_>>()) {
-            if self.numbers.contains(&number) && !lock(&self.whole).contains(&number) {
+            if self.numbers.contains(&number) && !self.whole.lock().contains(&number) {
                 self.open(number)?;
             }
         }
@@ -176,7 +176,7 @@ fn entries(lines: &mut [Line]) -> impl Iterator<Item = &mut Entry> {
 
 impl OpenSectors for Changes {
     fn open(&self, number: u32) -> Result<Arc<SectorReader>, NoCopy> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         if let Some((_, reader)) = open.iter().find(|(known, _)| *known == number) {
             return Ok(reader.clone());
         }
@@ -186,7 +186,7 @@ impl OpenSectors for Changes {
         let (opened, trailer) = journal.opened.as_ref().zip(record.1.sector.clone()).ok_or_else(unknown)?;
         let raw = RawSector { trailer, bytes: journal.body(record)? };
         let reader = Arc::new(raw.reader(&opened.header).map_err(|e| damage(chain(&e)))?);
-        lock(&self.whole).insert(number);
+        self.whole.lock().insert(number);
         open.truncate(OPEN_MAX - 1);
         open.push_front((number, reader.clone()));
         Ok(reader)

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
@@ -18,7 +19,6 @@ use zoneward_targets::{Journals, Target};
 use super::{HOME, dek_of};
 use crate::home::files;
 use crate::log::chain;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::copy_reader::{Staged, to_io};
 
@@ -85,7 +85,7 @@ impl SectorIn for Distant {
             buf.copy_from_slice(&self.header()?[offset as usize..][..buf.len()]);
             return Ok(());
         }
-        let Fetched { file, offsets, len } = &mut *lock(&self.fetched);
+        let Fetched { file, offsets, len } = &mut *self.fetched.lock();
         let (alias, id) = self.name;
         let file = match file {
             Some(file) => file,

@@ -14,7 +14,6 @@ use zoneward_targets::limits::JOURNAL_APPEND_MAX;
 use super::dek_of;
 use super::spool::{Spool, Spooled};
 use crate::copies::new_copy::mint_header;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -84,7 +83,7 @@ fn send(zone: &Zone, target: &dyn Target, journal: &Spooled, known: Option<u64>)
         None => target.list_journals(alias)?.into_iter().find(|found| found.0 == id).map_or(0, |found| found.1),
     };
     let places: Vec<Place> =
-        lock(&journal.records).iter().map(|record| record.place).filter(|p| p.end >= len).collect();
+        journal.records.lock().iter().map(|record| record.place).filter(|p| p.end >= len).collect();
     let mut waiting = Vec::new();
     if len <= HEADER_LEN as u64 {
         // No header can be made twice, so a torn one cannot be completed.

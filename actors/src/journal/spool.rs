@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use zoneward_consensus::chosen::Choice;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::{Secret32, sha256};
@@ -21,7 +22,6 @@ use crate::clock::now_ms;
 use crate::copies::new_copy::mint_header;
 use crate::home::{files, io_at};
 use crate::log::dropped;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::copy_reader::Staged;
 use crate::zone::errors::ZoneError;
@@ -57,11 +57,11 @@ pub(super) struct Spooled {
 
 impl Spooled {
     pub fn len(&self) -> u64 {
-        lock(&self.records).last().map_or(HEADER_LEN as u64, |record| record.place.end)
+        self.records.lock().last().map_or(HEADER_LEN as u64, |record| record.place.end)
     }
 
     pub fn sources(&self) -> BTreeSet<SourceId> {
-        lock(&self.records).iter().map(|record| record.source).collect()
+        self.records.lock().iter().map(|record| record.source).collect()
     }
 
     /// Whether it can still grow.
@@ -94,17 +94,17 @@ impl Writer {
         moment: Option<Moment>,
     ) -> Result<(), ZoneError> {
         let (sector, body) = sector.map_or((None, Vec::new()), |raw| (Some(raw.trailer), raw.bytes));
-        let (journal, mut after) = (&self.journal, lock(&self.after));
+        let (journal, mut after) = (&self.journal, self.after.lock());
         let write = || -> io::Result<()> {
             let previous = after.take().ok_or_else(|| io::Error::other("an earlier write has failed"))?;
             let note = Note { after: previous, source, body: body_hash(&body), sector, moment };
             let signed = note.signed(journal.id, zone.signer())?;
-            let number = lock(&journal.records).len() as u32;
+            let number = journal.records.lock().len() as u32;
             let (start, sealed) = (journal.len(), journal.key.seal(number, &signed, &body));
             fsx::write_all_at(&journal.file.0, &sealed, start)?;
             fsx::sync(&journal.file.0)?;
             let place = Place { number, start, end: start + sealed.len() as u64 };
-            lock(&journal.records).push(Written { place, source, at_ms: now_ms() });
+            journal.records.lock().push(Written { place, source, at_ms: now_ms() });
             *after = Some(sha256(&[&signed]));
             Ok(())
         };
@@ -146,7 +146,7 @@ impl Spool {
             let (sent, writer) = Default::default();
             journals.push(Arc::new(Spooled { id, root: opened.root, key: opened.key, file, records, sent, writer }));
         }
-        journals.sort_by_cached_key(|journal| lock(&journal.records).first().map(|record| record.at_ms));
+        journals.sort_by_cached_key(|journal| journal.records.lock().first().map(|record| record.at_ms));
         let (writers, era) = Default::default();
         Ok(Self { home: home.to_owned(), journals: Mutex::new(journals), writers, era, rank: Mutex::new(rank) })
     }
@@ -154,9 +154,9 @@ impl Spool {
     /// The journal that takes the moments of a source.
     pub fn writer(&self, zone: &Zone, source: SourceId) -> Result<Arc<Writer>, ZoneError> {
         let choice = &zone.state().source_ever(source).map(|source| source.targets.clone()).unwrap_or_default();
-        let (mut writers, keys) = (lock(&self.writers), (zone.keys().epoch(), zone.owner().fingerprint()));
+        let (mut writers, keys) = (self.writers.lock(), (zone.keys().epoch(), zone.owner().fingerprint()));
         let is_fit = |w: &&Arc<Writer>| {
-            w.keys == keys && lock(&w.after).is_some() && lock(&w.journal.records).len() < RECORDS_MAX / 2
+            w.keys == keys && w.after.lock().is_some() && w.journal.records.lock().len() < RECORDS_MAX / 2
         };
         if let Some(writer) = writers.get(choice).filter(is_fit) {
             return Ok(writer.clone());
@@ -178,19 +178,19 @@ impl Spool {
             let journal = Arc::new(Spooled { id, root, key, file, records, sent, writer: writer.clone() });
             Writer { journal, header, keys, after: Mutex::new(Some(Digest([0; 32]))) }
         });
-        lock(&self.journals).push(writer.journal.clone());
+        self.journals.lock().push(writer.journal.clone());
         writers.insert(choice.clone(), writer.clone());
         Ok(writer)
     }
 
     /// Later moments go into new journals.
     pub fn close(&self) {
-        lock(&self.writers).clear();
+        self.writers.lock().clear();
     }
 
     /// Whether a moment is still being written into a closed journal.
     pub fn is_closing(&self) -> bool {
-        let writers = lock(&self.writers);
+        let writers = self.writers.lock();
         self.journals().iter().filter(|journal| journal.is_open()).count() > writers.len()
     }
 
@@ -210,7 +210,7 @@ impl Spool {
                 .filter_map(|id| state.source_ever(*id))
                 .any(|source| source.targets != *choice)
         };
-        let is_over = lock(&self.writers).iter().any(has_strayed);
+        let is_over = self.writers.lock().iter().any(has_strayed);
         if is_over {
             self.begin_again();
         }
@@ -219,23 +219,23 @@ impl Spool {
 
     /// The clock lifts it above the runs that only targets have, because the home was put back.
     pub fn next_rank(&self) -> u64 {
-        let mut rank = lock(&self.rank);
+        let mut rank = self.rank.lock();
         *rank = rank.saturating_add(1).max(now_ms());
         *rank
     }
 
     pub(super) fn journals(&self) -> Vec<Arc<Spooled>> {
-        lock(&self.journals).clone()
+        self.journals.lock().clone()
     }
 
     /// The journals that are open, including one that is just being made.
     pub(super) fn may_grow(&self) -> BTreeSet<CopyId> {
-        let _making = lock(&self.writers);
+        let _making = self.writers.lock();
         self.journals().iter().filter(|journal| journal.is_open()).map(|journal| journal.id).collect()
     }
 
     pub(super) fn remove(&self, id: CopyId) -> io::Result<()> {
-        lock(&self.journals).retain(|journal| journal.id != id);
+        self.journals.lock().retain(|journal| journal.id != id);
         fsx::remove_file(&path_in(&self.home, id))
     }
 
@@ -251,7 +251,7 @@ impl Spool {
 
     /// The bytes of the journals that are being written.
     pub fn open_len(&self) -> u64 {
-        lock(&self.writers).values().map(|writer| writer.journal.len()).sum()
+        self.writers.lock().values().map(|writer| writer.journal.len()).sum()
     }
 
     /// The bytes that may still be recorded.
@@ -263,7 +263,7 @@ impl Spool {
     /// The time of a source's oldest record that no target has.
     pub fn unsent_since_ms(&self, source: SourceId) -> Option<u64> {
         self.journals().iter().find_map(|journal| {
-            let (sent, records) = (journal.sent.load(Ordering::Relaxed), lock(&journal.records));
+            let (sent, records) = (journal.sent.load(Ordering::Relaxed), journal.records.lock());
             let unsent = &records[records.partition_point(|record| record.place.end <= sent)..];
             unsent.iter().find(|record| record.source == source).map(|record| record.at_ms)
         })

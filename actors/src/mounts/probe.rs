@@ -8,10 +8,11 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
 use std::path::{Component, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_sectors::walk::OWN_MOUNTS;
 
 use crate::mounts::{Mount, mount_of, mounts};
@@ -106,14 +107,14 @@ fn share_of(mounts: &[Mount], path: &Path) -> Option<PathBuf> {
 }
 
 fn note_answers(paths: &[PathBuf], answers: bool) {
-    let (mounts, mut all) = (mounts().unwrap_or_default(), ANSWERS.lock().unwrap_or_else(PoisonError::into_inner));
+    let (mounts, mut all) = (mounts().unwrap_or_default(), ANSWERS.lock());
     all.retain(|_, (_, at)| at.elapsed() < BELIEVED.1);
     all.extend(paths.iter().filter_map(|path| share_of(&mounts, path)).map(|share| (share, (answers, Instant::now()))));
 }
 
 /// Whether a share answers. It is asked again only if its last answer is old.
 fn answers_lately(share: PathBuf) -> bool {
-    let known = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner).get(&share).copied();
+    let known = ANSWERS.lock().get(&share).copied();
     match known.filter(|(answers, at)| at.elapsed() < if *answers { BELIEVED.0 } else { BELIEVED.1 }) {
         Some((answers, _)) => answers,
         None => matches!(first_silent(&[share], LIMIT, &AtomicBool::new(false)), Ok(None)),
@@ -221,7 +222,7 @@ impl Shares {
 
 /// The first of these paths that does not answer in time.
 fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result<Option<PathBuf>, ProbeError> {
-    let mut hanging = HANGING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut hanging = HANGING.lock();
     hanging.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
     if let Some((path, _)) = hanging.iter().find(|(path, _)| paths.contains(path)) {
         return Ok(Some(path.clone()));
@@ -254,7 +255,7 @@ fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result
         // The child may have ended already, or be stuck in the kernel: nothing more can be done.
         let _ = child.kill();
     }
-    HANGING.lock().unwrap_or_else(PoisonError::into_inner).append(&mut asked);
+    HANGING.lock().append(&mut asked);
     if stop.load(Ordering::Relaxed) {
         return Err(ProbeError::Interrupted);
     }

@@ -1,8 +1,9 @@
 //! The signs of a fork or a clone that this node has seen. Its report carries them to the others (decision 0138).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 use zoneward_sectors::ids::{NodeId, TargetId};
@@ -13,7 +14,6 @@ use crate::heads::system::demand_known_head;
 use crate::node::known::Known;
 use crate::node::{Node, refetch};
 use crate::restore::recover::Reunited;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 use crate::zone::side_state::has_kept;
@@ -63,7 +63,7 @@ impl Node {
         let put_back = self.forks.put_back.get_or_init(|| refetch::put_back(self.cluster.home()));
         let takes_turns = matches!(put_back[..], [a, b] if a.abs_diff(b) < TURNS_MS && now_ms().abs_diff(b) < TOLD_MS);
         let has_kept = self.parts.as_ref().is_some_and(|parts| has_kept(&parts.home));
-        let (view, mut targets) = (self.cluster.view(), lock(&self.forks.targets));
+        let (view, mut targets) = (self.cluster.view(), self.forks.targets.lock());
         targets.retain(|id| view.targets.contains_key(id));
         Signs { forked, targets: targets.clone(), doubled: self.cluster.doubled(), takes_turns, has_kept }
     }
@@ -74,7 +74,7 @@ impl Node {
             return Ok(());
         }
         match demand_known_head(&mut self.zone_at_hand(None)?, target) {
-            Ok(()) => drop(lock(&self.forks.targets).remove(&target)),
+            Ok(()) => drop(self.forks.targets.lock().remove(&target)),
             Err(ZoneError::OlderHome { .. }) => self.saw_unknown_head(target),
             Err(e) => return Err(e),
         }
@@ -82,14 +82,14 @@ impl Node {
     }
 
     pub(crate) fn saw_unknown_head(&self, target: TargetId) {
-        if lock(&self.forks.targets).insert(target) {
+        if self.forks.targets.lock().insert(target) {
             error!(%target, "a target shows a head of another history");
         }
     }
 
     /// Notes that a target has taken this zone's head.
     pub(crate) fn published(&self, target: TargetId) {
-        lock(&self.forks.targets).remove(&target);
+        self.forks.targets.lock().remove(&target);
     }
 }
 

@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use zoneward_consensus::RefusalCode;
@@ -150,7 +151,7 @@ impl Slot {
 
 impl Desk {
     fn with<T>(&self, token: &TokenHash, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
-        let mut slots = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let mut slots = self.0.lock();
         slots.get_mut(token).map(change)
     }
 
@@ -176,7 +177,7 @@ impl Desk {
     }
 
     fn close(&self, token: &TokenHash) {
-        self.0.lock().unwrap_or_else(|e| e.into_inner()).remove(token);
+        self.0.lock().remove(token);
     }
 }
 
@@ -190,7 +191,7 @@ pub fn open_invite(node: &Arc<Node>, invite: &Invite, name: Option<String>) -> R
         node.request(Command::OpenInvite { token, expires_ms, witness, name })?;
     }
     let slot = Slot { waiting: Waiting::Joiner, signed: watch::Sender::new(None), looked: Instant::now() };
-    node.desk.0.lock().unwrap_or_else(|e| e.into_inner()).insert(token, slot);
+    node.desk.0.lock().insert(token, slot);
     let host = Arc::new(Host(Arc::downgrade(node)));
     node.cluster.endpoint().open_invite(invite, host).map_err(|e| ZoneError::Sector(e.to_string()))
 }

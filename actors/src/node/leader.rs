@@ -1,14 +1,13 @@
 //! Records that only a leader keeps: since when it leads, and its checks of targets.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_sectors::ids::TargetId;
 
 use crate::copies::bucket_locks::Guard;
 use crate::node::Node;
-use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
 
 /// A leader's records. Each start begins without them.
@@ -41,39 +40,39 @@ impl Leading {
 impl Node {
     /// Since when this node leads.
     pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut Leading) -> T) -> T {
-        look(&mut lock(&self.leader.leading))
+        look(&mut self.leader.leading.lock())
     }
 
     /// True if the last try to move votes is long enough ago. Each try may cost an election.
     pub(crate) fn may_move(&self) -> bool {
-        lock(&self.leader.moved).is_none_or(|at| at.elapsed() > self.hear_every())
+        self.leader.moved.lock().is_none_or(|at| at.elapsed() > self.hear_every())
     }
 
     pub(crate) fn moved(&self) {
-        *lock(&self.leader.moved) = Some(Instant::now());
+        *self.leader.moved.lock() = Some(Instant::now());
     }
 
     /// The targets within reach whose copies are to be looked after again.
     pub(crate) fn check_due(&self) -> Targets {
-        let (next, now) = (lock(&self.leader.next_check).clone(), Instant::now());
+        let (next, now) = (self.leader.next_check.lock().clone(), Instant::now());
         let mut due = self.reached();
         due.retain(|id, _| next.get(id).is_none_or(|at| *at < now));
         due
     }
 
     pub(crate) fn check_in(&self, target: TargetId, pause: Duration) {
-        lock(&self.leader.next_check).insert(target, Instant::now() + pause);
+        self.leader.next_check.lock().insert(target, Instant::now() + pause);
     }
 
     pub(crate) fn guard(&self, target: TargetId) -> Option<Guard> {
-        lock(&self.leader.guards).get(&target).cloned()
+        self.leader.guards.lock().get(&target).cloned()
     }
 
     pub(super) fn guards(&self) -> BTreeMap<TargetId, Guard> {
-        lock(&self.leader.guards).clone()
+        self.leader.guards.lock().clone()
     }
 
     pub(crate) fn guarded(&self, target: TargetId, found: Guard) {
-        lock(&self.leader.guards).insert(target, found);
+        self.leader.guards.lock().insert(target, found);
     }
 }

@@ -1,16 +1,15 @@
 //! Memory of a node between two looks. None of it is in the state, and each start begins without it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
 
 use crate::roles::health_checker::pruning::Pruning;
 use crate::roles::scheduler::calendar::Seen;
-use crate::sync::lock;
 
 /// Failed work comes after everything else for so long.
 const RESTS: Duration = Duration::from_secs(600);
@@ -35,40 +34,40 @@ pub(crate) struct Memory {
 impl Memory {
     /// Whether schedules were last looked at longer ago than `period`; then they count as looked at.
     pub fn schedules_due(&self, period: Duration) -> bool {
-        is_due(&mut lock(&self.scheduled), period)
+        is_due(&mut self.scheduled.lock(), period)
     }
 
     /// The same for devices that are back.
     pub fn returned_due(&self, period: Duration) -> bool {
-        is_due(&mut lock(&self.returned), period)
+        is_due(&mut self.returned.lock(), period)
     }
 
     /// The state for the calendar, where the zone is dated ahead of all clocks.
     pub fn dated(&self, state: &State, now_ms: u64) -> Option<State> {
-        lock(&self.dated).dated(state, now_ms)
+        self.dated.lock().dated(state, now_ms)
     }
 
     pub fn repairs<T>(&self, f: impl FnOnce(&mut Repairs) -> T) -> T {
-        f(&mut lock(&self.repairs))
+        f(&mut self.repairs.lock())
     }
 
     pub fn pruning<T>(&self, f: impl FnOnce(&mut Pruning) -> T) -> T {
-        f(&mut lock(&self.pruning))
+        f(&mut self.pruning.lock())
     }
 
     /// For how long this checkpoint has waited for devices alone; `None`: none does now.
     pub fn stalled(&self, checkpoint: Option<CheckpointId>) -> Duration {
-        lock(&self.stalled).look(checkpoint, Instant::now())
+        self.stalled.lock().look(checkpoint, Instant::now())
     }
 
     /// Work failed. `alone`: by itself, and not because of its target.
     pub fn failed(&self, work: &[Work], alone: bool) {
-        lock(&self.failed).note(work, alone, Instant::now());
+        self.failed.lock().note(work, alone, Instant::now());
     }
 
     /// Whether this work failed of late, or what else its target was to get.
     pub fn rests(&self, work: &Work) -> bool {
-        lock(&self.failed).rests(work, Instant::now())
+        self.failed.lock().rests(work, Instant::now())
     }
 }
 

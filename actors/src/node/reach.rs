@@ -1,10 +1,11 @@
 //! The targets that this node can use, and why it cannot use the others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{self, State};
@@ -16,7 +17,6 @@ use zoneward_targets::{Target, TargetError};
 use crate::log::{self, chain};
 use crate::node::Node;
 use crate::services::chores::PAUSE;
-use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
 use crate::zone::errors::{CommandError, ZoneError};
 use crate::zone::{ZoneParts, failure_log, open_target};
@@ -137,7 +137,7 @@ fn look(
     match found {
         Ok(target) => {
             let told = crate::node::terms::told(&*target);
-            let mut reach = lock(reach);
+            let mut reach = reach.lock();
             reach.told.insert(t.id, told);
             reach.found(t, target);
         }
@@ -145,7 +145,7 @@ fn look(
             if !is_elsewhere {
                 failure_log::target_away(t.id, &t.name, &e);
             }
-            lock(reach).missed(t.id, &e);
+            reach.lock().missed(t.id, &e);
         }
     }
 }
@@ -153,27 +153,27 @@ fn look(
 impl Node {
     /// Whether this node can use a target by itself now.
     pub fn reaches(&self, target: TargetId) -> bool {
-        lock(&self.reach).open.contains_key(&target)
+        self.reach.lock().open.contains_key(&target)
     }
 
     /// The targets that this node can use now.
     pub fn reached(&self) -> Targets {
-        lock(&self.reach).open.clone()
+        self.reach.lock().open.clone()
     }
 
     /// The targets that it cannot use, and why.
     pub fn away(&self) -> BTreeMap<TargetId, String> {
-        lock(&self.reach).away.clone()
+        self.reach.lock().away.clone()
     }
 
     /// For how long each of them has been away, and when it is tried again.
     pub(super) fn tries(&self) -> BTreeMap<TargetId, Tries> {
-        lock(&self.reach).tries(Instant::now())
+        self.reach.lock().tries(Instant::now())
     }
 
     /// The room, price and paid time that each target reported.
     pub(super) fn target_terms(&self) -> BTreeMap<TargetId, Told> {
-        lock(&self.reach).told.clone()
+        self.reach.lock().told.clone()
     }
 
     /// The limits of targets for this node's plan. A target is absent if no device that is heard reads it.
@@ -183,7 +183,7 @@ impl Node {
             self.reaches(t.id) || t.reached_by.iter().any(|id| *id != self.id() && self.is_heard(*id))
         };
         takes.absent = Some(state.targets.values().filter(|t| !is_read(t)).map(|t| t.id).collect());
-        takes.free = lock(&self.reach).told.iter().filter_map(|(id, told)| Some((*id, told.free_bytes?))).collect();
+        takes.free = self.reach.lock().told.iter().filter_map(|(id, told)| Some((*id, told.free_bytes?))).collect();
         takes
     }
 
@@ -193,12 +193,12 @@ impl Node {
         let Some(parts) = &self.parts else { return };
         let (view, begun) = (self.cluster.view(), Instant::now());
         let (mut wait, (ending, ended)) = (ROUND_WAIT, crossbeam_channel::bounded::<()>(0));
-        lock(&self.reach).tidy(&view);
+        self.reach.lock().tidy(&view);
         for t in view.targets.values() {
             // `search` logs the way to another device's disk.
             let is_elsewhere =
                 t.is_disk() && (self.lender(t.id).is_some() || t.reached_by.iter().any(|n| *n != self.id()));
-            let mut reach = lock(&self.reach);
+            let mut reach = self.reach.lock();
             if !reach.is_due(t, begun) {
                 continue;
             }
@@ -219,13 +219,13 @@ impl Node {
         drop(ending);
         let runs = || ended.recv_timeout(Duration::from_millis(100)).is_err_and(|e| e.is_timeout());
         while !self.stopping() && begun.elapsed() < wait && runs() {}
-        lock(&self.reach).looked = Some(Instant::now());
+        self.reach.lock().looked = Some(Instant::now());
     }
 
     /// Looks at one target between two rounds, and returns it if it is at hand.
     pub(crate) fn look_at(&self, t: &model::Target) -> Option<Arc<dyn Target>> {
         let keys = &self.parts.as_ref()?.keys;
-        let known = lock(&self.reach).open.get(&t.id).cloned();
+        let known = self.reach.lock().open.get(&t.id).cloned();
         let kept = || known.filter(|x| x.list_zones().is_ok());
         if !t.is_disk() {
             let kept = kept();
@@ -235,21 +235,21 @@ impl Node {
             }
             return kept;
         }
-        if lock(&self.reach).silent.contains(&t.id) {
+        if self.reach.lock().silent.contains(&t.id) {
             return None;
         }
         // Opening does not wait for a dead mount. The old handle stays, because it has learnt the limits of its disk.
         let opened = open_target(t, keys, None).map(|new| kept().unwrap_or(new));
         match &opened {
-            Ok(target) => lock(&self.reach).found(t, target.clone()),
-            Err(e) => lock(&self.reach).missed(t.id, e),
+            Ok(target) => self.reach.lock().found(t, target.clone()),
+            Err(e) => self.reach.lock().missed(t.id, e),
         }
         opened.ok()
     }
 
     /// A target did not do what it was asked: the next look, within seconds, sees whether it is there at all.
     pub(crate) fn doubt(&self, target: TargetId) {
-        lock(&self.reach).asked.remove(&target);
+        self.reach.lock().asked.remove(&target);
     }
 
     /// Reports which targets this node can use, if that has changed.

@@ -15,7 +15,6 @@ use crate::cluster::probe;
 use crate::home::{Home, HomeFile, files, next_incarnation};
 use crate::node::Node;
 use crate::node::join::identity;
-use crate::sync::lock;
 use crate::zone::errors::{CommandError, ZoneError};
 
 /// Without a leader for so long, a node looks whether it still belongs to the zone.
@@ -94,7 +93,7 @@ impl Node {
         if is_sure && !waits && refusers.len() * 2 >= self.peers().len() {
             let text = "this device was removed from the zone: the other devices no longer accept its key";
             error!("{text}");
-            *lock(&self.refused) = Some(text.into());
+            *self.refused.lock() = Some(text.into());
         }
         noted
     }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
 use zoneward_consensus::decide::Habits;
@@ -33,7 +33,6 @@ use crate::node::running_steps::StepReport;
 use crate::restore::mirror::moving::Readiness;
 use crate::roles::health_checker::backlog::Backlog;
 use crate::services::garage::EngineReport;
-use crate::sync::lock;
 use crate::zone::following::Following;
 
 /// How long another node may take to say how it does, ms.
@@ -156,7 +155,7 @@ impl Node {
     /// How this node does.
     pub fn report(&self) -> NodeReport {
         let m = self.cluster.metrics();
-        let machine_load = lock(&self.machine_load).1;
+        let machine_load = self.machine_load.lock().1;
         NodeReport {
             node: self.id(),
             version: self.version.to_owned(),
@@ -206,21 +205,21 @@ impl Node {
     /// The load that each node reported last. Asks nobody.
     pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, MachineLoad> {
         let mut all: BTreeMap<NodeId, MachineLoad> =
-            lock(&self.others.heard).iter().map(|(id, r)| (*id, r.machine_load)).collect();
-        all.insert(self.id(), lock(&self.machine_load).1);
+            self.others.heard.lock().iter().map(|(id, r)| (*id, r.machine_load)).collect();
+        all.insert(self.id(), self.machine_load.lock().1);
         all
     }
 
     /// The backups for which nodes last found no room. Asks nobody.
     pub(crate) fn no_room(&self) -> Vec<NoRoom> {
         let own = self.memory.pruning(|p| p.no_room);
-        lock(&self.others.heard).values().filter_map(|r| r.no_room).chain(own).collect()
+        self.others.heard.lock().values().filter_map(|r| r.no_room).chain(own).collect()
     }
 
     /// The continuous sources that this node follows, and those that the others reported last. Asks nobody.
     pub fn followed(&self) -> Vec<Following> {
         let mut all = self.followed_here();
-        all.extend(lock(&self.others.heard).values().filter(|r| r.node != self.id()).flat_map(|r| r.following.clone()));
+        all.extend(self.others.heard.lock().values().filter(|r| r.node != self.id()).flat_map(|r| r.following.clone()));
         all
     }
 
@@ -228,7 +227,7 @@ impl Node {
     pub(super) fn followed_now(&self) -> Vec<Following> {
         let view = self.cluster.view();
         let mut readers = view.sources.values().filter(|s| s.continuous).flat_map(|s| view.readers(s));
-        let is_old = lock(&self.others.asked).is_none_or(|at| at.elapsed() > Duration::from_millis(REPORT_MS));
+        let is_old = self.others.asked.lock().is_none_or(|at| at.elapsed() > Duration::from_millis(REPORT_MS));
         if is_old && readers.any(|id| id != self.id() && self.is_heard(id)) {
             self.reports();
         }
@@ -238,12 +237,12 @@ impl Node {
     /// True if another node answered in one of the last three rounds of reports. Asks nobody.
     pub fn is_heard(&self, id: NodeId) -> bool {
         let age = |r: &NodeReport| Duration::from_millis(now_ms().saturating_sub(r.at_ms));
-        lock(&self.others.heard).get(&id).is_some_and(|r| age(r) < 3 * HEAR_EVERY)
+        self.others.heard.lock().get(&id).is_some_and(|r| age(r) < 3 * HEAR_EVERY)
     }
 
     /// The habit that each node reported last. Asks nobody.
     pub(crate) fn habits(&self) -> Habits {
-        let mut said: BTreeMap<_, _> = lock(&self.others.heard).iter().map(|(id, r)| (*id, r.habit)).collect();
+        let mut said: BTreeMap<_, _> = self.others.heard.lock().iter().map(|(id, r)| (*id, r.habit)).collect();
         // Before the first round of reports, a leader must not take its zone for a new one.
         said.entry(self.id()).or_insert_with(|| Some(self.awake.habit(false)));
         Habits { said, day: self.awake.day() }
@@ -283,13 +282,13 @@ impl Node {
     /// True if a node that is heard has seen a fork. Asks nobody.
     pub(crate) fn hears_of_fork(&self) -> bool {
         let told: Vec<NodeId> =
-            lock(&self.others.heard).values().filter(|r| r.signs.has_fork()).map(|r| r.node).collect();
+            self.others.heard.lock().values().filter(|r| r.signs.has_fork()).map(|r| r.node).collect();
         self.signs().has_fork() || told.into_iter().any(|id| id != self.id() && self.is_heard(id))
     }
 
     /// Asks all others now and then, so that of one that falls silent it is known since when.
     pub(crate) fn hear_others(&self) {
-        let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > self.hear_every());
+        let due = self.others.asked.lock().is_none_or(|at| at.elapsed() > self.hear_every());
         if due || self.misses_a_start() || self.cluster.lacks_clocks() {
             self.reports();
         }
@@ -298,7 +297,7 @@ impl Node {
     /// True if a node that answers has started since its last report. Its feature level must be known before it goes off.
     fn misses_a_start(&self) -> bool {
         let answers = |id| self.cluster.silence(id).is_some_and(|s| s < Duration::from_millis(REPORT_MS));
-        let known = |id| lock(&self.others.heard).get(&id).map(|r| r.incarnation);
+        let known = |id| self.others.heard.lock().get(&id).map(|r| r.incarnation);
         self.cluster.view().nodes.values().any(|n| answers(n.id) && known(n.id) < Some(n.incarnation))
     }
 
@@ -307,7 +306,7 @@ impl Node {
         let others: Vec<NodeId> = self.cluster.members().into_keys().filter(|id| *id != self.id()).collect();
         let wait = Duration::from_millis(REPORT_MS);
         let answers = self.cluster.ask_all(&others, kind::REPORT, &[], wait);
-        *lock(&self.others.asked) = Some(Instant::now());
+        *self.others.asked.lock() = Some(Instant::now());
         // An answer that this release cannot read is no answer.
         let read =
             |(id, a): (NodeId, Result<Vec<u8>, _>)| Some((id, serde_json::from_slice::<NodeReport>(&a.ok()?).ok()?));
@@ -321,7 +320,7 @@ impl Node {
             r.clock_ahead_ms = i64::try_from(i128::from(r.at_ms) - i128::from(time_ms)).unwrap_or(0);
             r.at_ms = now;
         }
-        let mut heard = lock(&self.others.heard);
+        let mut heard = self.others.heard.lock();
         heard.extend(answers);
         heard.retain(|id, _| others.contains(id) || *id == self.id());
         heard.clone()

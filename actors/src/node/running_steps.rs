@@ -1,14 +1,13 @@
 //! The running steps of this node and their progress, for `status`, other nodes and metrics. No decision uses them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::plan::Work;
-
-use crate::sync::lock;
 
 /// One running step as others see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -93,12 +92,12 @@ impl Running {
     }
 
     pub fn say(&self, label: String) {
-        *self.label.lock().unwrap_or_else(|e| e.into_inner()) = label;
+        *self.label.lock() = label;
     }
 
     /// Notes that the next source is packed, after `done` bytes of the others.
     pub(crate) fn begin_source(&self, path: String, total_bytes: u64, done: u64) {
-        let (all, before) = &mut *lock(&self.sources);
+        let (all, before) = &mut *self.sources.lock();
         // A source is packed again if it did not fit.
         all.retain(|source| source.path != path);
         all.iter_mut().for_each(|source| source.done_bytes = source.total_bytes);
@@ -107,7 +106,7 @@ impl Running {
     }
 
     fn sources(&self, done: u64) -> Vec<SourceProgress> {
-        let (mut all, before) = lock(&self.sources).clone();
+        let (mut all, before) = self.sources.lock().clone();
         if let Some(last) = all.last_mut() {
             last.done_bytes = done.saturating_sub(before).min(last.total_bytes);
         }
@@ -115,7 +114,7 @@ impl Running {
     }
 
     fn speed(&self) -> MutexGuard<'_, Speed> {
-        self.speed.lock().unwrap_or_else(|e| e.into_inner())
+        self.speed.lock()
     }
 
     fn tick(&self, now: Instant) {
@@ -147,7 +146,7 @@ impl Running {
             epoch: self.epoch,
             kind: self.kind.to_owned(),
             work: self.work.clone(),
-            label: self.label.lock().unwrap_or_else(|e| e.into_inner()).clone(),
+            label: self.label.lock().clone(),
             done_bytes: done,
             total_bytes: total,
             bytes_per_second: s.per_second as u64,
@@ -169,7 +168,7 @@ pub struct Board(Mutex<BTreeMap<u64, Arc<Running>>>);
 
 impl Board {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Running>>> {
-        self.0.lock().unwrap_or_else(|e| e.into_inner())
+        self.0.lock()
     }
 
     /// Shows a step until what is answered is dropped.

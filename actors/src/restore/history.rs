@@ -22,9 +22,10 @@ mod versions;
 mod walk;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_consensus::devices::{labelled, split};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
@@ -33,22 +34,20 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 
 use self::chain::Chain;
-use self::parts::Parts;
-use self::walk::Walk;
-use crate::paths::is_within;
-use crate::restore::tree::{Branch, Extracted, Told, below, branches, tree_of};
-use crate::restore::{Held, held_by};
-use crate::sync::lock;
-use crate::zone::Zone;
-use crate::zone::errors::ZoneError;
-
 pub use self::content::{content, each_below};
 pub use self::folder::{Gone, Page};
 pub use self::kept::Kept;
+use self::parts::Parts;
 pub use self::parts::sweep;
 pub use self::search::{Search, Sought};
 pub use self::threads::aside;
 pub use self::versions::{Moment, Past, Version, Versions};
+use self::walk::Walk;
+use crate::paths::is_within;
+use crate::restore::tree::{Branch, Extracted, Told, below, branches, tree_of};
+use crate::restore::{Held, held_by};
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
 
 /// A file, folder or link in a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,7 +154,7 @@ impl History {
     }
 
     fn sources(&self, checkpoint: CheckpointId) -> Arc<Sources> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         last.take_if(|last| last.checkpoint != checkpoint);
         let held = || held_by(self.state(), self.me, checkpoint);
         last.get_or_insert_with(|| Arc::new(Sources { checkpoint, held: held(), around: Mutex::default() })).clone()
@@ -166,7 +165,7 @@ impl History {
         let sources = self.sources(checkpoint);
         let chosen: Vec<&Held> = sources.held.iter().filter(|h| is_within(name, &h.name) && open(h)).collect();
         let placed = || chosen.iter().map(|held| Extracted::by_name((*held).clone())).collect();
-        let mut known = lock(&sources.around);
+        let mut known = sources.around.lock();
         let entry = known.entry(chosen.iter().map(|held| held.source).collect());
         entry.or_insert_with(|| Arc::new(branches(self.state(), checkpoint, placed()))).clone()
     }

@@ -3,7 +3,7 @@
 //! An update builds the next version beside the folder, and the two change places in one step. The old tree is then
 //! compared with its checkpoint. What no checkpoint holds is put aside, and only the rest is ever deleted.
 //!
-//! Crash rule: the journal is durable before an exchange and before a deletion. The tree that is being built holds only
+//! Crash rule: the intent log is durable before an exchange and before a deletion. The tree that is being built holds only
 //! stored content, and each of its files is checked again before it counts.
 
 mod build;
@@ -34,7 +34,7 @@ use self::compare::{Sorting, Stored};
 use self::place::{NEXT, Place};
 pub use self::place::{WORK_SUFFIX, work_path};
 use crate::home::HomeError;
-use crate::home::mirrors::{Content, Exchange, Journal, Lock, Older, Records, Stage};
+use crate::home::mirrors::{Content, Exchange, IntentLog, Lock, Older, Records, Stage};
 use crate::log::chain;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -112,7 +112,7 @@ pub struct Updated {
 pub struct Trees {
     source: SourceId,
     records: Records,
-    journal: Journal,
+    intent_log: IntentLog,
     _lock: Locked,
 }
 
@@ -121,15 +121,15 @@ impl Trees {
     pub fn try_lock(home: &Path, source: SourceId) -> Result<Option<Self>, HomeError> {
         let records = Records::of(home, source);
         let Some(lock) = records.try_lock(Lock::Files)? else { return Ok(None) };
-        Ok(Some(Self { source, journal: records.journal()?, records, _lock: lock }))
+        Ok(Some(Self { source, intent_log: records.intent_log()?, records, _lock: lock }))
     }
 
     fn path(&self) -> &Path {
-        Path::new(OsStr::from_bytes(&self.journal.path))
+        Path::new(OsStr::from_bytes(&self.intent_log.path))
     }
 
     fn save(&self) -> Result<(), HomeError> {
-        self.records.set_journal(&self.journal)
+        self.records.set_intent_log(&self.intent_log)
     }
 
     /// Makes a folder and its work folder, where they are missing. Fails if no update could replace that folder.
@@ -148,21 +148,21 @@ impl Trees {
         if self.path() == path {
             self.settle(&place)?;
         } else {
-            self.journal = Journal { path: path.as_os_str().as_bytes().to_vec(), ..Journal::default() };
+            self.intent_log = IntentLog { path: path.as_os_str().as_bytes().to_vec(), ..IntentLog::default() };
         }
-        (self.journal.follows, self.journal.current) =
+        (self.intent_log.follows, self.intent_log.current) =
             (true, holds.map(|version| Content { version, is_built: false }));
         Ok(self.save()?)
     }
 
     /// Ends the updates, before a program writes the folder. Older versions share files with it, so they must go.
     pub fn go_live(&mut self) -> Result<(), MirrorError> {
-        if !self.journal.follows {
+        if !self.intent_log.follows {
             return Ok(());
         }
         self.settle(&Place::open(self.path())?)?;
-        self.journal.follows = false;
-        for older in &mut self.journal.older {
+        self.intent_log.follows = false;
+        for older in &mut self.intent_log.older {
             older.content.is_built &= older.stage != Stage::Unsorted;
             older.stage = Stage::Leaving;
         }
@@ -181,7 +181,7 @@ impl Trees {
         let stored = Stored { zone, opener: &opener, source: self.source, stop };
         let tree = self.followed()?.current()?;
         let differs = || MirrorError::Unfit(format!("the mirror {} differs from its backup", self.path().display()));
-        let held = self.journal.current.ok_or_else(differs)?;
+        let held = self.intent_log.current.ok_or_else(differs)?;
         for entry in stored.entries(held.version)?.ok_or_else(differs)? {
             stored.not_stopped()?;
             let entry = entry?;
@@ -197,7 +197,7 @@ impl Trees {
     }
 
     fn followed(&self) -> Result<Place, MirrorError> {
-        if !self.journal.follows {
+        if !self.intent_log.follows {
             return Err(MirrorError::Unfit("nobody on this device has made this folder a mirror".into()));
         }
         Place::open(self.path())
@@ -205,7 +205,7 @@ impl Trees {
 
     /// Forgets all trees. Their files stay.
     pub fn forget(&mut self) -> Result<(), HomeError> {
-        self.journal = Journal::default();
+        self.intent_log = IntentLog::default();
         self.save()
     }
 
@@ -213,10 +213,10 @@ impl Trees {
     pub fn report(&self) -> Report {
         let work = work_path(self.path());
         let shown = |name: &str| show_path(work.join(name).as_os_str().as_bytes());
-        let kept = self.journal.older.iter().filter(|older| older.stage == Stage::Kept).take(MIRROR_LIST_MAX);
-        let aside = if self.journal.path.is_empty() { Vec::new() } else { place::aside_names(&work) };
+        let kept = self.intent_log.older.iter().filter(|older| older.stage == Stage::Kept).take(MIRROR_LIST_MAX);
+        let aside = if self.intent_log.path.is_empty() { Vec::new() } else { place::aside_names(&work) };
         Report {
-            holds: self.journal.current.map(|content| content.version),
+            holds: self.intent_log.current.map(|content| content.version),
             kept: kept.map(|older| (older.content.version, shown(&older.name))).collect(),
             put_aside: aside.iter().rev().take(MIRROR_LIST_MAX).map(|name| shown(name)).collect(),
             ..Report::default()
@@ -234,7 +234,7 @@ impl Trees {
         self.settle(&place)?;
         let (opener, version) = (zone.opener(), request.version);
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
-        let held = self.journal.current.unwrap_or(Content { version, is_built: false });
+        let held = self.intent_log.current.unwrap_or(Content { version, is_built: false });
         // Each update reads the catalogs several times, and the next version shares most of their layers.
         let (catalogs, layers) = (zone.catalogs(&opener), self.layers(&stored));
         catalogs.keep(stored.layers(version).unwrap_or_default())?;
@@ -242,7 +242,7 @@ impl Trees {
         self.sort_spare(&stored, &place, &mut put_aside)?;
         let written = match build::build(&stored, &place, held, request, progress) {
             // The newest files count more than older versions. Those from before a sudden change stay.
-            Err(e) if e.is_no_room() && !self.journal.older.is_empty() => {
+            Err(e) if e.is_no_room() && !self.intent_log.older.is_empty() => {
                 self.tidy(&stored, &place, Keep { newest: 0, ..request.keep }, &mut put_aside)?;
                 self.sort_spare(&stored, &place, &mut put_aside)?;
                 build::build(&stored, &place, held, request, progress)?
@@ -252,16 +252,16 @@ impl Trees {
         if written.is_some() {
             let old =
                 Older { name: place.free_name(&held.version.seq.to_string()), content: held, stage: Stage::Unsorted };
-            self.journal.exchange = Some(Exchange { new: version, inode: place.next()?.inode()?, old });
+            self.intent_log.exchange = Some(Exchange { new: version, inode: place.next()?.inode()?, old });
             self.save()?;
             fsx::point("mirror-before-exchange");
-            let exchanged = self.journal.exchange.iter().try_for_each(|exchange| place.exchange(&exchange.old.name));
+            let exchanged = self.intent_log.exchange.iter().try_for_each(|exchange| place.exchange(&exchange.old.name));
             fsx::point("mirror-after-exchange");
             self.settle(&place).and(exchanged)?;
         } else {
             let content = Some(Content { version, is_built: true });
-            self.journal.current = if held.version == version { self.journal.current } else { content };
-            self.journal.spare = content;
+            self.intent_log.current = if held.version == version { self.intent_log.current } else { content };
+            self.intent_log.spare = content;
             self.save()?;
         }
         let untidy = self.tidy(&stored, &place, request.keep, &mut put_aside).err().map(|e| chain(&e));
@@ -271,14 +271,14 @@ impl Trees {
 
     /// The layers that the trees are judged by.
     fn layers(&self, stored: &Stored<'_>) -> BTreeSet<LayerId> {
-        let older = self.journal.older.iter().map(|older| older.content);
-        let all = older.chain(self.journal.current).chain(self.journal.spare);
+        let older = self.intent_log.older.iter().map(|older| older.content);
+        let all = older.chain(self.intent_log.current).chain(self.intent_log.spare);
         all.filter_map(|content| stored.layers(content.version)).flatten().copied().collect()
     }
 
     /// Deletes the older trees of a folder that has become live.
     pub fn clear(&mut self, zone: &Zone, progress: &Progress) -> Result<(), MirrorError> {
-        if self.journal.follows || self.journal.current.is_none() {
+        if self.intent_log.follows || self.intent_log.current.is_none() {
             return Ok(());
         }
         let (place, opener) = (Place::open(self.path())?, zone.opener());
@@ -286,35 +286,35 @@ impl Trees {
         self.sort_spare(&stored, &place, &mut Names::default())?;
         place.remove(NEXT)?;
         self.tidy(&stored, &place, Keep::default(), &mut Names::default())?;
-        self.journal.current = None;
+        self.intent_log.current = None;
         Ok(self.save()?)
     }
 
     /// Finishes an exchange that has happened, and forgets one that has not.
     fn settle(&mut self, place: &Place) -> Result<(), MirrorError> {
-        let Some(Exchange { new, inode, old }) = self.journal.exchange.clone() else { return Ok(()) };
+        let Some(Exchange { new, inode, old }) = self.intent_log.exchange.clone() else { return Ok(()) };
         if place.finish_exchange(inode, &old.name)? {
-            self.journal.current = Some(Content { version: new, is_built: true });
-            self.journal.older.insert(0, old);
+            self.intent_log.current = Some(Content { version: new, is_built: true });
+            self.intent_log.older.insert(0, old);
         }
-        self.journal.exchange = None;
+        self.intent_log.exchange = None;
         Ok(self.save()?)
     }
 
     /// Puts aside what somebody has saved into the tree to build in.
     fn sort_spare(&mut self, stored: &Stored<'_>, place: &Place, aside: &mut Names) -> Result<(), MirrorError> {
-        let Some(content) = self.journal.spare else { return Ok(()) };
+        let Some(content) = self.intent_log.spare else { return Ok(()) };
         let mut keeper = place.keeper(aside);
         compare::sort_out(stored, (&place.next()?, content), &place.current()?, Sorting::Unshared, &mut keeper)?;
         keeper.sync()?;
-        self.journal.spare = None;
+        self.intent_log.spare = None;
         Ok(self.save()?)
     }
 
     /// Puts aside what older trees have of no checkpoint, and deletes the trees that are not kept.
     fn tidy(&mut self, stored: &Stored<'_>, place: &Place, keep: Keep, aside: &mut Names) -> Result<(), MirrorError> {
         let (current, mut kept) = (place.current()?, 0);
-        for Older { name, content, stage } in self.journal.older.clone() {
+        for Older { name, content, stage } in self.intent_log.older.clone() {
             let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq;
             let tree = place.older(&name)?;
             let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
@@ -326,7 +326,8 @@ impl Trees {
                 self.set_stage(&name, Some(Stage::Leaving))?;
             }
             if let Some(tree) = tree {
-                let (mut keeper, is_spare) = (place.keeper(aside), !stays && content.is_built && self.journal.follows);
+                let (mut keeper, is_spare) =
+                    (place.keeper(aside), !stays && content.is_built && self.intent_log.follows);
                 let sorting = match (stays, is_spare) {
                     (true, _) => Sorting::Stays,
                     (_, true) => Sorting::Trims,
@@ -337,7 +338,7 @@ impl Trees {
                 fsx::point("mirror-after-sorting");
                 let is_reused = is_spare && place.make_next(&name)?;
                 if is_reused {
-                    self.journal.spare = Some(content);
+                    self.intent_log.spare = Some(content);
                 } else if !stays {
                     place.remove(&name)?;
                 }
@@ -349,7 +350,7 @@ impl Trees {
 
     /// `None` forgets the tree.
     fn set_stage(&mut self, name: &str, stage: Option<Stage>) -> Result<(), HomeError> {
-        self.journal.older.retain_mut(|older| {
+        self.intent_log.older.retain_mut(|older| {
             older.stage = stage.filter(|_| older.name == name).unwrap_or(older.stage);
             older.name != name || stage.is_some()
         });

@@ -4,10 +4,10 @@
 //! files move to `old`, and the restored ones take their place. `old` allows an undo until a person releases it. The
 //! zone is in maintenance, and backs nothing up, until all sources are consistent again.
 //!
-//! Crash rule: the journal (`rollback/journal.rs`) is durable before each step. An interrupted run is continued or
+//! Crash rule: the intent log (`rollback/intent_log.rs`) is durable before each step. An interrupted run is continued or
 //! undone.
 
-mod journal;
+mod intent_log;
 mod locations;
 mod logs;
 mod plan;
@@ -27,10 +27,9 @@ use zoneward_sectors::restore::{Progress, RestoreReport};
 
 use crate::clock::now_ms;
 use crate::home::{Home, HomeError, real};
+pub use crate::restore::rollback::intent_log::{IntentLog, Phase, Step, Swap};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
-
-pub use journal::{Journal, Phase, Step, Swap};
 pub use plan::{Left, LeftWhy, Outlook, Planned, outlook};
 pub use room::{Needs, Short};
 
@@ -40,7 +39,7 @@ pub enum RollbackError {
     #[error(transparent)]
     Zone(#[from] ZoneError),
     #[error("the journal of a rollback, {path}, cannot be used: {why}")]
-    Journal { path: PathBuf, why: String },
+    IntentLog { path: PathBuf, why: String },
     #[error("what the backup holds could not be brought back whole")]
     Incomplete(Box<RestoreReport>),
     #[error("backup {0} is no longer there")]
@@ -116,7 +115,7 @@ fn lower(zone: &mut Zone) -> Result<(), ZoneError> {
 
 /// Lets backups begin again where a run was cut after it was done and before it said so.
 pub fn settle(zone: &mut Zone) -> Result<(), RollbackError> {
-    match Journal::read(&zone.home)? {
+    match IntentLog::read(&zone.home)? {
         Some(j) if j.phase.is_under_way() => Ok(()),
         _ => Ok(lower(zone)?),
     }
@@ -124,7 +123,7 @@ pub fn settle(zone: &mut Zone) -> Result<(), RollbackError> {
 
 /// Begins a rollback: from here on this device is not backed up. A backup that was cut is given up: it could not be
 /// resumed on sources that are of another state.
-pub fn begin(zone: &mut Zone, outlook: Outlook) -> Result<Journal, RollbackError> {
+pub fn begin(zone: &mut Zone, outlook: Outlook) -> Result<IntentLog, RollbackError> {
     let running: Vec<(CheckpointId, u64)> = zone.state().running_on(zone.node()).map(|c| (c.id, c.seq)).collect();
     for (checkpoint, seq) in running {
         if zone.cut_checkpoint().is_none() {
@@ -133,50 +132,50 @@ pub fn begin(zone: &mut Zone, outlook: Outlook) -> Result<Journal, RollbackError
         zone.propose(Command::AbandonCheckpoint { checkpoint })?;
     }
     let swaps = outlook.planned.into_iter().map(|p| p.swap).collect();
-    let journal = Journal::new(outlook.checkpoint, outlook.seq, now_ms(), swaps);
+    let intent_log = IntentLog::new(outlook.checkpoint, outlook.seq, now_ms(), swaps);
     fsx::point("rollback-begin:before");
-    journal.write(&zone.home)?;
+    intent_log.write(&zone.home)?;
     fsx::point("rollback-begin:after");
-    if let Err(e) = raise(zone, journal.seq) {
-        // Nothing was begun. If the journal stays too, the next run undoes nothing.
-        Journal::remove(&zone.home)?;
+    if let Err(e) = raise(zone, intent_log.seq) {
+        // Nothing was begun. If the intent log stays too, the next run undoes nothing.
+        IntentLog::remove(&zone.home)?;
         return Err(e.into());
     }
-    Ok(journal)
+    Ok(intent_log)
 }
 
 /// Goes on with a rollback until all sources are as the checkpoint holds them. If it cannot be brought back whole, nothing
 /// was touched, and all that was staged is removed again; when it is interrupted, it stays.
 pub fn go_on(
     zone: &mut Zone,
-    journal: &mut Journal,
+    intent_log: &mut IntentLog,
     threads: usize,
     progress: &Progress,
 ) -> Result<Done, RollbackError> {
-    refuse_met(journal)?;
-    raise(zone, journal.seq)?;
+    refuse_met(intent_log)?;
+    raise(zone, intent_log.seq)?;
     let mut restored = RestoreReport::default();
-    if journal.phase == Phase::Staging {
-        match stage::stage(zone, journal, threads, progress) {
+    if intent_log.phase == Phase::Staging {
+        match stage::stage(zone, intent_log, threads, progress) {
             Ok(report) => restored = report,
             Err(e) if e.is_interrupt() => return Err(e),
             Err(e) => {
-                give_up(zone, journal)?;
+                give_up(zone, intent_log)?;
                 return Err(e);
             }
         }
         fsx::point("rollback-staged");
     }
-    let done = with_hand(zone, |effects| swap::forward(journal, effects))?;
+    let done = with_hand(zone, |effects| swap::forward(intent_log, effects))?;
     lower(zone)?;
     fsx::point("rollback-lowered");
     Ok(Done { restored, ..done })
 }
 
 /// Refuses where a link has made one place of two since the rollback began: each would take what the other keeps.
-fn refuse_met(journal: &Journal) -> Result<(), RollbackError> {
+fn refuse_met(intent_log: &IntentLog) -> Result<(), RollbackError> {
     let mut places: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
-    for swap in &journal.swaps {
+    for swap in &intent_log.swaps {
         let path = swap.dir.path();
         if let Some(other) = places.insert(real(&path).join(&swap.folder), path.clone()) {
             let why = format!("a link has made it one with {}: put back the folder that was there", other.display());
@@ -187,41 +186,41 @@ fn refuse_met(journal: &Journal) -> Result<(), RollbackError> {
 }
 
 /// Brings back what a rollback replaced. One that has replaced nothing yet is only given up: `None`.
-pub fn undo(zone: &mut Zone, journal: &mut Journal) -> Result<Option<Done>, RollbackError> {
-    refuse_met(journal)?;
-    raise(zone, journal.seq)?;
-    if journal.phase == Phase::Staging {
-        give_up(zone, journal)?;
+pub fn undo(zone: &mut Zone, intent_log: &mut IntentLog) -> Result<Option<Done>, RollbackError> {
+    refuse_met(intent_log)?;
+    raise(zone, intent_log.seq)?;
+    if intent_log.phase == Phase::Staging {
+        give_up(zone, intent_log)?;
         return Ok(None);
     }
-    let done = with_hand(zone, |effects| swap::back(journal, effects))?;
+    let done = with_hand(zone, |effects| swap::back(intent_log, effects))?;
     lower(zone)?;
     Ok(Some(done))
 }
 
 /// Deletes what was kept, for good.
-pub fn release(zone: &mut Zone, journal: &mut Journal) -> Result<(), RollbackError> {
-    if journal.phase.is_under_way() {
+pub fn release(zone: &mut Zone, intent_log: &mut IntentLog) -> Result<(), RollbackError> {
+    if intent_log.phase.is_under_way() {
         return Err(RollbackError::WrongStep);
     }
     lower(zone)?;
-    journal.phase = Phase::Releasing;
-    journal.write(&zone.home)?;
+    intent_log.phase = Phase::Releasing;
+    intent_log.write(&zone.home)?;
     fsx::point("rollback-release:before");
-    for swap in &journal.swaps {
+    for swap in &intent_log.swaps {
         remove::kept(swap)?;
         fsx::point("rollback-release:one");
     }
-    Journal::remove(&zone.home)
+    IntentLog::remove(&zone.home)
 }
 
 /// Removes what was staged. Nothing was touched yet.
-fn give_up(zone: &mut Zone, journal: &Journal) -> Result<(), RollbackError> {
-    for swap in &journal.swaps {
+fn give_up(zone: &mut Zone, intent_log: &IntentLog) -> Result<(), RollbackError> {
+    for swap in &intent_log.swaps {
         remove::staged(swap)?;
     }
     lower(zone)?;
-    Journal::remove(&zone.home)
+    IntentLog::remove(&zone.home)
 }
 
 /// Runs steps that change places; answers what is to be told.
@@ -230,7 +229,7 @@ fn with_hand(
     steps: impl FnOnce(&mut swap::Effects<'_>) -> Result<(), RollbackError>,
 ) -> Result<Done, RollbackError> {
     let home = zone.home.clone();
-    let mut save = |j: &Journal| j.write(&home);
+    let mut save = |j: &IntentLog| j.write(&home);
     let mut pass = |name: &'static str| {
         fsx::point(name);
         Ok(())
@@ -241,6 +240,6 @@ fn with_hand(
 }
 
 /// Whether something was moved out of the way of what came: it is kept, and comes back by itself neither way.
-pub fn has_late(journal: &Journal) -> bool {
-    journal.swaps.iter().any(swap::has_late)
+pub fn has_late(intent_log: &IntentLog) -> bool {
+    intent_log.swaps.iter().any(swap::has_late)
 }

@@ -1,9 +1,10 @@
 //! The adopter makes scheduled side backups while the zone is out of reach, and has the zone adopt those of all devices.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, CheckpointState, Standing, State};
 use zoneward_consensus::side::depart;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
@@ -16,7 +17,6 @@ use crate::heads::adoption::Adoption;
 use crate::node::Node;
 use crate::node::removal::refused_by;
 use crate::node::running_steps::Running;
-use crate::sync::lock;
 use crate::work::checkpoint::{BackupRequest, backup};
 use crate::work::side_backup::write_records;
 use crate::zone::errors::ZoneError;
@@ -102,7 +102,7 @@ enum Due {
 fn due(node: &Node) -> Option<Due> {
     let (state, now) = (node.view(), Instant::now());
     let (silent, reached, may_adopt) = (node.silent(&state), node.reached(), may_adopt(node, &state));
-    let mut seen = lock(&node.adopter.seen);
+    let mut seen = node.adopter.seen.lock();
     if !node.cluster.takes_part() {
         let has_waited = now - *seen.apart.get_or_insert(now) >= node.hear_every() * PATIENCE_ROUNDS;
         let works = node.parts.is_some() && state.nodes.get(&node.id()).is_some_and(|n| n.standing == Standing::Member);
@@ -140,8 +140,8 @@ fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
 
 fn adopt(node: &Arc<Node>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     let Some(parts) = &node.parts else { return Ok(()) };
-    let mut passed = lock(&node.adopter.passed);
-    lock(&node.adopter.seen).last_search = Some(Instant::now());
+    let mut passed = node.adopter.passed.lock();
+    node.adopter.seen.lock().last_search = Some(Instant::now());
     let (state, targets, begun) = (node.confirmed_view()?, node.reached(), Instant::now());
     // Without a majority this actor has other work.
     let say = &mut |command| node.propose_while(command, &|| node.cluster.takes_part());
@@ -152,7 +152,7 @@ fn adopt(node: &Arc<Node>, on: Vec<TargetId>) -> Result<(), ZoneError> {
         on.iter().for_each(|id| node.doubt(*id));
         return Err(e);
     }
-    lock(&node.adopter.seen).searched.extend(on.into_iter().map(|id| (id, begun)));
+    node.adopter.seen.lock().searched.extend(on.into_iter().map(|id| (id, begun)));
     Ok(())
 }
 
@@ -166,7 +166,7 @@ fn wanted(node: &Node, private: &State) -> Vec<SourceId> {
 
 /// Makes a side backup if one is due. After a try, the next one waits as long as the first did.
 fn back_up(node: &Arc<Node>) -> Result<bool, ZoneError> {
-    let look_in = |rounds: u32| lock(&node.adopter.seen).next_look = Some(Instant::now() + node.hear_every() * rounds);
+    let look_in = |rounds: u32| node.adopter.seen.lock().next_look = Some(Instant::now() + node.hear_every() * rounds);
     look_in(1);
     let zone = node.zone(None)?;
     let is_possible = zone.state().older_devices(node.id()).is_empty() && !zone.targets().is_empty();

@@ -15,7 +15,6 @@ use crate::claim;
 use crate::log::dropped;
 use crate::node::Node;
 use crate::restore::history::{History, Watch, aside};
-use crate::sync::lock;
 use crate::work::until_it_fits;
 use crate::zone::errors::ZoneError;
 
@@ -49,7 +48,7 @@ pub(crate) enum Indexer {
 
 /// Has the catalogs indexed that this node has packed.
 fn wake_indexer(node: &Arc<Node>) {
-    let mut indexer = lock(&node.indexer);
+    let mut indexer = node.indexer.lock();
     if *indexer != Indexer::Idle {
         *indexer = Indexer::Again;
         return;
@@ -68,7 +67,7 @@ fn index(node: &Arc<Node>) {
             Ok(done) => dropped("index the catalogs of a backup", done),
             Err(panic) => drop(node.actors.note_panic(ROLE.name, &*panic)),
         }
-        let mut indexer = lock(&node.indexer);
+        let mut indexer = node.indexer.lock();
         *indexer = if *indexer == Indexer::Again { Indexer::Running } else { Indexer::Idle };
         if *indexer == Indexer::Idle {
             return;

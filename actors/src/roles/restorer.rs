@@ -13,10 +13,11 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::inside;
@@ -35,7 +36,6 @@ use crate::restore::held_by;
 use crate::restore::moment::{Taken, View};
 use crate::restore::tree::{below, join};
 use crate::restore::when::When;
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 pub use admit::{Refused, check_new};
 use files::Files;
@@ -292,11 +292,11 @@ impl Restores {
 
     /// All of them, by id.
     pub fn all(&self) -> Jobs {
-        lock(&self.jobs).clone()
+        self.jobs.lock().clone()
     }
 
     pub fn get(&self, id: RestoreId) -> Option<Job> {
-        lock(&self.jobs).get(&id).cloned()
+        self.jobs.lock().get(&id).cloned()
     }
 
     /// Takes a restore on. The same id again changes nothing. This waits for disks.
@@ -321,7 +321,7 @@ impl Restores {
     }
 
     fn take(&self, job: Job) -> Result<Job, Refused> {
-        let (id, mut jobs) = (job.id, lock(&self.jobs));
+        let (id, mut jobs) = (job.id, self.jobs.lock());
         if let Some(known) = jobs.get(&id) {
             return Ok(known.clone());
         }
@@ -354,7 +354,7 @@ impl Restores {
 
     /// The number of those that have not ended.
     pub fn open(&self) -> usize {
-        lock(&self.jobs).values().filter(|j| !j.ended()).count()
+        self.jobs.lock().values().filter(|j| !j.ended()).count()
     }
 
     /// Whether one has not ended.
@@ -364,7 +364,7 @@ impl Restores {
 
     /// The reason why a restore waits; `None` if it does not.
     pub fn waits_for(&self, job: &Job) -> Option<String> {
-        (job.stage == Stage::Waiting).then(|| match next(&lock(&self.jobs)) {
+        (job.stage == Stage::Waiting).then(|| match next(&self.jobs.lock()) {
             Some(first) if first.order < job.order => format!("restore {} comes first", first.id),
             _ => job.hindrance.clone().unwrap_or_else(|| "its files are being counted".into()),
         })
@@ -372,7 +372,7 @@ impl Restores {
 
     /// Changes a restore in memory. `false`: there is none, or it has ended.
     fn change(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
-        lock(&self.jobs).get_mut(&id).filter(|j| !j.ended()).map(change).is_some()
+        self.jobs.lock().get_mut(&id).filter(|j| !j.ended()).map(change).is_some()
     }
 
     fn change_and_save(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
@@ -382,7 +382,7 @@ impl Restores {
     fn save(&self, id: RestoreId) {
         if let Some(files) = &self.files {
             // The job is read under the lock of the files, so the last write has its newest form.
-            lock(files).write(id, self.get(id).as_ref());
+            files.lock().write(id, self.get(id).as_ref());
         }
     }
 }

@@ -1,9 +1,10 @@
 //! This node's record of when it ran. Its habit follows from it, and the votes follow the habits.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use zoneward_consensus::habit::{Habit, Week};
@@ -11,7 +12,6 @@ use zoneward_consensus::habit::{Habit, Week};
 use crate::home::{HomeFile, files};
 use crate::node::Node;
 use crate::services::{Service, Stop};
-use crate::sync::lock;
 use crate::zone::credited_time::Look;
 use crate::zone::errors::ZoneError;
 
@@ -51,11 +51,11 @@ impl Awake {
     /// The habit up to this moment, with a sleep that has just ended.
     pub(crate) fn habit(&self, battery: bool) -> Habit {
         crate::log::dropped("read the clocks", self.look());
-        lock(&self.record).week.habit(self.day_ms, battery)
+        self.record.lock().week.habit(self.day_ms, battery)
     }
 
     fn look(&self) -> std::io::Result<()> {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         let now = Look::now()?;
         let passed = record.last.as_ref().map_or(0, |last| now.steadily_since(last));
         record.week.pass(passed, self.day_ms);
@@ -66,7 +66,7 @@ impl Awake {
     /// Writes the record without a sync: its loss costs little, and the wait for a disk must not count as sleep.
     fn save(&self) -> std::io::Result<()> {
         self.look()?;
-        let record = lock(&self.record).clone();
+        let record = self.record.lock().clone();
         Ok(self.file.store(&record)?)
     }
 }

@@ -1,17 +1,17 @@
 //! Chores: small jobs that a node repeats every few seconds. A chore that fails runs again in a later round.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{keyfile, secrets};
 use crate::clock::now_ms;
 use crate::node::Node;
 use crate::services::{Service, Stop};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 
@@ -113,19 +113,19 @@ pub struct ChoreBoard(Mutex<Vec<ChoreReport>>);
 
 impl ChoreBoard {
     pub fn report(&self) -> Vec<ChoreReport> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     /// True unless the chore ran within `pause_ms` of `at_ms`. A clock that was set far back does not hold it up.
     fn is_due(&self, name: &str, pause_ms: u64, at_ms: u64) -> bool {
-        !lock(&self.0).iter().any(|r| r.name == name && r.last_run_ms.abs_diff(at_ms) < pause_ms)
+        !self.0.lock().iter().any(|r| r.name == name && r.last_run_ms.abs_diff(at_ms) < pause_ms)
     }
 
     fn record(&self, name: &'static str, last_run_ms: u64, error: Option<&ZoneError>) {
         // A refusal means that the state has moved on. The next round sees the new state.
         let failing = error.is_some_and(|e| !failure_log::passes(e) && !e.is_refusal());
         let report = ChoreReport { name: name.into(), last_run_ms, last_error: error.map(failure_log::whole), failing };
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         match all.iter_mut().find(|r| r.name == name) {
             Some(known) => *known = report,
             None => all.push(report),

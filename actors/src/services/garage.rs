@@ -19,12 +19,13 @@ mod round;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::own_store::Roles;
+use zoneward_consensus::bucket_store::Roles;
 use zoneward_sectors::ids::Digest;
 
 pub use self::count::Count;
@@ -32,7 +33,6 @@ pub use self::keeper::{Addresses, Garage};
 use crate::services::garage::engine::admin::Admin;
 use crate::services::garage::engine::folder::{Folder, Settings};
 use crate::services::garage::engine::program::Unfit;
-use crate::sync::lock;
 
 /// An engine that has not answered for so long counts for nothing, and is started again.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -137,36 +137,36 @@ impl Board {
     /// `None` on a device without a disk.
     pub fn report(&self) -> Option<EngineReport> {
         let fault = || Some(Fault::Other("its disk or its engine does not answer".into()));
-        lock(&self.0).as_ref().map(|posted| match posted.looked.elapsed() > SILENCE && posted.run.is_some() {
+        self.0.lock().as_ref().map(|posted| match posted.looked.elapsed() > SILENCE && posted.run.is_some() {
             true => EngineReport { fault: fault(), ..EngineReport::default() },
             false => posted.report.clone(),
         })
     }
 
     fn begin(&self, report: EngineReport, run: Option<Arc<Run>>) {
-        *lock(&self.0) = Some(Posted { report, run, looked: Instant::now() });
+        *self.0.lock() = Some(Posted { report, run, looked: Instant::now() });
     }
 
     fn end(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
 
     fn run(&self) -> Option<Arc<Run>> {
-        lock(&self.0).as_ref()?.run.clone()
+        self.0.lock().as_ref()?.run.clone()
     }
 
     fn cluster(&self) -> Option<ClusterView> {
-        lock(&self.0).as_ref()?.report.cluster.clone()
+        self.0.lock().as_ref()?.report.cluster.clone()
     }
 
     fn note(&self, change: impl FnOnce(&mut EngineReport)) {
-        if let Some(posted) = lock(&self.0).as_mut() {
+        if let Some(posted) = self.0.lock().as_mut() {
             change(&mut posted.report);
         }
     }
 
     fn note_look(&self, change: impl FnOnce(&mut EngineReport)) {
         self.note(change);
-        lock(&self.0).iter_mut().for_each(|posted| posted.looked = Instant::now());
+        self.0.lock().iter_mut().for_each(|posted| posted.looked = Instant::now());
     }
 }

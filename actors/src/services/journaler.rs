@@ -7,9 +7,10 @@ mod following;
 mod sending;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::continuous::LEVEL;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{SourceId, TargetId};
@@ -18,7 +19,6 @@ use crate::follow::Wish;
 use crate::journal::spool::Spool;
 use crate::node::Node;
 use crate::services::{Service, Stop, Threads};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log::failed;
 use crate::zone::following::Following;
@@ -53,12 +53,12 @@ impl Board {
 impl Node {
     /// The continuous sources that this device follows.
     pub fn followed_here(&self) -> Vec<Following> {
-        lock(&self.journaler.sources).values().map(|(following, _)| following.clone()).collect()
+        self.journaler.sources.lock().values().map(|(following, _)| following.clone()).collect()
     }
 
     /// Whether the line is metered, and the zone spares such lines.
     fn spares_line(&self) -> bool {
-        !self.view().policy.conditions.on_metered && lock(&self.machine_load).1.metered == Some(true)
+        !self.view().policy.conditions.on_metered && self.machine_load.lock().1.metered == Some(true)
     }
 }
 

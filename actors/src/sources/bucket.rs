@@ -9,8 +9,9 @@ pub mod restore;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::{Bucket, SourceName};
 use zoneward_sectors::crypto::sha256;
@@ -30,7 +31,6 @@ use super::survey::{Base, Scanned, Survey};
 use super::{Cleaning, Here, Leaving, Pass, Reviver, SourceKind, files_of, source_path, workload};
 use crate::home::{HomeFile, files};
 use crate::log::chain;
-use crate::sync::lock;
 use crate::zone::errors::{WorkloadError, ZoneError};
 use crate::zone::{Zone, open_credentials, seal_credentials};
 
@@ -68,7 +68,7 @@ fn locate<'a>(state: &'a State, name: &[u8], store: Option<&str>) -> Result<(&'a
 pub fn overlaps(state: &State, name: &[u8], target: &Url) -> bool {
     let Url::S3(other) = target else { return false };
     // The store answers at every address of its devices, so only the port tells.
-    let engines = state.own_store().into_iter().flat_map(|store| store.engines.values());
+    let engines = state.bucket_store().into_iter().flat_map(|store| store.engines.values());
     let mut ports = engines.filter_map(|engine| engine.contact.as_ref()).map(|contact| contact.api.port());
     let store = ports.any(|port| other.server.host.ends_with(&format!(":{port}"))).then_some(&*other.server.host);
     let Ok((_, own)) = locate(state, name, store) else { return false };
@@ -87,7 +87,7 @@ fn refuse_targets(state: &State, name: &[u8]) -> Result<(), ZoneError> {
 }
 
 /// This device's address of the zone's store. It is read from the home, so that no leader can have objects sent elsewhere.
-fn own_store(zone: &Zone) -> Result<String, WorkloadError> {
+fn bucket_store(zone: &Zone) -> Result<String, WorkloadError> {
     let noted = HomeFile::<SocketAddr>::of(&files::STORE_API, zone.home.dir()).load_if_readable();
     let mut address = noted.filter(|_| zone.state().engine_on(zone.node()).is_some()).ok_or_else(|| {
         WorkloadError::Missing("only a device that runs the store reaches its buckets: zoneward store ls".into())
@@ -104,7 +104,7 @@ fn own_store(zone: &Zone) -> Result<String, WorkloadError> {
 pub fn open(zone: &Zone, name: &[u8], stop: Arc<AtomicBool>) -> Result<Objects, ZoneError> {
     refuse_targets(zone.state(), name)?;
     let is_own = zone.state().bucket_of(name).is_some_and(|bucket| bucket.in_store().is_some());
-    let store = is_own.then(|| own_store(zone).map_err(|e| e.of(name))).transpose()?;
+    let store = is_own.then(|| bucket_store(zone).map_err(|e| e.of(name))).transpose()?;
     let (bucket, url) = locate(zone.state(), name, store.as_deref())?;
     let credentials = open_credentials(zone.keys(), seal_id(&bucket.url), &bucket.credentials)?;
     Objects::new(&url, &credentials, stop).map_err(|e| WorkloadError::Failed(chain(&e)).of(name))
@@ -197,7 +197,7 @@ impl Shape for Listed {
     }
 
     fn finish(&mut self, has_failed: bool, _: &mut Counts) -> Verdict {
-        let failure = lock(&self.failure).take().or(self.objects.is_stopped().then_some(WorkloadError::Stopped));
+        let failure = self.failure.lock().take().or(self.objects.is_stopped().then_some(WorkloadError::Stopped));
         workload::end(&mut self.prepared, has_failed, failure.map(|e| e.of(&self.source.path)))
     }
 }

@@ -3,8 +3,8 @@
 pub mod address;
 #[cfg(any(test, feature = "fuzz"))]
 pub(super) mod fuzz;
-pub mod history;
 pub mod load;
+pub mod log_archive;
 mod mariadb;
 mod mongodb;
 mod postgres;
@@ -24,7 +24,6 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::Source;
 use zoneward_consensus::workloads::{Family, Workload};
 
-use self::history::slots;
 use self::load::Load;
 use self::private_copy::Folder;
 use self::server::Server;
@@ -36,6 +35,7 @@ use super::tool::Patience;
 use super::workload::{self, ABOUT, GUIDE};
 use super::{Cleaning, Depth, Leaving, Pass, SourceKind};
 use crate::log::chain;
+use crate::sources::database::log_archive::slots;
 use crate::zone::errors::{WorkloadError, ZoneError};
 
 /// Lists the tables that a drill must find. A server without any has no such file.
@@ -93,7 +93,7 @@ struct Database {
 }
 
 /// The conventions of a family of servers.
-struct Usual {
+struct ServerDefaults {
     /// The accounts of the system that such a server runs as.
     accounts: &'static [&'static str],
     /// The server's first user, if it has one.
@@ -110,7 +110,7 @@ struct Usual {
 }
 
 trait Engine: Sync {
-    fn usual(&self) -> &'static Usual;
+    fn defaults(&self) -> &'static ServerDefaults;
 
     /// The names of the server's databases. It fails until the server is ready.
     fn databases(&self, server: &Server) -> Result<BTreeSet<String>>;
@@ -130,7 +130,7 @@ trait Engine: Sync {
     fn load(&self, load: &mut Load<'_>) -> Result<()>;
 
     /// `None` if its log cannot be followed.
-    fn log(&self) -> Option<&'static dyn history::Log> {
+    fn log(&self) -> Option<&'static dyn log_archive::Log> {
         None
     }
 
@@ -170,7 +170,7 @@ fn engine_of(source: &Source) -> Result<&'static dyn Engine> {
 
 /// The address at which a source's server is called from this device.
 pub(super) fn address_of(source: &Source) -> Result<address::Address> {
-    Ok(server::login_of(source, engine_of(source)?.usual())?.address)
+    Ok(server::login_of(source, engine_of(source)?.defaults())?.address)
 }
 
 pub(super) struct DatabaseServer;
@@ -178,10 +178,10 @@ pub(super) struct DatabaseServer;
 impl SourceKind for DatabaseServer {
     fn probe(&self, _: &Path, source: &Source, patience: &Patience) -> Result<Vec<String>> {
         let described =
-            if source.continuous { history::describe(source, "", patience) } else { describe(source, patience) };
+            if source.continuous { log_archive::describe(source, "", patience) } else { describe(source, patience) };
         let warnings = described?.1.warnings;
-        match warnings.iter().any(|warning| warning == history::NEEDS_ROWS) {
-            true => Err(WorkloadError::Failed(history::NEEDS_ROWS.into())),
+        match warnings.iter().any(|warning| warning == log_archive::NEEDS_ROWS) {
+            true => Err(WorkloadError::Failed(log_archive::NEEDS_ROWS.into())),
             false => Ok(warnings),
         }
     }
@@ -189,7 +189,7 @@ impl SourceKind for DatabaseServer {
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
         let prepared = workload::begin(pass, source)?;
         if source.continuous {
-            return history::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
+            return log_archive::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
         }
         let (members, warnings) = members(source, &Patience::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
         let mut dump = Dump::new(pass, source, prepared, members);
@@ -227,7 +227,7 @@ fn await_start(engine: &dyn Engine, server: &Server) -> Result<()> {
 
 fn describe(source: &Source, patience: &Patience) -> Result<(Server, About)> {
     let (engine, is_left_out) = (engine_of(source)?, left_out(source).map_err(|e| WorkloadError::Unfit(chain(&e)))?);
-    let server = Server::of(source, engine.usual(), patience)?;
+    let server = Server::of(source, engine.defaults(), patience)?;
     await_start(engine, &server)?;
     let mut databases = engine.databases(&server)?;
     databases.retain(|name| !is_left_out(name.as_bytes(), false));
@@ -246,7 +246,7 @@ fn members(source: &Source, patience: &Patience) -> Result<(Vec<Member>, Vec<Str
     let mut all = Vec::from_iter(engine.members(&server, &about)?.into_iter().map(once_started));
     all.extend([
         Member::folder(""),
-        Member::text(GUIDE, engine.usual().guide.into()),
+        Member::text(GUIDE, engine.defaults().guide.into()),
         Member::text(ABOUT, workload::json(&about)),
     ]);
     all.extend(tables_member(engine, &server, &about)?);

@@ -6,9 +6,10 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::reading::SnapshotKind;
@@ -22,7 +23,6 @@ use super::docker::project::name_of;
 use super::folder::rules::left_out;
 use super::tool::Patience;
 use crate::mounts::probe::is_read;
-use crate::sync::lock;
 
 /// The name of each server's process, and its scheme.
 const PROGRAMS: [(&str, &str); 7] = [
@@ -54,7 +54,7 @@ pub struct Running {
 /// The servers whose processes this user may look into.
 pub fn servers() -> Arc<[Running]> {
     static LAST: Mutex<Option<(Instant, Arc<[Running]>)>> = Mutex::new(None);
-    let mut last = lock(&LAST);
+    let mut last = LAST.lock();
     last.take_if(|(at, _)| at.elapsed() > FRESH);
     let look =
         || fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect();

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::diff::{Change, Counts};
 use zoneward_sectors::entry::path_cmp;
@@ -16,7 +17,6 @@ use super::ready::{Changes, Shape, Verdict};
 use super::survey::{Base, Scanned, Survey};
 use super::workload::{self, Content};
 use super::{Pass, source_path};
-use crate::sync::lock;
 use crate::zone::errors::{WorkloadError, ZoneError};
 
 type Open = Box<dyn FnOnce() -> Result<Content, WorkloadError> + Send>;
@@ -62,8 +62,8 @@ impl Member {
 
     /// Opens it for the packer. `None` once any member has failed.
     pub fn change(self, tally: &Arc<Mutex<Tally>>) -> Option<Change> {
-        lock(tally).failure.is_none().then_some(())?;
-        let (path, opened) = (self.path.clone(), self.content().map_err(|e| lock(tally).failure = Some(e)).ok()?);
+        tally.lock().failure.is_none().then_some(())?;
+        let (path, opened) = (self.path.clone(), self.content().map_err(|e| tally.lock().failure = Some(e)).ok()?);
         Some(workload::made(
             &path,
             opened.map(|content| Box::new(Counted { content, tally: tally.clone() }) as Content),
@@ -134,7 +134,7 @@ impl Shape for Dump {
     }
 
     fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict {
-        let Tally { bytes, failure } = std::mem::take(&mut *lock(&self.tally));
+        let Tally { bytes, failure } = std::mem::take(&mut *self.tally.lock());
         (counts.bytes, counts.changed_bytes) = (bytes, bytes);
         workload::end(&mut self.prepared, has_failed, failure.map(|e| e.of(&self.source.path)))
     }
@@ -147,8 +147,8 @@ struct Counted {
 
 impl Read for Counted {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let len = self.content.read(buf).map_err(|e| lock(&self.tally).failure.insert(e.into()).clone())?;
-        lock(&self.tally).bytes += len as u64;
+        let len = self.content.read(buf).map_err(|e| self.tally.lock().failure.insert(e.into()).clone())?;
+        self.tally.lock().bytes += len as u64;
         Ok(len)
     }
 }

@@ -14,8 +14,8 @@ use zoneward_sectors::pack::Progress;
 use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
 use crate::at_once;
-use crate::backup::footing::Footing;
 use crate::backup::plan_source::{PackOptions, Surveyed, plan_source};
+use crate::backup::reachable_base::ReachableBase;
 use crate::backup::repack::rewrite::Rewritten;
 use crate::backup::source_report::unpacked;
 use crate::backup::{Event, Packed, SourceReport, retention};
@@ -142,9 +142,10 @@ fn survey_all(
 ) -> Result<(Surveyed, Vec<ZoneError>), ZoneError> {
     let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
     let manner = PackOptions { kind, dry_run, allow_empty, threads };
-    let (mut surveyed, mut refused, mut footing) = (Surveyed::new(), Vec::new(), Footing::of(zone, &|_| false));
+    let (mut surveyed, mut refused, mut reachable_base) =
+        (Surveyed::new(), Vec::new(), ReachableBase::of(zone, &|_| false));
     for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
-        match plan_source(zone, source.clone(), &manner, resumed, &mut footing, &progress.stop, tell) {
+        match plan_source(zone, source.clone(), &manner, resumed, &mut reachable_base, &progress.stop, tell) {
             // One source in trouble must not stop the others.
             Err(e) if e.is_about_the_source() => refused.push((source.id, e)),
             planned => drop(surveyed.insert(source.id, Ok(planned?))),

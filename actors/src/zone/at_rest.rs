@@ -13,8 +13,8 @@ mod tpm;
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_sectors::crypto::{GcmKey, Secret32, fill_random, sha256};
 use zoneward_sectors::fsx;
@@ -25,7 +25,6 @@ use zoneward_transport::identity::NodeIdentity;
 
 use crate::home::files::{MACHINE_KEY, NODE_IDENTITY, OWNERS_MACHINE_KEY};
 use crate::home::{Home, io_at};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
 const MAGIC: &[u8; 8] = b"zwsealed";
@@ -110,7 +109,7 @@ fn key_for(home: &Home, path: &Path, bytes: &[u8]) -> Result<Secret32, ZoneError
     let at = machine_key(home);
     let credential = fsx::read_limited(&at, CREDENTIAL_LEN_MAX);
     let credential = credential.map_err(|e| ZoneError::Sealed(format!("{}: {e}", at.display())))?;
-    let mut last = lock(&OPENED);
+    let mut last = OPENED.lock();
     if let Some((_, key)) = last.as_ref().filter(|(known, _)| *known == credential) {
         return Ok(key.clone());
     }

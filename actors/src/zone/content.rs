@@ -5,10 +5,11 @@ mod ahead;
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::frames::FrameReader;
@@ -101,7 +102,7 @@ impl Kept {
         let Some((slot, _, n)) = self.frames.remove(&key) else { return };
         self.bytes -= n;
         // Only if nobody reads from it just now.
-        let frame = Arc::into_inner(slot).and_then(|s| s.into_inner().unwrap_or_else(|e| e.into_inner()));
+        let frame = Arc::into_inner(slot).and_then(|s| s.into_inner());
         if let Some(frame) = frame.and_then(Arc::into_inner)
             && self.spare.len() < SPARE_MAX
         {
@@ -123,10 +124,6 @@ pub(crate) struct Content {
     next_id: AtomicU64,
 }
 
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(|e| e.into_inner())
-}
-
 impl Content {
     pub fn new(still: Arc<Still>) -> Self {
         Self {
@@ -144,7 +141,7 @@ impl Content {
     pub fn read(&self, ino: u64, file: &dyn Indexed, offset: u64, len: u64) -> io::Result<Vec<u8>> {
         let end = offset.saturating_add(len).min(file.size());
         // Reading ahead would wait for a target that has just failed.
-        let is_calm = lock(&self.away).values().all(|(failed, _)| failed.elapsed() >= AWAY);
+        let is_calm = self.away.lock().values().all(|(failed, _)| failed.elapsed() >= AWAY);
         if let Some(read) = is_calm.then(|| self.ahead.read(&self.still, ino, file, offset..end)).flatten() {
             return Ok(read);
         }
@@ -170,7 +167,7 @@ impl Content {
     /// A part of a stretch, from the first copy of its sector that has it right.
     fn stretch(&self, place: ContentRange, part: Range<u64>, out: &mut Vec<u8>) -> io::Result<()> {
         let mut copies: Vec<&BackupCopy> = self.still.copies(place.0).iter().collect();
-        let away = |c: &BackupCopy| lock(&self.away).get(&c.target).is_some_and(|(t, _)| t.elapsed() < AWAY);
+        let away = |c: &BackupCopy| self.away.lock().get(&c.target).is_some_and(|(t, _)| t.elapsed() < AWAY);
         copies.sort_by_cached_key(|c| away(c));
         let (mut why, mut damage) = (Vec::new(), false);
         for copy in &copies {
@@ -181,17 +178,17 @@ impl Content {
             damage |= failed.is_damage();
             // That the zone has no key says nothing of the target.
             if !failed.is_damage() && !matches!(failed, SectorReadError::OwnerOnly) {
-                let silent = lock(&self.away).get(&copy.target).is_some_and(|(t, _)| t.elapsed() < SILENT);
+                let silent = self.away.lock().get(&copy.target).is_some_and(|(t, _)| t.elapsed() < SILENT);
                 if !silent {
                     let why = match &failed {
                         SectorReadError::Io(e) => chain(e),
                         e => chain(e),
                     };
-                    lock(&self.away).insert(copy.target, (Instant::now(), why));
+                    self.away.lock().insert(copy.target, (Instant::now(), why));
                 }
             }
             // It is opened anew when it is asked again: its target may be another one by then.
-            lock(&self.readers).remove(&copy.id);
+            self.readers.lock().remove(&copy.id);
             let target = self.still.target_name(copy.target);
             why.push(format!("copy {} on target {target}: {}", copy.id, chain(&failed)));
         }
@@ -203,17 +200,17 @@ impl Content {
     }
 
     fn reader(&self, copy: &BackupCopy) -> Result<Arc<SectorReader>, SectorReadError> {
-        if let Some(r) = lock(&self.readers).get(&copy.id) {
+        if let Some(r) = self.readers.lock().get(&copy.id) {
             return Ok(r.clone());
         }
         let failed =
-            lock(&self.away).get(&copy.target).filter(|(t, _)| t.elapsed() < SILENT).map(|(_, why)| why.clone());
+            self.away.lock().get(&copy.target).filter(|(t, _)| t.elapsed() < SILENT).map(|(_, why)| why.clone());
         if let Some(why) = failed {
             return Err(io::Error::other(why).into());
         }
         // Without the lock: a slow target holds up only those who read from it.
         let reader = Arc::new(self.still.open(copy)?);
-        let mut readers = lock(&self.readers);
+        let mut readers = self.readers.lock();
         if readers.len() >= OPEN_MAX {
             readers.clear();
         }
@@ -233,7 +230,7 @@ impl Content {
         let end = offset.checked_add(len).ok_or(SectorReadError::Range)?;
         let wanted = offset + part.start..(offset + part.end).min(end);
         let frames = self.frames(&reader, sector, wanted.clone())?;
-        let known = lock(&self.right).get(&place).cloned().unwrap_or_default();
+        let known = self.right.lock().get(&place).cloned().unwrap_or_default();
         if !frames.iter().all(|f| known.contains(&f.id)) {
             let all = self.frames(&reader, sector, offset..end)?;
             let mut hash = blake3::Hasher::new_keyed(self.still.fingerprint_key());
@@ -243,10 +240,10 @@ impl Content {
             if *hash.finalize().as_bytes() != fingerprint {
                 // Another copy is to be opened anew, not found here.
                 let numbers = self.numbers(&reader, offset..end)?;
-                numbers.for_each(|i| lock(&self.kept).forget((sector, i)));
+                numbers.for_each(|i| self.kept.lock().forget((sector, i)));
                 return Err(SectorReadError::Fingerprint);
             }
-            let mut right = lock(&self.right);
+            let mut right = self.right.lock();
             if right.len() >= RIGHT_MAX {
                 right.clear();
             }
@@ -277,19 +274,19 @@ impl Content {
     }
 
     fn frame(&self, reader: &SectorReader, key: FrameKey) -> Result<Arc<Frame>, SectorReadError> {
-        let slot = lock(&self.kept).slot(key);
-        let mut slot = lock(&slot);
+        let slot = self.kept.lock().slot(key);
+        let mut slot = slot.lock();
         if let Some(frame) = &*slot {
             return Ok(frame.clone());
         }
         let (_, tar) = reader.table().frame(key.1).ok_or(SectorReadError::Range)?;
-        let room = lock(&self.kept).spare.pop().unwrap_or_default();
-        let bytes = open_frame(reader, key.1, room).inspect_err(|_| lock(&self.kept).forget(key))?;
+        let room = self.kept.lock().spare.pop().unwrap_or_default();
+        let bytes = open_frame(reader, key.1, room).inspect_err(|_| self.kept.lock().forget(key))?;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let frame = Arc::new(Frame { id, start: tar.start, tar: bytes });
         *slot = Some(frame.clone());
         // Count the capacity, not the length: the buffer may come from a larger frame.
-        lock(&self.kept).grown(key, frame.tar.capacity());
+        self.kept.lock().grown(key, frame.tar.capacity());
         Ok(frame)
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::fsx;
@@ -19,13 +20,13 @@ use zoneward_targets::{Access, ReadAhead, SectorReader as _, Target, TargetError
 
 use crate::home::Home;
 use crate::log::chain;
+use copies::Copies;
+use patience::Asked;
 
 mod copies;
 mod patience;
 mod suspects;
 
-use copies::Copies;
-use patience::Asked;
 pub use suspects::Suspects;
 
 /// The targets of the zone that are open.
@@ -181,7 +182,7 @@ impl Opener {
     }
 
     fn held(&self) -> MutexGuard<'_, HashMap<u32, Arc<SectorReader>>> {
-        self.0.open.lock().unwrap_or_else(|e| e.into_inner())
+        self.0.open.lock()
     }
 
     fn id(&self, number: u32) -> Result<SectorId, NoCopy> {
@@ -192,8 +193,8 @@ impl Opener {
     /// A reader for a raw sector: each segment comes from the first copy that has it right.
     pub fn sector(&self, number: u32) -> Result<Arc<SectorReader>, NoCopy> {
         // Threads that want the same sector wait for each other. Other sectors are opened meanwhile.
-        let turn = self.0.opening.lock().unwrap_or_else(|e| e.into_inner()).entry(number).or_default().clone();
-        let _turn = turn.lock().unwrap_or_else(|e| e.into_inner());
+        let turn = self.0.opening.lock().entry(number).or_default().clone();
+        let _turn = turn.lock();
         if let Some(reader) = self.held().get(&number) {
             return Ok(reader.clone());
         }

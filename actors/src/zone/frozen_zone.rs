@@ -3,9 +3,10 @@
 //! Targets are opened again when they come back. What was stored later is not seen.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
 use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
@@ -78,7 +79,7 @@ impl Still {
     }
 
     fn reach(&self) -> MutexGuard<'_, Reach> {
-        self.reach.lock().unwrap_or_else(|e| e.into_inner())
+        self.reach.lock()
     }
 
     fn opener_of(&self, targets: Targets) -> Opener {

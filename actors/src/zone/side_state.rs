@@ -10,14 +10,14 @@ use zoneward_consensus::store::{Store, StoreError};
 use zoneward_sectors::fsx::{self, Locked};
 use zoneward_sectors::ids::NodeId;
 
-use super::own_store::OwnStore;
+use super::local_authority::LocalAuthority;
 use super::{Authority, Zone};
 use crate::home::{Home, files, io_at};
 use crate::zone::errors::ZoneError;
 
 /// The private store, and the lock that keeps other processes out.
 struct SideStore {
-    store: OwnStore,
+    store: LocalAuthority,
     _lock: Locked,
 }
 
@@ -112,7 +112,7 @@ impl Zone {
         if !earlier.as_ref().is_some_and(|private| continues(private, &self.state)) {
             begin(home, &self.state, me, earlier)?;
         }
-        let store = OwnStore::new(Store::open(&files::SIDE_STATE.path(home.dir()))?, me);
+        let store = LocalAuthority::new(Store::open(&files::SIDE_STATE.path(home.dir()))?, me);
         let authority = Arc::new(SideStore { store, _lock: lock });
         Ok(Self { state: authority.view(), authority, epoch: None, ..self })
     }

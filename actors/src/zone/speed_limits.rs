@@ -1,13 +1,12 @@
 //! How fast a node may send to targets, and how many cores its work may use, by the hour.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::policy::{Limit, Policy};
 
-use crate::clock::minute_of_day;
-use crate::clock::now_ms;
+use crate::clock::{minute_of_day, now_ms};
 
 /// A rate is worked out anew so often: the hour changes, and so may the settings.
 const RATE_EVERY: Duration = Duration::from_secs(1);
@@ -79,7 +78,7 @@ impl Gate {
 
 impl Pace {
     fn lock(&self) -> MutexGuard<'_, Gate> {
-        self.gate.lock().unwrap_or_else(|e| e.into_inner())
+        self.gate.lock()
     }
 
     /// Takes over the zone's settings.
@@ -149,7 +148,7 @@ mod tests {
 
     #[test]
     fn over_a_while_no_more_than_the_rate_goes_out() {
-        let mut gate = Gate { rate: Some(1000), ..Pace::default().gate.into_inner().unwrap() };
+        let mut gate = Gate { rate: Some(1000), ..Pace::default().gate.into_inner() };
         let begin = gate.filled;
         let (mut sent, mut refused) = (0, 0);
         for ms in 0..10_000 {

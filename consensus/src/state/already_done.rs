@@ -4,10 +4,10 @@
 use zoneward_base::ids::NodeId;
 
 use crate::audits::Found;
+use crate::bucket_store::{self, BucketStore};
 use crate::command::Command;
 use crate::mirrors;
 use crate::model::{Checkpoint, CheckpointState, CopyState, NextSecret, State, Task, TaskState, Wipe};
-use crate::own_store::{self, OwnStore};
 use crate::policy::Schedule;
 use crate::users::User;
 
@@ -74,7 +74,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             state.sources.get(id).is_some_and(|s| s.mirrors.moves.iter().any(|m| (m.turn, m.to) == (*turn, *to)))
         }),
         Command::SetReading { source, reading } => state.sources.get(source).is_some_and(|s| s.reading == *reading),
-        Command::Store { change } => state.own_store().is_some_and(|store| store_has(state, store, node, change)),
+        Command::Store { change } => state.bucket_store().is_some_and(|store| store_has(state, store, node, change)),
         Command::MapBucket { name, bucket } => {
             state.policy.names.get(name).is_some_and(|m| m.bucket.as_ref() == Some(bucket))
         }
@@ -255,8 +255,8 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
     }
 }
 
-fn store_has(state: &State, store: &OwnStore, node: NodeId, change: &own_store::Change) -> bool {
-    use own_store::Change as C;
+fn store_has(state: &State, store: &BucketStore, node: NodeId, change: &bucket_store::Change) -> bool {
+    use bucket_store::Change as C;
     let own = store.engines.get(&node);
     match change {
         C::Init { copies } | C::Anew { copies } => store.copies == *copies && store.engines.is_empty(),

@@ -3,6 +3,7 @@
 
 mod adopt;
 pub(crate) mod authority;
+mod bucket_store;
 pub(crate) mod checkpoints;
 mod continuous;
 mod devices;
@@ -11,7 +12,6 @@ mod keyless;
 pub(crate) mod leases;
 mod mirrors;
 mod nodes;
-mod own_store;
 mod parallel;
 mod policy;
 mod secrets;
@@ -352,7 +352,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::Drilled { source, seq, failure } => workloads::drilled(c, *source, *seq, failure.as_deref()),
         Command::Mirror { source, change } => mirrors::change(c, *source, change),
         Command::MoveSources { sources, to, how } => mirrors::move_sources(c, sources, *to, *how),
-        Command::Store { change } => own_store::change(c, change),
+        Command::Store { change } => bucket_store::change(c, change),
         Command::Adopt { parcel } => adopt::adopt(c, parcel),
         Command::Redate { to_ms } => crate::time::redate(c, *to_ms),
     }

@@ -571,7 +571,7 @@ pub enum Command {
     },
     /// Changes the zone's own store. Needs level 3, and raises the zone to it.
     Store {
-        change: crate::own_store::Change,
+        change: crate::bucket_store::Change,
     },
     /// A step of the packer of a continuous source. Needs level 3, and raises the zone to it.
     Continuous {

@@ -478,7 +478,7 @@ pub fn of_store(state: &State, seen: &Seen, now_ms: u64) -> Level {
 
 /// Whether the store still has a checked copy after the loss of any one machine.
 pub fn store_outlasts_a_machine(state: &State, seen: &Seen) -> bool {
-    let nodes: BTreeSet<NodeId> = state.own_store().iter().flat_map(|store| store.engines.keys().copied()).collect();
+    let nodes: BTreeSet<NodeId> = state.bucket_store().iter().flat_map(|store| store.engines.keys().copied()).collect();
     let on_machine = |node: &NodeId| Place::of_node(&seen.places, *node).nodes.intersection(&nodes).count();
     nodes.iter().map(on_machine).max().is_some_and(|most| most < usize::from(seen.store_copies))
 }

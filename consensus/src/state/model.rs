@@ -324,7 +324,7 @@ pub struct Target {
     /// The price, the room, and until when the target is paid for, as a person entered them.
     #[serde(default, skip_serializing_if = "Terms::is_empty")]
     pub terms: Terms,
-    /// The disk is used in turns with others, and they are swapped after so many seconds ([`crate::apart`]).
+    /// The disk is used in turns with others, and they are swapped after so many seconds ([`crate::rotation`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swap_s: Option<u32>,
 }

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{NodeId, SourceId};
 
 use crate::audits::Audits;
+use crate::bucket_store::BucketStore;
 use crate::model::{CheckpointKind, Source};
 use crate::names::Mapped;
-use crate::own_store::OwnStore;
 use crate::retention_rules::Rules;
 use crate::workloads::DrillPlan;
 
@@ -45,7 +45,7 @@ pub struct Policy {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub maintenance: BTreeMap<NodeId, Maintenance>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<Box<OwnStore>>,
+    pub store: Option<Box<BucketStore>>,
 }
 
 /// Why a node's sources are not to be read now.

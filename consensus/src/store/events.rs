@@ -102,7 +102,7 @@ pub(crate) fn tell(state: &State, a: &Applied<'_>) {
 
 /// True for settings that people make. Other commands come from the zone itself.
 fn is_a_persons(command: &Command) -> bool {
-    use crate::own_store::Change as C;
+    use crate::bucket_store::Change as C;
     use Command::*;
     matches!(
         command,

@@ -9,8 +9,8 @@ use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use utoipa::ToSchema;
@@ -191,7 +191,7 @@ impl ActivityLog {
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut List) -> T) -> T {
-        let mut list: MutexGuard<_> = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut list: MutexGuard<_> = self.list.lock();
         work(list.get_or_insert_with(|| self.load()))
     }
 

@@ -14,8 +14,18 @@ use crate::homes::{Caller, SERVICE};
 const PROGRAM: &str = "zoneward ";
 /// Commands that are not typed for this home.
 const HOMELESS: [&str; 7] = ["join", "try", "explain", "help", "target serve", "target token", "--home"];
-/// Words of a line whose command is typed on another device.
-const ELSEWHERE: [&str; 5] = ["next, on ", "other device", "that device", "下一步，在", "台设备"];
+
+/// Begins the comment of a command that is typed on another device, which has a home of its own.
+pub const OTHER_DEVICE: &str = "  ## ";
+
+/// The device on which the commands of a text are typed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Device {
+    /// Unless a line has the mark [`OTHER_DEVICE`].
+    #[default]
+    This,
+    Other,
+}
 
 /// The words that the reader types beside the plain command.
 #[derive(Debug)]
@@ -47,8 +57,12 @@ pub fn set_reader(named: Option<&Path>, commands: fn() -> Vec<String>) {
 
 /// A text with its commands completed.
 pub fn completed(text: Cow<'_, str>) -> Cow<'_, str> {
+    completed_for(Device::This, text)
+}
+
+pub fn completed_for(device: Device, text: Cow<'_, str>) -> Cow<'_, str> {
     match READER.get().filter(|reader| (reader.sudo || reader.home.is_some()) && text.contains(PROGRAM)) {
-        Some(reader) => text.split('\n').map(|line| reader.line(line)).collect::<Vec<_>>().join("\n").into(),
+        Some(reader) => text.split('\n').map(|line| reader.line(device, line)).collect::<Vec<_>>().join("\n").into(),
         None => text,
     }
 }
@@ -59,11 +73,14 @@ pub fn needs_sudo() -> bool {
 }
 
 impl Reader {
-    fn line(&self, line: &str) -> String {
+    fn line(&self, device: Device, line: &str) -> String {
         let (mut out, mut rest) = (String::new(), line);
-        let names_device =
-            line.rsplit_once("  # ").is_some_and(|(_, note)| note.starts_with("on ") || note.starts_with('在'));
-        let home = self.home.as_ref().filter(|_| !names_device && !ELSEWHERE.iter().any(|words| line.contains(words)));
+        // A name that holds the mark stands between quotes.
+        let is_quoted = |at: usize| {
+            line[..at].rsplit(PROGRAM).next().unwrap_or_default().replace("\\'", "").matches('\'').count() % 2 == 1
+        };
+        let is_marked = line.match_indices(OTHER_DEVICE).any(|(at, _)| !is_quoted(at));
+        let home = self.home.as_ref().filter(|_| device == Device::This && !is_marked);
         while let Some((before, after)) = rest.split_once(PROGRAM) {
             out.push_str(before);
             let is_command = may_begin_command(&out) && self.names_command(after);
@@ -111,13 +128,16 @@ mod tests {
             ("zoneward backup '/my #1 zoneward backup'  # or else", "@ backup '/my #1 zoneward backup'  # or else"),
             ("zoneward ls 1 /a && zoneward prune", "@ ls 1 /a && @ prune"),
             ("on the new device: zoneward join zw1", "on the new device: sudo zoneward join zw1"),
-            ("zoneward up  # on nas", "sudo zoneward up  # on nas"),
+            ("zoneward up  ## on Ann's nas", "sudo zoneward up  ## on Ann's nas"),
+            ("zoneward backup '/from my other device'", "@ backup '/from my other device'"),
+            ("zoneward backup '/a  ## on b'", "@ backup '/a  ## on b'"),
             ("sudo zoneward --home ~/.zoneward up", "sudo zoneward --home ~/.zoneward up"),
             ("a newer zoneward on that server", "a newer zoneward on that server"),
             ("/var/lib/zoneward status", "/var/lib/zoneward status"),
         ] {
             let wanted = wanted.replace('@', "sudo zoneward --home /srv/z");
-            assert_eq!([reader.line(plain), reader.line(&wanted)], [wanted.as_str(); 2]);
+            assert_eq!([plain, &wanted].map(|line| reader.line(Device::This, line)), [wanted.as_str(); 2]);
         }
+        assert_eq!(reader.line(Device::Other, "there: zoneward up"), "there: sudo zoneward up");
     }
 }

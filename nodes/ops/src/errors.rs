@@ -7,6 +7,7 @@ pub mod table;
 use std::fmt;
 
 pub use self::fault::{Fault, Field};
+use crate::advice::Device;
 use crate::escape::one_line;
 
 /// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
@@ -57,12 +58,22 @@ pub struct Failure {
     pub what: String,
     pub why: Option<String>,
     pub help: Option<String>,
+    /// Where the commands of the help are typed.
+    pub device: Device,
     pub fault: Option<Box<Fault>>,
 }
 
 impl Failure {
     pub fn new(kind: Kind, what: impl Into<String>) -> Self {
-        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None, fault: None }
+        Self {
+            code: kind.number,
+            exit: kind.exit,
+            what: what.into(),
+            why: None,
+            help: None,
+            device: Device::This,
+            fault: None,
+        }
     }
 
     /// Whether the failure has this kind's number.
@@ -75,9 +86,13 @@ impl Failure {
         self
     }
 
-    pub fn help(mut self, help: impl Into<String>) -> Self {
-        self.help = Some(help.into());
-        self
+    pub fn help(self, help: impl Into<String>) -> Self {
+        Self { help: Some(help.into()), device: Device::This, ..self }
+    }
+
+    /// Help with a command that is typed on another device.
+    pub fn help_elsewhere(self, help: impl Into<String>) -> Self {
+        Self { device: Device::Other, ..self.help(help) }
     }
 }
 

@@ -32,6 +32,7 @@
 pub mod activity_log;
 pub mod advice;
 pub mod backups;
+pub mod bucket_store;
 pub mod channels;
 pub mod check;
 mod context;
@@ -56,7 +57,6 @@ pub mod retention;
 pub mod schedules;
 pub mod sources;
 pub mod status;
-pub mod store;
 pub mod stored_names;
 pub mod targets;
 pub mod terms;

@@ -2,9 +2,9 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 /// A node that has just ended may hold its port for a moment. It is asked for so often, with this pause.
@@ -28,7 +28,7 @@ impl Missed {
 /// Those of the running node.
 pub fn missed() -> MutexGuard<'static, Vec<Missed>> {
     static ALL: Mutex<Vec<Missed>> = Mutex::new(Vec::new());
-    ALL.lock().unwrap_or_else(PoisonError::into_inner)
+    ALL.lock()
 }
 
 /// The node's own port, if another program has it. The start reports any other fault of the address.

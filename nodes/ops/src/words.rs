@@ -18,6 +18,7 @@ use std::sync::OnceLock;
 
 use zoneward_consensus::levels::{Cause, Level, Next};
 
+use crate::advice::{Device, completed_for};
 use crate::troubles::Headline;
 
 /// A language.
@@ -65,7 +66,12 @@ pub fn speak(lang: Lang) {
 
 /// An English text in the language of this process, with commands as its reader types them.
 pub fn local(english: &str) -> Cow<'_, str> {
-    crate::advice::completed(translated(SPOKEN.get().copied().unwrap_or_default(), english))
+    local_for(Device::This, english)
+}
+
+/// Like [`local`], for commands that are typed on this device or on another one.
+pub fn local_for(device: Device, english: &str) -> Cow<'_, str> {
+    completed_for(device, translated(SPOKEN.get().copied().unwrap_or_default(), english))
 }
 
 /// An English text in this language, line by line. What neither the [`catalog`] nor `system.rs` knows stays as it is.

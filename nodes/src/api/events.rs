@@ -5,10 +5,11 @@
 //! told to read everything again (`resync`). While nobody listens nothing is compared and no old state is held.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use zoneward_actors::node::Node;
 use zoneward_actors::services::{Service, Stop};
@@ -82,15 +83,11 @@ struct Streams {
     ended: Option<Instant>,
 }
 
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(|e| e.into_inner())
-}
-
 impl Events {
     /// The revision to compare the next one with; `None` while nobody listens.
     fn base(&self, now: Instant) -> Option<u64> {
-        let mut ring = lock(&self.ring);
-        let streams = lock(&self.streams);
+        let mut ring = self.ring.lock();
+        let streams = self.streams.lock();
         let lingers = streams.ended.is_some_and(|at| now.saturating_duration_since(at) < LINGER);
         if streams.of.is_empty() && !lingers {
             *ring = Ring::default();
@@ -101,7 +98,7 @@ impl Events {
     /// Returns the node's state. While somebody listens, an event ends at it.
     pub fn advance(&self, node: &Node) -> Arc<State> {
         // The state is taken under the lock, so that the events cannot have passed it.
-        let mut ring = lock(&self.ring);
+        let mut ring = self.ring.lock();
         let state = node.cluster.view();
         if ring.base.is_none() || state.revision <= ring.end {
             return state;
@@ -115,7 +112,7 @@ impl Events {
 
     /// The next item after a revision.
     pub fn after(&self, revision: u64) -> Next {
-        let ring = lock(&self.ring);
+        let ring = self.ring.lock();
         let next = match ring.events.binary_search_by_key(&revision, |e| e.revision) {
             Ok(i) => i + 1,
             Err(_) if revision == ring.start => 0,
@@ -142,7 +139,7 @@ impl Events {
 
     /// Takes a place for a stream that begins with the state as it is now.
     pub fn enter(self: &Arc<Self>, token: TokenId, view: Snapshot) -> Result<StreamSlot, Problem> {
-        let mut streams = lock(&self.streams);
+        let mut streams = self.streams.lock();
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
             return Err(Problem::too_many("this device has 64 streams open", 15));
         }
@@ -153,7 +150,7 @@ impl Events {
         *own += 1;
         // From here on what there is to compare with stays.
         drop(streams);
-        let mut ring = lock(&self.ring);
+        let mut ring = self.ring.lock();
         if ring.base.is_none() {
             let revision = view.state.revision;
             *ring = Ring { base: Some(view), start: revision, end: revision, events: VecDeque::new() };
@@ -170,7 +167,7 @@ pub struct StreamSlot {
 
 impl Drop for StreamSlot {
     fn drop(&mut self) {
-        let mut streams = lock(&self.events.streams);
+        let mut streams = self.events.streams.lock();
         let left = streams.of.get(&self.token).map_or(0, |n| n.saturating_sub(1));
         if left == 0 {
             streams.of.remove(&self.token);
@@ -252,7 +249,7 @@ mod tests {
     fn stream_resumes_at_its_revision_while_the_events_are_kept() {
         let events = Arc::new(Events::default());
         let _slot = events.enter(TokenId([1; 16]), with_leases(10, 0..0)).unwrap();
-        let add = |new| lock(&events.ring).add(new);
+        let add = |new| events.ring.lock().add(new);
         assert!(matches!(events.after(10), Next::Wait));
         assert!(matches!(events.after(9), Next::Resync(10)));
         for i in 0..EVENTS_MAX as u64 {
@@ -288,7 +285,7 @@ mod tests {
         }
         assert_eq!(enter(99).err().map(|p| p.status.as_u16()), Some(429));
         places.clear();
-        assert!(lock(&events.streams).of.is_empty());
+        assert!(events.streams.lock().of.is_empty());
     }
 
     #[test]

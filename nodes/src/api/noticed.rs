@@ -2,8 +2,8 @@
 //! so a repeated request gets the same answer.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::SourceId;
 
@@ -20,7 +20,7 @@ pub struct Noticed(Mutex<BTreeMap<SourceId, Note>>);
 impl Noticed {
     /// Replaces the warnings of a source. They hold for its current patterns.
     pub fn put(&self, state: &State, id: SourceId, warnings: Vec<String>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|known, _| *known != id && state.sources.contains_key(known));
         if let Some(s) = state.sources.get(&id).filter(|_| !warnings.is_empty()) {
             all.insert(id, Note { excludes: s.excludes.clone(), warnings });
@@ -28,7 +28,7 @@ impl Noticed {
     }
 
     pub fn of(&self, source: &Source) -> Vec<String> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let said = all.get(&source.id).filter(|note| note.excludes == source.excludes);
         said.map(|note| note.warnings.clone()).unwrap_or_default()
     }

@@ -1,10 +1,10 @@
 //! How fast a token may ask, and how slowly a guess is answered. Of this node, in memory, bounded.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_sectors::ids::TokenId;
 
 use super::Problem;
@@ -42,7 +42,7 @@ pub struct Rates(Mutex<BTreeMap<TokenId, Bucket>>);
 impl Rates {
     /// Counts a request; what is over the limit is refused.
     pub fn take(&self, id: TokenId, now: Instant) -> Result<Rate, Problem> {
-        let mut all = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let mut all = self.0.lock();
         if all.len() >= REMEMBERED_MAX && !all.contains_key(&id) {
             // Whoever has rested long enough has all of its burst again, remembered or not.
             all.retain(|_, b| now.duration_since(b.at) < Duration::from_secs(u64::from(BURST / PER_SECOND)));
@@ -78,7 +78,7 @@ impl Drop for Waiting<'_> {
 impl Failures {
     /// How long this failure waits.
     fn count(&self, now: Instant) -> Duration {
-        let mut recent = self.recent.lock().unwrap_or_else(|e| e.into_inner());
+        let mut recent = self.recent.lock();
         let before = recent.filter(|(at, _)| now.saturating_duration_since(*at) < FORGET).map_or(0, |(_, n)| n);
         *recent = Some((now, before.saturating_add(1)));
         WAIT.0.saturating_mul(1 << before.min(16)).min(WAIT.1)

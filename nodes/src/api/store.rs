@@ -3,15 +3,15 @@
 use actix_web::{HttpRequest, get, web};
 use zoneward_actors::clock::now_ms;
 use zoneward_consensus::model::State;
+use zoneward_ops::bucket_store::StoreView;
 use zoneward_ops::observations;
-use zoneward_ops::store::StoreView;
 
 use super::page::Look;
 use super::{Api, HttpResult, Problem, Reports, reply};
 
 /// `None` if the zone has no store.
 pub fn view(api: &Api, state: &State, reports: &Reports) -> Option<StoreView> {
-    let now = state.own_store().map(|_| now_ms())?;
+    let now = state.bucket_store().map(|_| now_ms())?;
     let mut view = StoreView::of(state, reports, &observations::of_node(&api.node, state, reports, now), now)?;
     for level in [&mut view.reliability, &mut view.availability] {
         level.reason = api.outside(&level.reason);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use actix_web::http::Method;
+use parking_lot::Mutex;
 
 /// Upper ends of the histogram, seconds.
 const BOUNDS: [f64; 6] = [0.005, 0.025, 0.1, 0.5, 2.5, 10.0];
@@ -39,7 +39,7 @@ fn label(method: &Method) -> &'static str {
 
 impl Times {
     pub fn count(&self, route: Option<&'static str>, method: &Method, code: u16, took: Duration) {
-        let mut all = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let mut all = self.0.lock();
         let h = all.entry((route.unwrap_or("other"), label(method), code)).or_default();
         let s = took.as_secs_f64();
         for (bucket, bound) in h.buckets.iter_mut().zip(BOUNDS) {
@@ -51,7 +51,7 @@ impl Times {
 
     /// As Prometheus reads it.
     pub fn write(&self, name: &str, out: &mut String) {
-        let all = self.0.lock().unwrap_or_else(|e| e.into_inner()).clone();
+        let all = self.0.lock().clone();
         for ((route, method, code), h) in all {
             let labels = format!("route=\"{route}\",method=\"{method}\",code=\"{code}\"");
             // Writing to a `String` cannot fail.

@@ -1,9 +1,10 @@
 //! The service that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix_web::web::Data;
+use parking_lot::Mutex;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
@@ -33,16 +34,16 @@ pub struct Marks {
 
 impl Marks {
     pub fn visit(&self) {
-        *self.visited.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.visited.lock() = Some(Instant::now());
     }
 
     pub fn is_visited(&self) -> bool {
-        self.visited.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < VISITED)
+        self.visited.lock().is_some_and(|at| at.elapsed() < VISITED)
     }
 
     /// For how long availability has been at 4 or worse, given its level now.
     pub fn mending(&self, availability: u8) -> Duration {
-        let mut since = self.mending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.mending.lock();
         *since = (availability >= 4).then(|| since.unwrap_or_else(Instant::now));
         since.map(|at| at.elapsed()).unwrap_or_default()
     }

@@ -14,7 +14,6 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use actix_web::http::header::LOCATION;
 use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpResponse, get, post};
 use clap::Parser;
+use parking_lot::Mutex;
 use zoneward_actors::restore::recover::pending;
 use zoneward_actors::sources::files_of;
 use zoneward_actors::zone::Zone;
@@ -61,10 +61,6 @@ struct Desk {
     kit: kit::Asked,
     computers: computers::Board,
     loss: loss::Board,
-}
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A secret in the form in which commands take it: a file that only its owner reads. This one lies in memory alone.
@@ -110,7 +106,7 @@ impl Desk {
     }
 
     fn is_busy(&self) -> bool {
-        lock(&self.job).as_ref().is_some_and(|job| !job.is_finished())
+        self.job.lock().as_ref().is_some_and(|job| !job.is_finished())
     }
 
     fn computer(&self) -> Result<Computer, Failure> {
@@ -172,7 +168,7 @@ async fn task<T: Send + 'static>(
     call: impl FnOnce(&Desk) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Problem> {
     ask(desk, |desk| {
-        let _turn = lock(&desk.turn);
+        let _turn = desk.turn.lock();
         output::keep_warnings();
         call(desk)
     })
@@ -181,7 +177,7 @@ async fn task<T: Send + 'static>(
 
 /// Begins a long task, unless one runs. `prepare` is called only if it begins.
 fn begin(desk: &Data<Desk>, prepare: impl FnOnce(), work: impl FnOnce(&Desk) + Send + 'static) -> Result<(), Problem> {
-    let (mut job, desk) = (lock(&desk.job), desk.clone());
+    let (mut job, desk) = (desk.job.lock(), desk.clone());
     if job.as_ref().is_none_or(JoinHandle::is_finished) {
         prepare();
         output::keep_warnings();
@@ -261,7 +257,7 @@ pub fn assistant(g: &Global, out: Out, listen: &str) -> Result<i32, Failure> {
     }
     drop(server);
     // They have seen the signal too, and end where nothing is lost.
-    let (_turn, job) = (lock(&desk.turn), lock(&desk.job).take());
+    let (_turn, job) = (desk.turn.lock(), desk.job.lock().take());
     job.into_iter().for_each(|job| _ = crate::shutdown::join(job));
     Ok(0)
 }

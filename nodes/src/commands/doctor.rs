@@ -148,10 +148,10 @@ fn examine(dir: &Path, zone: &Zone, served: Option<&Status>) -> Vec<Trouble> {
     all.extend(uncovered(zone, &me));
     // A daemon that runs the engine has found its own Garage.
     let runs = served.and_then(|s| s.reports.get(&s.node)).is_some_and(|report| report.store.is_some());
-    if zone.state().own_store().is_some_and(|store| store.lacks() > 0 || store.engines.contains_key(&zone.node()))
+    if zone.state().bucket_store().is_some_and(|store| store.lacks() > 0 || store.engines.contains_key(&zone.node()))
         && !runs
     {
-        all.extend(zoneward_ops::store::garage_lack(me.name().to_owned()));
+        all.extend(zoneward_ops::bucket_store::garage_lack(me.name().to_owned()));
     }
     all.extend(probes::check(zone).into_iter().map(|t| t.part(me.name()).on(me.name().to_owned())));
     all
@@ -201,7 +201,7 @@ fn checks(zone: &Zone, served: Option<&Status>) -> Vec<(Area, Subject)> {
     if served.is_some_and(|s| s.reports.len() > 1) {
         areas.extend([Area::Devices, Area::Clock]);
     }
-    areas.extend(state.own_store().and(served).map(|_| Area::Store));
+    areas.extend(state.bucket_store().and(served).map(|_| Area::Store));
     // A swapped disk that is away is no trouble, but it was not tested either.
     let tested = state.targets.values().filter(|t| !t.is_swapped() || zone.target(t.id).is_some());
     let targets = tested.map(|t| (Area::Target, Subject::Target(t.name.clone())));

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::log::dropped;
-use zoneward_actors::restore::foreseen::{Foreseen, Sums};
+use zoneward_actors::restore::dry_run_summary::{DryRunItem, Sums};
 use zoneward_actors::restore::size::wanted_size;
 use zoneward_actors::restore::{Foresight, Options, Stage};
 use zoneward_actors::zone::Zone;
@@ -230,7 +230,7 @@ fn dry_run(zone: &Zone, out: Out, plan: &Plan) -> Result<i32, Failure> {
     let mut sums = Sums::default();
     let progress = Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() };
     let Foresight { left_by_cut: left, owners } = plan.foresee(zone, &progress, &mut |path, fate, wish| {
-        let Foreseen { action: word, kept, why } = sums.add(&fate, wish);
+        let DryRunItem { action: word, kept, why } = sums.add(&fate, wish);
         let (plain, path) = (show_path(bare(path)), show_path(path));
         out.json(&serde_json::json!({
             "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,

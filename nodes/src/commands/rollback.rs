@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zoneward_actors::log::chain;
-use zoneward_actors::restore::rollback::{self, Done, Journal, LeftWhy, Outlook, Phase, RollbackError};
+use zoneward_actors::restore::rollback::{self, Done, IntentLog, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_actors::zone::Zone;
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
@@ -27,19 +27,19 @@ pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> 
     let mut zone = open(g)?;
     if a.checkpoint.is_none() && !a.apply && !a.undo && !a.release {
         settle(&mut zone)?;
-        let journal = Journal::read(&zone.home).map_err(failure)?;
-        report::status(out, &zone, journal.as_ref());
+        let intent_log = IntentLog::read(&zone.home).map_err(failure)?;
+        report::status(out, &zone, intent_log.as_ref());
         return Ok(0);
     }
     let _lock = rollback::lock(&zone.home).map_err(failure)?;
     rollback::settle(&mut zone).map_err(failure)?;
-    let journal = Journal::read(&zone.home).map_err(failure)?;
-    match (journal, a) {
+    let intent_log = IntentLog::read(&zone.home).map_err(failure)?;
+    match (intent_log, a) {
         (Some(mut j), a) if a.undo => undo(out, &mut zone, &mut j),
         (Some(mut j), a) if a.release => release(out, &mut zone, &mut j, a.apply),
         (None, a) if a.undo || a.release => Err(nothing("there is no rollback of this device")),
-        (journal, RollbackArgs { checkpoint: Some(checkpoint), apply, .. }) => {
-            to_checkpoint(g, out, &mut zone, journal, checkpoint, *apply)
+        (intent_log, RollbackArgs { checkpoint: Some(checkpoint), apply, .. }) => {
+            to_checkpoint(g, out, &mut zone, intent_log, checkpoint, *apply)
         }
         (Some(mut j), _) => match j.phase {
             Phase::Staging | Phase::Swapping => go_on(g, out, &mut zone, &mut j, false),
@@ -57,7 +57,7 @@ fn nothing(what: &str) -> Failure {
 }
 
 /// Refuses a second rollback, so that the replaced files of two are never mixed.
-fn refuse_second(j: &Journal) -> Failure {
+fn refuse_second(j: &IntentLog) -> Failure {
     let what = match j.phase.is_under_way() {
         true => format!("a rollback to backup {} is under way", j.seq),
         false => format!("files from a rollback to backup {} are still kept", j.seq),
@@ -69,12 +69,12 @@ fn to_checkpoint(
     g: &Global,
     out: Out,
     zone: &mut Zone,
-    journal: Option<Journal>,
+    intent_log: Option<IntentLog>,
     checkpoint: &str,
     apply: bool,
 ) -> Result<i32, Failure> {
     let id = zone.state().find_checkpoint(checkpoint)?.id;
-    if let Some(mut j) = journal {
+    if let Some(mut j) = intent_log {
         let same = j.checkpoint == id && matches!(j.phase, Phase::Staging | Phase::Swapping);
         return if same && apply { go_on(g, out, zone, &mut j, false) } else { Err(refuse_second(&j)) };
     }
@@ -96,8 +96,8 @@ fn to_checkpoint(
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
     report::left(out, zone, seen.seq, &seen.left);
     backups::make_way(&super::context(g, zone), || super::backup::via_daemon::watch(g))?;
-    let mut journal = rollback::begin(zone, seen).map_err(failure)?;
-    go_on(g, out, zone, &mut journal, partly)
+    let mut intent_log = rollback::begin(zone, seen).map_err(failure)?;
+    go_on(g, out, zone, &mut intent_log, partly)
 }
 
 fn refuse_short(seen: &Outlook) -> Result<(), Failure> {
@@ -114,11 +114,12 @@ fn refuse_short(seen: &Outlook) -> Result<(), Failure> {
         ))
 }
 
-fn go_on(g: &Global, out: Out, zone: &mut Zone, journal: &mut Journal, partly: bool) -> Result<i32, Failure> {
+fn go_on(g: &Global, out: Out, zone: &mut Zone, intent_log: &mut IntentLog, partly: bool) -> Result<i32, Failure> {
     let started = Instant::now();
-    let done = with_progress(g, journal, |journal, progress| rollback::go_on(zone, journal, threads(), progress));
+    let done =
+        with_progress(g, intent_log, |intent_log, progress| rollback::go_on(zone, intent_log, threads(), progress));
     let done = done.map_err(|e| explained(out, zone, e))?;
-    report::done(out, journal, &done, started.elapsed().as_secs_f64());
+    report::done(out, intent_log, &done, started.elapsed().as_secs_f64());
     Ok(code_of(&done, partly))
 }
 
@@ -129,13 +130,13 @@ fn code_of(done: &Done, partly: bool) -> i32 {
 
 fn with_progress(
     g: &Global,
-    journal: &mut Journal,
-    run: impl FnOnce(&mut Journal, &Progress) -> Result<Done, RollbackError>,
+    intent_log: &mut IntentLog,
+    run: impl FnOnce(&mut IntentLog, &Progress) -> Result<Done, RollbackError>,
 ) -> Result<Done, RollbackError> {
     let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
-    meter.total.store(journal.bytes(), Ordering::Relaxed);
+    meter.total.store(intent_log.bytes(), Ordering::Relaxed);
     meter.label("beside the present files".to_owned());
     let _shown = {
         let progress = progress.clone();
@@ -144,28 +145,28 @@ fn with_progress(
             m.file(&progress.current.ask());
         })
     };
-    run(journal, &progress)
+    run(intent_log, &progress)
 }
 
-fn undo(out: Out, zone: &mut Zone, journal: &mut Journal) -> Result<i32, Failure> {
-    if matches!(journal.phase, Phase::Undone | Phase::Releasing) {
+fn undo(out: Out, zone: &mut Zone, intent_log: &mut IntentLog) -> Result<i32, Failure> {
+    if matches!(intent_log.phase, Phase::Undone | Phase::Releasing) {
         return Err(nothing("there is nothing to bring back any more").help(RELEASE_UNDONE));
     }
-    let done = rollback::undo(zone, journal).map_err(|e| explained(out, zone, e))?;
-    report::undone(out, journal, done.as_ref());
+    let done = rollback::undo(zone, intent_log).map_err(|e| explained(out, zone, e))?;
+    report::undone(out, intent_log, done.as_ref());
     Ok(done.map_or(0, |d| code_of(&d, false)))
 }
 
-fn release(out: Out, zone: &mut Zone, journal: &mut Journal, apply: bool) -> Result<i32, Failure> {
-    if journal.phase.is_under_way() {
-        return Err(refuse_second(journal));
+fn release(out: Out, zone: &mut Zone, intent_log: &mut IntentLog, apply: bool) -> Result<i32, Failure> {
+    if intent_log.phase.is_under_way() {
+        return Err(refuse_second(intent_log));
     }
     if !apply {
-        report::kept(out, journal);
+        report::kept(out, intent_log);
         return Ok(0);
     }
-    rollback::release(zone, journal).map_err(|e| explained(out, zone, e))?;
-    report::released(out, journal);
+    rollback::release(zone, intent_log).map_err(|e| explained(out, zone, e))?;
+    report::released(out, intent_log);
     Ok(0)
 }
 
@@ -189,7 +190,7 @@ fn explained(out: Out, zone: &Zone, e: RollbackError) -> Failure {
     if let RollbackError::Incomplete(r) = &e {
         out.warn_some(r.failed.iter().map(|(p, why)| format!("{}: {why}", show_path(p))), r.failed_count);
     }
-    let help = match Journal::read(&zone.home) {
+    let help = match IntentLog::read(&zone.home) {
         Ok(None) => "nothing was changed",
         Ok(Some(j)) => how_on(j.phase),
         Err(e) => return failure(e),
@@ -209,11 +210,12 @@ fn failure(e: RollbackError) -> Failure {
     let text = chain(&e);
     match e {
         RollbackError::Zone(e) => e.into(),
-        RollbackError::Journal { .. } | RollbackError::WrongStep => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text)
-            .help(
+        RollbackError::IntentLog { .. } | RollbackError::WrongStep => {
+            Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text).help(
                 "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all replaced \
                  files: docs/restore.md says how to put them back by hand",
-            ),
+            )
+        }
         RollbackError::Incomplete(r) => {
             let code = match (r.damage_count, r.unreachable_count) {
                 (0, 0) => exit::FAILED,

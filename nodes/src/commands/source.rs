@@ -70,7 +70,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             }
             tell_readers(&zone, out, source, before);
             if let Some(step) = before.and_then(|old| devices::restore_step(state, source, &old.nodes)) {
-                out.say(step);
+                out.say_elsewhere(step);
             }
             if source.continuous && before.is_some_and(|old| old.continuous && old != source) {
                 out.say("moments use the new settings at once, after a short gap");

@@ -9,14 +9,13 @@ use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Seen;
 use zoneward_consensus::names::dfs_path;
+use zoneward_ops::bucket_store::{self, DiskRequest, Forecast, NewDisk, Plan, StoreView, Watch};
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::escape::one_line;
-use zoneward_ops::observations;
 use zoneward_ops::status::Status;
-use zoneward_ops::store::{self, DiskRequest, Forecast, NewDisk, Plan, StoreView, Watch};
 use zoneward_ops::units::{bytes, count, plural, shown};
 use zoneward_ops::words::Lang;
-use zoneward_ops::{Context, Outcome};
+use zoneward_ops::{Context, Outcome, observations};
 use zoneward_sectors::ids::NodeId;
 
 use super::{Purpose, daemon_for, node, open, open_for, operate, serving};
@@ -33,17 +32,17 @@ pub fn store(g: &Global, out: Out, command: StoreCommand) -> Result<i32, Failure
         StoreCommand::Disk(command) => return disk(g, out, zone, command),
         StoreCommand::Bucket(command) => bucket(g, out, zone, command)?,
         StoreCommand::Init { copies } => {
-            operate(g, zone, |cx| store::init(cx, copies))?;
+            operate(g, zone, |cx| bucket_store::init(cx, copies))?;
             out.say("the zone has a store now. Its objects are not encrypted on the disks, only in the backups");
             out.say(ADD_DISKS);
         }
         StoreCommand::Check { read_data } => {
             daemon_for(g, "the store works only while the daemon runs")?;
-            watched(g, zone, |cx, watch| store::check(cx, read_data, watch))?;
+            watched(g, zone, |cx, watch| bucket_store::check(cx, read_data, watch))?;
             return list(g, out, zone);
         }
         StoreCommand::Set { copies, apply, lose_copies } => {
-            watched(g, zone, |cx, watch| store::set_copies(cx, copies, apply, lose_copies, watch))?;
+            watched(g, zone, |cx, watch| bucket_store::set_copies(cx, copies, apply, lose_copies, watch))?;
             tell_new_store(out, zone, apply);
         }
     }
@@ -67,7 +66,7 @@ fn tell_new_store(out: Out, zone: &Zone, is_applied: bool) {
     });
     out.say(format!("  {ADD_DISKS}"));
     out.say("  to wait until it runs: zoneward store check");
-    for name in zone.state().own_store().into_iter().flat_map(|store| store.buckets.keys()) {
+    for name in zone.state().bucket_store().into_iter().flat_map(|store| store.buckets.keys()) {
         out.say(format!("  to fill a bucket: zoneward restore latest {} --in-place", dfs_path(name)));
     }
 }
@@ -76,18 +75,18 @@ fn bucket(g: &Global, out: Out, zone: &mut Zone, command: BucketCommand) -> Resu
     let tell_key = |file: &Path| out.say(format!("its key is in {}. The region is us-east-1", shown(file)));
     match command {
         BucketCommand::Add { name, credentials_file } => {
-            watched(g, zone, |cx, watch| store::add_bucket(cx, &name, &credentials_file, watch))?;
+            watched(g, zone, |cx, watch| bucket_store::add_bucket(cx, &name, &credentials_file, watch))?;
             out.say(format!("the store has the bucket {name} now. It is backed up as {}", dfs_path(&name)));
             tell_key(&credentials_file);
             let own = zone.state().engine_on(zone.node()).and_then(|engine| engine.contact.as_ref());
             own.into_iter().for_each(|contact| out.say(format!("this device serves it at http://{}", contact.api)));
         }
         BucketCommand::Key { name, credentials_file, renew } => {
-            watched(g, zone, |cx, watch| store::write_key(cx, &name, &credentials_file, renew, watch))?;
+            watched(g, zone, |cx, watch| bucket_store::write_key(cx, &name, &credentials_file, renew, watch))?;
             tell_key(&credentials_file);
         }
         BucketCommand::Remove { name, apply } => {
-            let objects = count(watched(g, zone, |cx, watch| store::remove_bucket(cx, &name, apply, watch))?);
+            let objects = count(watched(g, zone, |cx, watch| bucket_store::remove_bucket(cx, &name, apply, watch))?);
             out.say(match apply {
                 true => format!("the bucket {name} is deleted. Objects that its backups keep: {objects}"),
                 false => format!("--apply deletes the bucket {name}. Objects that its backups keep: {objects}"),
@@ -130,7 +129,7 @@ fn disk(g: &Global, out: Out, zone: &mut Zone, command: DiskCommand) -> Result<i
     } else if no_wait || plan.forecast.lacks_devices > 0 {
         out.say("the daemons go on; zoneward store ls shows how far they are");
     } else {
-        watched(g, zone, |cx, watch| store::settle(cx, watch).map(Outcome::new))?;
+        watched(g, zone, |cx, watch| bucket_store::settle(cx, watch).map(Outcome::new))?;
         out.say("all copies are checked, and the store no longer needs the old disk");
     }
     out.json(&with_schema("zoneward.store-change/1", json!(plan.forecast), json!({"applied": apply})));
@@ -157,7 +156,7 @@ pub(super) fn free_device(g: &Global, zone: &mut Zone, node: NodeId, lose: bool)
     }
     let seen = seen(zone, served(g)?.as_ref());
     let tell = |forecast: &Forecast| tell_forecast(g.out(), forecast);
-    watched(g, zone, |cx, watch| store::free_device(cx, &seen, (node, lose), tell, watch))
+    watched(g, zone, |cx, watch| bucket_store::free_device(cx, &seen, (node, lose), tell, watch))
 }
 
 fn with_schema(schema: &str, mut value: Value, mut more: Value) -> Value {
@@ -175,7 +174,7 @@ pub(super) fn view(zone: &Zone, served: Option<&Status>, seen: &Seen) -> Option<
 fn list(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
     let served = served(g)?;
     zone.refresh();
-    let view = view(zone, served.as_ref(), &seen(zone, served.as_ref())).ok_or_else(store::no_store)?;
+    let view = view(zone, served.as_ref(), &seen(zone, served.as_ref())).ok_or_else(bucket_store::no_store)?;
     out.json(&with_schema("zoneward.store/1", json!(view), json!({})));
     view.lines(Lang::chosen(g.lang), &zone.state().label(zone.node())).iter().for_each(|line| out.answer(line));
     for disk in &view.disks {

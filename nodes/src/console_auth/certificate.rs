@@ -1,9 +1,10 @@
 //! The certificate of `up --tls`: the device's own, or one that is given and may be renewed while the daemon runs.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
@@ -15,8 +16,6 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
-
-use super::lock;
 
 const PEM_LEN_MAX: u64 = 256 << 10;
 
@@ -62,7 +61,7 @@ impl Certificate {
 
     /// The settings for a new connection. Files that were renewed only in part leave the old certificate in use.
     pub fn current(&self) -> Arc<ServerConfig> {
-        let (mut loaded, now) = (lock(&self.loaded), written(&self.files));
+        let (mut loaded, now) = (self.loaded.lock(), written(&self.files));
         if self.fingerprint.is_none() && std::mem::replace(&mut loaded.0, now) != now {
             match load(&self.files) {
                 Ok((config, _)) => loaded.1 = config,

@@ -1,11 +1,10 @@
 //! The open streams of live pages.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use super::lock;
 
 /// Streams of one browser. It has only six connections to a server, and needs some for pages.
 const STREAMS_MAX: usize = 4;
@@ -28,7 +27,7 @@ impl Watchers {
     /// A browser's newest stream takes the place of its oldest: the server learns late that a page was closed.
     pub fn enter(&self, browser: &str) -> Arc<Watcher> {
         let new = Arc::new(Watcher { browser: browser.to_owned(), woken: Notify::new() });
-        let (mut all, mut own) = (lock(&self.all), 1);
+        let (mut all, mut own) = (self.all.lock(), 1);
         all.retain(|old| match old.upgrade() {
             Some(old) if old.browser == browser => {
                 old.woken.notify_one();
@@ -42,11 +41,11 @@ impl Watchers {
     }
 
     pub fn has(&self, watcher: &Arc<Watcher>) -> bool {
-        lock(&self.all).iter().any(|one| one.as_ptr() == Arc::as_ptr(watcher))
+        self.all.lock().iter().any(|one| one.as_ptr() == Arc::as_ptr(watcher))
     }
 
     pub fn wake_all(&self) {
-        lock(&self.all).iter().filter_map(Weak::upgrade).for_each(|one| one.woken.notify_one());
+        self.all.lock().iter().filter_map(Weak::upgrade).for_each(|one| one.woken.notify_one());
     }
 
     /// Makes all pages look again, after a change that the zone's state may not show.

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -22,8 +23,7 @@ use zoneward_actors::log::chain;
 use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::borrowed_targets::Lenders;
-use zoneward_actors::zone::errors::CommandError;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_actors::zone::following::Following;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
@@ -403,7 +403,7 @@ struct Guest {
 
 impl Guest {
     fn put(&self, state: State) -> Arc<State> {
-        let mut kept = self.state.lock().unwrap_or_else(|e| e.into_inner());
+        let mut kept = self.state.lock();
         if state.revision >= kept.revision {
             *kept = Arc::new(state);
         }
@@ -417,12 +417,12 @@ impl Authority for Guest {
     }
 
     fn view(&self) -> Arc<State> {
-        let revision = self.state.lock().unwrap_or_else(|e| e.into_inner()).revision;
+        let revision = self.state.lock().revision;
         let answer = self.client.ask_once(Method::GET, &state_path(Some(revision)), Bytes::new());
         match answer.ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
             Some(newer) => self.put(newer),
             // The daemon is away for a moment, or there is nothing newer: what is known stays known.
-            None => self.state.lock().unwrap_or_else(|e| e.into_inner()).clone(),
+            None => self.state.lock().clone(),
         }
     }
 

@@ -5,10 +5,10 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use actix_web::HttpRequest;
 use actix_web::dev::Extensions;
+use parking_lot::Mutex;
 
 const REMEMBERED_MAX: usize = 64;
 
@@ -31,14 +31,14 @@ pub struct Outdated(Mutex<VecDeque<Process>>);
 impl Outdated {
     pub fn add(&self, request: &HttpRequest) {
         self.take(request);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.truncate(REMEMBERED_MAX - 1);
         request.conn_data::<Process>().into_iter().for_each(|process| all.push_front(*process));
     }
 
     /// Forgets the asking process. True if it was among them.
     pub fn take(&self, request: &HttpRequest) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let at = all.iter().position(|process| Some(process) == request.conn_data());
         at.and_then(|at| all.remove(at)).is_some()
     }

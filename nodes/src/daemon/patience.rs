@@ -1,9 +1,9 @@
 //! A command's wait for a daemon that restarts: its own, or the one voter that it needs. Its requests share the limits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_actors::node::requests::RESTART;
 use zoneward_ops::escape::one_line;
 
@@ -54,7 +54,7 @@ impl Patience {
     /// Whether to ask for the majority again. The first time it tells `why`, even under `--quiet`: a missing majority
     /// is always named at once.
     pub fn waits_for_voter(&self, why: &str, now: Instant) -> bool {
-        let mut missed = self.voter_missed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut missed = self.voter_missed.lock();
         let since = missed.get_or_insert_with(|| {
             tell(&format!("{}; waiting up to {} s in case it restarts", one_line(why), RESTART.as_secs()));
             now
@@ -64,11 +64,11 @@ impl Patience {
 
     /// The majority has answered, so the voter's next restart gets the whole limit.
     pub fn renew_for_voter(&self) {
-        *self.voter_missed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.voter_missed.lock() = None;
     }
 
     fn miss(&self, now: Instant) -> Result<(), ClientError> {
-        let mut missed = self.missed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut missed = self.missed.lock();
         let (since, told) = missed.get_or_insert((now, self.quiet));
         let away = now.saturating_duration_since(*since);
         if away > UNNOTICED && !std::mem::replace(told, true) {
@@ -79,7 +79,7 @@ impl Patience {
 
     /// The daemon has answered, so its next restart gets the whole limit.
     pub fn renew(&self) {
-        *self.missed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.missed.lock() = None;
     }
 }
 

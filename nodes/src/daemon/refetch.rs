@@ -61,22 +61,22 @@ fn failure(waits: &Waits) -> Failure {
             .help(format!("update it there. Otherwise: {JOIN}")),
         Waits::Refused { devices } => failure
             .why(format!("this device was removed: its key is not accepted by {}", devices.join(", ")))
-            .help(JOIN),
+            .help_elsewhere(JOIN),
         Waits::Leader => failure
             .why("other devices answer, and the one that leads has not given the state yet")
-            .help("keep zoneward up running here. zoneward node ls on another device shows which one leads"),
+            .help_elsewhere("keep zoneward up running here. zoneward node ls on another device shows which one leads"),
         Waits::Majority { newest } => {
             let failure = failure.why("the other devices that answer have no majority without this one");
             match newest {
-                Some(name) => failure.help(format!(
+                Some(name) => failure.help_elsewhere(format!(
                     "start the other devices that vote. If there are none, or they are lost for good, type on {name}, \
                      which has the newest state: zoneward zone recover-quorum"
                 )),
-                None => failure.help("start the other devices that vote"),
+                None => failure.help_elsewhere("start the other devices that vote"),
             }
         }
         Waits::Doubled { by } => {
-            failure.why(format!("{by} hears another machine that runs with a copy of this home")).help(
+            failure.why(format!("{by} hears another machine that runs with a copy of this home")).help_elsewhere(
                 "to keep this machine, switch the other one off for good, and restart the daemon here. To keep both, \
                  join here with an empty home: zoneward node invite on another device",
             )

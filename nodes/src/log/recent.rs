@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -92,7 +92,7 @@ impl<S: Subscriber> Layer<S> for Recorder {
         let place = format!("{}:{}", of.target(), of.line().unwrap_or(0));
         let mut entry = Entry { at_ms: now_ms(), level: of.level().to_string(), place, ..Entry::default() };
         event.record(&mut entry);
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         if last.len() == KEPT {
             last.pop_front();
         }
@@ -102,7 +102,7 @@ impl<S: Subscriber> Layer<S> for Recorder {
 
 /// The kept events, the oldest first.
 pub fn entries() -> Vec<Entry> {
-    LAST.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    LAST.lock().iter().cloned().collect()
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The progress of a recovery, source by source. Its page is drawn from this.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_actors::paths::is_within;
 use zoneward_actors::restore::{Held, RestoreRequest, Stage, sources_of};
 use zoneward_actors::zone::Zone;
@@ -85,7 +86,7 @@ impl Course {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     pub fn reached(&self, sources: &[SourceId], stage: Stage) {

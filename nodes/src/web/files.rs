@@ -2,9 +2,9 @@
 //!
 //! The list is live only until it is there. A new backup must not take away what a person has ticked.
 
+pub mod content_preview;
 #[cfg(test)]
 mod examples;
-pub mod glimpse;
 mod rows;
 pub mod versions;
 
@@ -15,20 +15,22 @@ use actix_web::web::{Data, ReqData};
 use maud::{Markup, html};
 use zoneward_actors::sources::image::inside::InnerPath;
 use zoneward_consensus::names::SourceName;
-
-#[cfg(test)]
-pub use self::examples::examples;
 use zoneward_ops::errors::typed;
 
-pub use self::rows::fitting;
 use super::form::Fields;
 use super::front::SignedIn;
 use super::parts::{Tone, callout, command, english_sentence, name};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
 use crate::api::download::{self, download};
-use crate::api::queries::files::{self as queries, FilesView, Manner, Pending};
+use crate::api::queries::files as queries;
+use crate::api::queries::files::{FilesView, Manner, Pending};
 use crate::api::{Api, PAGE, Problem};
+
+#[cfg(test)]
+pub use self::examples::examples;
+
+pub use self::rows::fitting;
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const PATIENCE: Duration = Duration::from_millis(1000);

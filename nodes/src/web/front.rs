@@ -13,13 +13,13 @@ use zoneward_ops::errors::{Failure, table};
 
 use super::rights::{self, Need};
 use super::visit::{asked_lang, cookies, header};
-use super::{Answer, Visit, deeds, failed, frame, language, live, login};
+use super::{Answer, Visit, audit_log, failed, frame, language, live, login};
 use crate::api::actions::browsers::{admit, note};
 use crate::api::queries::people::PersonView;
 use crate::api::share::Share;
 use crate::api::{Api, BODY_LEN_MAX, Problem, connection, problem_of, queries};
+use crate::console_auth::audit_log::{Act, AuditEntry};
 use crate::console_auth::browsers::Standing;
-use crate::console_auth::deeds::{Act, Deed};
 use crate::console_auth::people::{Profile, Role};
 
 /// The tests in the browser read this file too.
@@ -147,7 +147,7 @@ pub async fn front(
     let v = Visit::of(req.request());
     let (need, act) = rights::of(v.posted, req.match_info().as_str());
     // After the handler, the thing may be gone.
-    let object = act.and_then(|_| deeds::object(&api, &v.address()));
+    let object = act.and_then(|_| audit_log::object(&api, &v.address()));
     let (mut res, is_handled) = match check(&mut req, &api, &v, need).await {
         Ok(None) => (next.call(req).await?.map_into_boxed_body(), true),
         Ok(Some(answer)) => (req.into_response(answer), false),
@@ -158,10 +158,11 @@ pub async fn front(
     let is_done = is_handled && (res.status().is_success() || res.status().is_redirection());
     if let Some((own, act)) = own.as_ref().zip(if refused { act.or(Some(Act::Open)) } else { act.filter(|_| is_done) })
     {
-        let made = || deeds::object(&api, res.headers().get(LOCATION)?.to_str().ok()?.trim_start_matches(['.', '/']));
+        let made =
+            || audit_log::object(&api, res.headers().get(LOCATION)?.to_str().ok()?.trim_start_matches(['.', '/']));
         let object = if act == Act::Open { v.path.clone() } else { object.or_else(made).unwrap_or_default() };
         let person = own.person.as_ref().map(|person| person.profile.name.clone());
-        note(&api, Deed { at_ms: v.now_ms, person, act, object, refused }).await;
+        note(&api, AuditEntry { at_ms: v.now_ms, person, act, object, refused }).await;
     }
     if let Some(problem) = problem {
         let page = failure(&api, &Visit::of(res.request()), &problem, own.is_some()).await;

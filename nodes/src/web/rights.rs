@@ -3,7 +3,7 @@
 //! A route that it lacks is for owners only. What a member reads is narrowed by their [`Share`](crate::api::share::Share).
 
 use self::Need::{AnySignIn, Anybody, Least};
-use crate::console_auth::deeds::Act;
+use crate::console_auth::audit_log::Act;
 use crate::console_auth::people::Role;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

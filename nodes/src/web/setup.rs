@@ -22,10 +22,7 @@ mod target_form;
 use actix_web::get;
 use actix_web::web::{Data, ServiceConfig};
 use maud::{Markup, html};
-
-#[cfg(test)]
-pub use self::examples::examples;
-use zoneward_ops::store::{DiskState, DiskView, StoreView};
+use zoneward_ops::bucket_store::{DiskState, DiskView, StoreView};
 use zoneward_ops::units::bytes;
 
 use self::states::Standing;
@@ -33,6 +30,9 @@ use super::parts::{Tone, back, choice, heading, name, named, state};
 use super::{Answer, Entry, Page, Visit};
 use crate::api::queries::setup::Setup;
 use crate::api::{Api, queries};
+
+#[cfg(test)]
+pub use self::examples::examples;
 
 pub fn configure(config: &mut ServiceConfig) {
     config.service(show).service((schedule::show, schedule::save, schedule::remove, speed::show, speed::save));

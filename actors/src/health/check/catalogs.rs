@@ -15,7 +15,7 @@ use zoneward_sectors::shown::show_path;
 use super::lost::reached;
 use super::{Checker, DamagedFile};
 use crate::paths::absolute;
-use crate::sources::database::history::layout::Layout;
+use crate::sources::database::log_archive::layout::Layout;
 use crate::zone::errors::ZoneError;
 
 /// Files named at most.

@@ -8,8 +8,9 @@ use std::hash::Hash;
 use std::io::{self, BufReader};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Layer, Part, State};
 use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
 use zoneward_sectors::fsx;
@@ -20,7 +21,6 @@ use super::Watch;
 use super::index::{Block, Index};
 use crate::home::{Home, is_being_wiped};
 use crate::log::{chain, dropped};
-use crate::sync::lock;
 use crate::zone::catalogs::{LayerParts, fetch_part, local_part_in};
 use crate::zone::copy_reader::Opener;
 use crate::zone::read_only::LateOpener;
@@ -252,11 +252,11 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 
     /// `make` returns the weight of the value too.
     fn get(&self, key: K, make: impl FnOnce() -> Result<(usize, V), CatalogError>) -> Result<Arc<V>, CatalogError> {
-        if let Some(value) = lock(&self.0).0.get(&key) {
+        if let Some(value) = self.0.lock().0.get(&key) {
             return Ok(value.clone());
         }
         let (weight, value) = make().map(|(weight, value)| (weight + OVERHEAD, Arc::new(value)))?;
-        let (values, total) = &mut *lock(&self.0);
+        let (values, total) = &mut *self.0.lock();
         if *total + weight > if values.len() < VALUES_MIN { CACHE_MAX } else { CACHE_USUAL } {
             values.clear();
             *total = 0;

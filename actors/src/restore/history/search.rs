@@ -1,10 +1,11 @@
 //! Finds entries by a pattern. The file names of a part are searched once, however many checkpoints share it.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_consensus::devices::bare;
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::Kind;
@@ -20,7 +21,6 @@ use crate::log::dropped;
 use crate::paths::absolute;
 use crate::restore::tree::{Branch, join, tree_of};
 use crate::restore::{Held, held_by};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
 /// Bytes of candidates that are remembered. Further parts are searched again for each checkpoint.
@@ -244,17 +244,17 @@ impl Scanner {
 
     /// Forgets the candidates of all other layers.
     fn keep_only<'a>(&self, sources: impl Iterator<Item = &'a Held>) {
-        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<Vec<_>>(), &mut *lock(&self.known));
+        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<Vec<_>>(), &mut *self.known.lock());
         known.found.retain(|(layer, _), _| layers.contains(&layer));
         known.weight = known.found.values().map(|found| found.weight).sum();
     }
 
     fn has_room(&self) -> bool {
-        lock(&self.known).weight < REMEMBERED_MAX
+        self.known.lock().weight < REMEMBERED_MAX
     }
 
     fn scan(&self, part: PartId) -> Result<Arc<Found>, CatalogError> {
-        if let Some(found) = lock(&self.known).found.get(&part) {
+        if let Some(found) = self.known.lock().found.get(&part) {
             return Ok(found.clone());
         }
         let index = self.parts.load(part)?;
@@ -267,7 +267,7 @@ impl Scanner {
         let lines = index.lines_at(&positions)?;
         let found = Arc::new(Found { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest });
         if self.has_room() {
-            let mut known = lock(&self.known);
+            let mut known = self.known.lock();
             known.weight += found.weight;
             known.found.insert(part, found.clone());
         }
@@ -282,7 +282,7 @@ impl Scanner {
         enough: usize,
     ) -> Result<(), CatalogError> {
         let parts = layers.flat_map(|layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
-        let todo: Vec<PartId> = parts.filter(|part| !lock(&self.known).found.contains_key(part)).collect();
+        let todo: Vec<PartId> = parts.filter(|part| !self.known.lock().found.contains_key(part)).collect();
         let (helpers, (tell, told)) = (threads.min(todo.len()).saturating_sub(1), channel());
         let shared = Arc::new((todo, AtomicUsize::new(0)));
         for _ in 0..helpers {
@@ -299,7 +299,7 @@ impl Scanner {
 
     /// Takes parts from a list that other threads take from too. A failure ends the list for all.
     fn scan_some(&self, (todo, next): &(Vec<PartId>, AtomicUsize), enough: usize) -> Result<(), CatalogError> {
-        let wants_more = || lock(&self.known).found.values().map(|found| found.lines.len()).sum::<usize>() < enough;
+        let wants_more = || self.known.lock().found.values().map(|found| found.lines.len()).sum::<usize>() < enough;
         while let Some(part) =
             todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
         {

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
-use crate::sync::lock;
+use parking_lot::Mutex;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -18,7 +17,7 @@ static STARTED: AtomicUsize = AtomicUsize::new(0);
 
 /// Runs a job on another thread, at once. Callers bound the number of their jobs, and so that of the threads.
 pub fn aside(job: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let idle = lock(&IDLE).pop_first();
+    let idle = IDLE.lock().pop_first();
     if let Some((_, thread)) = idle {
         return thread.send(Box::new(job)).map_err(|_| io::ErrorKind::BrokenPipe.into());
     }
@@ -26,7 +25,7 @@ pub fn aside(job: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let serve = move || {
         for job in std::iter::once(Box::new(job) as Job).chain(jobs) {
             job();
-            lock(&IDLE).insert(number, to.clone());
+            IDLE.lock().insert(number, to.clone());
         }
     };
     std::thread::Builder::new().name("look".into()).spawn(serve).map(drop)

@@ -12,7 +12,7 @@ use zoneward_sectors::walk::Seen;
 
 use super::compare::{Lookup, Stored, has_stamp, is_same, is_untouched};
 use super::place::Place;
-use super::tree::{Thing, Things, Tree};
+use super::tree::{Things, Tree, TreeItem};
 use super::{MirrorError, UpdateRequest};
 use crate::home::mirrors::Content;
 use crate::zone::catalogs::Entries;
@@ -95,7 +95,7 @@ fn seek(
 ) -> Result<Option<Box<Seen>>, MirrorError> {
     while things.upcoming().is_some_and(|at| path.is_none_or(|path| path_cmp(at, path).is_le())) {
         match things.next() {
-            Some((at, Thing::Entry(seen))) if Some(&at[..]) == path => return Ok(Some(seen)),
+            Some((at, TreeItem::Entry(seen))) if Some(&at[..]) == path => return Ok(Some(seen)),
             Some((at, _)) => {
                 things.pass(&at);
                 extra(&at)?;

@@ -15,7 +15,7 @@ use zoneward_sectors::walk::Seen;
 
 use super::MirrorError;
 use super::place::Keeper;
-use super::tree::{Thing, Tree};
+use super::tree::{Tree, TreeItem};
 use crate::home::mirrors::Content;
 use crate::zone::Zone;
 use crate::zone::catalogs::Entries;
@@ -163,13 +163,13 @@ pub(super) fn sort_out(
     keeper: &mut Keeper<'_>,
 ) -> Result<(), MirrorError> {
     let ((mut catalog, by_time), mut things) = (stored.base(content)?, tree.things()?);
-    while let Some((path, thing)) = things.next() {
+    while let Some((path, item)) = things.next() {
         stored.not_stopped()?;
         let entry = catalog.find(Some(&path), drop)?;
-        let seen = match &thing {
-            Thing::Entry(seen) => Some(&**seen),
-            Thing::Closed => None,
-            Thing::Socket => continue,
+        let seen = match &item {
+            TreeItem::Entry(seen) => Some(&**seen),
+            TreeItem::Closed => None,
+            TreeItem::Socket => continue,
         };
         let file = seen.filter(|seen| seen.meta.kind != Kind::Dir);
         // A file that the folder shares is judged when it leaves the folder.
@@ -201,14 +201,16 @@ pub(super) fn divergence(
     let (mut all, mut here) = (Divergence::default(), BTreeSet::new());
     let mut note = |path: Vec<u8>| if here.len() < PAIRED_MAX { here.extend([path]) } else { all.here.add(&path) };
     let mut catalog = base()?;
-    for (path, thing) in tree.things()? {
+    for (path, item) in tree.things()? {
         stored.not_stopped()?;
         let entry =
             catalog.find(Some(&path), |gone| is_file(&gone).then_some(gone.path).into_iter().for_each(&mut note))?;
-        let is_changed = match thing {
-            Thing::Entry(seen) => entry.map_or(seen.meta.kind != Kind::Dir, |e| !stored.holds(tree, &seen, &e, false)),
-            Thing::Closed => true,
-            Thing::Socket => false,
+        let is_changed = match item {
+            TreeItem::Entry(seen) => {
+                entry.map_or(seen.meta.kind != Kind::Dir, |e| !stored.holds(tree, &seen, &e, false))
+            }
+            TreeItem::Closed => true,
+            TreeItem::Socket => false,
         };
         is_changed.then_some(path).into_iter().for_each(&mut note);
     }

@@ -32,7 +32,7 @@ pub(super) struct Tree {
 }
 
 /// One name in a tree.
-pub(super) enum Thing {
+pub(super) enum TreeItem {
     Entry(Box<Seen>),
     Socket,
     /// It cannot be looked into, or is the home of a zone.
@@ -165,7 +165,7 @@ impl Tree {
             Walk::start(Path::new(&held(&self.root)), options).map_err(|e| failed("list", &self.path)(e.source))?;
         let mut things = Things { walk: walk.peekable(), passed: None };
         match things.next() {
-            Some((_, Thing::Entry(_))) => Ok(things),
+            Some((_, TreeItem::Entry(_))) => Ok(things),
             _ => Err(failed("list", &self.path)(Errno::ACCESS)),
         }
     }
@@ -206,20 +206,20 @@ impl Things {
 }
 
 impl Iterator for Things {
-    type Item = (Vec<u8>, Thing);
+    type Item = (Vec<u8>, TreeItem);
 
     fn next(&mut self) -> Option<Self::Item> {
         let path = self.upcoming()?.to_vec();
-        let thing = match self.walk.next()? {
+        let item = match self.walk.next()? {
             Found::Entry(seen) if self.walk.next_if(|about| path_of(about) == path).is_none() => {
-                Thing::Entry(seen.into())
+                TreeItem::Entry(seen.into())
             }
-            Found::Skipped { why: Why::Socket, .. } => Thing::Socket,
+            Found::Skipped { why: Why::Socket, .. } => TreeItem::Socket,
             _ => {
                 self.pass(&path);
-                Thing::Closed
+                TreeItem::Closed
             }
         };
-        Some((path, thing))
+        Some((path, item))
     }
 }

@@ -1,7 +1,8 @@
 //! The trees of a mount, and their indexes.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Condvar, Mutex};
 use zoneward_sectors::entry::{Kind, Xattrs};
 use zoneward_sectors::shown::show_path;
 
@@ -44,7 +45,7 @@ impl Tree {
     }
 
     pub fn is_ready(&self) -> bool {
-        matches!(*lock(&self.index), Index::Ready(_))
+        matches!(*self.index.lock(), Index::Ready(_))
     }
 }
 
@@ -57,10 +58,6 @@ pub(super) struct Trees {
     /// The owner of directories that are in no catalog.
     owner: (u32, u32),
     tell: Tell,
-}
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(|e| e.into_inner())
 }
 
 impl Trees {
@@ -87,7 +84,7 @@ impl Trees {
     /// The index of a tree, made if it is not there.
     pub fn table(&self, number: usize) -> Result<Arc<Table>, Trouble> {
         let tree = self.all.get(number).ok_or(Trouble::Missing)?;
-        let mut index = lock(&tree.index);
+        let mut index = tree.index.lock();
         loop {
             match &*index {
                 Index::Ready(table) => {
@@ -96,12 +93,12 @@ impl Trees {
                     self.touch(number);
                     return Ok(table);
                 }
-                Index::Building => index = tree.changed.wait(index).unwrap_or_else(|e| e.into_inner()),
+                Index::Building => tree.changed.wait(&mut index),
                 Index::None => {
                     *index = Index::Building;
                     drop(index);
                     let built = self.build(tree);
-                    let mut index = lock(&tree.index);
+                    let mut index = tree.index.lock();
                     *index = match &built {
                         Ok(table) => Index::Ready(table.clone()),
                         Err(_) => Index::None,
@@ -133,7 +130,7 @@ impl Trees {
 
     /// It was used just now.
     fn touch(&self, number: usize) {
-        let mut ready = lock(&self.ready);
+        let mut ready = self.ready.lock();
         if ready.last().is_some_and(|(n, _)| *n == number) {
             return;
         }
@@ -147,14 +144,14 @@ impl Trees {
     fn keep(&self, number: usize, len: u64) {
         let mut gone = Vec::new();
         {
-            let mut ready = lock(&self.ready);
+            let mut ready = self.ready.lock();
             ready.push((number, len));
             while ready.len() > 1 && ready.iter().map(|(_, n)| n).sum::<u64>() > INDEXES_MAX {
                 gone.push(ready.remove(0).0);
             }
         }
         for tree in gone.into_iter().filter_map(|n| self.all.get(n)) {
-            let mut index = lock(&tree.index);
+            let mut index = tree.index.lock();
             if matches!(*index, Index::Ready(_)) {
                 *index = Index::None;
             }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::apart::Within;
 use zoneward_consensus::model::{Checkpoint, Source, State, Target};
+use zoneward_consensus::rotation::Within;
 use zoneward_sectors::ids::TargetId;
 
 /// A checkpoint that cannot be restored whole from the targets at hand.

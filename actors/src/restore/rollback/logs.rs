@@ -8,7 +8,7 @@ use std::path::Path;
 use zoneward_sectors::database::{self, JOURNAL, SHARED, WAL};
 use zoneward_sectors::fsx;
 
-use super::journal::Bytes;
+use super::intent_log::Bytes;
 
 /// The first bytes of a plain file, and none of what is missing. `None` for anything else.
 fn head(path: &Path) -> Option<Vec<u8>> {

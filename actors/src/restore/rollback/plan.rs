@@ -17,7 +17,7 @@ use zoneward_sectors::walk::{Found, Walk, WalkError, WalkOptions, Why};
 use zoneward_targets::Url;
 
 use super::RollbackError;
-use super::journal::{Attributes, Bytes, Step, Swap};
+use super::intent_log::{Attributes, Bytes, Step, Swap};
 use super::locations::{Location, Locations};
 use super::logs::{keep_with_databases, logs_of};
 use super::room::{Needs, Short, short};

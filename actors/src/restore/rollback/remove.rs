@@ -11,7 +11,7 @@ use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::fsx::{Call, gate};
 
 use super::RollbackError;
-use super::journal::Swap;
+use super::intent_log::Swap;
 use super::swap::{LIST, failed, hold_dir, names, set_mode};
 
 /// Deletes the folder of a swap. The directory it lies in keeps its time.
@@ -65,7 +65,7 @@ pub(in crate::restore) fn tree(dir: BorrowedFd<'_>, name: &CStr, device: u64, at
     }
     let fd = open_up(dir, name, device).map_err(failed("delete", at))?;
     for n in names(fd.as_fd()).map_err(failed("list", at))? {
-        let below: PathBuf = at.join(super::journal::Bytes(n.to_bytes().to_vec()).path());
+        let below: PathBuf = at.join(super::intent_log::Bytes(n.to_bytes().to_vec()).path());
         tree(fd.as_fd(), &n, device, &below)?;
     }
     drop(fd);

@@ -8,7 +8,7 @@ use zoneward_sectors::entry::Entry;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, WithoutRights, restore};
 
-use super::journal::{Journal, Swap};
+use super::intent_log::{IntentLog, Swap};
 use super::locations::Locations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
@@ -21,16 +21,16 @@ use crate::zone::errors::ZoneError;
 /// Brings all sources of a rollback beside what is there. What an earlier run brought already is compared, not brought again.
 pub(super) fn stage(
     zone: &Zone,
-    journal: &Journal,
+    intent_log: &IntentLog,
     threads: usize,
     progress: &Progress,
 ) -> Result<RestoreReport, RollbackError> {
-    let held = sources_of(zone, journal.checkpoint);
-    let places = Locations::new(zone, journal.checkpoint)?;
+    let held = sources_of(zone, intent_log.checkpoint);
+    let places = Locations::new(zone, intent_log.checkpoint)?;
     let mut total = RestoreReport::default();
-    for swap in &journal.swaps {
+    for swap in &intent_log.swaps {
         let held = held.iter().find(|h| h.source == swap.source);
-        let held = held.ok_or(RollbackError::NoCheckpoint(journal.seq))?;
+        let held = held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?;
         total.add(&one(&places, swap, held, threads, progress)?);
         if total.failed_count > 0 {
             return Err(RollbackError::Incomplete(Box::new(total)));

@@ -1,6 +1,6 @@
 //! Swaps current and restored files by renaming inside one directory. Nothing is copied or overwritten.
 //!
-//! Crash rule: the journal records the direction before the first move. The next run moves the rest in that direction;
+//! Crash rule: the intent log records the direction before the first move. The next run moves the rest in that direction;
 //! `old` and `new` show how far the last one came. If a program has meanwhile created a name that is in the way, that
 //! entry moves to `late`.
 
@@ -16,7 +16,7 @@ use zoneward_sectors::fsx::{self, Call, gate};
 use zoneward_sectors::kernel::rename_free;
 
 use super::RollbackError;
-use super::journal::{Ajar, Attributes, Bytes, Journal, Phase, Side, Step, Swap};
+use super::intent_log::{Ajar, Attributes, Bytes, IntentLog, Phase, Side, Step, Swap};
 
 pub(super) const OLD: &str = "old";
 pub(super) const NEW: &str = "new";
@@ -30,8 +30,8 @@ const OWNER_WRITES: u32 = 0o200;
 
 /// The side effects that the steps need.
 pub(super) struct Effects<'a> {
-    /// Makes the journal durable.
-    pub save: &'a mut dyn FnMut(&Journal) -> Result<(), RollbackError>,
+    /// Makes the intent log durable.
+    pub save: &'a mut dyn FnMut(&IntentLog) -> Result<(), RollbackError>,
     /// Called at each moment after which a crash leaves something else than before.
     pub pass: &'a mut dyn FnMut(&'static str) -> Result<(), RollbackError>,
     /// Warnings for the user.
@@ -41,9 +41,9 @@ pub(super) struct Effects<'a> {
 }
 
 impl Effects<'_> {
-    fn save(&mut self, journal: &Journal) -> Result<(), RollbackError> {
+    fn save(&mut self, intent_log: &IntentLog) -> Result<(), RollbackError> {
         (self.pass)("rollback-journal:before")?;
-        (self.save)(journal)?;
+        (self.save)(intent_log)?;
         (self.pass)("rollback-journal:after")
     }
 }
@@ -144,57 +144,57 @@ fn close_again(sides: &Sides, ajar: &Ajar) -> io::Result<()> {
     Ok(())
 }
 
-fn swap_mut(journal: &mut Journal, i: usize) -> Result<&mut Swap, RollbackError> {
-    journal.swaps.get_mut(i).ok_or(RollbackError::WrongStep)
+fn swap_mut(intent_log: &mut IntentLog, i: usize) -> Result<&mut Swap, RollbackError> {
+    intent_log.swaps.get_mut(i).ok_or(RollbackError::WrongStep)
 }
 
-fn step_of(journal: &Journal, i: usize) -> Result<Step, RollbackError> {
-    journal.swaps.get(i).map(|s| s.step).ok_or(RollbackError::WrongStep)
+fn step_of(intent_log: &IntentLog, i: usize) -> Result<Step, RollbackError> {
+    intent_log.swaps.get(i).map(|s| s.step).ok_or(RollbackError::WrongStep)
 }
 
-fn set_step(journal: &mut Journal, i: usize, step: Step, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
-    swap_mut(journal, i)?.step = step;
-    effects.save(journal)
+fn set_step(intent_log: &mut IntentLog, i: usize, step: Step, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
+    swap_mut(intent_log, i)?.step = step;
+    effects.save(intent_log)
 }
 
-fn set_phase(journal: &mut Journal, phase: Phase, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
-    journal.phase = phase;
-    effects.save(journal)
+fn set_phase(intent_log: &mut IntentLog, phase: Phase, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
+    intent_log.phase = phase;
+    effects.save(intent_log)
 }
 
 /// Puts what was staged into place, from wherever an earlier run was cut.
-pub(super) fn forward(journal: &mut Journal, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
-    match journal.phase {
-        Phase::Staging => set_phase(journal, Phase::Swapping, effects)?,
+pub(super) fn forward(intent_log: &mut IntentLog, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
+    match intent_log.phase {
+        Phase::Staging => set_phase(intent_log, Phase::Swapping, effects)?,
         Phase::Swapping => {}
         _ => return Err(RollbackError::WrongStep),
     }
-    for i in 0..journal.swaps.len() {
+    for i in 0..intent_log.swaps.len() {
         loop {
-            match step_of(journal, i)? {
-                Step::Waiting => set_step(journal, i, Step::Aside, effects)?,
+            match step_of(intent_log, i)? {
+                Step::Waiting => set_step(intent_log, i, Step::Aside, effects)?,
                 Step::Aside => {
-                    carry(journal, i, Side::Place, Side::Old, effects)?;
-                    set_step(journal, i, Step::In, effects)?;
+                    carry(intent_log, i, Side::Place, Side::Old, effects)?;
+                    set_step(intent_log, i, Step::In, effects)?;
                 }
                 Step::In => {
-                    carry(journal, i, Side::New, Side::Place, effects)?;
-                    dress(journal, i, |s| s.after.as_ref(), effects)?;
-                    set_step(journal, i, Step::Swapped, effects)?;
+                    carry(intent_log, i, Side::New, Side::Place, effects)?;
+                    dress(intent_log, i, |s| s.after.as_ref(), effects)?;
+                    set_step(intent_log, i, Step::Swapped, effects)?;
                 }
                 Step::Swapped => break,
                 Step::Out | Step::Back | Step::Undone => return Err(RollbackError::WrongStep),
             }
         }
     }
-    set_phase(journal, Phase::Swapped, effects)
+    set_phase(intent_log, Phase::Swapped, effects)
 }
 
 /// Brings back what was replaced, the last first, from wherever an earlier run was cut.
-pub(super) fn back(journal: &mut Journal, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
-    match journal.phase {
+pub(super) fn back(intent_log: &mut IntentLog, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
+    match intent_log.phase {
         Phase::Swapping | Phase::Swapped => {
-            for s in &mut journal.swaps {
+            for s in &mut intent_log.swaps {
                 s.step = match s.step {
                     // In the place there is nothing yet that the rollback brought; but its own folder changed the directory's time.
                     Step::Waiting | Step::Aside => Step::Back,
@@ -202,40 +202,40 @@ pub(super) fn back(journal: &mut Journal, effects: &mut Effects<'_>) -> Result<(
                     step @ (Step::Out | Step::Back | Step::Undone) => step,
                 };
             }
-            set_phase(journal, Phase::Undoing, effects)?;
+            set_phase(intent_log, Phase::Undoing, effects)?;
         }
         Phase::Undoing => {}
         _ => return Err(RollbackError::WrongStep),
     }
-    for i in (0..journal.swaps.len()).rev() {
+    for i in (0..intent_log.swaps.len()).rev() {
         loop {
-            match step_of(journal, i)? {
+            match step_of(intent_log, i)? {
                 Step::Out => {
-                    carry(journal, i, Side::Place, Side::New, effects)?;
-                    set_step(journal, i, Step::Back, effects)?;
+                    carry(intent_log, i, Side::Place, Side::New, effects)?;
+                    set_step(intent_log, i, Step::Back, effects)?;
                 }
                 Step::Back => {
-                    carry(journal, i, Side::Old, Side::Place, effects)?;
-                    dress(journal, i, |s| s.before.as_ref(), effects)?;
-                    set_step(journal, i, Step::Undone, effects)?;
+                    carry(intent_log, i, Side::Old, Side::Place, effects)?;
+                    dress(intent_log, i, |s| s.before.as_ref(), effects)?;
+                    set_step(intent_log, i, Step::Undone, effects)?;
                 }
                 Step::Undone => break,
                 Step::Waiting | Step::Aside | Step::In | Step::Swapped => return Err(RollbackError::WrongStep),
             }
         }
     }
-    set_phase(journal, Phase::Undone, effects)
+    set_phase(intent_log, Phase::Undone, effects)
 }
 
 /// Moves all that changes places from one side to the other, durably.
 fn carry(
-    journal: &mut Journal,
+    intent_log: &mut IntentLog,
     i: usize,
     from: Side,
     to: Side,
     effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
-    let swap = swap_mut(journal, i)?;
+    let swap = swap_mut(intent_log, i)?;
     let sides = Sides::open(swap)?;
     if let Some(ajar) = &swap.ajar {
         close_again(&sides, ajar).map_err(failed("close", &sides.dir.join(ajar.name.path())))?;
@@ -244,7 +244,7 @@ fn carry(
     all.retain(|n| from != Side::Place || swap.moves(n.to_bytes()));
     for name in &all {
         (effects.pass)("rollback-move:before")?;
-        carry_one(journal, i, &sides, name, (from, to), effects)?;
+        carry_one(intent_log, i, &sides, name, (from, to), effects)?;
         (effects.pass)("rollback-move:after")?;
     }
     for side in [to, from] {
@@ -256,7 +256,7 @@ fn carry(
 }
 
 fn carry_one(
-    journal: &mut Journal,
+    intent_log: &mut IntentLog,
     i: usize,
     sides: &Sides,
     name: &CStr,
@@ -282,14 +282,14 @@ fn carry_one(
                 effects.told.push(format!(
                     "{} was created again meanwhile: it is now in {}",
                     at().display(),
-                    sides.dir.join(&swap_mut(journal, i)?.folder).join(LATE).display()
+                    sides.dir.join(&swap_mut(intent_log, i)?.folder).join(LATE).display()
                 ));
                 if from == Side::Place {
                     return Ok(());
                 }
             }
             Some(Errno::ACCESS) if is_closed(sides.fd(from), name) => {
-                return carry_closed(journal, i, sides, name, (from, to), effects);
+                return carry_closed(intent_log, i, sides, name, (from, to), effects);
             }
             _ => return Err(failed("move", &at())(e)),
         }
@@ -305,7 +305,7 @@ fn is_closed(dir: BorrowedFd<'_>, name: &CStr) -> bool {
 
 /// Moves a directory that has to be opened for it.
 fn carry_closed(
-    journal: &mut Journal,
+    intent_log: &mut IntentLog,
     i: usize,
     sides: &Sides,
     name: &CStr,
@@ -317,25 +317,25 @@ fn carry_closed(
     let s = rustix::fs::fstat(&fd).map_err(failed("look at", &at))?;
     let mode = s.st_mode & 0o7777;
     let name_bytes = Bytes(name.to_bytes().to_vec());
-    swap_mut(journal, i)?.ajar = Some(Ajar { name: name_bytes, ino: s.st_ino, mode, from, to });
-    effects.save(journal)?;
+    swap_mut(intent_log, i)?.ajar = Some(Ajar { name: name_bytes, ino: s.st_ino, mode, from, to });
+    effects.save(intent_log)?;
     set_mode(&fd, mode | OWNER_WRITES).map_err(failed("open for its move", &at))?;
     (effects.pass)("rollback-ajar")?;
     let moved = rename_free(sides.fd(from), name, sides.fd(to), name);
     set_mode(&fd, mode).map_err(failed("close after its move", &at))?;
     moved.map_err(failed("move", &at))?;
-    swap_mut(journal, i)?.ajar = None;
+    swap_mut(intent_log, i)?.ajar = None;
     Ok(())
 }
 
 /// Gives the directory itself its attributes, once all that changes its time is done.
 fn dress(
-    journal: &Journal,
+    intent_log: &IntentLog,
     i: usize,
     which: impl Fn(&Swap) -> Option<&Attributes>,
     effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
-    let swap = journal.swaps.get(i).ok_or(RollbackError::WrongStep)?;
+    let swap = intent_log.swaps.get(i).ok_or(RollbackError::WrongStep)?;
     let Some(dress) = which(swap) else { return Ok(()) };
     let dir = swap.dir.path();
     let place = ExtractRoot::at(open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?);

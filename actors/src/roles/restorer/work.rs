@@ -1,11 +1,12 @@
 //! Runs the next restore of the queue.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::Receiver;
+use parking_lot::Mutex;
 use tracing::{debug, info, warn};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 
@@ -20,7 +21,6 @@ use crate::paths::is_within;
 use crate::restore::moment::View;
 use crate::restore::size::wanted_size;
 use crate::restore::{Foretold, Options, RestoreRequest, Wanted, foresee_checkpoint, restore_checkpoint};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log::{Shown, whole};
 
@@ -34,7 +34,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(10);
 /// Does the restore that has waited longest. `false`: none can begin now.
 pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let queue = &node.restores;
-    let Some(job) = next(&lock(&queue.jobs)).cloned() else { return Ok(false) };
+    let Some(job) = next(&queue.jobs.lock()).cloned() else { return Ok(false) };
     if job.cancelled {
         return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Stopped, None)));
     }
@@ -222,10 +222,10 @@ pub fn foresee(
 pub fn held_paths(node: &Arc<Node>, ask: &Ask) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
     let held = Mutex::new(BTreeSet::new());
     let note = |path: &[u8], _| {
-        lock(&held).extend(ask.paths.iter().filter(|p| is_within(path, p)));
+        held.lock().extend(ask.paths.iter().filter(|p| is_within(path, p)));
         false
     };
     let view = ask.view(node, &node.stop)?;
     wanted_size(&view.zone, &request(node, &view, ask, &note), &node.stop)?;
-    Ok(lock(&held).iter().map(|path| path.to_vec()).collect())
+    Ok(held.lock().iter().map(|path| path.to_vec()).collect())
 }

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zoneward_consensus::bucket_store::BucketStore;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::State;
-use zoneward_consensus::own_store::OwnStore;
 use zoneward_sectors::ids::NodeId;
 
 use super::{ClusterView, EngineReport, Usage};
@@ -39,10 +39,10 @@ impl<'a> Count<'a> {
     pub fn of(state: &'a State, reports: &'a BTreeMap<NodeId, NodeReport>, now_ms: u64) -> Self {
         let fresh = reports.values().filter(|report| now_ms.saturating_sub(report.at_ms) < SILENT_MS);
         let heard = fresh.filter_map(|report| Some((report.node, report.store.as_deref()?)));
-        state.own_store().map(|store| Self::of_engines(store, heard.collect())).unwrap_or_default()
+        state.bucket_store().map(|store| Self::of_engines(store, heard.collect())).unwrap_or_default()
     }
 
-    fn of_engines(store: &'a OwnStore, mut heard: BTreeMap<NodeId, &'a EngineReport>) -> Self {
+    fn of_engines(store: &'a BucketStore, mut heard: BTreeMap<NodeId, &'a EngineReport>) -> Self {
         heard.retain(|node, _| store.engines.contains_key(node));
         let mut running = heard.clone();
         running.retain(|_, report| report.cluster.is_some());
@@ -110,7 +110,7 @@ impl<'a> Count<'a> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::own_store::{Contact, Disk, Engine};
+    use zoneward_consensus::bucket_store::{Contact, Disk, Engine};
     use zoneward_sectors::ids::Digest;
 
     use super::super::Check;
@@ -121,27 +121,28 @@ mod tests {
     }
 
     /// Three copies on so many devices, all checked in turn 5 and layout 2.
-    fn checked(devices: u8) -> (OwnStore, Vec<EngineReport>) {
+    fn checked(devices: u8) -> (BucketStore, Vec<EngineReport>) {
         let engine = |n: u8| {
             let address = ([127, 0, 0, n], 1).into();
             let contact = Contact { id: Digest([n; 32]), machine: n.to_string(), listen: address, api: address };
             let disk = Disk { path: "/d".into(), size: 999, reserve: 9, mark: Digest::default(), is_leaving: false };
             (node(n), Engine { disks: vec![disk], due: 5, must_read: false, contact: Some(contact) })
         };
-        let store = OwnStore { copies: 3, turn: 5, engines: (0..devices).map(engine).collect(), ..Default::default() };
+        let store =
+            BucketStore { copies: 3, turn: 5, engines: (0..devices).map(engine).collect(), ..Default::default() };
         let roles = store.roles().unwrap();
         let cluster = ClusterView { layout: 2, up: roles.keys().copied().collect(), roles, ..Default::default() };
         let check = Some(Check { turn: 5, layout: 2, begun_ms: 7 });
         (store, vec![EngineReport { cluster: Some(cluster), check, ..Default::default() }; devices.into()])
     }
 
-    fn count<'a>(store: &'a OwnStore, reports: &'a [EngineReport]) -> Count<'a> {
+    fn count<'a>(store: &'a BucketStore, reports: &'a [EngineReport]) -> Count<'a> {
         Count::of_engines(store, (0..).map(node).zip(reports).collect())
     }
 
     #[test]
     fn a_copy_counts_only_after_a_round_since_the_last_change() {
-        type Change = fn(&mut OwnStore, &mut Vec<EngineReport>);
+        type Change = fn(&mut BucketStore, &mut Vec<EngineReport>);
         let changes: [(Change, u8); 9] = [
             (|_, _| {}, 3),
             (|_, reports| drop(reports.pop()), 2),

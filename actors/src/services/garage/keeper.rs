@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 use zeroize::Zeroizing;
+use zoneward_consensus::bucket_store::Disk;
 use zoneward_consensus::model::State;
-use zoneward_consensus::own_store::Disk;
 use zoneward_sectors::crypto::hkdf32;
 use zoneward_sectors::ids::{Digest, hex};
 
@@ -61,7 +61,7 @@ impl Service for Garage {
 
 /// The settings that the state asks of this device's engine. `None` if it has no disk, or lacks the zone's newest secret.
 pub(super) fn settings_of(node: &Node, state: &State, listen: SocketAddr) -> Option<Settings> {
-    let (store, engine, zone) = (state.own_store()?, state.engine_on(node.id())?, state.zone.as_ref()?);
+    let (store, engine, zone) = (state.bucket_store()?, state.engine_on(node.id())?, state.zone.as_ref()?);
     // A device that is removed never gets the next secret, and so its engine is shut out too.
     let secrets = node.parts.as_ref()?.keys.secrets();
     let secret = hkdf32(&secrets.get(zone.secret_epoch)?.secret.0, &zone.id.0, &[b"zoneward/3 store"]);
@@ -198,7 +198,7 @@ impl Post<'_> {
             engine.take_errors().map_err(|e| StoreError::from(WorkloadError::from(e)))?;
             let is_late = u128::from(steady_ms().saturating_sub(answered_ms)) > SILENCE.as_millis();
             let seen = run.admin.pulse().and_then(|pulse| {
-                let signs = (pulse, layout_file.clone(), self.node.cluster.view().own_store().cloned());
+                let signs = (pulse, layout_file.clone(), self.node.cluster.view().bucket_store().cloned());
                 let is_due = pace.is_due(signs, Instant::now());
                 last_look.take().filter(|_| !is_due).map_or_else(|| look(&run.admin), Ok)
             });
@@ -257,7 +257,7 @@ impl Post<'_> {
 
     fn addresses_of(&self, is_wanted: impl Fn(&Digest) -> bool) -> Vec<(Digest, SocketAddr)> {
         let (state, members) = (self.node.cluster.view(), self.node.cluster.members());
-        let engines = state.own_store().into_iter().flat_map(|store| &store.engines);
+        let engines = state.bucket_store().into_iter().flat_map(|store| &store.engines);
         let wanted = engines.filter_map(|(node, e)| Some((node, e.contact.as_ref().filter(|c| is_wanted(&c.id))?)));
         let address = |node, listen: SocketAddr| {
             if !listen.ip().is_unspecified() {

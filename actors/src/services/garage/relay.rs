@@ -158,7 +158,7 @@ async fn pass<F: Future<Output = io::Result<()>>>(
 /// Syncs the records of all engines that are up. It fails unless one of them is in each quorum that may have written.
 async fn sync_all(node: &Arc<Node>) -> io::Result<()> {
     let (state, cluster) = (node.cluster.view(), node.store.cluster().unwrap_or_default());
-    let store = state.own_store().ok_or(io::ErrorKind::NotConnected)?;
+    let store = state.bucket_store().ok_or(io::ErrorKind::NotConnected)?;
     let (mut syncs, mut up) = (JoinSet::new(), 0);
     for (&id, engine) in &store.engines {
         // One that has just come back may have taken the write, so it is asked too.

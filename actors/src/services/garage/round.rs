@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tracing::{info, warn};
+use zoneward_consensus::bucket_store::Change;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::DAY_MS;
-use zoneward_consensus::own_store::Change;
 use zoneward_sectors::ids::Digest;
 
 use super::keeper::settings_of;
@@ -91,7 +91,7 @@ impl<'a> Round<'a> {
     /// `None` while the records cannot be brought together, or the engine is about to start again.
     fn of(node: &'a std::sync::Arc<Node>, run: &'a Run) -> Option<Self> {
         let (state, cluster) = (node.cluster.view(), node.store.cluster()?);
-        let (store, engine) = (state.own_store()?, state.engine_on(node.id())?);
+        let (store, engine) = (state.bucket_store()?, state.engine_on(node.id())?);
         let is_current = settings_of(node, &state, run.settings.listen).as_ref() == Some(&run.settings);
         let can = is_current && engine.id() == Some(run.id) && cluster.roles.contains_key(&run.id);
         (can && cluster.takes_all_writes && !cluster.is_draining && !run.has_ended.load(Ordering::SeqCst))
@@ -253,7 +253,7 @@ impl<'a> Round<'a> {
                 missing.remove(&block);
             }
             for (bucket, key) in objects.into_iter().filter(|_| failed.contains(&block)) {
-                let mut buckets = state.own_store().into_iter().flat_map(|store| &store.buckets);
+                let mut buckets = state.bucket_store().into_iter().flat_map(|store| &store.buckets);
                 named.extend(buckets.find(|(_, id)| **id == Some(bucket)).map(|(name, _)| format!("{name}/{key}")));
             }
         }

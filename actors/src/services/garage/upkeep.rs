@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
+use zoneward_consensus::bucket_store::{BucketStore, Change, Contact};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_consensus::own_store::{Change, Contact, OwnStore};
 use zoneward_sectors::ids::Digest;
 
 use super::keeper::Addresses;
@@ -36,7 +36,7 @@ pub(super) fn keep_up(node: &Arc<Node>, run: &Run, addresses: Addresses) {
     while !run.has_ended.load(Ordering::SeqCst) {
         std::thread::sleep(TICK / 2);
         let state = node.cluster.view();
-        let (Some(store), Some(cluster)) = (state.own_store(), node.store.cluster()) else { continue };
+        let (Some(store), Some(cluster)) = (state.bucket_store(), node.store.cluster()) else { continue };
         let is_full = Count::of(&state, &node.reports(), now_ms()).is_full();
         let signs = (store.turn, is_full, cluster.clone(), node.store.report().and_then(|report| report.check));
         if !pace.is_due(signs, Instant::now()) {
@@ -63,7 +63,7 @@ struct Upkeep<'a> {
     node: &'a Arc<Node>,
     run: &'a Run,
     state: &'a State,
-    store: &'a OwnStore,
+    store: &'a BucketStore,
     cluster: ClusterView,
 }
 
@@ -75,7 +75,7 @@ impl Upkeep<'_> {
 
     /// Whether no change has come since this look began. A step that cannot be undone asks first.
     fn is_newest(&self) -> Result<bool> {
-        Ok(self.node.confirmed_view()?.own_store() == Some(self.store))
+        Ok(self.node.confirmed_view()?.bucket_store() == Some(self.store))
     }
 
     fn make(&self, Addresses { listen, api }: Addresses) -> Result<()> {

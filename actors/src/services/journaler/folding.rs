@@ -17,7 +17,6 @@ use crate::journal::tidy::{is_settled, tidy};
 use crate::log::{dropped, millis};
 use crate::node::Node;
 use crate::services::Stop;
-use crate::sync::lock;
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
@@ -67,7 +66,7 @@ impl Folding<'_> {
     /// Asks the targets only when a head has changed, or a target has come back.
     fn tidy(&mut self) -> Result<(), ZoneError> {
         let zone = self.node.zone(None)?;
-        if lock(&self.node.journaler.sources).is_empty() {
+        if self.node.journaler.sources.lock().is_empty() {
             self.spool.close();
         }
         let (state, at_hand) = (zone.state(), zone.targets().keys().copied().collect::<BTreeSet<_>>());
@@ -88,7 +87,11 @@ impl Folding<'_> {
     /// The sources to back up now.
     fn due(&mut self) -> BTreeSet<SourceId> {
         let (now, state) = (Instant::now(), self.node.view());
-        let wishes: BTreeMap<_, _> = lock(&self.node.journaler.sources)
+        let wishes: BTreeMap<_, _> = self
+            .node
+            .journaler
+            .sources
+            .lock()
             .iter()
             .map(|(id, (told, wish))| (*id, (*wish, told.mark.is_some())))
             .collect();

@@ -12,7 +12,6 @@ use crate::journal::spool::Spool;
 use crate::log::{chain, dropped};
 use crate::node::Node;
 use crate::services::Stop;
-use crate::sync::lock;
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log::failed;
@@ -55,13 +54,13 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: 
         let (begun, wish) = (Instant::now(), thread.turn());
         let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
         let unsent_since_ms = spool.unsent_since_ms(source);
-        let unsent_why = unsent_since_ms.and_then(|_| lock(&node.journaler.unsent).values().next().cloned());
+        let unsent_why = unsent_since_ms.and_then(|_| node.journaler.unsent.lock().values().next().cloned());
         let since_ms = thread.told.trouble_since_ms.unwrap_or_else(crate::clock::now_ms);
         thread.told.trouble_since_ms = thread.told.trouble.as_ref().map(|_| since_ms);
         let told = Following { mark, unsent_since_ms, unsent_why, ..thread.told.clone() };
         match wish {
-            Some(wish) => lock(&node.journaler.sources).insert(source, (told, wish)),
-            None => lock(&node.journaler.sources).remove(&source),
+            Some(wish) => node.journaler.sources.lock().insert(source, (told, wish)),
+            None => node.journaler.sources.lock().remove(&source),
         };
         while goes_on() {
             std::thread::park_timeout(LOOK_EVERY.saturating_sub(begun.elapsed()).max(LOOK_EVERY / 4));
@@ -74,7 +73,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: 
         thread.turn();
     }
     thread.end_run();
-    lock(&node.journaler.sources).remove(&source);
+    node.journaler.sources.lock().remove(&source);
 }
 
 impl Thread<'_> {
@@ -117,7 +116,7 @@ impl Thread<'_> {
             None => {
                 self.told.trouble = None;
                 // An empty board closes the journals, also during a slow first look.
-                lock(&self.node.journaler.sources).entry(source.id).or_insert_with(|| (self.told.clone(), Wish::None));
+                self.node.journaler.sources.lock().entry(source.id).or_insert_with(|| (self.told.clone(), Wish::None));
                 let recorder = Recorder::new(self.spool.clone(), source, base, self.stop.flag.clone());
                 self.at_work.insert((settings(source), follower(&zone, source, &self.stop.flag)?, recorder))
             }

@@ -11,7 +11,6 @@ use crate::journal::spool::Spool;
 use crate::log::chain;
 use crate::node::Node;
 use crate::services::Stop;
-use crate::sync::lock;
 use crate::zone::Authority;
 use crate::zone::failure_log::failed;
 
@@ -28,11 +27,11 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, id: TargetId, stop: &Sto
         if sender.has_news(&node.view()) {
             match send(node, &mut sender, id) {
                 Ok(kind) => {
-                    lock(&node.journaler.unsent).remove(&id);
+                    node.journaler.unsent.lock().remove(&id);
                     (wait, again) = (if kind == Journals::Pieces { PIECE_EVERY } else { wait }, AGAIN.0);
                 }
                 Err(why) => {
-                    lock(&node.journaler.unsent).insert(id, why);
+                    node.journaler.unsent.lock().insert(id, why);
                     (wait, again) = (begun.elapsed() + again, AGAIN.1.min(again * 2));
                 }
             }
@@ -43,7 +42,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, id: TargetId, stop: &Sto
         // One more round follows the stop, for the marks.
         goes_on = stop.pause(wait.saturating_sub(begun.elapsed()));
     }
-    lock(&node.journaler.unsent).remove(&id);
+    node.journaler.unsent.lock().remove(&id);
 }
 
 fn send(node: &Arc<Node>, sender: &mut Sender, id: TargetId) -> Result<Journals, String> {

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::diff::{Body, Change, Fetched};
 use zoneward_sectors::limits::SMALL_FILE_MAX;
@@ -14,7 +15,6 @@ use super::listing::Row;
 use super::members::entry_of;
 use super::{failed, is_down};
 use crate::log::chain;
-use crate::sync::lock;
 use crate::zone::errors::WorkloadError;
 
 /// The bytes that are fetched ahead. A request weighs at least a 32nd of them, and any other step a 1024th.
@@ -67,7 +67,7 @@ impl Fetcher {
                 (listed, Body::Failed(io::ErrorKind::NotFound.into()))
             }
             Some(Err(e)) if is_down(&self.objects) => {
-                *lock(&self.failure) = Some(failed(&self.objects, &e));
+                *self.failure.lock() = Some(failed(&self.objects, &e));
                 return Ok(None);
             }
             // The objects below a folder need it, also if its mark cannot be read.

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rusqlite::{Connection, params};
 use zoneward_consensus::model::Source;
 use zoneward_sectors::ids::LayerId;
@@ -14,7 +15,6 @@ use zoneward_targets::objects::{Object, Objects};
 use super::members::path_of;
 use super::{excludes, failed, overlap};
 use crate::paths::absolute;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::WorkloadError;
 
@@ -104,7 +104,7 @@ impl Listing {
         }
         for row in listing.select(DISPLACED) {
             let Row { path, object: Some(object), .. } = row.map_err(unkept)? else { continue };
-            lock(&listing.table).execute(DISPLACE, [order(path), order(path_of(&object, true).0)]).map_err(unkept)?;
+            listing.table.lock().execute(DISPLACE, [order(path), order(path_of(&object, true).0)]).map_err(unkept)?;
         }
         Ok(listing)
     }
@@ -112,7 +112,7 @@ impl Listing {
     /// `false` if the row was there.
     fn put(&self, path: &str, is_folder: bool, object: Option<&Object>, is_excluded: bool) -> rusqlite::Result<bool> {
         let (size, etag, ms) = object.map_or((0, "", 0), |o| (o.size.cast_signed(), &*o.etag, o.modified_ms));
-        let table = lock(&self.table);
+        let table = self.table.lock();
         Ok(table.prepare(PUT)?.execute(params![
             order(path),
             is_folder,
@@ -129,7 +129,7 @@ impl Listing {
         let paths = [(0, false), (1, false), (1, true)].map(|(size, is_displaced)| {
             order(path_of(&Object { key: key.into(), size, ..Object::default() }, is_displaced).0)
         });
-        let table = lock(&self.table);
+        let table = self.table.lock();
         let statement = table.prepare("DELETE FROM rows WHERE path IN (?1, ?2, ?3) AND key = ?4");
         statement
             .and_then(|mut s| s.execute(params![paths[0], paths[1], paths[2], key]))
@@ -166,6 +166,6 @@ impl Listing {
             });
             Ok(Row { path: swapped(&found.get::<_, Vec<u8>>(0)?, 0, b'/'), is_folder: found.get(1)?, object })
         };
-        lock(&self.table).prepare(query)?.query_map([from], row)?.collect()
+        self.table.lock().prepare(query)?.query_map([from], row)?.collect()
     }
 }

@@ -1,9 +1,10 @@
 //! Restores a bucket in place. An object that the newest backup lacks is copied aside before it is replaced or deleted.
 
 use std::io::{self, Cursor, Read};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
@@ -22,7 +23,6 @@ use crate::sources::bucket::listing::Listing;
 use crate::sources::bucket::members::{has_etag_of, object_of};
 use crate::sources::bucket::{failed, is_down, open};
 use crate::sources::database::stored::Joined;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::{WorkloadError, ZoneError};
@@ -193,9 +193,9 @@ impl Run<'_> {
         if let TargetError::Io { source, .. } = e
             && let WorkloadError::Stored(lack) = source.into()
         {
-            return lock(&self.report).leave_unread(&name, lack.why, lack.damage);
+            return self.report.lock().leave_unread(&name, lack.why, lack.damage);
         }
-        lock(&self.report).leave_out(&name, why);
+        self.report.lock().leave_out(&name, why);
     }
 
     fn read(&self, extents: Extents) -> impl Read + '_ {
@@ -247,7 +247,7 @@ impl Run<'_> {
         if let Some(present) = unsaved {
             let (download, to) = (self.objects.get(&job.key, present.size).wait()?, self.shown(&kept));
             self.objects.put(&Object { key: kept, ..download.object.clone() }, download)?;
-            lock(&self.report).add(&RestoreReport {
+            self.report.lock().add(&RestoreReport {
                 put_aside: vec![Moved { from: name, to }],
                 put_aside_count: 1,
                 ..RestoreReport::default()
@@ -270,7 +270,7 @@ impl Run<'_> {
                 }
             }
         }
-        lock(&self.report).add(&done);
+        self.report.lock().add(&done);
         Ok(())
     }
 

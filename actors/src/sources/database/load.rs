@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::Result;
-use super::history::replay::Flaw;
+use super::log_archive::replay::Flaw;
 use super::private_copy::PrivateCopy;
 use super::server::Server;
 use super::site::Call;
@@ -72,7 +72,7 @@ impl Load<'_> {
 
 /// Loads one part, or else everything, into the server of a source of the same family.
 pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Admitted, stop: &Arc<AtomicBool>) -> Result<Loaded> {
-    let server = Server::of(to, stored.engine.usual(), &Patience::of(to, stop))?;
+    let server = Server::of(to, stored.engine.defaults(), &Patience::of(to, stop))?;
     if stored.layout.bases.is_empty() {
         return into_server(stored, part, &server, Errors::Fail);
     }

@@ -25,7 +25,7 @@ use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
-use super::{About, Database, Engine, Result, SETTINGS, Tables, Usual, quoted};
+use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables, quoted};
 use crate::sources::dump::{Judged, Member};
 use crate::sources::tool::unexpected;
 use crate::zone::errors::WorkloadError;
@@ -115,8 +115,8 @@ fn lacking(needed: &[&'static str], grants: &str) -> Vec<&'static str> {
 }
 
 impl Engine for Mariadb {
-    fn usual(&self) -> &'static Usual {
-        &Usual {
+    fn defaults(&self) -> &'static ServerDefaults {
+        &ServerDefaults {
             accounts: &["mysql"],
             user: Some("root"),
             sockets: &["/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock"],
@@ -271,7 +271,7 @@ impl Engine for Mariadb {
         })
     }
 
-    fn log(&self) -> Option<&'static dyn super::history::Log> {
+    fn log(&self) -> Option<&'static dyn super::log_archive::Log> {
         Some(&Self)
     }
 

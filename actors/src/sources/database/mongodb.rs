@@ -15,7 +15,7 @@ use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
-use super::{About, Database, Engine, Result, Tables, Usual};
+use super::{About, Database, Engine, Result, ServerDefaults, Tables};
 use crate::sources::dump::{Judged, Member};
 use crate::sources::tool::unexpected;
 use crate::zone::errors::WorkloadError;
@@ -83,8 +83,8 @@ fn escaped(name: &str) -> String {
 }
 
 impl Engine for Mongodb {
-    fn usual(&self) -> &'static Usual {
-        &Usual {
+    fn defaults(&self) -> &'static ServerDefaults {
+        &ServerDefaults {
             accounts: &["mongodb", "mongod"],
             user: None,
             sockets: &[],

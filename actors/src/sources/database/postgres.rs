@@ -20,7 +20,7 @@ use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
-use super::{About, Database, Engine, Result, SETTINGS, Tables, Usual, quoted};
+use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables, quoted};
 use crate::sources::dump::Member;
 use crate::sources::tool::{is_program, program_folders, unexpected};
 use crate::zone::errors::WorkloadError;
@@ -206,8 +206,8 @@ fn load_one(load: &mut Load<'_>, mut restore: Call, old: &str, new: &str) -> Res
 }
 
 impl Engine for Postgres {
-    fn usual(&self) -> &'static Usual {
-        &Usual {
+    fn defaults(&self) -> &'static ServerDefaults {
+        &ServerDefaults {
             accounts: &["postgres"],
             user: Some("postgres"),
             sockets: &["/run/postgresql/.s.PGSQL.5432"],
@@ -306,7 +306,7 @@ impl Engine for Postgres {
         Some(BUILT_IN)
     }
 
-    fn log(&self) -> Option<&'static dyn super::history::Log> {
+    fn log(&self) -> Option<&'static dyn super::log_archive::Log> {
         Some(&Self)
     }
 

@@ -14,9 +14,9 @@ use zoneward_sectors::ids::SourceId;
 
 use super::Result;
 use super::address::Address;
-use super::history::ADMIN;
-use super::history::replay::{Replay, Replayed};
 use super::load::{Errors, into_server, some};
+use super::log_archive::ADMIN;
+use super::log_archive::replay::{Replay, Replayed};
 use super::server::Server;
 use super::site::{Account, Site, TETHER};
 use super::stored::Stored;
@@ -58,7 +58,7 @@ pub struct PrivateCopy {
 impl PrivateCopy {
     /// Starts a copy that a person keeps, in a new or empty folder. After a failure the folder is as it was.
     pub fn start(stored: &Stored, dir: &Path, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
-        let of_server = || stored.engine.usual().accounts.iter().find_map(|name| Account::called(name));
+        let of_server = || stored.engine.defaults().accounts.iter().find_map(|name| Account::called(name));
         let account = geteuid().is_root().then(|| of_server().unwrap_or(Account::NOBODY));
         in_new_folder(dir, |top| Self::start_in(stored, top, account, None, errors, stop))
     }
@@ -81,22 +81,22 @@ impl PrivateCopy {
         stop: &Arc<AtomicBool>,
     ) -> Result<Self> {
         let engine = stored.engine;
-        let usual = engine.usual();
+        let defaults = engine.defaults();
         fs::set_permissions(top, Permissions::from_mode(0o700))
             .and_then(|()| std::os::unix::fs::lchown(top, account.map(|a| a.uid), account.map(|a| a.gid)))
             .map_err(WorkloadError::at(top.as_ref()))?;
         let folder =
-            Folder { top: top.into(), data: format!("{top}/data"), socket: format!("{top}/{}", usual.socket_name) };
+            Folder { top: top.into(), data: format!("{top}/data"), socket: format!("{top}/{}", defaults.socket_name) };
         let patience = Patience { silence: Duration::from_secs(START_S), stop: stop.clone() };
         let site = Site { container: None, account, passwd, patience: patience.clone() };
         let address = Address::Socket(folder.socket.clone());
         let (replay, admin) =
-            (Replay::of(stored)?, stored.about.facts.get(ADMIN).filter(|name| Some(&***name) != usual.user));
+            (Replay::of(stored)?, stored.about.facts.get(ADMIN).filter(|name| Some(&***name) != defaults.user));
         let warnings = Vec::from_iter(admin.map(|name| format!("the superuser of this copy is {name}")));
         let server = Server {
             site,
             address,
-            user: admin.cloned().or(usual.user.map(str::to_owned)),
+            user: admin.cloned().or(defaults.user.map(str::to_owned)),
             password: None,
             image: Vec::new(),
             is_private: true,
@@ -116,7 +116,7 @@ impl PrivateCopy {
             Some(replay) => replay.log.set_up(site, &copy.folder, replay),
             None => engine.set_up(site, &copy.folder, stored),
         };
-        let call = call?.through(LOGGED, top).through(TETHER, usual.stop_signal);
+        let call = call?.through(LOGGED, top).through(TETHER, defaults.stop_signal);
         copy.process = Some(call.start(&Patience::unstoppable(STOP_S))?);
         let since = Instant::now();
         loop {

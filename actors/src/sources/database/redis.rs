@@ -11,7 +11,7 @@ use super::private_copy::{Folder, PrivateCopy};
 use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::{Joined, Stored};
-use super::{About, Database, Engine, Result, SETTINGS, Tables, Usual};
+use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables};
 use crate::sources::dump::{Ending, Judged, Member};
 use crate::sources::scratch::Scratch;
 use crate::sources::tool::unexpected;
@@ -172,8 +172,8 @@ impl Ending for Checksum {
 }
 
 impl Engine for Redis {
-    fn usual(&self) -> &'static Usual {
-        &Usual {
+    fn defaults(&self) -> &'static ServerDefaults {
+        &ServerDefaults {
             accounts: &["redis", "valkey"],
             user: None,
             sockets: &[],

@@ -9,7 +9,7 @@ use zoneward_sectors::text;
 
 use super::address::{Address, Login};
 use super::site::{Account, Site};
-use super::{Result, Usual};
+use super::{Result, ServerDefaults};
 use crate::sources::docker::client;
 use crate::sources::on_behalf;
 use crate::sources::tool::Patience;
@@ -30,33 +30,34 @@ pub(super) struct Server {
     pub is_private: bool,
 }
 
-pub(super) fn login_of(source: &Source, usual: &Usual) -> Result<Login> {
+pub(super) fn login_of(source: &Source, defaults: &ServerDefaults) -> Result<Login> {
     if let Some(from) = &source.reading.from {
         return Login::parse(from).map_err(|why| WorkloadError::Unfit(why.into()));
     }
-    let socket = usual.sockets.iter().find(|path| Path::new(path).exists()).map(|path| Address::Socket((*path).into()));
-    Ok(Login { user: None, address: socket.unwrap_or(Address::Tcp("127.0.0.1".into(), usual.port)) })
+    let socket =
+        defaults.sockets.iter().find(|path| Path::new(path).exists()).map(|path| Address::Socket((*path).into()));
+    Ok(Login { user: None, address: socket.unwrap_or(Address::Tcp("127.0.0.1".into(), defaults.port)) })
 }
 
 impl Server {
-    pub fn of(source: &Source, usual: &Usual, patience: &Patience) -> Result<Self> {
-        let Login { mut user, address } = login_of(source, usual)?;
+    pub fn of(source: &Source, defaults: &ServerDefaults, patience: &Patience) -> Result<Self> {
+        let Login { mut user, address } = login_of(source, defaults)?;
         let mut password = source.reading.password_file.as_deref().map(Path::new).map(read_password).transpose()?;
         let mut site = Site { container: None, account: None, passwd: None, patience: patience.clone() };
         let mut image = Vec::new();
         if let Address::Container(name) = &address {
             let container = client::container(name, patience)?;
             let variable = |names: &[&str]| names.iter().find_map(|name| container.variable(name));
-            let first_user = variable(usual.user_variables).or(usual.user);
+            let first_user = variable(defaults.user_variables).or(defaults.user);
             if user.is_none() || user.as_deref() == first_user {
                 user = first_user.map(str::to_owned);
-                password = password.or_else(|| Some(variable(usual.password_variables)?.to_owned().into()));
+                password = password.or_else(|| Some(variable(defaults.password_variables)?.to_owned().into()));
             }
             (site.container, image) = (Some(name.clone()), vec![container.image, container.config.image]);
         }
-        let user = user.or(usual.user.map(str::to_owned));
+        let user = user.or(defaults.user.map(str::to_owned));
         if let (Address::Socket(socket), Some(user), None) = (&address, &user, &password) {
-            site.account = peer(socket, user, usual);
+            site.account = peer(socket, user, defaults);
         }
         Ok(Self { site, address, user, password, image, is_private: false })
     }
@@ -72,9 +73,9 @@ impl Server {
 }
 
 /// A server of this system lets a user in without a password if the account of that name calls. Root can be any account.
-fn peer(socket: &str, user: &str, usual: &Usual) -> Option<Account> {
+fn peer(socket: &str, user: &str, defaults: &ServerDefaults) -> Option<Account> {
     let owner = Path::new(socket).metadata().ok()?.uid();
-    let is_of_system = usual.accounts.iter().any(|name| Account::called(name).is_some_and(|a| a.uid == owner));
+    let is_of_system = defaults.accounts.iter().any(|name| Account::called(name).is_some_and(|a| a.uid == owner));
     Account::called(user).filter(|_| is_of_system && rustix::process::geteuid().is_root())
 }
 

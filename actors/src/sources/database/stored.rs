@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::de::DeserializeOwned;
 use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_sectors::extents::{Builder, Extents};
+use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::restore::InOrder;
 
-use super::history::layout::Layout;
+use super::log_archive::layout::Layout;
 use super::server::Server;
 use super::{About, Engine, Result, TABLES, Tables, engine_of};
 use crate::sources::dump::Member;
@@ -18,8 +20,6 @@ use crate::sources::workload::{ABOUT, Content};
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::{WorkloadError, ZoneError};
-use std::sync::atomic::{AtomicU64, Ordering};
-use zoneward_sectors::ids::NodeId;
 
 /// Bytes that are fetched before a tool asks for them.
 const AHEAD_LEN: u64 = 16 << 20;

@@ -2,15 +2,15 @@
 
 use std::io::{self, Cursor};
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_sectors::pack::Blocks;
 
 use crate::sources::database::stored::Joined;
 use crate::sources::image::device::Unreadable;
 use crate::sources::image::partitions::Partition;
 use crate::sources::workload::Content;
-use crate::sync::lock;
 use crate::zone::errors::WorkloadError;
 
 /// The one pattern that a disk takes for `--exclude`.
@@ -29,7 +29,7 @@ pub(super) struct Lost(Arc<Mutex<Vec<Range<u64>>>>);
 impl Lost {
     /// Returns the bytes of all ranges.
     fn add(&self, new: Range<u64>) -> u64 {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         match all.last_mut().filter(|last| (last.start..=last.end).contains(&new.start)) {
             Some(last) => last.end = last.end.max(new.end),
             None => all.push(new),
@@ -40,12 +40,12 @@ impl Lost {
     /// The list, as it is when it is read.
     pub fn list(self) -> Content {
         let line = |range: &Range<u64>| format!("{} {}\n", range.start, range.end - range.start);
-        let text = move || Ok(Cursor::new(String::from_iter(lock(&self.0).iter().map(line))));
+        let text = move || Ok(Cursor::new(String::from_iter(self.0.lock().iter().map(line))));
         Box::new(Joined::new(std::iter::once_with(text)))
     }
 
     pub fn warning(&self, partitions: &[Partition]) -> Option<String> {
-        let all = lock(&self.0);
+        let all = self.0.lock();
         let first = all.first()?.start;
         let len: u64 = all.iter().map(|range| range.end - range.start).sum();
         let is_hit = |p: &&Partition| all.iter().any(|range| range.start < p.range().end && p.start < range.end);

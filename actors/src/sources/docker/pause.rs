@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
@@ -19,7 +19,6 @@ use super::order::Wave;
 use crate::home::{HomeFile, files, io_at};
 use crate::log::dropped;
 use crate::sources::tool::{Patience, shell};
-use crate::sync::lock;
 use crate::zone::errors::{WorkloadError, ZoneError};
 
 /// Takes the seconds of a step, of the stay and of the wait for health, and the steps that hold containers and let them go
@@ -48,7 +47,7 @@ const SETTLING: Duration = Duration::from_secs(120);
 static STARTED: Mutex<Option<Instant>> = Mutex::new(None);
 
 pub(crate) fn is_settling() -> bool {
-    lock(&STARTED).is_some_and(|at| at.elapsed() < SETTLING)
+    STARTED.lock().is_some_and(|at| at.elapsed() < SETTLING)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -118,7 +117,7 @@ impl Pause {
         if !guard.wait()?.success() {
             resume(&self.record)?;
         }
-        *lock(&STARTED) = Some(Instant::now());
+        *STARTED.lock() = Some(Instant::now());
         self.file.remove().map_err(std::io::Error::from)?;
         let now = client::containers(&Patience::unstoppable(DOCKER_S))?;
         let is_down = |c: &&Container| {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::diff::Counts;
@@ -183,7 +184,7 @@ impl Rules {
 
     /// The measured amount for each pattern.
     pub(super) fn weights(&self) -> Vec<LeftOut> {
-        let scales = self.scales.as_ref().map(|s| s.lock().unwrap_or_else(PoisonError::into_inner));
+        let scales = self.scales.as_ref().map(|s| s.lock());
         scales.map_or_else(Vec::new, |mut s| s.take())
     }
 
@@ -264,7 +265,7 @@ impl Watched {
             return Some(Found::Skipped { path, why: Why::Own });
         }
         if let Some(scales) = &self.rules.scales {
-            scales.lock().unwrap_or_else(PoisonError::into_inner).put(&path);
+            scales.lock().put(&path);
         }
         Some(Found::Skipped { path, why: Why::Excluded })
     }

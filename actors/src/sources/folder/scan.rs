@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_consensus::limits::MOUNTS_MAX;
 use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::diff::Differ;
@@ -106,7 +107,7 @@ pub(crate) fn survey_by<W: Iterator<Item = Found>>(
             for sector in entry.iter().flat_map(|e| e.extents.sectors()) {
                 // Neighbours lie together.
                 if last.replace(sector) != Some(sector) {
-                    relies_on.lock().unwrap_or_else(PoisonError::into_inner).insert(sector);
+                    relies_on.lock().insert(sector);
                 }
             }
         })
@@ -130,7 +131,7 @@ pub(crate) fn survey_by<W: Iterator<Item = Found>>(
         changes: (total <= KEEP_MAX).then_some(kept),
         any_change: total > 0,
         newly_out: scan.newly_out.take(),
-        relies_on: std::mem::take(&mut *relies_on.lock().unwrap_or_else(PoisonError::into_inner)),
+        relies_on: std::mem::take(&mut *relies_on.lock()),
         ..Survey::default()
     };
     Ok((survey, scan.server.take()))

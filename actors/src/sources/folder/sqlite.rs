@@ -18,9 +18,9 @@ use std::io::{self, Seek};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, RwLock};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
@@ -95,7 +95,7 @@ static COPYING: RwLock<()> = RwLock::new(());
 /// Removes the copies that a killed run left. Only the one who may write to the home's state makes any.
 pub fn sweep(home: &Path) {
     // A leftover only takes room, and the next run tries again.
-    let Ok(_alone) = COPYING.try_write() else { return };
+    let Some(_alone) = COPYING.try_write() else { return };
     let dir = folder(home);
     for name in fsx::list(&dir).unwrap_or_default() {
         crate::log::dropped("remove an old copy of a database", fsx::remove_file(&dir.join(name)));
@@ -109,12 +109,12 @@ impl Copies {
 
     /// Why there is no whole copy of a database, by its path in the source.
     pub fn take_failed(&self) -> BTreeMap<Vec<u8>, String> {
-        std::mem::take(&mut self.failed.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.failed.lock())
     }
 
     /// The warnings for databases whose writers were kept away.
     pub fn lock_notes(&self) -> Vec<String> {
-        let all = self.locked.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.locked.lock();
         all.iter().map(|path| told(path, LOCKED)).collect()
     }
 
@@ -158,7 +158,7 @@ impl Copies {
                 return Ok(copy);
             }
             let copy = self.copy_of(&path, stop)?;
-            self.locked.lock().unwrap_or_else(PoisonError::into_inner).insert(seen.path.clone());
+            self.locked.lock().insert(seen.path.clone());
             return Ok(copy);
         }
         // This lock holds up no program that keeps a log. One that ends meanwhile leaves its log where it is.
@@ -225,7 +225,7 @@ impl Databases for Copies {
             return Ok(None);
         }
         self.make(seen, file, stop).map(Some).map_err(|e| {
-            let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failed = self.failed.lock();
             if failed.len() < FAILED_MAX {
                 failed.insert(seen.path.clone(), e.to_string());
             }

@@ -10,9 +10,10 @@ mod writers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zoneward_consensus::model::{CheckpointKind, Source, State};
 use zoneward_consensus::reading::SnapshotKind;
@@ -24,7 +25,6 @@ use self::outline::Outlines;
 use self::round::Ledger;
 use crate::log::dropped;
 use crate::sources::survey::Survey;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -67,7 +67,7 @@ fn scheduled_ms(state: &State, source: &Source) -> Option<u64> {
 /// Lets a checkpoint that this device is about to open rely on events.
 pub fn expect_fold(node: NodeId, sources: &[SourceId], checkpoint: CheckpointId) {
     for watch in sources.iter().filter_map(|source| Watch::held(node, *source)) {
-        *lock(&watch.fold) = Some(checkpoint);
+        *watch.fold.lock() = Some(checkpoint);
     }
 }
 
@@ -114,7 +114,7 @@ impl Ear {
 
 impl Watch {
     pub fn shared(node: NodeId, source: SourceId) -> Arc<Self> {
-        let mut all = lock(&WATCHES);
+        let mut all = WATCHES.lock();
         all.get(&(node, source)).and_then(Weak::upgrade).unwrap_or_else(|| {
             let watch = Arc::new(Self { source, ..Self::default() });
             all.retain(|_, other| other.strong_count() > 0);
@@ -124,12 +124,12 @@ impl Watch {
     }
 
     fn held(node: NodeId, source: SourceId) -> Option<Arc<Self>> {
-        lock(&WATCHES).get(&(node, source))?.upgrade()
+        WATCHES.lock().get(&(node, source))?.upgrade()
     }
 
     /// Says where the source lies and what it leaves out. The source must be admitted.
     pub fn aim(&self, zone: &Zone, source: &Source) -> Result<(), ZoneError> {
-        let (aim, mut ear) = (Some(Aim::of(zone, source)?), lock(&self.ear));
+        let (aim, mut ear) = (Some(Aim::of(zone, source)?), self.ear.lock());
         if ear.aim != aim {
             *ear = Ear { aim, ..Ear::default() };
         }
@@ -137,7 +137,7 @@ impl Watch {
     }
 
     pub fn blind(&self) -> Option<String> {
-        lock(&self.blind).clone()
+        self.blind.lock().clone()
     }
 
     /// All that may have changed since this reader's last call.
@@ -152,7 +152,7 @@ impl Watch {
 
     /// Passes on the changes that the follower's scan has found. They may have raised no event.
     pub fn tell_backups(&self, survey: &Survey) {
-        let paths = &mut lock(&self.ear).heard[Reader::Backups as usize].paths;
+        let paths = &mut self.ear.lock().heard[Reader::Backups as usize].paths;
         match &survey.changes {
             Some(changes) => changes.iter().for_each(|change| paths.add(change.path())),
             None => *paths = Scope::all(),
@@ -160,7 +160,7 @@ impl Watch {
     }
 
     fn with_heard(self: &Arc<Self>, reader: Reader, stop: &AtomicBool, get: impl FnOnce(&mut Heard) -> Scope) -> Scope {
-        let mut ear = lock(&self.ear);
+        let mut ear = self.ear.lock();
         ear.events.take_if(|events| !events.is_in_place());
         ear.drain(stop);
         if ear.events.is_none() {
@@ -187,7 +187,7 @@ impl Watch {
             Err(why) => Some(why),
         };
         ear.starved = matches!(blind, Some(Blind::Watches(_))).then(|| (Instant::now(), events::limit()));
-        let (blind, mut told) = (blind.map(|why| why.to_string()), lock(&self.blind));
+        let (blind, mut told) = (blind.map(|why| why.to_string()), self.blind.lock());
         if let Some(why) = blind.as_ref().filter(|_| blind != *told) {
             tracing::warn!(source = %self.source, why, "a source is scanned instead of watched");
         }
@@ -201,7 +201,7 @@ fn listen(watch: &Weak<Watch>, queue: &Weak<std::os::fd::OwnedFd>) {
         let is_quiet = poll(&mut [PollFd::new(&*queue, PollFlags::IN)], Some(&POLL)) == Ok(0);
         if !is_quiet {
             std::thread::sleep(GATHER);
-            watch.upgrade().inspect(|watch| lock(&watch.ear).drain(&AtomicBool::new(false)));
+            watch.upgrade().inspect(|watch| watch.ear.lock().drain(&AtomicBool::new(false)));
         }
     }
 }

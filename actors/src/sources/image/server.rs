@@ -5,15 +5,16 @@ use std::net::Shutdown;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::Result;
 use super::nbd::{self, counted, number, require, with_length};
 use super::stored::StoredImage;
 use crate::log::dropped;
-use crate::sync::lock;
 use crate::zone::errors::WorkloadError;
 
 const CONNECTIONS_MAX: usize = 8;
@@ -110,7 +111,7 @@ pub(super) fn greet(mut client: &UnixStream, export: &str, len: u64) -> io::Resu
 fn serve(client: &UnixStream, image: &StoredImage, patience: Duration) {
     let (input, output) = (Mutex::new(client), Mutex::new(client));
     let answer = || -> io::Result<()> {
-        let [cookie, at, len] = request(&mut lock(&input))?;
+        let [cookie, at, len] = request(&mut input.lock())?;
         require(len <= u64::from(READ_LEN_MAX) && at.checked_add(len).is_some_and(|end| end <= image.len))?;
         let since = Instant::now();
         let (error, bytes) = loop {
@@ -120,7 +121,7 @@ fn serve(client: &UnixStream, image: &StoredImage, patience: Duration) {
                 Err(_) => thread::sleep(Duration::from_secs(1)),
             }
         };
-        let mut output = lock(&output);
+        let mut output = output.lock();
         output.write_all(&[&SIMPLE_REPLY.to_be_bytes()[..], &error.to_be_bytes(), &cookie.to_be_bytes()].concat())?;
         output.write_all(&bytes)
     };

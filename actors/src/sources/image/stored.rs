@@ -5,8 +5,9 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_sectors::entry::Extent;
@@ -21,7 +22,6 @@ use crate::sources::disk;
 use crate::sources::tool::ANSWER_LEN_MAX;
 use crate::sources::vm::machine::Machine;
 use crate::sources::workload::ABOUT;
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::content::{Content, Indexed, Stretch, Stretches};
 use crate::zone::errors::{WorkloadError, ZoneError};
@@ -110,7 +110,7 @@ impl StoredImages {
 
     /// The last failed read of an image. The programs that read it learn only an error number.
     pub(crate) fn take_failure(&self) -> Option<NoCopy> {
-        lock(&self.reading.failure).take()
+        self.reading.failure.lock().take()
     }
 
     /// Replaces the error of a program by the failed read behind it, if there was one.
@@ -148,7 +148,7 @@ impl StoredImage {
     pub fn read(&self, at: u64, len: u64) -> io::Result<Vec<u8>> {
         self.reading.content.read(self.mark ^ u64::from(len > BULK_LEN), self, at, len).inspect_err(|e| {
             let damage = e.kind() == io::ErrorKind::InvalidData;
-            *lock(&self.reading.failure) = Some(NoCopy { why: e.to_string(), damage, owner_only: false });
+            *self.reading.failure.lock() = Some(NoCopy { why: e.to_string(), damage, owner_only: false });
         })
     }
 

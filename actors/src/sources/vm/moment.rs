@@ -9,11 +9,12 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use rustix::fs::fstatvfs;
 use serde_json::{Value, json};
 use zoneward_sectors::entry::Entry;
@@ -30,7 +31,6 @@ use crate::sources::image::nbd::{self, Client};
 use crate::sources::image::shape::{Before, Hold, Image, Opened};
 use crate::sources::scratch::Scratch;
 use crate::sources::tool::{LOOK, Patience, Tool, program, unexpected};
-use crate::sync::lock;
 use crate::zone::errors::WorkloadError;
 
 /// The attribute of a stored image with its bitmap's name, and the number of backups since all was read.
@@ -127,8 +127,8 @@ pub(super) fn take(backup: &Backup, mut monitor: Monitor, machine: &mut Machine,
         }
     }
     let mut moment = Moment::prepare(backup, monitor, &parts)?;
-    let begin = || lock(&moment.monitor).call("transaction", json!({"actions": actions(&parts)})).map(drop);
-    let is_awake = || Ok::<_, WorkloadError>(lock(&moment.monitor).call("query-status", json!({}))?["running"] == true);
+    let begin = || moment.monitor.lock().call("transaction", json!({"actions": actions(&parts)})).map(drop);
+    let is_awake = || Ok::<_, WorkloadError>(moment.monitor.lock().call("query-status", json!({}))?["running"] == true);
     match Access::of(&backup.source) {
         Access::Libvirt(domain) if machine.has_agent && is_awake()? => {
             machine.frozen = freeze::during(&backup.home, &domain, begin)?;
@@ -146,7 +146,7 @@ pub(super) fn take(backup: &Backup, mut monitor: Monitor, machine: &mut Machine,
         }
         let changes = former.as_ref().map(|_| CHANGES);
         let export = json!({"type": "nbd", "id": id, "node-name": id, "bitmaps": changes.as_slice()});
-        lock(&moment.monitor).call("block-export-add", export)?;
+        moment.monitor.lock().call("block-export-add", export)?;
         let client = Client::connect(&moment.socket, &id, changes, &backup.patience)?;
         let age = former.as_ref().map_or(0, |(_, age)| age.saturating_add(1) % AUDIT_EVERY);
         let (xattrs, is_audited) = (vec![(MARK.into(), format!("{id} {age}").into())], former.is_some() && age == 0);
@@ -326,10 +326,10 @@ impl Moment {
         };
         let removals: Vec<_> =
             REMOVALS.iter().flat_map(|(.., removal)| parts.iter().map(|part| removal(&part.id))).collect();
-        moment.guard = Some(lock(&moment.monitor).guard(&removals)?);
+        moment.guard = Some(moment.monitor.lock().guard(&removals)?);
         let address = json!({"type": "unix", "data": {"path": moment.socket.to_string_lossy()}});
         if parts.iter().any(|part| !part.is_copied) {
-            lock(&moment.monitor).call("nbd-server-start", json!({"addr": address}))?;
+            moment.monitor.lock().call("nbd-server-start", json!({"addr": address}))?;
         }
         for part in parts {
             let file = moment.add_scratch(part, &backup.patience)?;
@@ -356,7 +356,7 @@ impl Moment {
                 "node-name": part.id, "driver": "qcow2", "backing": (!part.is_copied).then_some(&part.node), "cache": {"no-flush": true},
                 "file": {"driver": "file", "filename": path.to_string_lossy(), "locking": "off"},
             });
-            lock(&self.monitor).call("blockdev-add", node).map(drop)
+            self.monitor.lock().call("blockdev-add", node).map(drop)
         };
         add().and(fsx::remove_file(&path).map_err(WorkloadError::at(&path))).map(|()| file)
     }
@@ -366,7 +366,7 @@ impl Moment {
         let mut since = Instant::now();
         let mut progress = Value::Null;
         loop {
-            let jobs = lock(&self.monitor).list("query-jobs")?;
+            let jobs = self.monitor.lock().list("query-jobs")?;
             let Some(job) = jobs.iter().find(|job| job["id"] == id) else { return self.check().and(Err(ended())) };
             if job["status"] == "pending" {
                 break;
@@ -378,7 +378,7 @@ impl Moment {
             std::thread::sleep(10 * LOOK);
         }
         // QEMU writes the file's tables when it closes it.
-        remove(&mut lock(&self.monitor), id)?;
+        remove(&mut self.monitor.lock(), id)?;
         let file = self.jobs.remove(id).flatten().ok_or_else(ended)?;
         let scratch = Scratch::new(backup.node)?;
         let socket = scratch.private_folder()?.join("nbd.sock");
@@ -395,7 +395,7 @@ impl Moment {
         let watch = move || {
             while ended.recv_timeout(LOOK) == Err(RecvTimeoutError::Timeout) {
                 if room(&folder) < reserve {
-                    dropped("remove a snapshot of a source", tidy(&mut lock(&monitor), source));
+                    dropped("remove a snapshot of a source", tidy(&mut monitor.lock(), source));
                     return true;
                 }
             }
@@ -418,7 +418,7 @@ impl Hold for Moment {
         if self.was_full() {
             return Err(no_room(&self.folder));
         }
-        let jobs = lock(&self.monitor).list("query-jobs").ok().unwrap_or_default();
+        let jobs = self.monitor.lock().list("query-jobs").ok().unwrap_or_default();
         let holds = |id: &String| {
             jobs.iter().any(|job| job["id"] == **id && matches!(text(&job["status"]), "running" | "paused"))
         };

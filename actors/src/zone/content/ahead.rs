@@ -4,8 +4,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::restore::{InOrder, Piece};
 
@@ -47,7 +48,7 @@ impl Ahead {
             return None;
         }
         let reading = self.reading(ino);
-        let Reading { streak, stream } = &mut *reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let Reading { streak, stream } = &mut *reading.lock();
         if range.start.abs_diff(streak.end) > NEAR + (range.end - range.start) {
             (*streak, *stream) = (range, None);
             return None;
@@ -64,7 +65,7 @@ impl Ahead {
     }
 
     fn reading(&self, ino: u64) -> Arc<Mutex<Reading>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let known = all.iter().position(|(of, _)| *of == ino).and_then(|i| all.remove(i));
         let reading = known.map(|(_, reading)| reading).unwrap_or_default();
         all.truncate(FILES_MAX - 1);

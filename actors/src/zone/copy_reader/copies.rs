@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, RawSector, Relayed, State};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
@@ -275,7 +276,7 @@ impl Copies {
 
     /// The same, to stand in for another copy. `None`: it is left alone for now.
     fn spare(&self, k: &Known) -> Option<Result<Arc<Records>, SectorReadError>> {
-        let held = || self.spare.lock().unwrap_or_else(|e| e.into_inner());
+        let held = || self.spare.lock();
         match held().get(&k.copy) {
             Some(Spare::Open(records)) => return Some(Ok(records.clone())),
             Some(Spare::Shut(at)) if at.elapsed() < AGAIN => return None,
@@ -333,7 +334,7 @@ impl Copies {
     }
 
     fn troubles(&self) -> MutexGuard<'_, Troubles> {
-        self.troubles.lock().unwrap_or_else(|e| e.into_inner())
+        self.troubles.lock()
     }
 
     /// Notes what is wrong with a copy. It is told once.

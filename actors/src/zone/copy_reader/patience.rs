@@ -5,10 +5,11 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use zoneward_sectors::sector_reader::{Announced, SectorIn};
 use zoneward_targets::TargetError;
@@ -50,7 +51,7 @@ struct Pause {
 
 impl Patience {
     fn pause(&self) -> MutexGuard<'_, Pause> {
-        self.pause.lock().unwrap_or_else(|e| e.into_inner())
+        self.pause.lock()
     }
 
     /// Whether it kept silent and has not answered since.

@@ -1,12 +1,11 @@
 //! Copies of which a reader found bytes wrong, missing or archived. `health/suspects.rs` looks at them again, and tells the zone.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use zoneward_sectors::ids::CopyId;
 use zoneward_sectors::sector_reader::SectorReadError;
 
-use crate::sync::lock;
 use crate::zone::archived;
 
 /// Suspects at most. Further ones are found by the next read, or by their audit.
@@ -18,7 +17,7 @@ pub struct Suspects(Mutex<BTreeMap<CopyId, Option<u64>>>);
 
 impl Suspects {
     pub(super) fn note(&self, copy: CopyId, failure: &SectorReadError) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if (failure.is_damage() || archived::is_cause(failure)) && all.len() < SUSPECTS_MAX {
             let segment = all.entry(copy).or_default();
             if let SectorReadError::Segment(i) | SectorReadError::Leaf(i) = failure {
@@ -29,21 +28,21 @@ impl Suspects {
 
     /// Notes a copy that its target does not list.
     pub fn unlisted(&self, copy: CopyId) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if all.len() < SUSPECTS_MAX {
             all.entry(copy).or_default();
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        lock(&self.0).is_empty()
+        self.0.lock().is_empty()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<CopyId, Option<u64>> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn clear(&self, copy: CopyId) {
-        lock(&self.0).remove(&copy);
+        self.0.lock().remove(&copy);
     }
 }

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{CheckpointId, CopyId, SectorId, TargetId};
 
 use super::{Failure, demand};
-use crate::apart::{Within, compare_list, held, out_of_reach};
 use crate::command::Command;
 use crate::model::{CheckpointKind, Copy, CopyState, Forgotten, State};
 use crate::plan::{Takes, Work, newest_system, plan_for};
+use crate::rotation::{Within, compare_list, held, out_of_reach};
 use crate::samples as s;
 use crate::sim::Report;
 use crate::sim::net::Net;

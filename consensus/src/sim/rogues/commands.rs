@@ -51,7 +51,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
             name: "photos".into(),
             bucket: crate::names::Bucket { url: "s3://host/photos".into(), credentials: String::new() },
         },
-        Command::Store { change: crate::own_store::Change::Init { copies: 3 } },
+        Command::Store { change: crate::bucket_store::Change::Init { copies: 3 } },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },
         Command::IdentifyCopy { copy: s::copy(1), stored_id: token },
         Command::AbandonSector { sector },

@@ -189,7 +189,7 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     forget(c, id);
     super::policy::forget_node(c, id);
     super::mirrors::forget_node(c, id);
-    super::own_store::forget_node(c, id);
+    super::bucket_store::forget_node(c, id);
     Ok(())
 }
 

@@ -87,7 +87,7 @@ pub fn set_limits(c: &mut Change<'_>, limits: &[Limit]) -> Applied {
 }
 
 pub fn map_name(c: &mut Change<'_>, name: &str, node: Option<NodeId>, path: Option<&str>) -> Applied {
-    super::own_store::refuse_bucket(c, name)?;
+    super::bucket_store::refuse_bucket(c, name)?;
     if !is_name(name) {
         return Err(Refusal::Range("the name"));
     }
@@ -126,7 +126,7 @@ pub fn map_name(c: &mut Change<'_>, name: &str, node: Option<NodeId>, path: Opti
 }
 
 pub fn map_bucket(c: &mut Change<'_>, name: &str, bucket: &crate::names::Bucket) -> Applied {
-    super::own_store::refuse_bucket(c, name)?;
+    super::bucket_store::refuse_bucket(c, name)?;
     if !is_name(name) || bucket.url.len() > crate::limits::PATH_LEN_MAX || bucket.in_store().is_some() {
         return Err(Refusal::Range("the name"));
     }

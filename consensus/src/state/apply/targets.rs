@@ -95,7 +95,7 @@ pub fn set_swap(c: &mut Change<'_>, target: TargetId, swap_s: Option<u32>) -> Ap
     }
     let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     c.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?.swap_s = swap_s;
-    zone.feature_level = zone.feature_level.max(crate::apart::LEVEL);
+    zone.feature_level = zone.feature_level.max(crate::rotation::LEVEL);
     c.rows.extend([Row::Zone, Row::Target(target)]);
     Ok(())
 }

@@ -241,8 +241,8 @@ proptest! {
 
 #[test]
 fn a_bucket_of_the_store_outlasts_a_disk_only_with_checked_copies_on_two_machines() {
+    use crate::bucket_store::{Change, Disk};
     use crate::command::Command;
-    use crate::own_store::{Change, Disk};
     let mut z = Z::new();
     z.three();
     z.target(1, "file", None);

@@ -91,7 +91,7 @@ impl<'a> Placed<'a> {
         self.takes
             .free
             .get(&target)
-            .is_some_and(|free| sectors.iter().map(len).sum::<u64>() <= crate::apart::spare_room(*free))
+            .is_some_and(|free| sectors.iter().map(len).sum::<u64>() <= crate::rotation::spare_room(*free))
     }
 
     /// True if a target has a copy of the sector, or could take one.

@@ -99,13 +99,13 @@ impl From<&ZoneError> for Failure {
                 .help("its devices decide together: start zoneward up, then run this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
-            ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help(ANEW),
+            ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help_elsewhere(ANEW),
             ZoneError::Store(StoreError::Open { path, source }) => {
                 Failure::new(table::STATE_IO, text).help(mend(path, source))
             }
             ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
             ZoneError::Witness => {
-                Failure::new(table::NODE_IS_WITNESS, text).help("ask another device: zoneward node ls there shows \
+                Failure::new(table::NODE_IS_WITNESS, text).help_elsewhere("ask another device: zoneward node ls there shows \
                     them all")
             }
             ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text)
@@ -166,7 +166,7 @@ impl From<&ZoneError> for Failure {
                 .why("a device that votes was put back to an earlier state")
                 .help("stop the daemon on the device that stays on, and type there: zoneward zone reunite"),
             ZoneError::OlderDevices(_) => Failure::new(table::NO_LEADER, text).help("zoneward node ls shows the releases"),
-            ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
+            ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help_elsewhere(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),
             ZoneError::Identity(IdentityError::Io { path, source, .. }) => {
@@ -174,7 +174,7 @@ impl From<&ZoneError> for Failure {
             }
             ZoneError::Identity(IdentityError::Readable { .. }) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::Secret(_) | ZoneError::Identity(_) | ZoneError::State { .. } => {
-                Failure::new(table::SECRET_DAMAGED, text).help(ANEW)
+                Failure::new(table::SECRET_DAMAGED, text).help_elsewhere(ANEW)
             }
             ZoneError::Interrupted => Failure::new(table::INTERRUPTED, "interrupted")
                 .help("run it again: it continues after the last sealed sector"),
@@ -206,7 +206,7 @@ pub const OWNER_KEY: &str = "add --with-owner-key: it asks for the passphrase, o
 pub fn in_maintenance(why: String) -> Failure {
     Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
         .why(why)
-        .help("zoneward rollback on that device shows the state of the rollback and how to end it")
+        .help_elsewhere("zoneward rollback on that device shows the state of the rollback and how to end it")
 }
 
 /// A change that the zone's state refuses.
@@ -237,7 +237,9 @@ fn of_command(e: &CommandError) -> Failure {
     match e {
         CommandError::Refused { code: RefusalCode::Maintenance, .. } => in_maintenance(text),
         CommandError::Refused { code: RefusalCode::Member, .. } => Failure::new(table::NOT_A_MEMBER, text)
-            .help("zoneward node ls on another device lists the zone. To come back, join again with an empty home"),
+            .help_elsewhere(
+                "zoneward node ls on another device lists the zone. To come back, join again with an empty home",
+            ),
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
@@ -318,8 +320,10 @@ pub fn of_source(e: &ZoneError) -> Failure {
             .help(format!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
         ZoneError::WasWriteOnly { path, .. } => Failure::new(table::SOURCE_WAS_WRITE_ONLY, text)
             .help(format!("to keep other devices from reading it: zoneward source set {} --write-only", named(path))),
-        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
-            .help(format!("check the command, then allow it on that device: zoneward source allow {}", named(path))),
+        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text).help_elsewhere(format!(
+            "check the command, then allow it on that device: zoneward source allow {}",
+            named(path)
+        )),
         ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
             "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
             named(path)

@@ -4,10 +4,11 @@
 //! program is stopped on time while the zone does not answer.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::{debug, info, warn};
 use zoneward_actors::clock::steady_ms;
 use zoneward_actors::heads::freshness::demand_newest;
@@ -125,10 +126,6 @@ struct Post {
     untold: Mutex<Option<Option<String>>>,
 }
 
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Post {
     fn new(node: &Arc<Node>, home: &Path, source: &Source, stop: &Stop) -> Self {
         Self {
@@ -224,7 +221,7 @@ impl Post {
         }
         let Err(failure) = self.commands(&settings).check(&self.progress.stop) else {
             if std::mem::take(failed) >= FAILED_CHECKS {
-                *lock(&self.untold) = Some(None);
+                *self.untold.lock() = Some(None);
             }
             return;
         };
@@ -232,7 +229,7 @@ impl Post {
         if *failed != FAILED_CHECKS {
             return;
         }
-        *lock(&self.untold) = Some(Some(in_brief(&failure)));
+        *self.untold.lock() = Some(Some(in_brief(&failure)));
         // A program that fails on both devices would go back and forth.
         let came_so = source.mirrors.moves.last().is_some_and(|last| last.how == How::Check);
         let is_fit =
@@ -254,10 +251,10 @@ impl Post {
             *known = settings;
         }
         if known.auto_s.is_none() {
-            lock(&self.permit).grant(now_ms);
+            self.permit.lock().grant(now_ms);
         }
         let is_live = self.node.cluster.view().sources.get(&self.id).is_none_or(|s| s.is_live_on(self.me()));
-        is_live && known.auto_s.is_none_or(|auto_s| lock(&self.permit).lasts(auto_s, steady_ms()))
+        is_live && known.auto_s.is_none_or(|auto_s| self.permit.lock().lasts(auto_s, steady_ms()))
     }
 
     /// Starts the program when the folder is live, and stops it when it may no longer be.
@@ -272,11 +269,11 @@ impl Post {
             if !may_run && program.as_ref().is_some_and(|program| *program != Program::Stopped) {
                 stops.run(self, "stop a program", || self.stop(&settings));
             } else if !source.is_live_on(self.me()) {
-                (starts, is_in_doubt, *lock(&self.untold)) = (Backoff::new(), false, None);
+                (starts, is_in_doubt, *self.untold.lock()) = (Backoff::new(), false, None);
             } else if program.as_ref() != Some(&runs) {
                 starts.run(self, "start a program", || self.start(&mut settings, &mut is_in_doubt));
             } else if !source.mirrors.is_started {
-                lock(&self.untold).get_or_insert(None);
+                self.untold.lock().get_or_insert(None);
             }
         });
         // Without the daemon, nothing would stop the program before a mirror takes over.
@@ -313,7 +310,7 @@ impl Post {
             return Ok(());
         }
         let started = self.prepare(&cx, is_in_doubt).and_then(|()| self.run_start(settings));
-        *lock(&self.untold) = Some(started.as_ref().err().map(in_brief));
+        *self.untold.lock() = Some(started.as_ref().err().map(in_brief));
         started.inspect(|()| info!(source = %self.id, "program started"))
     }
 
@@ -353,7 +350,7 @@ impl Post {
             held => held?,
         };
         let source = known(&state, self.id)?;
-        lock(&self.permit).renew(asked_ms, source, self.me());
+        self.permit.lock().renew(asked_ms, source, self.me());
         Ok(source.is_live_on(self.me()))
     }
 
@@ -383,17 +380,17 @@ impl Post {
         let auto_s = told_s.into_iter().chain(self.records.settings()?.auto_s).min();
         if source.mirrors.is_challenged {
             self.hold(&cx)?;
-        } else if auto_s.is_some_and(|auto_s| lock(&self.permit).is_due(auto_s, asked_ms)) {
+        } else if auto_s.is_some_and(|auto_s| self.permit.lock().is_due(auto_s, asked_ms)) {
             let state = cx.confirmed_state()?;
-            lock(&self.permit).renew(asked_ms, known(&state, self.id)?, self.me());
+            self.permit.lock().renew(asked_ms, known(&state, self.id)?, self.me());
         }
-        let Some(failure) = lock(&self.untold).clone() else { return Ok(()) };
+        let Some(failure) = self.untold.lock().clone() else { return Ok(()) };
         if !source.mirrors.is_started
             || source.mirrors.folders.get(&self.me()).is_some_and(|own| own.report.failure != failure)
         {
             change(&cx, self.id, Change::Started { failure: failure.clone() })?;
         }
-        lock(&self.untold).take_if(|now| *now == failure);
+        self.untold.lock().take_if(|now| *now == failure);
         Ok(())
     }
 

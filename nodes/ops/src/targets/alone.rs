@@ -1,7 +1,7 @@
 //! Says which backups a target restores without any other.
 
-use zoneward_consensus::apart::{Alone, Within, alone};
 use zoneward_consensus::model::{Checkpoint, State, Target};
+use zoneward_consensus::rotation::{Alone, Within, alone};
 
 use crate::units::{local_time, show_path};
 

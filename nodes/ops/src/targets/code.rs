@@ -50,7 +50,7 @@ fn parse_code(text: &str) -> Result<TargetCode, Failure> {
     TargetCode::parse(text).map_err(|e| {
         Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
             .why(e.to_string())
-            .help("copy the whole text that zoneward target qr shows on the other device")
+            .help_elsewhere("copy the whole text that zoneward target qr shows on the other device")
     })
 }
 

@@ -1,16 +1,17 @@
 //! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_actors::backup::repack::dead_data::DeadData;
 use zoneward_actors::health_board::Health;
 use zoneward_actors::home::Home;
 use zoneward_actors::log::chain;
 use zoneward_actors::node::Node;
 use zoneward_actors::restore::recover::pending;
-use zoneward_actors::restore::rollback::{Journal, Phase};
+use zoneward_actors::restore::rollback::{IntentLog, Phase};
 use zoneward_actors::services::chores::ChoreReport;
 use zoneward_actors::sources::discovery;
 use zoneward_actors::zone::Zone;
@@ -121,7 +122,7 @@ impl Here {
     }
 
     fn of_home(home: &Home) -> Self {
-        let rollback = |j: Journal| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
+        let rollback = |j: IntentLog| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
         let book = DeliveryFile::of_home(home.dir()).read();
         let failing = |book: &DeliveryState| {
             book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
@@ -130,7 +131,7 @@ impl Here {
             is_guest: home.is_guest(),
             failing_channels: book.as_ref().map(failing).unwrap_or_default(),
             channels_unreadable: book.err().map(|e| chain(&e)),
-            rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
+            rollback: IntentLog::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
             recovery: pending(home.dir()).transpose().map(|note| note.ok().map(|p| p.begun_ms)),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
@@ -156,7 +157,7 @@ fn dead_data(zone: &Zone) -> Option<DeadData> {
 fn last_older_servers(open: Targets) -> BTreeSet<TargetId> {
     const ASK_EVERY: Duration = Duration::from_secs(600);
     static LAST: Mutex<(Option<Instant>, BTreeSet<TargetId>)> = Mutex::new((None, BTreeSet::new()));
-    let lock = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = || LAST.lock();
     let mut last = lock();
     if !open.is_empty() && last.0.is_none_or(|at| at.elapsed() > ASK_EVERY) {
         last.0 = Some(Instant::now());

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_actors::home::{HomeFile, files};
 use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
@@ -30,7 +30,7 @@ impl Notes {
     /// Changes the notes in a home. Only its daemon does that.
     pub fn change(home: &Path, change: impl FnOnce(&mut Self)) -> std::io::Result<()> {
         static WRITER: Mutex<()> = Mutex::new(());
-        let _alone = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = WRITER.lock();
         let before = Self::read(home);
         let mut after = before.clone();
         change(&mut after);

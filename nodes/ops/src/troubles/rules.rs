@@ -8,7 +8,7 @@ use zoneward_actors::node::{NodeReport, no_room};
 use zoneward_actors::roles::health_checker::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::roles::scheduler::calendar;
 use zoneward_actors::services::garage::Count;
-use zoneward_actors::sources::database::history::NEEDS_ROWS;
+use zoneward_actors::sources::database::log_archive::NEEDS_ROWS;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_consensus::model::{Source, Standing, Target, TaskState};

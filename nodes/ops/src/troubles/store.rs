@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::services::garage::{Count, EngineReport, Fault};
+use zoneward_consensus::bucket_store::{BucketStore, Engine};
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::limits::COPIES_MAX;
 use zoneward_consensus::model::State;
-use zoneward_consensus::own_store::{Engine, OwnStore};
 use zoneward_sectors::ids::NodeId;
 
 use super::{Kind, Severity, Subject, Trouble, device_name};
-use crate::store::garage_trouble;
+use crate::bucket_store::garage_trouble;
 
 /// The one that best explains the store's availability comes first. Without reports, nothing is said of devices.
 pub fn of_store(state: &State, reports: &BTreeMap<NodeId, NodeReport>, count: &Count<'_>, now_ms: u64) -> Vec<Trouble> {
-    let Some(store) = state.own_store() else { return Vec::new() };
+    let Some(store) = state.bucket_store() else { return Vec::new() };
     let (mut all, of_zone) = (Vec::new(), |kind| Trouble::new(kind, Subject::Zone));
     if !count.lost.is_empty() {
         let objects = count.lost.iter().map(|name| format!("dfs://{name}")).collect();
@@ -52,14 +52,14 @@ pub fn of_store(state: &State, reports: &BTreeMap<NodeId, NodeReport>, count: &C
 }
 
 pub(crate) fn unsaved_buckets(state: &State) -> impl Iterator<Item = Trouble> {
-    let names = state.own_store().into_iter().flat_map(|store| store.buckets.keys());
+    let names = state.bucket_store().into_iter().flat_map(|store| store.buckets.keys());
     let unsaved = names.filter(|name| state.source_of_bucket(name).is_none());
     unsaved.map(|name| Trouble::new(Kind::BucketUnsaved { bucket: name.clone() }, Subject::Zone).part(name))
 }
 
 fn of_engine(
     device: String,
-    store: &OwnStore,
+    store: &BucketStore,
     engine: &Engine,
     report: &EngineReport,
     count: &Count<'_>,
@@ -87,7 +87,7 @@ fn of_engine(
             let share = (u128::from(count.used_bytes()) * u128::from(engine.size().min(store.usable())))
                 .checked_div(store.usable().into());
             let missing = engine.disks.iter().filter(|disk| paths.contains(&disk.path));
-            let trouble = |disk: &zoneward_consensus::own_store::Disk| {
+            let trouble = |disk: &zoneward_consensus::bucket_store::Disk| {
                 let rest = engine.size().saturating_sub(disk.size);
                 let known = share.filter(|_| count.buckets.len() == store.buckets.len());
                 let least_bytes = known.map_or(disk.size, |share| (share as u64).saturating_sub(rest));

@@ -30,7 +30,7 @@ fn a_backup_is_late_at_the_second_missed_turn_and_every_node_says_the_same() {
             (&*late.key, late.since_ms, late.device.as_deref()),
             ("backup-late//photos", Some(second), Some("laptop"))
         );
-        assert_eq!(words::troubles::commands(Lang::En, &late, "nas"), ["zoneward backup /photos  # on laptop"]);
+        assert_eq!(words::troubles::commands(Lang::En, &late, "nas"), ["zoneward backup /photos  ## on laptop"]);
     }
     h.state.policy.schedules.values_mut().for_each(|s| s.paused = true);
     assert_eq!(h.alarms(5 * DAY_MS), [""; 0]);

@@ -5,6 +5,7 @@ pub mod ways;
 mod zh;
 
 use super::Lang;
+use crate::advice::OTHER_DEVICE;
 use crate::troubles::{Area, Kind, Subject, Trouble};
 
 /// Describes a trouble and its remedy.
@@ -63,8 +64,8 @@ pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
 pub fn on_device(lang: Lang, mut all: Vec<String>, device: Option<&str>) -> Vec<String> {
     if let (Some(first), Some(device)) = (all.first_mut(), device) {
         first.push_str(&match lang {
-            Lang::En => format!("  # on {device}"),
-            Lang::Zh => format!("  # 在 {device} 上"),
+            Lang::En => format!("{OTHER_DEVICE}on {device}"),
+            Lang::Zh => format!("{OTHER_DEVICE}在 {device} 上"),
         });
     }
     all

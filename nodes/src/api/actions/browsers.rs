@@ -13,9 +13,9 @@ use zoneward_ops::errors::{Failure, table};
 
 use crate::api::{Api, Problem};
 use crate::console_auth::Account;
+use crate::console_auth::audit_log::{Act, AuditEntry};
 use crate::console_auth::browsers::{Standing, Visitor};
 use crate::console_auth::codes::Spent;
-use crate::console_auth::deeds::{Act, Deed};
 use crate::console_auth::password::{self, Password, Weak};
 use crate::console_auth::people::Person;
 
@@ -62,7 +62,13 @@ pub async fn sign_in(
     if cookie.is_ok() || (name.is_some() && proof == Err(Refusal::Wrong)) {
         note(
             api,
-            Deed { at_ms: now_ms(), person: name, act: Act::SignIn, object: visitor.label(), refused: cookie.is_err() },
+            AuditEntry {
+                at_ms: now_ms(),
+                person: name,
+                act: Act::SignIn,
+                object: visitor.label(),
+                refused: cookie.is_err(),
+            },
         )
         .await;
     }
@@ -82,9 +88,9 @@ pub async fn sign_in(
 }
 
 /// Adds a line to the list of who did what. A full disk must not keep anybody from their files, so a failure is only logged.
-pub async fn note(api: &Api, deed: Deed) {
+pub async fn note(api: &Api, entry: AuditEntry) {
     let console_auth = api.console_auth.clone();
-    if let Ok(Err(e)) = web::block(move || console_auth.deeds.note(deed)).await {
+    if let Ok(Err(e)) = web::block(move || console_auth.audit_log.note(entry)).await {
         warn!(error = %e.kind(), "the console's list of who did what cannot be written");
     }
 }

@@ -1,9 +1,9 @@
 //! Tests of targets that run in the background, and are read line by line. A new target is added if it passes.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use actix_web::web::Data;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
@@ -95,7 +95,7 @@ pub struct Checks(Mutex<VecDeque<Check>>);
 
 impl Checks {
     fn all(&self) -> MutexGuard<'_, VecDeque<Check>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

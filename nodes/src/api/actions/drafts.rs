@@ -2,12 +2,12 @@
 //! address has to carry them (decision 0102).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use actix_web::web::Data;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
 use zoneward_consensus::hosts::is_site_domain;
 use zoneward_ops::Asker;
@@ -44,7 +44,7 @@ pub struct Drafts(Mutex<VecDeque<Draft>>);
 
 impl Drafts {
     fn all(&self) -> MutexGuard<'_, VecDeque<Draft>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|draft| draft.used.elapsed() < UNUSED_MAX);
         all
     }

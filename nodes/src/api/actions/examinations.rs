@@ -1,9 +1,10 @@
 //! Checks and drills that a browser has asked for. One runs at a time, and its result stays until the next.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use actix_web::web::Data;
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_actors::backup::repack::readers::Reader;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::health::check::{CheckProgress, CheckReport, Depth, check};
@@ -71,7 +72,7 @@ pub struct Examinations(Mutex<Option<Examination>>);
 
 impl Examinations {
     fn last(&self) -> MutexGuard<'_, Option<Examination>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn stop(&self) {

@@ -1,7 +1,6 @@
 //! The last levels. Each page shows one, and computing them passes all backups of the zone (decision 0114).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::levels::{Levels, SILENT_MS, Seen, levels};
 use zoneward_consensus::model::State;
 
@@ -21,7 +20,7 @@ struct Last {
 
 impl Kept {
     fn last(&self) -> MutexGuard<'_, Option<Last>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn of(&self, state: &State, seen: Seen, now_ms: u64) -> Levels {

@@ -1,8 +1,8 @@
 //! Counts completed checkpoints. The state forgets them and their numbers have gaps, so the count is kept in the home.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_actors::home::{HomeFile, files};
 use zoneward_consensus::model::State;
@@ -21,7 +21,7 @@ impl Tally {
     /// Adds the checkpoints that are new, and returns the sum. Without its file, the count starts from the state.
     pub fn complete(&self, home: &Path, state: &State) -> u64 {
         let file = HomeFile::of(&files::COUNTED, home);
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         let counted = kept.get_or_insert_with(|| file.load_if_readable().unwrap_or_default());
         let new: Vec<u64> = state.complete().iter().map(|c| c.seq).filter(|seq| *seq > counted.seq).collect();
         if let Some(&seq) = new.last() {

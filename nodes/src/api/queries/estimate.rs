@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix_web::web::Data;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::home::real;
@@ -75,7 +76,7 @@ pub struct Counts {
 
 impl Counts {
     fn wanted(&self) -> MutexGuard<'_, VecDeque<Count>> {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock();
         all.retain(|c| c.asked.elapsed() < UNASKED_MAX);
         all
     }

@@ -1,8 +1,8 @@
 //! Stored files: a folder at one moment, and the names that fit a search. They come from [`zoneward_actors::restore::history`],
 //! as those of `ls` and `find` do.
 
+pub mod content_preview;
 pub mod dry_run;
-pub mod glimpse;
 mod in_image;
 pub mod preview;
 pub mod versions;

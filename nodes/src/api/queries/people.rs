@@ -6,11 +6,11 @@ use zoneward_sectors::ids::SourceId;
 
 use crate::api::changes::aside;
 use crate::api::{Api, Problem};
-use crate::console_auth::deeds::Deed;
+use crate::console_auth::audit_log::AuditEntry;
 use crate::console_auth::people::{Person, Profile};
 
 /// Deeds in one answer.
-pub const DEEDS: usize = 50;
+pub const ENTRIES: usize = 50;
 
 /// A person without their password.
 #[derive(Clone, Debug, Default)]
@@ -62,10 +62,10 @@ pub fn people(api: &Api, now_ms: u64) -> PeopleView {
     }
 }
 
-/// The newest first. It has one more than [`DEEDS`] if there are older ones.
-pub async fn deeds(api: &Api, skip: usize) -> Result<Vec<Deed>, Problem> {
+/// The newest first. It has one more than [`ENTRIES`] if there are older ones.
+pub async fn audit_log(api: &Api, skip: usize) -> Result<Vec<AuditEntry>, Problem> {
     let console_auth = api.console_auth.clone();
-    aside(move || console_auth.deeds.read(skip, DEEDS + 1))
+    aside(move || console_auth.audit_log.read(skip, ENTRIES + 1))
         .await?
         .map_err(|e| Problem::internal(api.outside(&e.to_string())))
 }

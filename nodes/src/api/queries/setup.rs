@@ -12,7 +12,7 @@ use zoneward_consensus::levels::{Distance, Place};
 use zoneward_consensus::model::{Node, Source, State, Target};
 use zoneward_consensus::policy::Limit;
 use zoneward_consensus::retention_rules::Rules;
-use zoneward_ops::store::StoreView;
+use zoneward_ops::bucket_store::StoreView;
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::disks::{self, Disk};
 use zoneward_ops::troubles::Trouble;

@@ -131,7 +131,7 @@ impl TargetView {
             Some(AwayView { device: device_name(state, r.node), why: api.outside(why) })
         };
         let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
-        let alone = zoneward_consensus::apart::alone(state, t);
+        let alone = zoneward_consensus::rotation::alone(state, t);
         let price = |p: &Price| PriceView {
             amount: terms::amount(p.micros),
             currency: p.currency.clone(),

@@ -1,23 +1,23 @@
 //! `node invite` and `join`.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::Invite;
 
-use super::{Answer, Desk, Secret, ask, begin, lock, problem};
+use super::{Answer, Desk, Secret, ask, begin, problem};
 use crate::api::Problem;
 use crate::cli::{Command, JoinArgs, NodeCommand};
 use crate::commands::node::invite::{Host, invite};
 use crate::commands::up;
 use crate::output::warnings;
-use crate::web::assistant::computers::{self as pages, Invitation, Joining};
-use crate::web::assistant::{Fields, Retry, Visit, respond, untrimmed};
+use crate::web::assistant::computers::{Invitation, Joining};
+use crate::web::assistant::{Fields, Retry, Visit, computers as pages, respond, untrimmed};
 
 #[derive(Default)]
 pub struct Board {
@@ -30,19 +30,19 @@ pub struct Board {
 impl Board {
     /// The page of the task that is under way.
     pub fn page(&self) -> Option<&'static str> {
-        let invites = lock(&self.invitation).as_ref().is_some_and(|i| i.end.is_none());
-        let joins = lock(&self.joining).as_ref().is_some_and(|j| j.end.is_none());
+        let invites = self.invitation.lock().as_ref().is_some_and(|i| i.end.is_none());
+        let joins = self.joining.lock().as_ref().is_some_and(|j| j.end.is_none());
         invites.then_some("invitation").or(joins.then_some("joining"))
     }
 
     fn note(&self, change: impl FnOnce(&mut Invitation)) {
-        if let Some(invitation) = lock(&self.invitation).as_mut() {
+        if let Some(invitation) = self.invitation.lock().as_mut() {
             change(invitation);
         }
     }
 
     fn go_on(&self) -> Result<(), Failure> {
-        match lock(&self.answer).as_deref() {
+        match self.answer.lock().as_deref() {
             Some("") => Err(Failure::new(table::NOBODY_JOINED, "the invite was cancelled")),
             _ => Ok(()),
         }
@@ -63,7 +63,7 @@ impl Host for Browser<'_> {
         self.board.go_on()?;
         // A device of the first release shows no words.
         self.board.note(|i| i.visitor = Some((node.to_string(), words.unwrap_or(from).into())));
-        Ok(*lock(&self.board.answer) == Some(node.to_string()))
+        Ok(*self.board.answer.lock() == Some(node.to_string()))
     }
 
     fn withdraw(&mut self) -> Result<(), Failure> {
@@ -102,13 +102,13 @@ async fn open_invite(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
         |(name, field)| Some(fields.text(field)).filter(|text| !text.is_empty()).map(|text| format!("--{name}={text}"));
     let options: Vec<_> = [("name", "name"), ("as", "replaces")].into_iter().filter_map(option).collect();
     let (passphrase, board) = (Zeroizing::new(untrimmed(&fields, "secret")), &desk.computers);
-    let prepare = || (*lock(&board.invitation), *lock(&board.answer)) = (Some(Invitation::default()), None);
+    let prepare = || (*board.invitation.lock(), *board.answer.lock()) = (Some(Invitation::default()), None);
     begin(&desk, prepare, move |desk| {
         let end = attend(desk, &options, &passphrase);
         desk.computers.note(|i| i.end = Some(end));
     })?;
     loop {
-        let now = lock(&board.invitation).clone().filter(|i| i.code.is_empty());
+        let now = board.invitation.lock().clone().filter(|i| i.code.is_empty());
         match now.map(|i| i.end) {
             Some(None) if desk.is_busy() => tokio::time::sleep(Duration::from_millis(50)).await,
             Some(Some(Err(failure))) => {
@@ -122,7 +122,7 @@ async fn open_invite(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
 
 #[get("/invitation")]
 async fn follow_invite(desk: Data<Desk>, v: Visit) -> Answer {
-    let now = lock(&desk.computers.invitation).clone();
+    let now = desk.computers.invitation.lock().clone();
     Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::invitation(&v, &now, &warnings()))))
 }
 
@@ -130,7 +130,7 @@ async fn follow_invite(desk: Data<Desk>, v: Visit) -> Answer {
 async fn answer(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     // A no is final.
     if desk.computers.go_on().is_ok() {
-        *lock(&desk.computers.answer) = Some(fields.text("visitor"));
+        *desk.computers.answer.lock() = Some(fields.text("visitor"));
     }
     Ok(v.redirect("invitation"))
 }
@@ -146,9 +146,9 @@ async fn join(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     if let Err(e) = Invite::find(&code) {
         return Ok(respond(&v, pages::join(&v, &Retry::of(Fields::default(), Problem::value("/code", e.to_string())))));
     }
-    let prepare = || *lock(&desk.computers.joining) = Some(Joining::default());
+    let prepare = || *desk.computers.joining.lock() = Some(Joining::default());
     begin(&desk, prepare, move |desk| {
-        let note = |change: &dyn Fn(&mut Joining)| lock(&desk.computers.joining).iter_mut().for_each(change);
+        let note = |change: &dyn Fn(&mut Joining)| desk.computers.joining.lock().iter_mut().for_each(change);
         let (g, a) = (&desk.g, JoinArgs { code: Some(code), code_file: None, allow: Vec::new() });
         let joined = up::join(g, g.out(), &a, &|words| note(&|j| j.words = Some(words.into())));
         let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).map(drop);
@@ -159,6 +159,6 @@ async fn join(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
 
 #[get("/joining")]
 async fn follow_join(desk: Data<Desk>, v: Visit) -> Answer {
-    let now = lock(&desk.computers.joining).clone();
+    let now = desk.computers.joining.lock().clone();
     Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::joining(&v, &now, &warnings()))))
 }

@@ -2,10 +2,11 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_actors::restore::moment::View;
 use zoneward_actors::restore::recover::pending;
@@ -24,7 +25,7 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::code::TargetCode;
 
-use super::{Answer, Desk, ask, begin, inherited, lock, problem, task};
+use super::{Answer, Desk, ask, begin, inherited, problem, task};
 use crate::api::Problem;
 use crate::api::queries::setup::disks;
 use crate::commands::recover::{page, tell_found};
@@ -83,7 +84,7 @@ impl Person for Browser<'_> {
     }
 
     fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
-        let course = lock(&self.desk.loss.course).insert(Course::of(zone, plan).into()).clone();
+        let course = self.desk.loss.course.lock().insert(Course::of(zone, plan).into()).clone();
         page::run(&self.desk.g, Some("off"), zone, plan, course)
     }
 
@@ -119,7 +120,7 @@ async fn ask_words(v: Visit, fields: Fields) -> Answer {
 
 fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
     let state = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?.found.state;
-    *lock(&desk.loss.way) = Some(way.into());
+    *desk.loss.way.lock() = Some(way.into());
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();
     computers.sort();
@@ -173,16 +174,16 @@ fn bring(person: &Browser<'_>, replaces: Option<&str>) -> Result<bool, Failure> 
 #[post("/return")]
 async fn bring_back(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let (board, replaces) = (&desk.loss, Some(fields.text("replaces")).filter(|name| !name.is_empty()));
-    let way = lock(&board.way).clone();
+    let way = board.way.lock().clone();
     // A zone that is here already goes on as the computer that it began as.
     if replaces.is_none() && !desk.has_zone() {
         return Ok(v.redirect("loss"));
     }
-    let prepare = || (*lock(&board.course), *lock(&board.end)) = (None, None);
+    let prepare = || (*board.course.lock(), *board.end.lock()) = (None, None);
     begin(&desk, prepare, move |desk| {
         let end = bring(&Browser { desk, way: way.as_deref() }, replaces.as_deref());
-        lock(&desk.loss.way).take_if(|_| matches!(end, Ok(true)));
-        *lock(&desk.loss.end) = Some(end);
+        desk.loss.way.lock().take_if(|_| matches!(end, Ok(true)));
+        *desk.loss.end.lock() = Some(end);
     })?;
     Ok(v.redirect("return"))
 }
@@ -190,7 +191,7 @@ async fn bring_back(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
 #[get("/return")]
 async fn follow(desk: Data<Desk>, v: Visit) -> Answer {
     let is_busy = desk.is_busy();
-    let (files, end) = (lock(&desk.loss.course).as_ref().map(|course| course.now()), lock(&desk.loss.end).clone());
+    let (files, end) = (desk.loss.course.lock().as_ref().map(|course| course.now()), desk.loss.end.lock().clone());
     let now = (is_busy || end.is_some()).then_some(Return { files, end });
     if now.is_none() && !ask(&desk, |desk| Ok(pending(&desk.home)?.is_some())).await? {
         return Ok(v.redirect(""));

@@ -6,8 +6,8 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
@@ -16,6 +16,7 @@ use fuser::{
     ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen,
     ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
+use parking_lot::Mutex;
 use zoneward_actors::restore::mount::{Name, Node, Trouble, View};
 use zoneward_sectors::entry::{Kind, Stamp};
 
@@ -44,7 +45,7 @@ impl Pool {
             let jobs = jobs.clone();
             let work = move || {
                 loop {
-                    let job = jobs.lock().unwrap_or_else(|e| e.into_inner()).recv();
+                    let job = jobs.lock().recv();
                     match job {
                         Ok(job) => job(),
                         Err(_) => return,
@@ -59,7 +60,7 @@ impl Pool {
     /// Queues a job. The kernel limits its open requests, so the queue is bounded too.
     fn run(&self, job: Job) {
         // Jobs are only refused when all threads are gone; a reply that is dropped answers EIO.
-        let _ = self.0.lock().unwrap_or_else(|e| e.into_inner()).send(job);
+        let _ = self.0.lock().send(job);
     }
 }
 
@@ -69,7 +70,7 @@ pub struct Teller(Mutex<HashMap<String, Instant>>);
 
 impl Teller {
     pub fn tell(&self, text: &str) {
-        let mut told = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let mut told = self.0.lock();
         if told.get(text).is_some_and(|t| t.elapsed() < TOLD_ONCE) {
             return;
         }

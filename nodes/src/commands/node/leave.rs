@@ -173,7 +173,7 @@ pub(super) fn tell_secrets(out: Out, state: &State) {
         ));
         out.say("tell the zone: zoneward target credentials NAME --credentials-file FILE");
     }
-    if state.own_store().is_some_and(|store| !store.buckets.is_empty()) {
+    if state.bucket_store().is_some_and(|store| !store.buckets.is_empty()) {
         out.say(
             "it knew the keys of the store's buckets: zoneward store bucket key NAME --renew --credentials-file FILE",
         );
@@ -318,7 +318,7 @@ pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, n
         out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
         crate::commands::source::tell_readers(zone, out, &source, Some(before));
         if let Some(step) = restore_step(zone.state(), &source, &before.nodes) {
-            out.say(step);
+            out.say_elsewhere(step);
         }
     }
     Ok(())

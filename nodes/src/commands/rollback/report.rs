@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::restore::rollback::{Done, Journal, Left, LeftWhy, Outlook, Phase, Swap, has_late};
+use zoneward_actors::restore::rollback::{Done, IntentLog, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_ops::backups::maintenance_stops_zone;
@@ -114,13 +114,13 @@ pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
 }
 
 /// How a rollback stands.
-pub fn status(out: Out, zone: &Zone, journal: Option<&Journal>) {
-    let swaps: Vec<&Swap> = journal.map(|j| j.swaps.iter().collect()).unwrap_or_default();
-    let mut json = document(journal.map(|j| j.phase), journal.map(|j| j.seq), false, &swaps);
-    json["started"] = journal.map(|j| utc_time(j.started_ms)).into();
+pub fn status(out: Out, zone: &Zone, intent_log: Option<&IntentLog>) {
+    let swaps: Vec<&Swap> = intent_log.map(|j| j.swaps.iter().collect()).unwrap_or_default();
+    let mut json = document(intent_log.map(|j| j.phase), intent_log.map(|j| j.seq), false, &swaps);
+    json["started"] = intent_log.map(|j| utc_time(j.started_ms)).into();
     json["maintenance"] = maintenance(zone.state());
     out.json(&json);
-    match journal {
+    match intent_log {
         None => {
             let advice = listed("there is no rollback on this device; zoneward rollback CP shows what one would do");
             out.advise(advice);
@@ -152,16 +152,16 @@ fn quiet_nodes(zone: &Zone) -> Vec<String> {
         .collect()
 }
 
-fn warn_told(out: Out, journal: &Journal, done: &Done) {
+fn warn_told(out: Out, intent_log: &IntentLog, done: &Done) {
     let r = &done.restored;
     out.warn_some(r.flaws.iter().map(|(p, why)| format!("{}: {why}", show_path(p))), r.flaws_count);
     limits::tell_by(out, r, &show_path);
     if r.limits.withheld() > 0 {
-        out.warn(format!("if you trust those files: zoneward restore {} PATH --in-place --as-stored", journal.seq));
+        out.warn(format!("if you trust those files: zoneward restore {} PATH --in-place --as-stored", intent_log.seq));
     }
     out.warn_some(r.bad_copies.iter().map(|why| format!("not read: {why}")), r.bad_copies.len() as u64);
     out.warn_some(done.told.iter().cloned(), done.told.len() as u64);
-    if has_late(journal) {
+    if has_late(intent_log) {
         out.warn(
             "files that programs created meanwhile are kept in the folder 'late': look at them before you release them",
         );
@@ -169,55 +169,55 @@ fn warn_told(out: Out, journal: &Journal, done: &Done) {
 }
 
 /// All sources are as the checkpoint holds them.
-pub fn done(out: Out, journal: &Journal, done: &Done, seconds: f64) {
-    warn_told(out, journal, done);
-    let swaps: Vec<&Swap> = journal.swaps.iter().collect();
-    let mut json = document(Some(journal.phase), Some(journal.seq), true, &swaps);
+pub fn done(out: Out, intent_log: &IntentLog, done: &Done, seconds: f64) {
+    warn_told(out, intent_log, done);
+    let swaps: Vec<&Swap> = intent_log.swaps.iter().collect();
+    let mut json = document(Some(intent_log.phase), Some(intent_log.seq), true, &swaps);
     json["seconds"] = seconds.into();
     json["warnings"] = (done.restored.warnings_count + done.told.len() as u64).into();
     out.json(&json);
-    for s in &journal.swaps {
+    for s in &intent_log.swaps {
         out.say(format!(
             "{} is as backup {} holds it; the replaced files are kept in {}",
             text(&place(s)),
-            journal.seq,
+            intent_log.seq,
             text(&s.kept().join("old"))
         ));
     }
     out.say(format!(
         "{} put back: {} in {}; backups go on",
-        plural(journal.swaps.len() as u64, "source", "sources"),
-        amount(journal.files(), journal.bytes()),
+        plural(intent_log.swaps.len() as u64, "source", "sources"),
+        amount(intent_log.files(), intent_log.bytes()),
         duration(seconds)
     ));
-    out.say(how_on(journal.phase));
+    out.say(how_on(intent_log.phase));
 }
 
 /// Reports that the replaced files are back, or that nothing had been replaced yet.
-pub fn undone(out: Out, journal: &Journal, done: Option<&Done>) {
-    let swaps: Vec<&Swap> = if done.is_some() { journal.swaps.iter().collect() } else { Vec::new() };
-    out.json(&document(done.map(|_| journal.phase), Some(journal.seq), true, &swaps));
+pub fn undone(out: Out, intent_log: &IntentLog, done: Option<&Done>) {
+    let swaps: Vec<&Swap> = if done.is_some() { intent_log.swaps.iter().collect() } else { Vec::new() };
+    out.json(&document(done.map(|_| intent_log.phase), Some(intent_log.seq), true, &swaps));
     let Some(done) = done else {
         out.say("nothing had been replaced yet; the restored files are deleted again, and backups go on");
         return;
     };
-    warn_told(out, journal, done);
-    for s in &journal.swaps {
+    warn_told(out, intent_log, done);
+    for s in &intent_log.swaps {
         let kept = s.kept().join("new");
         out.say(format!("{} is as it was; the files of the rollback are kept in {}", text(&place(s)), text(&kept)));
     }
-    out.say(format!("backups go on; {}", how_on(journal.phase)));
+    out.say(format!("backups go on; {}", how_on(intent_log.phase)));
 }
 
 /// Prints the kept files that a release would delete.
-pub fn kept(out: Out, journal: &Journal) {
-    let swaps: Vec<&Swap> = journal.swaps.iter().collect();
-    out.json(&document(Some(journal.phase), Some(journal.seq), false, &swaps));
-    journal.swaps.iter().for_each(|s| out.say(format!("{} would be deleted", text(&s.kept()))));
+pub fn kept(out: Out, intent_log: &IntentLog) {
+    let swaps: Vec<&Swap> = intent_log.swaps.iter().collect();
+    out.json(&document(Some(intent_log.phase), Some(intent_log.seq), false, &swaps));
+    intent_log.swaps.iter().for_each(|s| out.say(format!("{} would be deleted", text(&s.kept()))));
     out.say("--apply does it, for good");
 }
 
-pub fn released(out: Out, journal: &Journal) {
-    out.json(&document(None, Some(journal.seq), true, &journal.swaps.iter().collect::<Vec<_>>()));
-    journal.swaps.iter().for_each(|s| out.say(format!("{} is deleted", text(&s.kept()))));
+pub fn released(out: Out, intent_log: &IntentLog) {
+    out.json(&document(None, Some(intent_log.seq), true, &intent_log.swaps.iter().collect::<Vec<_>>()));
+    intent_log.swaps.iter().for_each(|s| out.say(format!("{} is deleted", text(&s.kept()))));
 }

@@ -79,7 +79,7 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
 pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
     let state = zone.state();
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
-        out.say(format!(
+        out.say_elsewhere(format!(
             "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
             show_path(&state.full_name(source))
         ));
@@ -95,7 +95,7 @@ pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Optio
     if !others.is_empty() && source.workload().is_some() {
         tell_commands(zone, out, source);
     } else if !others.is_empty() && state.is_folder(source) {
-        out.say(format!(
+        out.say_elsewhere(format!(
             "next, on {}, unless it is this machine and user or has the same network share: zoneward source allow {}",
             others.join(", "),
             next::path(&source.path)

@@ -43,9 +43,9 @@ pub fn show(g: &Global, zone: &mut Zone, name: &str, with_credentials: bool) -> 
     // Above the picture, a warning would scroll away.
     warnings.iter().for_each(|warning| out.warn(warning));
     if code.secret {
-        out.say("on the other device: zoneward target add -   (then paste the text, and end with Ctrl-D)");
+        out.say_elsewhere("on the other device: zoneward target add -   (then paste the text, and end with Ctrl-D)");
     } else {
-        out.say(match zone.state().targets.get(&id).and_then(|t| t.credentials.as_ref()) {
+        out.say_elsewhere(match zone.state().targets.get(&id).and_then(|t| t.credentials.as_ref()) {
             Some(_) => format!("on the other device: zoneward target add {:.12}… --credentials-file FILE", *text),
             None => format!("on the other device: zoneward target add {:.12}…", *text),
         });

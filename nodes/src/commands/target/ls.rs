@@ -33,7 +33,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             "through": through, "place": Place::of_target(zone.state(), &places, t).distance,
             "misshown": t.misshown.as_ref().map(|m| serde_json::json!({"at": utc_time(m.at_ms), "what": m.what})),
         });
-        let alone = zoneward_consensus::apart::alone(zone.state(), t);
+        let alone = zoneward_consensus::rotation::alone(zone.state(), t);
         row["swap_every_seconds"] = t.swap_s.into();
         row["whole_as_of"] = alone.as_of.map(|c| utc_time(c.content_ms())).into();
         row["lacks_sources"] = zoneward_ops::targets::alone::lacking(zone.state(), &alone).into();

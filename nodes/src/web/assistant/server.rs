@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, 
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{App, Error, HttpResponse, HttpServer};
+use parking_lot::Mutex;
 use zoneward_sectors::crypto::{Secret32, sha256};
 use zoneward_sectors::ids::{Digest, hex};
 
@@ -72,7 +72,7 @@ impl Server {
 
     /// The time since the person last did something.
     pub fn unused(&self) -> Duration {
-        self.door.used.lock().map_or(Duration::MAX, |used| used.elapsed())
+        self.door.used.lock().elapsed()
     }
 }
 
@@ -122,11 +122,8 @@ async fn check(req: &mut ServiceRequest, door: &Door, v: &Visit) -> Result<Optio
         Method::GET => {}
         _ => return Err(Problem::method("GET, POST".into())),
     }
-    if !v.is_automatic
-        && (v.path != "live" || v.posted)
-        && let Ok(mut used) = door.used.lock()
-    {
-        *used = Instant::now();
+    if !v.is_automatic && (v.path != "live" || v.posted) {
+        *door.used.lock() = Instant::now();
     }
     Ok(None)
 }

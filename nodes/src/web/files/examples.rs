@@ -1,7 +1,7 @@
 use zoneward_ops::words::Lang;
 
-use super::{Asked, glimpse, page, versions};
-use crate::api::queries::files::glimpse::{Content, Glimpse};
+use super::{Asked, content_preview, page, versions};
+use crate::api::queries::files::content_preview::{Content, ContentPreview};
 use crate::api::queries::files::versions::{VersionView, VersionsView};
 use crate::api::queries::files::{FileView, FilesView, MomentView, Pending};
 use crate::web::tests::{hours_ago, visit};
@@ -77,7 +77,11 @@ fn preview(v: &Visit, name: &str, content: Content) -> Page {
     let (path, put_back_on) = (format!("{AT}/{name}"), Some("laptop".into()));
     let photo = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' width='1600' height='900'%3E\
         %3Cpath fill='%2379b0ff' d='M0 0h1600v900H0z'/%3E%3Cpath fill='%232a7d5b' d='M0 900l600-600 1000 600z'/%3E%3C/svg%3E";
-    glimpse::page(v, &Glimpse { path, on: "40".into(), at: hours_ago(7.5), size: 412_880, content, put_back_on }, photo)
+    content_preview::page(
+        v,
+        &ContentPreview { path, on: "40".into(), at: hours_ago(7.5), size: 412_880, content, put_back_on },
+        photo,
+    )
 }
 
 type Draw = fn(&Visit) -> Page;

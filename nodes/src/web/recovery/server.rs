@@ -1,7 +1,7 @@
 //! The server of `zoneward recover`: one page and the way in. No daemon runs then, and nothing is written to the home.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,7 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data};
 use actix_web::{App, Error, HttpRequest, HttpResponse, HttpServer, get, post};
+use parking_lot::{Condvar, Mutex};
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::DAY_MS;
@@ -47,14 +48,10 @@ struct Desk {
     end_is_seen: Condvar,
 }
 
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Desk {
     /// Shows a new code unless the last one is still good. A recovery outlasts a code, and `zoneward ui` needs a daemon.
     fn offer_code(&self) {
-        let mut shown = lock(&self.code);
+        let mut shown = self.code.lock();
         if shown.as_ref().is_none_or(|code| self.console_auth.codes().spent(code, now_ms()).is_some()) {
             let code = self.console_auth.codes().make(now_ms());
             (self.invite)(shown.insert(code));
@@ -108,9 +105,10 @@ impl RecoveryServer {
 
 impl Drop for RecoveryServer {
     fn drop(&mut self) {
-        let looked = lock(&self.desk.looked);
+        let mut looked = self.desk.looked.lock();
         let patience = looked.map_or(Duration::ZERO, |at| LOOK.saturating_sub(at.elapsed()));
-        drop(self.desk.end_is_seen.wait_timeout_while(looked, patience, |looked| looked.is_some()));
+        self.desk.end_is_seen.wait_while_for(&mut looked, |looked| looked.is_some(), patience);
+        drop(looked);
         if let Some((handle, thread)) = self.running.take() {
             shutdown::stop_server(&handle, thread);
         }
@@ -174,7 +172,7 @@ async fn enter(desk: Data<Desk>, req: HttpRequest, v: Visit, fields: Fields) -> 
 #[get("/recovery")]
 async fn show(desk: Data<Desk>, v: Visit) -> HttpResponse {
     let now = desk.course.now();
-    *lock(&desk.looked) = now.ended.is_none().then(Instant::now);
+    *desk.looked.lock() = now.ended.is_none().then(Instant::now);
     desk.end_is_seen.notify_all();
     frame::respond(&v, None, super::running::page(&v, &now))
 }

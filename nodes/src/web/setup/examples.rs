@@ -1,7 +1,7 @@
 //! The pages of Setup in each state, for a household of two devices.
 
+use zoneward_ops::bucket_store::{BucketView, DiskState, DiskView, StoreLevel, StoreView};
 use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
-use zoneward_ops::store::{BucketView, DiskState, DiskView, StoreLevel, StoreView};
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::folder::Doubt;
 use zoneward_ops::targets::probe::Step;
@@ -18,8 +18,8 @@ use crate::api::queries::folders::{Folders, Suggestion, Usual};
 use crate::api::queries::rules::{Choice, Going, RulesView};
 use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::schedules::ScheduleView;
-use crate::api::views::examples::{self as made, id};
-use crate::api::views::{NodeView, TargetView};
+use crate::api::views::examples::id;
+use crate::api::views::{NodeView, TargetView, examples as made};
 use crate::web::form::Fields;
 use crate::web::retry::Retry;
 use crate::web::tests::hours_ago;

@@ -22,7 +22,7 @@ const FIRST: &str = "daily";
 
 /// A line of cron that the form can say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Usual {
+enum Recurrence {
     Hourly {
         minute: u8,
     },
@@ -38,7 +38,7 @@ enum Usual {
     },
 }
 
-impl Usual {
+impl Recurrence {
     fn of(cron: &str) -> Option<Self> {
         match cron.split_whitespace().collect::<Vec<_>>()[..] {
             [minute, "*", "*", "*", "*"] => Some(Self::Hourly { minute: minute.parse().ok()? }),
@@ -62,11 +62,11 @@ fn weekly(v: &Visit, day: u8) -> String {
 
 fn in_words(v: &Visit, s: &ScheduleView) -> Markup {
     html! {
-        @match Usual::of(&s.cron) {
+        @match Recurrence::of(&s.cron) {
             _ if s.paused => (say!(v, "Only when you ask", "仅手动")),
-            Some(Usual::Hourly { .. }) => (say!(v, "Every hour", "每小时")),
-            Some(Usual::Daily { hour, minute }) => (say!(v, "Every day at {hour:02}:{minute:02}", "每天 {hour:02}:{minute:02}")),
-            Some(Usual::Weekly { day, hour, minute }) => (say!(v, "{day} at {hour:02}:{minute:02}", "{day} {hour:02}:{minute:02}", day = weekly(v, day))),
+            Some(Recurrence::Hourly { .. }) => (say!(v, "Every hour", "每小时")),
+            Some(Recurrence::Daily { hour, minute }) => (say!(v, "Every day at {hour:02}:{minute:02}", "每天 {hour:02}:{minute:02}")),
+            Some(Recurrence::Weekly { day, hour, minute }) => (say!(v, "{day} at {hour:02}:{minute:02}", "{day} {hour:02}:{minute:02}", day = weekly(v, day))),
             None => { (say!(v, "By the cron line ", "按 cron 表达式 ")) code translate="no" { (s.cron) } }
         }
     }
@@ -152,7 +152,7 @@ fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Prob
     let at = fields.text("at").parse::<jiff::civil::Time>().map_err(|_| Problem::value("/at", "as in 01:30"));
     let every = fields.text("every");
     let cron = match (every.as_str(), &old) {
-        ("hour", Some(old)) if matches!(Usual::of(&old.cron), Some(Usual::Hourly { .. })) => old.cron.clone(),
+        ("hour", Some(old)) if matches!(Recurrence::of(&old.cron), Some(Recurrence::Hourly { .. })) => old.cron.clone(),
         ("hour", _) => "0 * * * *".into(),
         (day @ ("0" | "1" | "2" | "3" | "4" | "5" | "6"), _) => {
             at.map(|at| format!("{} {} * * {day}", at.minute(), at.hour()))?
@@ -187,11 +187,11 @@ fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Prob
 pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &Retry) -> Page {
     let old = setup.schedules.iter().find(|s| s.name == schedule);
     let title = say!(v, "When should backups run?", "什么时候备份？");
-    let (every, at) = match old.map(|s| Usual::of(&s.cron)) {
+    let (every, at) = match old.map(|s| Recurrence::of(&s.cron)) {
         None => ("day".to_owned(), (1, 0)),
-        Some(Some(Usual::Daily { hour, minute })) => ("day".into(), (hour, minute)),
-        Some(Some(Usual::Weekly { day, hour, minute })) => (day.to_string(), (hour, minute)),
-        Some(Some(Usual::Hourly { .. })) => ("hour".into(), (1, 0)),
+        Some(Some(Recurrence::Daily { hour, minute })) => ("day".into(), (hour, minute)),
+        Some(Some(Recurrence::Weekly { day, hour, minute })) => (day.to_string(), (hour, minute)),
+        Some(Some(Recurrence::Hourly { .. })) => ("hour".into(), (1, 0)),
         Some(None) => ("line".into(), (1, 0)),
     };
     let every = if old.is_some_and(|s| s.paused) { "never".into() } else { every };
@@ -205,7 +205,7 @@ pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &Retr
         ("drills".into(), say!(v, "Drills of databases and machines", "演练数据库和虚拟机")),
     ];
     let has = |id: &String| retry.has_value("source", id, "lists_sources", old.is_some_and(|s| s.sources.contains(id)));
-    let own = old.filter(|s| Usual::of(&s.cron).is_none());
+    let own = old.filter(|s| Recurrence::of(&s.cron).is_none());
     everies
         .extend(own.map(|s| ("line".into(), say!(v, "As it is set: {line}", "保持现有设置：{line}", line = s.cron))));
     let idle = old.map_or(0, |s| s.idle_wait_minutes);

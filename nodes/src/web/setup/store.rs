@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use zoneward_actors::health::proof::Verdict;
-use zoneward_ops::store::{DiskState, StoreLevel, StoreView};
+use zoneward_ops::bucket_store::{DiskState, StoreLevel, StoreView};
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::units::bytes;
 use zoneward_ops::words::{self, Ladder};

@@ -243,10 +243,10 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
 
     d.put_back(&hers, &format!("{ann}/letter.txt"), 1);
     assert_eq!(fs::read_to_string(format!("{ann}/letter.txt")).unwrap(), "Dear Bo");
-    let deeds = String::from_utf8_lossy(&d.page(&owner, "/deeds").body).into_owned();
-    let newest = deeds.split("<tr>").nth(1).unwrap();
+    let audit_log = String::from_utf8_lossy(&d.page(&owner, "/deeds").body).into_owned();
+    let newest = audit_log.split("<tr>").nth(1).unwrap();
     assert!(["Ann", "Putting back", "ann/letter.txt"].iter().all(|words| newest.contains(words)), "{newest}");
-    assert!(deeds.contains("Refused") && deeds.contains("Adding a person"));
+    assert!(audit_log.contains("Refused") && audit_log.contains("Adding a person"));
     assert!(!d.get(&d.token(&["status:read"]), "/api/v1/activity").ok(200).to_string().contains("letter.txt"));
 
     // A change holds at once, also for a page that is open.

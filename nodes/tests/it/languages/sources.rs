@@ -31,7 +31,7 @@ const CODE: &[(&str, &str)] = &[
 /// Pages have their own texts in both languages. Only their failures come from the catalog.
 const PAGES: &str = "nodes/src/web";
 /// The functions that make a failure.
-const OF_FAILURES: [&str; 7] = ["new", "why", "help", "not_found", "conflict", "value", "malformed"];
+const OF_FAILURES: [&str; 8] = ["new", "why", "help", "help_elsewhere", "not_found", "conflict", "value", "malformed"];
 
 /// Files and folders of these names are for tests.
 const FOR_TESTS: [&str; 8] = ["examples", "fixtures", "tests", "testing", "samples", "sim", "conformance", "served"];

@@ -45,10 +45,10 @@ fn mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// A place of work, and what is durable of the journal.
+/// A place of work, and what is durable of the intent log.
 struct Bench {
     dir: tempfile::TempDir,
-    disk: RefCell<Journal>,
+    disk: RefCell<IntentLog>,
 }
 
 fn dress(mode: u32, mtime_s: i64) -> Option<Attributes> {
@@ -110,8 +110,8 @@ impl Bench {
             bytes: 1,
         };
         let swaps = vec![swap(1, "src", None), swap(2, "", Some("file")), swap(3, "", Some("gone"))];
-        let journal = Journal::new(CheckpointId([1; 16]), 7, 1, swaps);
-        Self { dir, disk: RefCell::new(journal) }
+        let intent_log = IntentLog::new(CheckpointId([1; 16]), 7, 1, swaps);
+        Self { dir, disk: RefCell::new(intent_log) }
     }
 
     fn tree(&self) -> Tree {
@@ -126,12 +126,12 @@ impl Bench {
     fn run(
         &self,
         cut: usize,
-        steps: impl Fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>,
+        steps: impl Fn(&mut IntentLog, &mut Effects<'_>) -> Result<(), RollbackError>,
     ) -> Result<Vec<String>, &'static str> {
-        let mut journal = self.disk.borrow().clone();
+        let mut intent_log = self.disk.borrow().clone();
         let (mut passed, mut last) = (0, "");
-        let mut save = |j: &Journal| {
-            // Read the journal back, as after a crash.
+        let mut save = |j: &IntentLog| {
+            // Read the intent log back, as after a crash.
             *self.disk.borrow_mut() = serde_json::from_slice(&serde_json::to_vec(j).unwrap()).unwrap();
             Ok(())
         };
@@ -141,7 +141,7 @@ impl Bench {
             if passed == cut { Err(RollbackError::NoCheckpoint(0)) } else { Ok(()) }
         };
         let mut effects = Effects { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
-        let done = steps(&mut journal, &mut effects);
+        let done = steps(&mut intent_log, &mut effects);
         let told = std::mem::take(&mut effects.told);
         match done {
             Ok(()) => Ok(told),
@@ -150,7 +150,7 @@ impl Bench {
         }
     }
 
-    fn to_the_end(&self, steps: impl Fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>) {
+    fn to_the_end(&self, steps: impl Fn(&mut IntentLog, &mut Effects<'_>) -> Result<(), RollbackError>) {
         assert_eq!(self.run(usize::MAX, steps), Ok(Vec::new()));
     }
 }
@@ -270,10 +270,10 @@ fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was
         b.disk.borrow_mut().swaps[0].step = Step::Aside;
     };
     // Root may move it as it is, so the way that others need is gone by hand.
-    let move_d = |journal: &mut Journal, effects: &mut Effects<'_>| {
-        let sides = Sides::open(&journal.swaps[0])?;
+    let move_d = |intent_log: &mut IntentLog, effects: &mut Effects<'_>| {
+        let sides = Sides::open(&intent_log.swaps[0])?;
         assert!(is_closed(sides.fd(Side::Place), c"d") && !is_closed(sides.fd(Side::Place), c"a"));
-        carry_closed(journal, 0, &sides, c"d", (Side::Place, Side::Old), effects)
+        carry_closed(intent_log, 0, &sides, c"d", (Side::Place, Side::Old), effects)
     };
     let mode_of = |p: PathBuf| fs::metadata(p).unwrap().mode() & 0o7777;
     for cut in 1..=4 {
@@ -295,9 +295,9 @@ fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was
 fn a_disk_that_is_not_there_is_no_empty_folder() {
     let b = Bench::new();
     fs::rename(b.path(&format!("src/{FOLDER}")), b.path("away")).unwrap();
-    let mut journal = b.disk.borrow().clone();
+    let mut intent_log = b.disk.borrow().clone();
     let mut effects = Effects { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
-    assert!(matches!(forward(&mut journal, &mut effects), Err(RollbackError::Gone { .. })));
+    assert!(matches!(forward(&mut intent_log, &mut effects), Err(RollbackError::Gone { .. })));
     assert!(b.path("src/a").exists());
 }
 
@@ -305,10 +305,10 @@ fn a_disk_that_is_not_there_is_no_empty_folder() {
 fn steps_that_do_not_follow_each_other_are_refused() {
     let b = Bench::new();
     b.to_the_end(forward);
-    let refused = |steps: fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>| {
-        let mut journal = b.disk.borrow().clone();
+    let refused = |steps: fn(&mut IntentLog, &mut Effects<'_>) -> Result<(), RollbackError>| {
+        let mut intent_log = b.disk.borrow().clone();
         let mut effects = Effects { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
-        matches!(steps(&mut journal, &mut effects), Err(RollbackError::WrongStep))
+        matches!(steps(&mut intent_log, &mut effects), Err(RollbackError::WrongStep))
     };
     assert!(refused(forward), "it is done already");
     b.to_the_end(back);

@@ -10,7 +10,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use zeroize::Zeroizing;
-use zoneward_consensus::own_store::{Role, Roles};
+use zoneward_consensus::bucket_store::{Role, Roles};
 use zoneward_sectors::ids::Digest;
 
 use super::StoreError;

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use zoneward_consensus::own_store::Disk;
+use zoneward_consensus::bucket_store::Disk;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 use zeroize::Zeroizing;
-use zoneward_consensus::own_store::Disk;
+use zoneward_consensus::bucket_store::Disk;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, hex};

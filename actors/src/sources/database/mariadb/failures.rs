@@ -5,7 +5,7 @@ use std::io::{BufRead, Cursor, Read};
 
 use super::rename::{PIECE_LEN, is_blank, tokens, unquoted};
 use super::{Result, some};
-use crate::sources::database::history::replay::Flaw;
+use crate::sources::database::log_archive::replay::Flaw;
 use crate::sources::database::stored::Joined;
 use crate::zone::errors::WorkloadError;
 

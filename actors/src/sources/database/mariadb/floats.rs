@@ -8,8 +8,8 @@ use std::io::{Cursor, Read};
 use zoneward_sectors::ids::hex;
 
 use super::{About, Result, Server, client, quoted, rows, some};
-use crate::sources::database::history::Session;
-use crate::sources::database::history::mark::{FileName, Position};
+use crate::sources::database::log_archive::Session;
+use crate::sources::database::log_archive::mark::{FileName, Position};
 use crate::sources::database::stored::Joined;
 use crate::sources::tool::unexpected;
 

@@ -6,7 +6,7 @@ use std::io::Read;
 use super::log::{find, is_unsteady, start_of};
 use super::rename::{Rename, tokens, unquoted};
 use super::{Filter, failures, quoted, users};
-use crate::sources::database::history::mark::FileName;
+use crate::sources::database::log_archive::mark::FileName;
 use crate::sources::fuzz::file_of;
 
 /// A file of the log. An event that is found lies in it, and is found again from its own place.

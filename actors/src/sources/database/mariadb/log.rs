@@ -15,11 +15,11 @@ use super::{
     DUMP, Filter, LAX, Mariadb, all_tables, client, dump_call, failures, is_mariadb, is_whole, lacking, led_to, sql,
     time_zone,
 };
-use crate::sources::database::history::layout::hole;
-use crate::sources::database::history::mark::{FileName, Position};
-use crate::sources::database::history::replay::{Replay, Replayed};
-use crate::sources::database::history::shelf::{Shelf, files_in};
-use crate::sources::database::history::{INBOX, Log, NEEDS_ROWS, Order, Session, Status, no_log, unfit};
+use crate::sources::database::log_archive::layout::hole;
+use crate::sources::database::log_archive::log_buffer::{LogBuffer, files_in};
+use crate::sources::database::log_archive::mark::{FileName, Position};
+use crate::sources::database::log_archive::replay::{Replay, Replayed};
+use crate::sources::database::log_archive::{INBOX, Log, NEEDS_ROWS, Order, Session, Status, no_log, unfit};
 use crate::sources::database::private_copy::Folder;
 use crate::sources::database::server::Server;
 use crate::sources::database::site::{Call, Site};
@@ -118,9 +118,13 @@ pub(super) fn find(
     Ok(None)
 }
 
-fn has_event(shelf: &Shelf, stretch: Range<&Position>, fits: impl Fn(&Position, Event<'_>) -> bool) -> Result<bool> {
-    for piece in shelf.pieces(stretch)? {
-        if find(&shelf.path(&piece.start.file), &piece.start, piece.start.offset + piece.len, &fits)?.is_some() {
+fn has_event(
+    buffer: &LogBuffer,
+    stretch: Range<&Position>,
+    fits: impl Fn(&Position, Event<'_>) -> bool,
+) -> Result<bool> {
+    for piece in buffer.pieces(stretch)? {
+        if find(&buffer.path(&piece.start.file), &piece.start, piece.start.offset + piece.len, &fits)?.is_some() {
             return Ok(true);
         }
     }
@@ -282,11 +286,11 @@ impl Log for Mariadb {
         Ok(Box::new(Judged::new(dump.arg("--master-data=2").output()?, is_whole)))
     }
 
-    fn check_base(&self, about: &About, shelf: &Shelf, during: Range<&Position>) -> Result<()> {
+    fn check_base(&self, about: &About, buffer: &LogBuffer, during: Range<&Position>) -> Result<()> {
         // The dump's transaction does not hide such a change, so a replay might make it twice.
         let has_plain = about.facts.contains_key(PLAIN_TABLES);
         let is_seen = |_: &Position, event: Event<'_>| matches!(event, Event::Begin(_, flags) if flags & DEFINES != 0 || (has_plain && flags & TRANSACTIONAL == 0));
-        if has_event(shelf, during, is_seen)? {
+        if has_event(buffer, during, is_seen)? {
             return Err(unfit(
                 "a definition, a user or a table without transactions changed during the dump, so the log does not fit it. Back up again at a quieter time",
             ));
@@ -294,8 +298,8 @@ impl Log for Mariadb {
         Ok(())
     }
 
-    fn may_replay_otherwise(&self, shelf: &Shelf, stretch: Range<&Position>) -> Result<bool> {
-        has_event(shelf, stretch, is_unsteady)
+    fn may_replay_otherwise(&self, buffer: &LogBuffer, stretch: Range<&Position>) -> Result<bool> {
+        has_event(buffer, stretch, is_unsteady)
     }
 
     fn set_up(&self, site: &Site, folder: &Folder, replay: &Replay<'_>) -> Result<Call> {

@@ -8,8 +8,8 @@ use std::os::unix::fs::FileExt;
 use super::archive::Edits;
 use super::wal::{Wal, lsn, position};
 use super::{quoted, roles};
-use crate::sources::database::history::mark::Position;
-use crate::sources::database::history::replay::Stop;
+use crate::sources::database::log_archive::mark::Position;
+use crate::sources::database::log_archive::replay::Stop;
 use crate::sources::fuzz::file_of;
 use crate::sources::tool::Patience;
 

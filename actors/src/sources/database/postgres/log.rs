@@ -1,6 +1,6 @@
 //! The history of PostgreSQL: a base by `pg_basebackup`, and the write-ahead log by `pg_receivewal`.
 //!
-//! The receiver does not use the slot. We move that ourselves, once the shelf has a file. So the receiver needs no
+//! The receiver does not use the slot. We move that ourselves, once the buffer has a file. So the receiver needs no
 //! sync, and the server never takes it for a synchronous standby.
 
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use serde::Deserialize;
 
 use super::wal::{Wal, lsn_text, position};
 use super::{BUILT_IN, Postgres, ask, client, connected, locale, major, program, psql, serve};
-use crate::sources::database::history::mark::Position;
-use crate::sources::database::history::replay::{Flaw, Replay, Replayed};
-use crate::sources::database::history::{INBOX, Log, Order, Session, Status, unfit};
 use crate::sources::database::load::some;
+use crate::sources::database::log_archive::mark::Position;
+use crate::sources::database::log_archive::replay::{Flaw, Replay, Replayed};
+use crate::sources::database::log_archive::{INBOX, Log, Order, Session, Status, unfit};
 use crate::sources::database::private_copy::Folder;
 use crate::sources::database::server::Server;
 use crate::sources::database::site::{Call, Site};

@@ -11,9 +11,9 @@ use std::time::Instant;
 use crc_fast::{CrcAlgorithm, checksum};
 
 use crate::sources::database::Result;
-use crate::sources::database::history::layout::hole;
-use crate::sources::database::history::mark::{FileName, Position};
-use crate::sources::database::history::replay::Stop;
+use crate::sources::database::log_archive::layout::hole;
+use crate::sources::database::log_archive::mark::{FileName, Position};
+use crate::sources::database::log_archive::replay::Stop;
 use crate::sources::tool::{Patience, unexpected};
 use crate::zone::errors::WorkloadError;
 

@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::Layer;
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::diff::is_large;
@@ -14,7 +15,6 @@ use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::walk::{Scope, Selection};
 
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::catalogs::{Catalogs, CatalogsError, LayerLines};
 use crate::zone::copy_reader::Opener;
@@ -146,7 +146,7 @@ pub(in crate::sources::folder) struct Outlines(Mutex<[Vec<Arc<Outline>>; 2]>);
 impl Outlines {
     /// The layers must be finished.
     pub fn of<'z>(&self, zone: &'z Zone, layers: &[LayerId], stop: &AtomicBool) -> Result<Chain<'z>, ZoneError> {
-        let (known, mut chain) = (lock(&self.0).concat(), Chain { zone, opener: zone.opener(), layers: Vec::new() });
+        let (known, mut chain) = (self.0.lock().concat(), Chain { zone, opener: zone.opener(), layers: Vec::new() });
         for id in layers {
             let layer = zone.state().layers.get(id).ok_or(CatalogsError::UnknownLayer(*id))?;
             let outline = match known.iter().find(|outline| outline.layer == *id) {
@@ -155,7 +155,7 @@ impl Outlines {
             };
             chain.layers.push((layer, outline));
         }
-        let [last, before] = &mut *lock(&self.0);
+        let [last, before] = &mut *self.0.lock();
         if !last.iter().map(|outline| &outline.layer).eq(layers) {
             *before = std::mem::replace(last, chain.layers.iter().map(|(_, outline)| outline.clone()).collect());
         }

@@ -4,9 +4,10 @@
 //! grows, and the survey is repeated.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_sectors::catalog::{Line, Merge};
 use zoneward_sectors::entry::{Entry, Kind, Meta};
 use zoneward_sectors::walk::{Found, Scope, Selection, Why};
@@ -14,7 +15,6 @@ use zoneward_sectors::walk::{Found, Scope, Selection, Why};
 use super::outline::{Chain, Tally, keys, link_keys, of_catalog};
 use crate::sources::folder::tree::Tree;
 use crate::sources::survey::{Base, Compare, Survey};
-use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
 /// Surveys after which a scope that still grows becomes the whole source.
@@ -29,7 +29,7 @@ pub(super) type Skipped = Vec<(Vec<u8>, Why)>;
 
 pub(super) fn note_skipped(all: &Mutex<Skipped>, found: &Found) {
     if let Found::Skipped { path, why } = found {
-        let mut all = lock(all);
+        let mut all = all.lock();
         if all.len() <= SKIPPED_MAX {
             all.push((path.clone(), *why));
         }
@@ -131,20 +131,20 @@ impl Stored<'_> {
             let ((only, met, skipped), of_base, of_scan) = (&*shared, shared.clone(), shared.clone());
             let lines = self
                 .entries(Some(only.clone()))?
-                .map(move |entry| entry.inspect(|e| lock(&of_base.1).in_catalog(e, &of_base.0)).map(Line::Entry));
+                .map(move |entry| entry.inspect(|e| of_base.1.lock().in_catalog(e, &of_base.0)).map(Line::Entry));
             let witness = Arc::new(move |found: &Found| {
-                lock(&of_scan.1).on_disk(found, &of_scan.0);
+                of_scan.1.lock().on_disk(found, &of_scan.0);
                 note_skipped(&of_scan.2, found);
             });
             let entries = Merge::new(vec![Box::new(lines)]).map_err(of_catalog)?;
             let (survey, server) = tree.survey_with(Some(only.clone()), witness, base(entries), threads, stop)?;
-            let (met, before) = (std::mem::take(&mut *lock(met)), scope.clone());
+            let (met, before) = (std::mem::take(&mut *met.lock()), scope.clone());
             if met.is_full() {
                 break;
             }
             self.widen(tree, &met, &mut searched, &mut scope)?;
             if scope == before {
-                let skipped = std::mem::take(&mut *lock(skipped));
+                let skipped = std::mem::take(&mut *skipped.lock());
                 return Ok(Some(Partial { survey, only: only.clone(), stored: met.stored, skipped, server }));
             }
         }

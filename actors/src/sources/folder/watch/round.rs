@@ -4,9 +4,10 @@
 //! or was cut, the next one scans.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::diff::{Change, Counts};
@@ -24,7 +25,6 @@ use crate::sources::folder::located;
 use crate::sources::folder::tree::Tree;
 use crate::sources::ready::Shape;
 use crate::sources::survey::{Base, Compare, Survey};
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -80,13 +80,13 @@ impl Round {
         let Some(watch) = Watch::held(zone.node(), source.id).filter(|_| fits) else { return Ok(None) };
         let (grounds, last_entries, drill, mirrors) = Default::default();
         let settings = Some(Source { grounds, last_entries, drill, mirrors, ..source.clone() });
-        let last = lock(&watch.ledger).take().filter(|last| last.settings == settings);
+        let last = watch.ledger.lock().take().filter(|last| last.settings == settings);
         let next = Ledger { settings, begun_ms: now_ms(), scanned_ms: steady_ms(), ..Ledger::default() };
         // The first backup after a schedule's moment is the one of that schedule.
         let is_scheduled = last.as_ref().is_some_and(|last| {
             scheduled_ms(zone.state(), source).is_some_and(|ms| (last.begun_ms + 1..=next.begun_ms).contains(&ms))
         });
-        let is_routine = !pass.allow_empty && (is_scheduled || *lock(&watch.fold) == Some(checkpoint));
+        let is_routine = !pass.allow_empty && (is_scheduled || *watch.fold.lock() == Some(checkpoint));
         watch.aim(zone, source)?;
         let heard = watch.take(Reader::Backups, &stop);
         let writers =
@@ -120,7 +120,7 @@ impl Round {
                 let noted = skipped.clone();
                 let witness = Arc::new(move |found: &Found| note_skipped(&noted, found));
                 let (survey, server) = tree.survey_with(None, witness, base, threads, &self.stop)?;
-                self.next.skipped = std::mem::take(&mut *lock(&skipped));
+                self.next.skipped = std::mem::take(&mut *skipped.lock());
                 if let Some(last) = last.as_ref().filter(|_| trusted.is_none()) {
                     self.report_missed(zone, tree, last, &survey, threads)?;
                 }
@@ -223,7 +223,7 @@ impl Round {
             last.filter(|last| next.layers.starts_with(&last.layers)).map(|last| (last.tally, last.layers.len()));
         next.tally = watch.outlines.of(zone, &next.layers, &stop)?.tally(known).map_err(of_catalog)?;
         next.again.merge(unread);
-        *lock(&watch.ledger) = Some(next);
+        *watch.ledger.lock() = Some(next);
         Ok(())
     }
 }

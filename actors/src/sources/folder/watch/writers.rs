@@ -8,14 +8,13 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Mutex;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use zoneward_sectors::walk::Scope;
 
 use crate::mounts::{mount_of, mounts, parse};
-use crate::sync::lock;
 
 /// A program that hangs on a share may keep its list of maps locked.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -31,13 +30,13 @@ pub(super) struct Writers {
 
 /// The files at or below `root` that are open or mapped for writing. `None` if `/proc` does not answer.
 pub(super) fn in_folder(root: &Path) -> Option<Writers> {
-    if lock(&HANGING).as_ref().is_some_and(|thread| !thread.is_finished()) {
+    if HANGING.lock().as_ref().is_some_and(|thread| !thread.is_finished()) {
         return None;
     }
     let ((answer, asked), root) = (std::sync::mpsc::channel(), root.to_owned());
     let thread =
         std::thread::Builder::new().name("writers".into()).spawn(move || answer.send(ask(&root)).is_ok()).ok()?;
-    asked.recv_timeout(PATIENCE).inspect_err(|_| *lock(&HANGING) = Some(thread)).ok()?
+    asked.recv_timeout(PATIENCE).inspect_err(|_| *HANGING.lock() = Some(thread)).ok()?
 }
 
 fn lines(path: &Path) -> impl Iterator<Item = Vec<u8>> + use<> {

@@ -1,12 +1,12 @@
 //! Keeps the image that a daemon opened last for a while, because a person who opens a folder opens the next one soon.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::{InnerPath, Inside};
-use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -31,22 +31,22 @@ pub fn with_image<T>(
     work: impl FnOnce(&mut Inside) -> Result<T, ZoneError>,
 ) -> Result<Option<T>, ZoneError> {
     let key = (checkpoint, path.source.to_vec(), path.image.to_owned());
-    let kept = lock(&KEPT).as_mut().filter(|kept| kept.key == key).and_then(|kept| kept.inside.take());
+    let kept = KEPT.lock().as_mut().filter(|kept| kept.key == key).and_then(|kept| kept.inside.take());
     let Some(mut inside) =
         kept.map_or_else(|| Inside::open(zone, checkpoint, path, &Arc::default()), |kept| Ok(Some(kept)))?
     else {
         return Ok(None);
     };
     let done = work(&mut inside)?;
-    let former = lock(&KEPT).replace(Kept { key, inside: Some(inside), used: Instant::now() });
+    let former = KEPT.lock().replace(Kept { key, inside: Some(inside), used: Instant::now() });
     if former.is_none() && std::thread::Builder::new().name("image".into()).spawn(close_when_idle).is_err() {
-        lock(&KEPT).take();
+        KEPT.lock().take();
     }
     Ok(Some(done))
 }
 
 fn close_when_idle() {
-    while lock(&KEPT).take_if(|kept| kept.used.elapsed() >= KEPT_FOR).is_none() {
+    while KEPT.lock().take_if(|kept| kept.used.elapsed() >= KEPT_FOR).is_none() {
         std::thread::sleep(KEPT_FOR / 8);
     }
 }

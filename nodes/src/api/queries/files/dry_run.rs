@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::restore::foreseen::{Foreseen, Sums};
+use zoneward_actors::restore::dry_run_summary::{DryRunItem, Sums};
 use zoneward_actors::restore::history::{History, Watch};
 use zoneward_actors::roles::restorer::{Ask, foresee};
 use zoneward_actors::zone::errors::ZoneError;
@@ -68,7 +68,7 @@ fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<Result<DryRunView, Prob
     let (mut sums, mut actions) = (Sums::default(), BTreeMap::<_, u64>::new());
     let mut by_weight: [Vec<FateView>; 3] = Default::default();
     let left = foresee(&api.node, &view, &ask, watch.stop.clone(), &mut |path, fate, wish| {
-        let Foreseen { action, kept, why } = sums.add(&fate, wish);
+        let DryRunItem { action, kept, why } = sums.add(&fate, wish);
         *actions.entry(action).or_default() += 1;
         let list = &mut by_weight[match fate {
             Fate::Replaces { kept: Some(_) } | Fate::Goes { .. } | Fate::Cannot(_) => 0,

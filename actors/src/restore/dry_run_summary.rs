@@ -5,7 +5,7 @@ use zoneward_sectors::restore::{Fate, Wish};
 
 /// The fate of one path.
 #[derive(Debug)]
-pub struct Foreseen<'a> {
+pub struct DryRunItem<'a> {
     /// `new`, `same`, `replaces`, `stays`, `goes` or `cannot`
     pub action: &'static str,
     /// The place to which the present entry would be put aside.
@@ -25,7 +25,7 @@ pub struct Sums {
 
 impl Sums {
     /// Counts a path of [`super::foresee_checkpoint`], and puts its fate into words.
-    pub fn add<'a>(&mut self, fate: &'a Fate, wish: Option<&Wish>) -> Foreseen<'a> {
+    pub fn add<'a>(&mut self, fate: &'a Fate, wish: Option<&Wish>) -> DryRunItem<'a> {
         let (action, kept, why) = match fate {
             Fate::New => ("new", None, None),
             Fate::Same => ("same", None, None),
@@ -39,6 +39,6 @@ impl Sums {
             wish.map(|wish| &wish.entry.meta).filter(|meta| meta.kind == Kind::File).map_or(0, |meta| meta.size);
         self.put_aside += u64::from(kept.is_some());
         self.impossible += u64::from(why.is_some());
-        Foreseen { action, kept, why }
+        DryRunItem { action, kept, why }
     }
 }

@@ -3,9 +3,10 @@
 use std::iter::once_with;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::diff::{Change, Counts};
@@ -14,9 +15,9 @@ use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::Task;
 
 use super::layout::{BASE, BaseName, LOG, Layout, MARKS, WHOLE, belongs_to};
+use super::log_buffer::{Joint, LogBuffer};
 use super::mark::{Mark, Position};
-use super::shelf::{Joint, Shelf};
-use super::tap::{Access, FULL, IfFull, Tap};
+use super::receiver::{Access, FULL, IfFull, LogReceiver};
 use super::{About, Result, describe, engine_of, unfit};
 use crate::clock::now_ms;
 use crate::sources::database::{EMPTIED, Engine, SETTINGS, await_start, tables_member};
@@ -27,7 +28,6 @@ use crate::sources::survey::{Base, Compare, Scanned, Survey};
 use crate::sources::tool::Patience;
 use crate::sources::workload::{self, ABOUT, GUIDE};
 use crate::sources::{Here, Pass, Purpose, source_path};
-use crate::sync::lock;
 use crate::zone::errors::{WorkloadError, ZoneError};
 use crate::zone::following::LOOK_EVERY;
 
@@ -58,7 +58,7 @@ struct Reading {
     engine: &'static dyn Engine,
     access: Access,
     about: About,
-    shelf: Shelf,
+    buffer: LogBuffer,
     /// The end of the log to store.
     mark: Mark,
     joint: Option<Joint>,
@@ -91,11 +91,11 @@ pub(in crate::sources::database) fn prepare(pass: Pass<'_>, source: &Source, pre
     if pass.purpose == Purpose::Backup {
         // The follower builds on the zone's last backup, not on a side backup.
         if !zone.is_aside() {
-            Shelf::trim_to(zone.home.dir(), source, &stored);
+            LogBuffer::trim_to(zone.home.dir(), source, &stored);
         }
-        let (shelf, mark) = access.open()?.catch_up(now_ms(), IfFull::BeginAnew)?.ok_or_else(|| unfit(FULL))?;
-        if !stored.bases.is_empty() && shelf.joint(&stored).is_none() {
-            let why = shelf.why_apart();
+        let (buffer, mark) = access.open()?.catch_up(now_ms(), IfFull::BeginAnew)?.ok_or_else(|| unfit(FULL))?;
+        if !stored.bases.is_empty() && buffer.joint(&stored).is_none() {
+            let why = buffer.why_apart();
             backup.note(&format!("a new history begins after a gap: {why}"));
         }
         let last = [Member::text(SETTINGS, access.log.settings(&server)?)].into_iter().chain(tables).collect();
@@ -106,7 +106,7 @@ pub(in crate::sources::database) fn prepare(pass: Pass<'_>, source: &Source, pre
             engine: engine_of(source)?,
             access,
             about,
-            shelf,
+            buffer,
             mark,
             joint: None,
             needs_base: true,
@@ -122,15 +122,15 @@ pub(in crate::sources::database) fn prepare(pass: Pass<'_>, source: &Source, pre
 impl Reading {
     /// Decides whether a stored history goes on, and whether it gets a new base. Returns the bytes of its new log.
     fn build_on(&mut self, stored: &Layout) -> Result<u64> {
-        self.joint = self.shelf.joint(stored).filter(|joint| joint.whole.seen_ms <= self.mark.sure_ms);
+        self.joint = self.buffer.joint(stored).filter(|joint| joint.whole.seen_ms <= self.mark.sure_ms);
         let Some(Joint { base, whole, end }) = &self.joint else { return Ok(0) };
-        let new_len: u64 = self.shelf.pieces(end..&self.mark.end)?.iter().map(|piece| piece.len).sum();
+        let new_len: u64 = self.buffer.pieces(end..&self.mark.end)?.iter().map(|piece| piece.len).sum();
         let log_len = new_len + stored.pieces.range(&whole.end..).map(|(_, piece)| piece.len).sum::<u64>();
         self.needs_base = log_len > stored.bases[base].max(LOG_LEN_MIN)
             || self.mark.sure_ms - whole.seen_ms >= BASE_AGE_MS
             || self.disproven_ms.is_some_and(|at_ms| at_ms > whole.seen_ms)
             // A log that cannot be judged is no reason to stop the backup.
-            || self.access.log.may_replay_otherwise(&self.shelf, end..&self.mark.end).unwrap_or(true);
+            || self.access.log.may_replay_otherwise(&self.buffer, end..&self.mark.end).unwrap_or(true);
         Ok(new_len)
     }
 
@@ -150,26 +150,26 @@ impl Reading {
 
     fn base(mut self) -> Result<Members> {
         await_start(self.engine, &self.access.server)?;
-        let (Access { log, server, .. }, mut tap) = (self.access.clone(), self.access.open()?);
+        let (Access { log, server, .. }, mut log_receiver) = (self.access.clone(), self.access.open()?);
         log.rotate(&server)?;
-        let (before, _) = tap.mark()?;
-        let (name, pump, about) = (before.end.file.at(before.seen_ms), Pump::start(tap)?, self.about.clone());
+        let (before, _) = log_receiver.mark()?;
+        let (name, pump, about) = (before.end.file.at(before.seen_ms), Pump::start(log_receiver)?, self.about.clone());
         let folder = format!("{BASE}/{name}");
         let warnings = self.warnings.clone();
-        let read = move || log.base(&server, &about, &|warning| lock(&warnings).push(warning));
+        let read = move || log.base(&server, &about, &|warning| warnings.lock().push(warning));
         let data = Member::file(&format!("{folder}/{}", log.base_file()), read);
         Ok(followed_by(vec![Member::folder(&folder), data], move || {
-            let mut tap = pump.end()?;
-            let (whole, _) = tap.mark()?;
-            let (shelf, mark) = tap.catch_up(whole.seen_ms, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
-            if shelf != self.shelf {
+            let mut log_receiver = pump.end()?;
+            let (whole, _) = log_receiver.mark()?;
+            let (buffer, mark) = log_receiver.catch_up(whole.seen_ms, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
+            if buffer != self.buffer {
                 return Err(unfit(&format!(
                     "its log broke during the backup: {}",
-                    shelf.label.why.unwrap_or_default()
+                    buffer.label.why.unwrap_or_default()
                 )));
             }
-            log.check_base(&self.about, &shelf, &before.end..&whole.end)?;
-            shelf.note_base(&name, &whole)?;
+            log.check_base(&self.about, &buffer, &before.end..&whole.end)?;
+            buffer.note_base(&name, &whole)?;
             self.mark = mark;
             // The base before it stays for this one backup, which so covers the time between the two.
             let (start, from_ms) =
@@ -182,7 +182,7 @@ impl Reading {
 
     fn log(self, start: &Position, from_ms: u64) -> Result<Members> {
         let mut all =
-            self.shelf.members(&self.shelf.pieces(start..&self.mark.end)?, &self.shelf.marks(start, &self.mark)?);
+            self.buffer.members(&self.buffer.pieces(start..&self.mark.end)?, &self.buffer.marks(start, &self.mark)?);
         all.extend([LOG, MARKS].map(Member::folder).into_iter().chain(self.last));
         all.sort_by(|a, b| path_cmp(a.path.as_bytes(), b.path.as_bytes()));
         self.span.get_or_init(|| Span { from_ms, until_ms: self.mark.sure_ms });
@@ -195,24 +195,24 @@ fn followed_by(first: Vec<Member>, later: impl FnOnce() -> Result<Members> + Sen
     Box::new(first.into_iter().map(Ok).chain(later))
 }
 
-/// Keeps a tap flowing while a base is read, so that the server need not keep that time's log.
-struct Pump(Sender<()>, JoinHandle<Result<Tap>>);
+/// Keeps a log receiver flowing while a base is read, so that the server need not keep that time's log.
+struct Pump(Sender<()>, JoinHandle<Result<LogReceiver>>);
 
 impl Pump {
-    fn start(mut tap: Tap) -> Result<Self> {
+    fn start(mut log_receiver: LogReceiver) -> Result<Self> {
         let (running, ended) = channel();
         let run = move || {
             loop {
-                tap.catch_up(0, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
+                log_receiver.catch_up(0, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
                 if ended.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout) {
-                    return Ok(tap);
+                    return Ok(log_receiver);
                 }
             }
         };
         Ok(Self(running, std::thread::Builder::new().name("log".into()).spawn(run)?))
     }
 
-    fn end(self) -> Result<Tap> {
+    fn end(self) -> Result<LogReceiver> {
         drop(self.0);
         self.1.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -249,9 +249,9 @@ impl Shape for Backup {
             (std::mem::take(&mut self.old).into_iter().peekable(), base.compare != Compare::Changes);
         let (kept, counts, tally) = (self.kept.take(), self.counts.clone(), self.tally.clone());
         let next = move || {
-            lock(&tally).failure.is_none().then_some(())?;
+            tally.lock().failure.is_none().then_some(())?;
             let (path, mut counts) =
-                (new.peek().map(|next| next.as_ref().map_or(&b""[..], |m| m.path.as_bytes())), lock(&counts));
+                (new.peek().map(|next| next.as_ref().map_or(&b""[..], |m| m.path.as_bytes())), counts.lock());
             if let Some(entry) = old.next_if(|entry| path.is_none_or(|path| path_cmp(&entry.path, path).is_lt())) {
                 if !kept.as_ref().is_some_and(|base| belongs_to(&entry.path, base)) {
                     counts.gone += 1;
@@ -261,7 +261,7 @@ impl Shape for Backup {
                 counts.bytes += entry.meta.size;
                 return Some(is_whole.then_some(Change::Keep(entry)));
             }
-            let member = new.next()?.map_err(|e| lock(&tally).failure = Some(e)).ok()?;
+            let member = new.next()?.map_err(|e| tally.lock().failure = Some(e)).ok()?;
             member.count(old.next_if(|entry| entry.path == member.path.as_bytes()).is_some(), &mut counts);
             member.change(&tally).map(Some)
         };
@@ -273,9 +273,9 @@ impl Shape for Backup {
     }
 
     fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict {
-        let (Tally { bytes, failure }, seen) = (std::mem::take(&mut *lock(&self.tally)), lock(&self.counts).clone());
+        let (Tally { bytes, failure }, seen) = (std::mem::take(&mut *self.tally.lock()), self.counts.lock().clone());
         *counts = Counts { bytes: seen.bytes + bytes, changed_bytes: bytes, ..seen };
-        self.prepared.notes.append(&mut lock(&self.warnings));
+        self.prepared.notes.append(&mut self.warnings.lock());
         let verdict = workload::end(&mut self.prepared, has_failed, failure.map(|e| e.of(&self.source.path)));
         Verdict { log: self.span.get().copied(), ..verdict }
     }

@@ -1,4 +1,4 @@
-//! Brings a server's log onto the shelf. Of all taps on a source, in any process, one runs the receiver; the others wait
+//! Brings a server's log into the buffer. Of all log receivers on a source, in any process, one runs the server's program; the others wait
 //! for its bytes, and take over when it ends.
 
 use std::fs::{self, File};
@@ -12,8 +12,8 @@ use zoneward_consensus::model::Source;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::LayerId;
 
+use super::log_buffer::{LogBuffer, files_in, remove};
 use super::mark::{FileName, Mark, Position};
-use super::shelf::{Shelf, files_in, remove};
 use super::slots::{RECEIVED, Slot, folder_of, try_lock};
 use super::{Log, Order, Result, Server, Session, check, engine_of, log_of};
 use crate::clock::now_ms;
@@ -34,7 +34,7 @@ const DELETED: &str = "the server has deleted a part of its log that was not rea
 const UNSENT: &str = "the server cannot send a part of its log";
 pub(crate) const FULL: &str = "the home has no room for more of its log";
 
-/// All that is needed to open a tap.
+/// All that is needed to open a log receiver.
 #[derive(Clone)]
 pub(crate) struct Access {
     pub(super) log: &'static dyn Log,
@@ -46,16 +46,16 @@ pub(crate) struct Access {
 impl Access {
     pub fn of(here: Here<'_>, source: &Source, patience: &Patience) -> Result<Self> {
         check(source)?;
-        let server = Server::of(source, engine_of(source)?.usual(), patience)?;
+        let server = Server::of(source, engine_of(source)?.defaults(), patience)?;
         Ok(Self { log: log_of(source)?, server, slot: Slot::of(here, source), top: folder_of(here.home, source) })
     }
 
-    fn shelf(&self) -> Option<Shelf> {
-        Shelf::find(&self.top)
+    fn buffer(&self) -> Option<LogBuffer> {
+        LogBuffer::find(&self.top)
     }
 
-    pub fn open(&self) -> Result<Tap> {
-        Ok(Tap {
+    pub fn open(&self) -> Result<LogReceiver> {
+        Ok(LogReceiver {
             session: self.log.session(&self.server)?,
             access: self.clone(),
             receiver: None,
@@ -65,30 +65,30 @@ impl Access {
     }
 }
 
-struct Receiver {
+struct Process {
     name: String,
     tool: Tool,
-    /// Whether it has sent the shelf's last file again, with the same bytes.
+    /// Whether it has sent the buffer's last file again, with the same bytes.
     has_joined: bool,
 }
 
-/// The answer to a shelf that is full.
+/// The answer to a buffer that is full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IfFull {
     Stop,
     BeginAnew,
 }
 
-pub(crate) struct Tap {
+pub(crate) struct LogReceiver {
     access: Access,
     session: Session,
-    receiver: Option<Receiver>,
+    receiver: Option<Process>,
     /// Where receivers have ended, and how often.
     ended: Option<(Position, u32)>,
     lock: Option<File>,
 }
 
-impl Tap {
+impl LogReceiver {
     /// The end of the server's log, and the server's identity.
     pub(super) fn mark(&mut self) -> Result<(Mark, String)> {
         let asked_ms = now_ms();
@@ -102,22 +102,22 @@ impl Tap {
         ))
     }
 
-    /// Waits until a shelf has the server's log up to now, and at least all commits up to `sure_ms`. It is a new shelf if
+    /// Waits until a buffer has the server's log up to now, and at least all commits up to `sure_ms`. It is a new buffer if
     /// the log has broken. `None` if it is full.
-    pub fn catch_up(&mut self, sure_ms: u64, mut if_full: IfFull) -> Result<Option<(Shelf, Mark)>> {
+    pub fn catch_up(&mut self, sure_ms: u64, mut if_full: IfFull) -> Result<Option<(LogBuffer, Mark)>> {
         let (patience, mut since, mut progress) = (self.access.server.site.patience.clone(), Instant::now(), None);
         let wait = |since| patience.check("the log's receiver", since).map(|()| std::thread::sleep(ASK_EVERY));
         loop {
-            let known = self.access.shelf().and_then(|shelf| Some((shelf.end()?, shelf)));
+            let known = self.access.buffer().and_then(|buffer| Some((buffer.end()?, buffer)));
             let (mark, identity) = self.mark()?;
             let why = match known {
                 None => None,
-                Some((_, shelf)) if shelf.label.identity != identity => Some(OTHER),
+                Some((_, buffer)) if buffer.label.identity != identity => Some(OTHER),
                 Some((end, _)) if end > mark.end => Some(REWRITTEN),
-                Some((_, shelf)) => loop {
+                Some((_, buffer)) => loop {
                     let is_ours = self.take_lock()?;
-                    let Some(end) = shelf.end() else { break None };
-                    let len = self.len_with(&shelf);
+                    let Some(end) = buffer.end() else { break None };
+                    let len = self.len_with(&buffer);
                     if is_ours && len > self.free().min(KEPT_LEN_MAX) {
                         self.receiver = None;
                         match std::mem::replace(&mut if_full, IfFull::Stop) {
@@ -125,16 +125,16 @@ impl Tap {
                             IfFull::BeginAnew => break Some(FULL),
                         }
                     }
-                    if is_ours && let Some(why) = self.pull(&shelf, end)? {
+                    if is_ours && let Some(why) = self.pull(&buffer, end)? {
                         break Some(why);
                     }
-                    let (end, has_joined) = (shelf.end(), self.receiver.as_ref().is_some_and(|r| r.has_joined));
+                    let (end, has_joined) = (buffer.end(), self.receiver.as_ref().is_some_and(|r| r.has_joined));
                     if let Some(end) = end.as_ref().filter(|end| **end >= mark.end && (has_joined || !is_ours)) {
                         if is_ours {
                             self.access.log.hold(&mut self.session, &self.access.slot.name, end.file.as_str())?;
                         }
                         if mark.sure_ms >= sure_ms {
-                            return Ok(Some((shelf, mark)));
+                            return Ok(Some((buffer, mark)));
                         }
                         break None;
                     }
@@ -145,10 +145,11 @@ impl Tap {
                 },
             };
             // A finding counts only if it was made under the lock.
-            if self.lock.is_some() && (why.is_some() || self.access.shelf().and_then(|shelf| shelf.end()).is_none()) {
+            if self.lock.is_some() && (why.is_some() || self.access.buffer().and_then(|buffer| buffer.end()).is_none())
+            {
                 self.receiver = None;
                 remove(&self.inbox())?;
-                Shelf::begin(&self.access.top, &identity, &mark.end.file, why)?;
+                LogBuffer::begin(&self.access.top, &identity, &mark.end.file, why)?;
             }
             self.take_lock()?;
             wait(since)?;
@@ -169,8 +170,8 @@ impl Tap {
         self.access.top.join(RECEIVED)
     }
 
-    fn len_with(&self, shelf: &Shelf) -> u64 {
-        shelf.files().values().chain(files_in(&self.inbox()).unwrap_or_default().values()).sum()
+    fn len_with(&self, buffer: &LogBuffer) -> u64 {
+        buffer.files().values().chain(files_in(&self.inbox()).unwrap_or_default().values()).sum()
     }
 
     fn free(&self) -> u64 {
@@ -178,7 +179,7 @@ impl Tap {
     }
 
     /// `None` if the server no longer has the file.
-    fn start(&mut self, file: &str) -> Result<Option<Receiver>> {
+    fn start(&mut self, file: &str) -> Result<Option<Process>> {
         let (inbox, Access { log, server, slot, .. }) = (&self.inbox(), &self.access);
         log.hold(&mut self.session, &slot.name, file)?;
         if !log.has_file(&mut self.session, file)? {
@@ -194,11 +195,11 @@ impl Tap {
             }
         }
         let tool = call.start_on(File::open(inbox)?.into(), &server.site.patience)?;
-        Ok(Some(Receiver { name, tool, has_joined: false }))
+        Ok(Some(Process { name, tool, has_joined: false }))
     }
 
-    /// Moves the received bytes to a shelf that has this end. Returns why the log is broken, if it is.
-    fn pull(&mut self, shelf: &Shelf, mut end: Position) -> Result<Option<&'static str>> {
+    /// Moves the received bytes to a buffer that has this end. Returns why the log is broken, if it is.
+    fn pull(&mut self, buffer: &LogBuffer, mut end: Position) -> Result<Option<&'static str>> {
         if self.receiver.is_none() {
             self.receiver = self.start(end.file.as_str())?;
         }
@@ -211,13 +212,13 @@ impl Tap {
             let is_whole = end.file < received.file;
             let len = if is_whole { file.metadata()?.len() } else { received.offset };
             if len < end.offset
-                || (!receiver.has_joined && digest(&file, &end)? != digest(&File::open(shelf.path(&end.file))?, &end)?)
+                || (!receiver.has_joined && digest(&file, &end)? != digest(&File::open(buffer.path(&end.file))?, &end)?)
             {
                 return Ok(Some(REWRITTEN));
             }
             receiver.has_joined = true;
             file.seek(SeekFrom::Start(end.offset))?;
-            shelf.append(&end, file.take(len - end.offset))?;
+            buffer.append(&end, file.take(len - end.offset))?;
             end.offset = len;
             if is_whole {
                 let Some(next) = log.next_file(&end).and_then(|name| FileName::new(&name)) else {
@@ -243,7 +244,7 @@ impl Tap {
     }
 }
 
-impl Drop for Tap {
+impl Drop for LogReceiver {
     fn drop(&mut self) {
         self.receiver = None;
         if let Some(lock) = &self.lock {

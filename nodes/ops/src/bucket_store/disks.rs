@@ -8,12 +8,12 @@ use zoneward_actors::home::real;
 use zoneward_actors::services::garage::Count;
 use zoneward_actors::services::garage::engine::{disks, folder};
 use zoneward_consensus::apply::{Outcome as Applied, apply};
+use zoneward_consensus::bucket_store::{BucketStore, Change, Disk, Engine, Exit};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::Seen;
 use zoneward_consensus::limits::STORE_DISK_LEN_MIN;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::names::is_place;
-use zoneward_consensus::own_store::{Change, Disk, Engine, Exit, OwnStore};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::homes;
 use zoneward_sectors::ids::{Digest, NodeId};
@@ -119,7 +119,7 @@ fn only_copy(what: &str) -> Failure {
 }
 
 /// Whether all objects are known to outlast the loss of a device's copy.
-fn has_other_copy(store: &OwnStore, count: &Count<'_>, node: NodeId) -> bool {
+fn has_other_copy(store: &BucketStore, count: &Count<'_>, node: NodeId) -> bool {
     !store.may_hold_objects() || count.copies > u8::from(count.counted.contains(&node))
 }
 
@@ -194,7 +194,7 @@ fn refuse_place(cx: &Context, state: &State, folder: &Path, is_replaced: bool) -
     let meets = |other: &&Path| folder.starts_with(other) || other.starts_with(folder);
     let mut others = state.store_folders(me).map(Path::new).filter(|other| !(is_replaced && *other == folder));
     let mirrors = state.sources.values().filter_map(|source| source.mirrors.folders.get(&me));
-    let mut all = state.own_store().into_iter().flat_map(|store| store.engines.values()).flat_map(|e| &e.disks);
+    let mut all = state.bucket_store().into_iter().flat_map(|store| store.engines.values()).flat_map(|e| &e.disks);
     let why = if let Some(home) = homes::around(folder) {
         format!("it overlaps the home {}", home.display())
     } else if let Some(target) = targets_met(state, folder, |target| cx.reaches(target)).pop() {
@@ -255,7 +255,7 @@ impl Forecast {
         let copies = new.copies.saturating_sub(down.try_into().unwrap_or(u8::MAX));
         let is_started = new.lacks() == 0 || count.cluster.is_some();
         let copies = if is_started { copies } else { 0 };
-        let outlook = |state: &State, store: &OwnStore, (reliability, availability)| Outlook {
+        let outlook = |state: &State, store: &BucketStore, (reliability, availability)| Outlook {
             reliability,
             availability,
             usable_bytes: store.usable(),
@@ -300,8 +300,8 @@ fn require_room(state: &State, after: &State, count: &Count<'_>, me: NodeId) -> 
 }
 
 /// The bytes that each disk has to take in, if each holds its share of `used`.
-fn moved<'s>(old: &'s OwnStore, new: &'s OwnStore, used: u64) -> impl Iterator<Item = (NodeId, &'s Disk, u64)> {
-    let share = move |store: &OwnStore, engine: &Engine, disk: &Disk| {
+fn moved<'s>(old: &'s BucketStore, new: &'s BucketStore, used: u64) -> impl Iterator<Item = (NodeId, &'s Disk, u64)> {
+    let share = move |store: &BucketStore, engine: &Engine, disk: &Disk| {
         let of_engine = used as f64 * (engine.size() as f64 / store.usable().max(1) as f64).min(1.0);
         if disk.is_leaving { 0.0 } else { of_engine * disk.size as f64 / engine.size() as f64 }
     };
@@ -326,7 +326,7 @@ pub fn free_device(
     watch: &Watch,
 ) -> Result<Outcome<()>, Failure> {
     let (state, reports) = (cx.newest_state(), cx.reports().unwrap_or_default());
-    let Some(store) = state.own_store().filter(|store| store.engines.contains_key(&node)) else {
+    let Some(store) = state.bucket_store().filter(|store| store.engines.contains_key(&node)) else {
         return Ok(Outcome::new(()));
     };
     let (count, name) = (Count::of(&state, &reports, now_ms()), state.label(node));

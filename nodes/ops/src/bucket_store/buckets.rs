@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use zoneward_actors::services::garage::engine::buckets::{Content, key_of, new_key};
+use zoneward_consensus::bucket_store::{Change, is_bucket_name};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::dfs_path;
-use zoneward_consensus::own_store::{Change, is_bucket_name};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 use zoneward_targets::Credentials;

@@ -53,8 +53,8 @@ fn zone(copies: u8, sizes: &[u64]) -> State {
     state
 }
 
-fn store(state: &State) -> &OwnStore {
-    state.own_store().unwrap()
+fn store(state: &State) -> &BucketStore {
+    state.bucket_store().unwrap()
 }
 
 fn exit(is_lost: bool) -> Exit {

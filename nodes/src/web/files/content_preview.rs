@@ -7,7 +7,7 @@ use zoneward_ops::units::bytes;
 
 use super::versions::{self, of_version};
 use super::{exact, parted};
-use crate::api::queries::files::glimpse::{Content, Glimpse, glimpse};
+use crate::api::queries::files::content_preview::{Content, ContentPreview, content_preview};
 use crate::api::{Api, download};
 use crate::web::form::Fields;
 use crate::web::front::SignedIn;
@@ -18,9 +18,12 @@ use crate::web::{Answer, Entry, Page, Visit};
 
 #[get("/files/preview")]
 pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> Answer {
-    let view =
-        glimpse((&api, &own.share()), &exact(&fields, "of").unwrap_or_default(), exact(&fields, "on").as_deref())
-            .await?;
+    let view = content_preview(
+        (&api, &own.share()),
+        &exact(&fields, "of").unwrap_or_default(),
+        exact(&fields, "on").as_deref(),
+    )
+    .await?;
     v.show(&api, page(&v, &view, &v.to(of_version("picture", &view.path, &view.on)))).await
 }
 
@@ -31,7 +34,7 @@ pub async fn picture(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> 
 }
 
 /// `source` is the address of its picture.
-pub fn page(v: &Visit, g: &Glimpse, source: &str) -> Page {
+pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
     let last = parted(&g.path).1;
     let second = say!(
         v,
@@ -52,11 +55,11 @@ pub fn page(v: &Visit, g: &Glimpse, source: &str) -> Page {
             @if let Some(device) = &g.put_back_on { p.hush { (put_back_effect(v, device)) } }
         }
         @match &g.content {
-            Content::Picture => { img.glimpse src=(source) alt=(say!(v, "The stored photo", "备份的照片")); },
+            Content::Picture => { img.content-preview src=(source) alt=(say!(v, "The stored photo", "备份的照片")); },
             Content::Text { text, .. } if text.is_empty() => p.card { (say!(v, "This file is empty.", "这个文件是空的。")) },
             Content::Text { text, is_cut } => {
                 // A browser drops the first line break of the element.
-                pre.card.glimpse translate="no" { "\n" (text) }
+                pre.card.content-preview translate="no" { "\n" (text) }
                 @if *is_cut { p.hush { (say!(v, "This is the beginning. Download the file to read all of it.", "这里只显示开头部分。下载文件即可阅读全文。")) } }
             },
             Content::Other => p.card { (say!(v, "Only photos and plain text have a preview. Download the file to open it.", "只有照片和纯文本可以预览。请下载后打开。")) },

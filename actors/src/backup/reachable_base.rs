@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zoneward_consensus::apart::{Within, out_of_reach, spare_room};
 use zoneward_consensus::model::{State, Target};
+use zoneward_consensus::rotation::{Within, out_of_reach, spare_room};
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId, SourceId};
 
 use crate::copies::first_target::first_target;
@@ -16,7 +16,7 @@ use crate::zone::Zone;
 
 /// The sectors to keep off, and the room for storing their content again.
 #[derive(Debug, Default)]
-pub(crate) struct Footing {
+pub(crate) struct ReachableBase {
     far: Arc<BTreeSet<SectorId>>,
     /// `None` if the target does not tell.
     room: Option<u64>,
@@ -34,7 +34,7 @@ pub(super) struct Stand {
     pub note: Option<String>,
 }
 
-impl Footing {
+impl ReachableBase {
     /// `answers` tells whether one of some other devices answers. A target that such a device reads is not absent.
     pub fn of(zone: &Zone, answers: &dyn Fn(&[NodeId]) -> bool) -> Self {
         let (state, mut absent) = (zone.state(), zone.absent());

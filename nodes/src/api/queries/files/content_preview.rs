@@ -19,7 +19,7 @@ pub enum Content {
 }
 
 #[derive(Clone, Debug)]
-pub struct Glimpse {
+pub struct ContentPreview {
     pub path: String,
     /// The checkpoint's number, or a time.
     pub on: String,
@@ -30,12 +30,16 @@ pub struct Glimpse {
     pub put_back_on: Option<String>,
 }
 
-pub async fn glimpse((api, share): (&Data<Api>, &Share), of: &str, on: Option<&str>) -> Result<Glimpse, Problem> {
+pub async fn content_preview(
+    (api, share): (&Data<Api>, &Share),
+    of: &str,
+    on: Option<&str>,
+) -> Result<ContentPreview, Problem> {
     let (state, name) = (api.now(), stored_name("of", of)?);
     let (checkpoint, when) = share.chosen(&state, on)?;
     let on = when.at_ms().and(on).map_or_else(|| checkpoint.seq.to_string(), str::to_owned);
     let (bytes, size) = beginning((api, share), of, Some(&on), TEXT_LEN_MAX).await?;
-    Ok(Glimpse {
+    Ok(ContentPreview {
         path: show_path(&name),
         on,
         at: utc_time(when.at_ms().unwrap_or(checkpoint.started_ms)),

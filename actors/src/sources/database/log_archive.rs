@@ -1,15 +1,15 @@
 //! Continuous databases (decision 0182). A *history* is a base and the server's unbroken log after it.
 //!
-//! A [`tap`] brings the log onto a [`shelf`] in the home. Backups and the follower both store it from there, in the
+//! A [`receiver`] brings the log into a [`log_buffer`] in the home. Backups and the follower both store it from there, in the
 //! same [`layout`].
 
 pub(super) mod backup;
 pub(crate) mod layout;
+pub(crate) mod log_buffer;
 pub(crate) mod mark;
+pub(crate) mod receiver;
 pub(super) mod replay;
-pub(crate) mod shelf;
 pub mod slots;
-pub(crate) mod tap;
 
 use std::io::{BufRead, BufReader, Read};
 use std::ops::Range;
@@ -19,12 +19,12 @@ use zoneward_consensus::model::Source;
 
 use self::mark::Position;
 use self::replay::{Replay, Replayed};
-use self::shelf::Shelf;
 use super::address::Address;
 use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
 use super::{About, Result, address_of, engine_of};
+use crate::sources::database::log_archive::log_buffer::LogBuffer;
 use crate::sources::tool::{ANSWER_LEN_MAX, Patience, Tool, unexpected};
 use crate::sources::workload::Content;
 use crate::zone::errors::WorkloadError;
@@ -91,12 +91,12 @@ pub(super) trait Log: Sync {
     fn base(&self, server: &Server, about: &About, warn: &dyn Fn(String)) -> Result<Content>;
 
     /// Fails if the log that was written during a base cannot be replayed on it.
-    fn check_base(&self, _: &About, _: &Shelf, _during: Range<&Position>) -> Result<()> {
+    fn check_base(&self, _: &About, _: &LogBuffer, _during: Range<&Position>) -> Result<()> {
         Ok(())
     }
 
     /// Whether a stretch of the log may replay to other rows than the server had. Then only a new base has them.
-    fn may_replay_otherwise(&self, _: &Shelf, _stretch: Range<&Position>) -> Result<bool> {
+    fn may_replay_otherwise(&self, _: &LogBuffer, _stretch: Range<&Position>) -> Result<bool> {
         Ok(false)
     }
 

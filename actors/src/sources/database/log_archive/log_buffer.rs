@@ -1,4 +1,4 @@
-//! An unbroken log in the home, kept until a checkpoint has it. After a break, a shelf with another id replaces it.
+//! An unbroken log in the home, kept until a checkpoint has it. After a break, a buffer with another id replaces it.
 //!
 //! Files only grow, so they are read without a lock.
 
@@ -24,24 +24,24 @@ use crate::sources::ready::Changes;
 use crate::sources::workload;
 use crate::zone::errors::WorkloadError;
 
-pub(super) const SHELF: &str = "shelf";
+pub(super) const BUFFER: &str = "shelf";
 const LABEL: &str = "label.json";
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Label {
     id: LayerId,
     pub identity: String,
-    /// Why the shelf before it ended.
+    /// Why the buffer before it ended.
     pub why: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Shelf {
+pub(crate) struct LogBuffer {
     dir: PathBuf,
     pub label: Label,
 }
 
-/// A stored history that a shelf continues.
+/// A stored history that a buffer continues.
 pub(crate) struct Joint {
     /// Its newest base, with the mark of that base's end.
     pub base: BaseName,
@@ -68,30 +68,30 @@ fn appending(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).mode(0o600).open(path)
 }
 
-impl Shelf {
+impl LogBuffer {
     fn label_in(top: &Path) -> HomeFile<Label> {
-        HomeFile::at(&files::DATABASE_LOGS, top.join(SHELF).join(LABEL))
+        HomeFile::at(&files::DATABASE_LOGS, top.join(BUFFER).join(LABEL))
     }
 
     fn of(top: &Path, label: Label) -> Self {
-        Self { dir: top.join(SHELF).join(label.id.to_string()), label }
+        Self { dir: top.join(BUFFER).join(label.id.to_string()), label }
     }
 
     pub(super) fn find(top: &Path) -> Option<Self> {
         Some(Self::of(top, Self::label_in(top).load_if_readable()?))
     }
 
-    /// Replaces the shelf by one that begins with this file.
+    /// Replaces the buffer by one that begins with this file.
     pub(super) fn begin(top: &Path, identity: &str, first: &FileName, why: Option<&str>) -> Result<()> {
         Self::label_in(top).remove().map_err(io::Error::from)?;
-        remove(&top.join(SHELF))?;
-        let shelf =
+        remove(&top.join(BUFFER))?;
+        let buffer =
             Self::of(top, Label { id: LayerId::random(), identity: identity.into(), why: why.map(str::to_owned) });
         for name in [BASE, LOG, MARKS] {
-            fsx::create_dir_all(&shelf.dir.join(name), 0o700).map_err(WorkloadError::at(top))?;
+            fsx::create_dir_all(&buffer.dir.join(name), 0o700).map_err(WorkloadError::at(top))?;
         }
-        shelf.append(&first.at(0), io::empty())?;
-        Ok(Self::label_in(top).store(&shelf.label).map_err(io::Error::from)?)
+        buffer.append(&first.at(0), io::empty())?;
+        Ok(Self::label_in(top).store(&buffer.label).map_err(io::Error::from)?)
     }
 
     pub fn path(&self, file: &FileName) -> PathBuf {
@@ -99,7 +99,7 @@ impl Shelf {
     }
 
     pub(super) fn files(&self) -> BTreeMap<FileName, u64> {
-        // A shelf that has been replaced has none.
+        // A buffer that has been replaced has none.
         files_in(&self.dir.join(LOG)).unwrap_or_default()
     }
 
@@ -150,7 +150,7 @@ impl Shelf {
         fsx::write_durably(&path, whole.line().as_bytes(), 0o600).map_err(WorkloadError::at(&path))
     }
 
-    /// `None` unless this shelf goes on where a stored history ends.
+    /// `None` unless this buffer goes on where a stored history ends.
     pub fn joint(&self, stored: &Layout) -> Option<Joint> {
         let (base, end) = (stored.bases.last_key_value()?.0.clone(), stored.end.clone()?);
         let whole = Mark::parse(&fs::read_to_string(self.dir.join(BASE).join(base.to_string())).ok()?)?;
@@ -164,10 +164,10 @@ impl Shelf {
 
     /// Deletes the files that a stored history has made needless.
     pub fn trim_to(home: &Path, source: &Source, stored: &Layout) {
-        let Some(shelf) = Self::find(&super::slots::folder_of(home, source)) else { return };
-        let Some(joint) = shelf.joint(stored) else { return };
+        let Some(buffer) = Self::find(&super::slots::folder_of(home, source)) else { return };
+        let Some(joint) = buffer.joint(stored) else { return };
         for (folder, first) in [(LOG, &joint.end.file), (MARKS, &joint.end.file), (BASE, &joint.base.file)] {
-            for entry in fs::read_dir(shelf.dir.join(folder)).into_iter().flatten().flatten() {
+            for entry in fs::read_dir(buffer.dir.join(folder)).into_iter().flatten().flatten() {
                 let file = entry.file_name().to_str().and_then(|name| FileName::new(name.split('+').next()?));
                 if file.is_some_and(|file| file < *first) {
                     crate::log::dropped("delete a stored log", fsx::remove_file(&entry.path()));

@@ -1,4 +1,4 @@
-//! `deeds`: who did what in this device's console.
+//! `audit_log`: who did what in this device's console.
 
 use actix_web::get;
 use actix_web::web::Data;
@@ -10,13 +10,13 @@ use super::form::Fields;
 use super::parts::{Tone, back, heading, name, state};
 use super::{Answer, Entry, Page, Visit};
 use crate::api::Api;
-use crate::api::queries::people::{DEEDS, deeds, name_of};
-use crate::console_auth::deeds::{Act, Deed};
+use crate::api::queries::people::{ENTRIES, audit_log, name_of};
+use crate::console_auth::audit_log::{Act, AuditEntry};
 
 #[get("/deeds")]
 pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let skip = fields.text("skip").parse().unwrap_or(0);
-    v.show(&api, page(&v, &deeds(&api, skip).await?, skip)).await
+    v.show(&api, page(&v, &audit_log(&api, skip).await?, skip)).await
 }
 
 /// The files or the entry that an address of the console is about.
@@ -69,21 +69,21 @@ fn act(v: &Visit, act: Act) -> String {
     }
 }
 
-fn row(v: &Visit, deed: &Deed) -> Markup {
+fn row(v: &Visit, entry: &AuditEntry) -> Markup {
     html! {
         tr {
             th scope="row" {
-                strong { @match &deed.person { Some(person) => (name(person)), None => (say!(v, "Owner without a name", "未具名的所有者")) } }
-                (say!(v, ": ", "：")) (act(v, deed.act))
-                @if !deed.object.is_empty() { span.hush { (name(&deed.object)) } }
-                @if deed.refused { div { (state(Tone::Warn, say!(v, "Refused", "已拒绝"))) } }
+                strong { @match &entry.person { Some(person) => (name(person)), None => (say!(v, "Owner without a name", "未具名的所有者")) } }
+                (say!(v, ": ", "：")) (act(v, entry.act))
+                @if !entry.object.is_empty() { span.hush { (name(&entry.object)) } }
+                @if entry.refused { div { (state(Tone::Warn, say!(v, "Refused", "已拒绝"))) } }
             }
-            td { (v.moment(&utc_time(deed.at_ms))) }
+            td { (v.moment(&utc_time(entry.at_ms))) }
         }
     }
 }
 
-fn page(v: &Visit, all: &[Deed], skip: usize) -> Page {
+fn page(v: &Visit, all: &[AuditEntry], skip: usize) -> Page {
     let title = say!(v, "Who did what", "操作记录");
     let second = say!(
         v,
@@ -94,16 +94,16 @@ fn page(v: &Visit, all: &[Deed], skip: usize) -> Page {
         (back(v, "people", say!(v, "People", "人员")))
         (heading(&title, second))
         @if all.is_empty() { p.card { (say!(v, "Nothing is listed here.", "这里没有记录。")) } }
-        @else { table { tbody { @for deed in all.iter().take(DEEDS) { (row(v, deed)) } } } }
-        @if all.len() > DEEDS { p { a href=(v.to(format!("deeds?skip={}", skip + DEEDS))) { (say!(v, "Older", "更早的记录")) } } }
+        @else { table { tbody { @for entry in all.iter().take(ENTRIES) { (row(v, entry)) } } } }
+        @if all.len() > ENTRIES { p { a href=(v.to(format!("deeds?skip={}", skip + ENTRIES))) { (say!(v, "Older", "更早的记录")) } } }
     };
     Page { still: true, ..Page::new(Entry::Setup, title, body) }
 }
 
 #[cfg(test)]
 pub fn examples() -> Vec<super::Example> {
-    fn some() -> Vec<Deed> {
-        let deed = |(minutes, person, act, object): (u64, Option<&str>, Act, &str)| Deed {
+    fn some() -> Vec<AuditEntry> {
+        let entry = |(minutes, person, act, object): (u64, Option<&str>, Act, &str)| AuditEntry {
             at_ms: super::tests::NOW_MS - minutes * 60_000,
             person: person.map(str::to_owned),
             act,
@@ -116,7 +116,7 @@ pub fn examples() -> Vec<super::Example> {
             (4, Some("Ann"), Act::SignIn, "Safari, iPhone"),
             (2000, None, Act::AddPerson, "Ann"),
         ];
-        all.map(deed).into()
+        all.map(entry).into()
     }
     vec![super::Example { name: "deeds-good", draw: |v| page(v, &some(), 0) }]
 }

@@ -3,17 +3,17 @@
 use zoneward_base::ids::NodeId;
 
 use super::{Applied, Change, Refusal, Row, credentials_ok, name_ok};
+use crate::bucket_store::{self, BucketStore, Disk, Engine, Exit, is_bucket_name};
 use crate::limits::{COPIES_MAX, DFS_NAMES_MAX, STORE_DISK_LEN_MIN, STORE_DISKS_MAX};
 use crate::model::Standing;
 use crate::names::{Bucket, Mapped, is_place};
-use crate::own_store::{self, Disk, Engine, Exit, OwnStore, is_bucket_name};
 
-pub fn change(c: &mut Change<'_>, change: &own_store::Change) -> Applied {
-    use own_store::Change as C;
-    let mut store = match (c.state.own_store(), change) {
+pub fn change(c: &mut Change<'_>, change: &bucket_store::Change) -> Applied {
+    use bucket_store::Change as C;
+    let mut store = match (c.state.bucket_store(), change) {
         (Some(_), C::Init { .. }) => return Err(Refusal::Exists("the store")),
         (Some(store), _) => store.clone(),
-        (None, C::Init { .. }) => OwnStore::default(),
+        (None, C::Init { .. }) => BucketStore::default(),
         (None, _) => return Err(Refusal::Unknown("the store")),
     };
     let (me, lacked, last_turn) = (c.node, store.lacks(), store.turn);
@@ -86,12 +86,12 @@ pub fn change(c: &mut Change<'_>, change: &own_store::Change) -> Applied {
     }
     c.state.policy.store = Some(Box::new(store));
     c.rows.insert(Row::Policy);
-    c.need_level(own_store::LEVEL);
+    c.need_level(bucket_store::LEVEL);
     Ok(())
 }
 
 /// The engine of a device, for a change after which its last round no longer counts.
-fn touch(store: &mut OwnStore, node: NodeId) -> Result<&mut Engine, Refusal> {
+fn touch(store: &mut BucketStore, node: NodeId) -> Result<&mut Engine, Refusal> {
     let engine = store.engines.get_mut(&node).ok_or(Refusal::Unknown("the disk"))?;
     engine.due = store.turn;
     Ok(engine)
@@ -104,7 +104,7 @@ fn leave(engine: &mut Engine, exit: &Exit) -> Applied {
     Ok(())
 }
 
-fn put_disk(store: &mut OwnStore, me: NodeId, disk: &Disk, instead: Option<&Exit>) -> Applied {
+fn put_disk(store: &mut BucketStore, me: NodeId, disk: &Disk, instead: Option<&Exit>) -> Applied {
     if !is_place(&disk.path) {
         return Err(Refusal::Range("the path"));
     }
@@ -125,7 +125,7 @@ fn put_disk(store: &mut OwnStore, me: NodeId, disk: &Disk, instead: Option<&Exit
     if engine.disks.len() > STORE_DISKS_MAX { Err(Refusal::Range("the number of disks")) } else { Ok(()) }
 }
 
-fn put_bucket(c: &mut Change<'_>, store: &mut OwnStore, name: &str, credentials: &str) -> Applied {
+fn put_bucket(c: &mut Change<'_>, store: &mut BucketStore, name: &str, credentials: &str) -> Applied {
     if !is_bucket_name(name) {
         return Err(Refusal::Range("the name"));
     }
@@ -144,7 +144,7 @@ fn put_bucket(c: &mut Change<'_>, store: &mut OwnStore, name: &str, credentials:
 
 /// Refuses to give the name of one of the store's buckets another meaning.
 pub fn refuse_bucket(c: &Change<'_>, name: &str) -> Applied {
-    match c.state.own_store().is_some_and(|store| store.buckets.contains_key(name)) {
+    match c.state.bucket_store().is_some_and(|store| store.buckets.contains_key(name)) {
         true => Err(Refusal::State("a bucket of the store")),
         false => Ok(()),
     }

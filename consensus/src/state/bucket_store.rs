@@ -21,7 +21,7 @@ pub const LEVEL: u32 = 3;
 const SCHEME: &str = "store://";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OwnStore {
+pub struct BucketStore {
     pub copies: u8,
     /// Rises with each change. A round of checks names the turn in which it began.
     pub turn: u64,
@@ -164,7 +164,7 @@ impl Engine {
     }
 }
 
-impl OwnStore {
+impl BucketStore {
     pub fn staying(&self) -> impl Iterator<Item = (NodeId, &Engine)> {
         self.engines.iter().filter(|(_, engine)| engine.stays()).map(|(node, engine)| (*node, engine))
     }
@@ -253,12 +253,12 @@ pub fn is_bucket_name(name: &str) -> bool {
 }
 
 impl State {
-    pub fn own_store(&self) -> Option<&OwnStore> {
+    pub fn bucket_store(&self) -> Option<&BucketStore> {
         self.policy.store.as_deref()
     }
 
     pub fn engine_on(&self, node: NodeId) -> Option<&Engine> {
-        self.own_store()?.engines.get(&node)
+        self.bucket_store()?.engines.get(&node)
     }
 
     /// The folders of the store's disks on a device.
@@ -284,7 +284,7 @@ impl State {
 
     /// The number of objects that a bucket had before it was made again, unless it has had a backup since.
     pub fn objects_to_restore(&self, name: &str) -> Option<u64> {
-        let last = self.own_store()?.emptied.get(name)?;
+        let last = self.bucket_store()?.emptied.get(name)?;
         self.backup_of_bucket(name).filter(|(seq, _)| seq <= last).map(|(_, objects)| objects)
     }
 }

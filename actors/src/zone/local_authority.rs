@@ -1,8 +1,9 @@
 //! The authority of a home that no daemon serves: its store, opened by this process.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::store::Store;
@@ -10,11 +11,10 @@ use zoneward_consensus::time;
 use zoneward_sectors::ids::NodeId;
 
 use crate::clock::now_ms;
-use crate::sync::lock;
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
-pub(super) struct OwnStore {
+pub(super) struct LocalAuthority {
     node: NodeId,
     held: Mutex<Held>,
 }
@@ -41,21 +41,21 @@ impl Back {
     }
 }
 
-impl OwnStore {
+impl LocalAuthority {
     pub fn new(store: Store, node: NodeId) -> Self {
         let back = Back::of(store.state(), node);
         Self { node, held: Mutex::new(Held { store, back }) }
     }
 }
 
-impl Authority for OwnStore {
+impl Authority for LocalAuthority {
     fn view(&self) -> Arc<State> {
-        let held = lock(&self.held);
+        let held = self.held.lock();
         held.back.as_ref().map_or_else(|| held.store.view(), |back| back.state.clone())
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
-        let Held { store, back } = &mut *lock(&self.held);
+        let Held { store, back } = &mut *self.held.lock();
         if let Some(Back { to_ms, .. }) = back.take() {
             store.propose(now_ms(), self.node, Command::Redate { to_ms })?;
         }
@@ -76,7 +76,7 @@ impl Authority for OwnStore {
     }
 
     fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
-        let members = lock(&self.held).store.membership().clone();
+        let members = self.held.lock().store.membership().clone();
         Ok(Some(members.nodes().map(|(id, _)| (*id, members.voter_ids().any(|voter| voter == *id))).collect()))
     }
 
@@ -85,12 +85,12 @@ impl Authority for OwnStore {
     }
 
     fn ahead_ms(&self) -> Option<u64> {
-        let held = lock(&self.held);
+        let held = self.held.lock();
         held.back.as_ref().map(|back| held.store.state().last_time_ms.saturating_sub(back.to_ms))
     }
 
     fn recover_quorum(&self, command: Command) -> Result<Arc<State>, ZoneError> {
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         held.back = None;
         zoneward_consensus::quorum::recover(&mut held.store, now_ms(), self.node, command)?;
         Ok(held.store.view())

@@ -15,9 +15,9 @@ use zoneward_actors::log::chain;
 use zoneward_actors::services::garage::Count;
 use zoneward_actors::services::garage::engine::StoreError;
 use zoneward_actors::services::garage::engine::program::{Program, TESTED, Unfit};
+use zoneward_consensus::bucket_store::{BucketStore, Change};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_consensus::own_store::{Change, OwnStore};
 
 pub use self::buckets::{add_bucket, remove_bucket, set_copies, write_key};
 pub use self::disks::{DiskRequest, Forecast, NewDisk, Plan, free_device};
@@ -57,8 +57,8 @@ fn refused(what: impl Into<String>) -> Failure {
     Failure::new(table::STORE_REFUSED, what)
 }
 
-fn known(state: &State) -> Result<&OwnStore, Failure> {
-    state.own_store().ok_or_else(no_store)
+fn known(state: &State) -> Result<&BucketStore, Failure> {
+    state.bucket_store().ok_or_else(no_store)
 }
 
 pub fn no_store() -> Failure {
@@ -101,7 +101,7 @@ fn not_whole(trouble: &Trouble, lang: Lang, me: &str) -> Failure {
 
 pub fn init(cx: &Context, copies: u8) -> Result<Outcome<()>, Failure> {
     let (state, command) = (cx.confirmed_state()?, Command::Store { change: Change::Init { copies } });
-    if state.own_store().is_some() {
+    if state.bucket_store().is_some() {
         return Err(refused("the zone has a store already").help("zoneward store ls shows it"));
     }
     demand_level(cx, &state, &command, "the zone cannot have a store yet")?;
@@ -117,12 +117,12 @@ pub fn check(cx: &Context, read_data: bool, watch: &Watch) -> Result<Outcome<()>
 }
 
 /// Whether nothing is being moved, made or checked.
-fn is_settled(store: &OwnStore, count: &Count<'_>) -> bool {
+fn is_settled(store: &BucketStore, count: &Count<'_>) -> bool {
     count.is_whole && !store.has_leaving_disks() && has_buckets(store, count)
 }
 
 /// Whether each engine that runs has seen the buckets and keys of the state work.
-fn has_buckets(store: &OwnStore, count: &Count<'_>) -> bool {
+fn has_buckets(store: &BucketStore, count: &Count<'_>) -> bool {
     !count.running.is_empty() && count.running.values().all(|report| report.ready_turn >= store.turn)
 }
 
@@ -132,7 +132,7 @@ pub fn settle(cx: &Context, watch: &Watch) -> Result<(), Failure> {
 }
 
 /// Fails when objects are lost, or when a trouble lasts that keeps the store from its goal.
-fn wait(cx: &Context, watch: &Watch, is_reached: impl Fn(&OwnStore, &Count<'_>) -> bool) -> Result<(), Failure> {
+fn wait(cx: &Context, watch: &Watch, is_reached: impl Fn(&BucketStore, &Count<'_>) -> bool) -> Result<(), Failure> {
     let (mut said, mut unhindered) = (Instant::now(), Instant::now());
     loop {
         let reports = cx.reports().ok_or_else(|| {

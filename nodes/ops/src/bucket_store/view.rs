@@ -6,10 +6,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::services::garage::{Count, Fault};
+use zoneward_consensus::bucket_store::{BucketStore, Disk, Engine};
 use zoneward_consensus::levels::{self, Cause, Seen};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::dfs_path;
-use zoneward_consensus::own_store::{Disk, Engine, OwnStore};
 use zoneward_sectors::ids::NodeId;
 
 use crate::troubles::{Kind, Subject, Trouble, device_name, of_store, unsaved_buckets};
@@ -134,7 +134,7 @@ fn of_zone(kind: Kind) -> Trouble {
 
 /// The reliability of a store that has lost nothing yet.
 pub(super) fn reliability(state: &State, seen: &Seen, now_ms: u64) -> (u8, Trouble) {
-    if state.own_store().is_none_or(|store| store.buckets.is_empty()) {
+    if state.bucket_store().is_none_or(|store| store.buckets.is_empty()) {
         return (3, of_zone(Kind::StoreEmpty {}));
     }
     let level = levels::of_store(state, seen, now_ms);
@@ -144,7 +144,7 @@ pub(super) fn reliability(state: &State, seen: &Seen, now_ms: u64) -> (u8, Troub
 }
 
 /// The availability of a store with so many engines down, and so many checked copies.
-pub(super) fn availability(store: &OwnStore, down: usize, copies: u8, is_full: bool) -> u8 {
+pub(super) fn availability(store: &BucketStore, down: usize, copies: u8, is_full: bool) -> u8 {
     let left = usize::from(store.copies).saturating_sub(down);
     match store.copies {
         // With more devices than copies, some objects have all theirs on those that are left.
@@ -164,7 +164,7 @@ pub(super) fn availability(store: &OwnStore, down: usize, copies: u8, is_full: b
 impl StoreView {
     /// `None` if the zone has no store. Without a daemon there are no reports.
     pub fn of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, seen: &Seen, now_ms: u64) -> Option<Self> {
-        let (store, count) = (state.own_store()?, Count::of(state, reports, now_ms));
+        let (store, count) = (state.bucket_store()?, Count::of(state, reports, now_ms));
         let troubles = of_store(state, reports, &count, now_ms);
         let is_loss = |t: &&Trouble| matches!(t.kind, Kind::StoreObjectsLost { .. } | Kind::BucketEmptied { .. });
         let lost = troubles.iter().find(is_loss).cloned();
@@ -271,7 +271,7 @@ mod tests {
             ((1, 2, 1, 0), 6),
         ] {
             let engines = (0..devices).map(|n| (NodeId([n; 16]), Engine::default())).collect();
-            let store = OwnStore { copies, engines, ..OwnStore::default() };
+            let store = BucketStore { copies, engines, ..BucketStore::default() };
             assert_eq!(availability(&store, down, checked, false), level, "{copies} {devices} {down} {checked}");
             assert_eq!(availability(&store, down, checked, true), level.max(5));
         }

@@ -1,4 +1,4 @@
-//! The journal of a rollback, for the run after a crash. It is one file in the home, replaced durably before each step.
+//! The intent log of a rollback, for the run after a crash. It is one file in the home, replaced durably before each step.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -13,7 +13,7 @@ use zoneward_sectors::ids::{CheckpointId, SourceId};
 use super::RollbackError;
 use crate::home::{Home, HomeFile, LoadError, files, io_at};
 
-/// The form of the journal.
+/// The form of the intent log.
 const FORMAT: u32 = 1;
 
 /// Bytes of a path or name.
@@ -185,7 +185,7 @@ impl Swap {
 /// A rollback of this node's sources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Journal {
+pub struct IntentLog {
     format: u32,
     pub checkpoint: CheckpointId,
     pub seq: u64,
@@ -194,7 +194,7 @@ pub struct Journal {
     pub swaps: Vec<Swap>,
 }
 
-impl Journal {
+impl IntentLog {
     pub fn new(checkpoint: CheckpointId, seq: u64, started_ms: u64, swaps: Vec<Swap>) -> Self {
         Self { format: FORMAT, checkpoint, seq, started_ms, phase: Phase::Staging, swaps }
     }
@@ -206,12 +206,12 @@ impl Journal {
     /// The rollback that is under way in a home, or whose replaced files are kept.
     pub fn read(home: &Home) -> Result<Option<Self>, RollbackError> {
         let file = Self::file(home);
-        let bad = |why: String| RollbackError::Journal { path: file.path().to_owned(), why };
+        let bad = |why: String| RollbackError::IntentLog { path: file.path().to_owned(), why };
         match file.load() {
-            Ok(Some(journal)) if journal.format != FORMAT => {
-                Err(bad(format!("its form {} is not known here", journal.format)))
+            Ok(Some(intent_log)) if intent_log.format != FORMAT => {
+                Err(bad(format!("its form {} is not known here", intent_log.format)))
             }
-            Ok(journal) => Ok(journal),
+            Ok(intent_log) => Ok(intent_log),
             Err(LoadError::Read(e)) => Err(e.into()),
             Err(LoadError::Damaged(e)) => Err(bad(e.to_string())),
         }

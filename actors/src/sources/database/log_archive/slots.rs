@@ -10,7 +10,7 @@ use zoneward_consensus::model::Source;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 
-use super::shelf::{SHELF, remove};
+use super::log_buffer::{BUFFER, remove};
 use super::{Result, Server, engine_of, log_of};
 use crate::home::{HomeFile, files};
 use crate::sources::tool::{LOOK, Patience};
@@ -37,7 +37,7 @@ pub(super) fn folder_of(home: &Path, source: &Source) -> PathBuf {
     files::DATABASE_LOGS.path(home).join(format!("{}-{:.8}", source.id, from.to_string()))
 }
 
-/// The right to change a source's slot and shelf. `None` while another has it.
+/// The right to change a source's slot and buffer. `None` while another has it.
 pub(super) fn try_lock(top: &Path) -> Result<Option<File>> {
     let folder = fsx::create_dir_all(top, 0o700).and_then(|()| File::open(top)).map_err(WorkloadError::at(top))?;
     match folder.try_lock() {
@@ -78,8 +78,8 @@ impl Slot {
             }
         };
         self.write_down(top)?;
-        [SHELF, RECEIVED].iter().try_for_each(|name| remove(&top.join(name)))?;
-        let server = Server::of(&self.source, engine_of(&self.source)?.usual(), &patience)?;
+        [BUFFER, RECEIVED].iter().try_for_each(|name| remove(&top.join(name)))?;
+        let server = Server::of(&self.source, engine_of(&self.source)?.defaults(), &patience)?;
         log_of(&self.source)?.release(&server, &self.name)?;
         remove(top)
     }
