@@ -15,11 +15,11 @@ use zoneward_consensus::RefusalCode;
 use zoneward_sectors::ids::{CopyId, NodeId};
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::errors::{CommandError, ZoneError};
 
 use self::handler::{alive, question};
 use crate::cluster::member_change::MemberChange;
 use crate::node::Node;
-use crate::zone::errors::{CommandError, ZoneError};
 
 /// How long a change may take: two sets of voters have to agree.
 const CHANGE_MS: u64 = 15_000;
@@ -63,7 +63,7 @@ impl Handler for Read {
             // A disk may take its time: consensus and links do not wait for it.
             let read = tokio::task::spawn_blocking(move || node.read_copy(range));
             let read = read.await.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
-            read.map_err(|e| Refusal::new(Retry::Later, crate::log::chain(&e)))
+            read.map_err(|e| Refusal::new(Retry::Later, zoneward_zone::log::chain(&e)))
         })
     }
 }
@@ -108,7 +108,9 @@ pub fn change_members(node: &Arc<Node>, change: &MemberChange) -> Result<(), Zon
             },
             Some(leader) => match node.cluster.ask(leader, kind::MEMBERS, &body, Duration::from_millis(CHANGE_MS)) {
                 Ok(_) => return Ok(()),
-                Err(e) => CommandError::Refused { code: RefusalCode::Members, text: crate::log::chain(&e) }.into(),
+                Err(e) => {
+                    CommandError::Refused { code: RefusalCode::Members, text: zoneward_zone::log::chain(&e) }.into()
+                }
             },
             None => CommandError::NoLeader.into(),
         };

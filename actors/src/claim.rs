@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use zoneward_backup::copies::copy_sector::{CopyProgress, Unfinished};
+use zoneward_backup::packing::Event;
+use zoneward_backup::packing::plan_source::Surveyed;
+use zoneward_backup::work::{Context, Daemon, run_one, under_lease};
 use zoneward_consensus::choose::{Kind, Me, choose_for};
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::Progress;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Authority, Zone};
 
-use crate::backup::Event;
-use crate::backup::plan_source::Surveyed;
-use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::node::Node;
 use crate::node::running_steps::Running;
 use crate::roles::uploader;
-use crate::work::{Context, Daemon, run_one, under_lease};
-use crate::zone::errors::ZoneError;
-use crate::zone::{Authority, Zone};
 
 /// How often figures are taken from a step under way, ms.
 pub const METER_MS: u64 = 100;

@@ -23,7 +23,6 @@ use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
-use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::{Command, Entry};
 use zoneward_consensus::decide::Move;
 use zoneward_consensus::model::State;
@@ -33,13 +32,13 @@ use zoneward_consensus::time::{Reading, Said};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services};
+use zoneward_zone::clock::here;
+use zoneward_zone::credited_time::HomeClock;
+use zoneward_zone::errors::{ClusterError, CommandError};
 
-use crate::clock::here;
 use crate::cluster::member_change::MemberChange;
 use crate::health_board::HealthBoard;
 use crate::node::known::Known;
-use crate::zone::credited_time::HomeClock;
-use crate::zone::errors::{ClusterError, CommandError};
 
 /// Threads of the runtime: consensus and links, never data.
 const THREADS: usize = 2;
@@ -62,7 +61,7 @@ pub struct ClusterSettings {
     pub snapshots: PathBuf,
     /// The node's home.
     pub home: PathBuf,
-    /// The number of this start: see [`next_incarnation`](crate::home::next_incarnation).
+    /// The number of this start: see [`next_incarnation`](zoneward_zone::home::next_incarnation).
     pub incarnation: u64,
     /// The members that a node knows before its log does: those that the one that let it join told it.
     pub introduced: BTreeMap<NodeId, Peer>,
@@ -149,7 +148,8 @@ impl Cluster {
         peers::set_addresses(&endpoint, me, &begun);
         peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
-        let (introduced, is_forked) = (settings.introduced, crate::home::files::FORKED.path(&settings.home).exists());
+        let (introduced, is_forked) =
+            (settings.introduced, zoneward_zone::home::files::FORKED.path(&settings.home).exists());
         let raft = Settings { introduced, is_forked, ..raft_settings(settings.snapshots, settings.home.clone()) };
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
@@ -483,19 +483,6 @@ impl Drop for Cluster {
         match tokio::runtime::Handle::try_current() {
             Ok(_) => drop(std::thread::Builder::new().name("cluster-end".into()).spawn(end)),
             Err(_) => end(),
-        }
-    }
-}
-
-impl From<ProposeError> for CommandError {
-    fn from(e: ProposeError) -> Self {
-        match e {
-            ProposeError::NotLeader { .. } => Self::NoLeader,
-            ProposeError::Unknown => Self::Unknown,
-            ProposeError::Busy => Self::Busy,
-            ProposeError::Decode(e) => Self::Decode(e),
-            ProposeError::Members(text) => Self::Refused { code: RefusalCode::Members, text },
-            ProposeError::Stopped(text) => Self::Stopped(text),
         }
     }
 }

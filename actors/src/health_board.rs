@@ -9,9 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tracing::{debug, error};
 use zoneward_sectors::planted;
-
-use crate::clock::now_ms;
-use crate::log::millis;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::millis;
 
 /// How an actor or a service does.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -1,86 +1,23 @@
-//! The steps of all work on a zone, and the node that does them.
+//! A running node: its actors and services, and its place in the cluster. The steps that they run lie in the crates below.
 //!
-//! This crate never decides what the zone should hold (`consensus` does), knows no formats (`sectors`), and never talks
-//! to a person (`nodes`). Every effect stands between two commands, so the next run continues a run that was cut.
-//!
-//! A module uses only those above it in this table. A test reads the table and checks that.
+//! This crate never decides what the zone should hold (`consensus` does), and never talks to a person (`nodes`).
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `sync`, `at_once`, `paths`, `path_warnings`, `clock`, `log` | small helpers |
-//! | `mounts` | this machine's file systems, and whether they answer |
-//! | `home` | the folder of one node |
-//! | `places` | where targets and sources lie: disk, device, site |
-//! | `zone` | an opened zone: state, keys, targets, catalogs |
-//! | `sources` | the kinds of sources: checking, preparing and surveying them |
-//! | `store` | Garage, the engine of the zone's own store |
-//! | `copies` | making copies of sectors |
-//! | `heads` | system data and heads |
-//! | `journal` | the journals of continuous sources: writing, sending and reading them |
-//! | `backup` | packing sources; retention; repacking |
-//! | `follow` | turns the changes of continuous sources into moments |
-//! | `health` | audits and `check` |
-//! | `work` | the one executor of planned work |
-//! | `restore` | listing and versions of stored files; restore, mount, rollback, mirrors, recovery, export and import |
-//! | `node` | the daemon: cluster, actors, calls between nodes |
-//!
-//! Start at [`zone::Zone`], then [`work`] and [`work::checkpoint::backup`].
+//! | [`supervisor`], `worker` | start the actors, wake them, and bring them back after a panic. [`health_board`] says how they do |
+//! | [`roles`] | the ten actors: the work that each chooses, and how it runs. `claim` takes work under a lease |
+//! | [`services`] | work that lasts as long as the node runs |
+//! | [`node`] | the state that all of them share: targets within reach, reports, running steps; joining and wiping |
+//! | [`cluster`] | raft and the links, on threads of their own |
+//! | [`calls`] | the answers to other nodes, besides raft |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod at_once;
-pub mod backup;
 pub mod calls;
 pub(crate) mod claim;
-pub mod clock;
 pub mod cluster;
-pub mod copies;
-mod follow;
-pub mod heads;
-pub mod health;
 pub mod health_board;
-pub mod home;
-pub mod journal;
-pub mod log;
-pub mod mounts;
 pub mod node;
-pub mod path_warnings;
-pub mod paths;
-pub mod places;
-pub mod restore;
 pub mod roles;
 pub mod services;
-pub mod sources;
 pub mod supervisor;
-pub mod work;
 mod worker;
-pub mod zone;
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    /// The sources of a module, without files of tests.
-    fn sources(path: &Path) -> String {
-        let mut text = std::fs::read_to_string(path.with_extension("rs")).unwrap();
-        let files = std::fs::read_dir(path).into_iter().flatten().map(|entry| entry.unwrap().path());
-        for file in files.filter(|f| f.extension().is_some_and(|e| e == "rs") && !f.ends_with("tests.rs")) {
-            text += &sources(&file.with_extension(""));
-        }
-        text
-    }
-
-    #[test]
-    fn a_module_uses_only_those_above_it_in_the_table() {
-        let lines = || include_str!("lib.rs").lines();
-        let cells = lines().filter_map(|line| line.strip_prefix("//! | ")?.split('|').next());
-        let order: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-        for module in lines().filter_map(|l| l.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';')) {
-            let at = order.iter().position(|m| *m == module).unwrap_or_else(|| panic!("{module} is not in the table"));
-            let text = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module));
-            for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
-                let later = order[at + 1..].iter().find(|later| line.contains(&format!("crate::{later}")));
-                assert_eq!(later, None, "{module}: {line}");
-            }
-        }
-    }
-}

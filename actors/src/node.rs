@@ -27,33 +27,32 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tracing::error;
+use zoneward_backup::health::smart::DiskWatch;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::sector_reader::SectorIn;
 use zoneward_targets::lent::Lender;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::credited_time::IDLE_REPORT_MS;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::places::Places;
+use zoneward_zone::{Authority, Zone, ZoneParts, log};
 
 use crate::calls::{ReadCopy, lending};
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
-use crate::health::smart::DiskWatch;
 use crate::health_board::HealthBoard;
-use crate::log;
 use crate::node::leader::LeaderRecords;
 use crate::node::machine_load::{MachineLoad, Watch};
 use crate::node::memory::Memory;
 use crate::node::reach::Reach;
 use crate::node::reports::Others;
 use crate::node::running_steps::Board;
-use crate::places::Places;
 use crate::roles::health_checker::backlog::Backlog;
 use crate::roles::{adopter, packer, restorer};
 use crate::services::awake::Awake;
 use crate::services::chores::ChoreBoard;
 use crate::services::{garage, journaler};
-use crate::zone::credited_time::IDLE_REPORT_MS;
-use crate::zone::errors::{CommandError, ZoneError};
-use crate::zone::{Authority, Zone, ZoneParts};
 
 /// A node at work.
 pub struct Node {
@@ -206,7 +205,7 @@ impl Node {
     pub(crate) fn report_credit(&self) -> Result<(), ZoneError> {
         *self.credited.lock() = Some(Instant::now());
         let Some(parts) = &self.parts else { return Ok(()) };
-        crate::zone::credited_time::report(self, &parts.home, self.id())?;
+        zoneward_zone::credited_time::report(self, &parts.home, self.id())?;
         Ok(())
     }
 
@@ -220,7 +219,7 @@ impl Node {
             target.read_at(known.alias, known.id, range.offset, &mut bytes)?;
             return Ok(bytes);
         }
-        let staged = self.parts.as_ref().and_then(|p| crate::zone::copy_reader::staged(&p.home, known.id));
+        let staged = self.parts.as_ref().and_then(|p| zoneward_zone::copy_reader::staged(&p.home, known.id));
         let staged = staged.ok_or_else(|| ZoneError::NoTarget("this device cannot read the copy".into()))?;
         staged.read_at(&mut bytes, range.offset).map_err(|e| ZoneError::Read(e.into()))?;
         Ok(bytes)
@@ -251,7 +250,7 @@ impl Node {
             return;
         }
         let count = || {
-            let counted = crate::home::count_start(self.cluster.home(), incarnation);
+            let counted = zoneward_zone::home::count_start(self.cluster.home(), incarnation);
             counted.map_err(|e| *self.refused.lock() = Some(log::chain(&e))).is_ok()
         };
         let has_met = self.cluster.takes_part();

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::errors::ZoneError;
 
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
 
 /// Work that is to be claimed under a lease. An empty list stands for work that nobody else would do at the same time.
 type Chosen = Option<Vec<Work>>;

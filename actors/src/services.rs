@@ -13,10 +13,11 @@ mod watcher;
 
 use std::sync::Arc;
 
+use zoneward_zone::errors::ZoneError;
+
 pub use self::stop::Stop;
 pub use self::threads::Threads;
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
 
 pub trait Service: Send + Sync + 'static {
     /// Its name in `status --json`.

@@ -10,12 +10,13 @@ use actix::prelude::*;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::{error, info};
 use zoneward_consensus::plan::Work;
+use zoneward_zone::log;
 
 use crate::health_board::Backoff;
 use crate::node::Node;
+use crate::roles;
 use crate::services::{self, Service, Stop};
 use crate::worker::{self, Job, Wake, Worker};
-use crate::{log, roles};
 
 /// The actors look around at least so often: what time alone brings, no entry tells.
 pub(crate) const TICK: Duration = Duration::from_millis(500);

@@ -13,14 +13,14 @@ use tokio::sync::oneshot;
 use tracing::warn;
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log;
+use zoneward_zone::log::chain;
 
 use crate::health_board::{Backoff, Health, HealthBoard, panic_if_planted};
-use crate::log::chain;
 use crate::node::Node;
 use crate::roles::Role;
 use crate::services::{Service, Stop};
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log;
 
 /// Something may have changed.
 #[derive(Message)]

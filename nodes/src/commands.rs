@@ -51,10 +51,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
-use zoneward_actors::home::{HomeError, files};
 use zoneward_actors::node::known::Known;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::StoreError;
 use zoneward_ops::errors::{Failure, table};
@@ -63,6 +60,9 @@ use zoneward_ops::kit::file::Settled;
 use zoneward_ops::machine::threads;
 use zoneward_ops::{Context, Outcome};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{HomeError, files};
 
 use crate::cli::{CheckArgs, Cli, Command, Global, KeyCommand, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
@@ -97,7 +97,7 @@ pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
 pub(crate) fn open_for(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
     let zone = open_home(g, purpose)?;
     // A killed drill leaves plaintext.
-    zoneward_actors::sources::scratch::Scratch::sweep(zone.node());
+    zoneward_sources::shared::scratch::Scratch::sweep(zone.node());
     with_owner(g, if purpose == Purpose::Read { zone.with_side_backups()? } else { zone })
 }
 
@@ -254,7 +254,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         warn_of_own_home(g);
     }
     let reads_long = matches!(cli.command, Command::Restore(_) | Command::Check(_) | Command::Cat(_));
-    let _reader = if reads_long { zoneward_actors::backup::repack::readers::Reader::in_home(&home(g)?) } else { None };
+    let _reader = if reads_long { zoneward_backup::repack::readers::Reader::in_home(&home(g)?) } else { None };
     match cli.command {
         Command::Init(a) => {
             let code = begin(g, out, init::init(g, out, &a)?)?;

@@ -15,24 +15,22 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_actors::cluster::{Cluster, ClusterSettings};
-use zoneward_actors::home::{Home, next_incarnation};
 use zoneward_actors::node::join::{Introduction, identity};
 use zoneward_actors::node::{Node, wipe};
 use zoneward_actors::services::awake::Awake;
 use zoneward_actors::supervisor::Supervisor;
-use zoneward_actors::zone::ZoneParts;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
+use zoneward_http::console_auth::ConsoleAuth;
+use zoneward_http::server;
 use zoneward_ops::errors::{Failure, table};
-
-use crate::console_auth::ConsoleAuth;
-use crate::shutdown;
+use zoneward_zone::ZoneParts;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, next_incarnation};
 
 /// Where nodes talk to each other unless something else is said.
 pub const LISTEN: &str = "[::]:7441";
@@ -55,12 +53,13 @@ pub struct Settings {
 
 /// A running daemon. Dropping it stops it.
 pub struct Daemon {
+    // They end in this order.
+    pub supervisor: Supervisor,
+    server: Option<server::Running>,
     pub node: Arc<Node>,
     pub console_auth: Arc<ConsoleAuth>,
     /// Held so that nobody else works here.
     _home: Arc<Home>,
-    pub supervisor: Supervisor,
-    server: Option<(actix_web::dev::ServerHandle, JoinHandle<std::io::Result<()>>)>,
 }
 
 impl std::fmt::Debug for Daemon {
@@ -132,7 +131,7 @@ impl Daemon {
     /// Whether the zone wants this home wiped, or a command on this device has begun with that.
     pub fn is_to_be_wiped(&self) -> bool {
         let (state, me) = (self.node.cluster.view(), self.node.id());
-        state.must_wipe(me) || (state.awaits_signature(me) && zoneward_actors::home::is_being_wiped(self._home.dir()))
+        state.must_wipe(me) || (state.awaits_signature(me) && zoneward_zone::home::is_being_wiped(self._home.dir()))
     }
 
     /// Wipes the home, and answers whether the zone heard of it, and what lies there besides. Cut anywhere, the next start
@@ -141,9 +140,7 @@ impl Daemon {
         wipe::begin(&self._home)?;
         // From here on nobody works here who could put something back.
         self.supervisor.stop();
-        if let Some((handle, thread)) = self.server.take() {
-            shutdown::stop_server(&handle, thread);
-        }
+        self.server = None;
         wipe::secrets(dir)?;
         let told = self.node.cluster.say_last(&Command::Wiped {}, LAST_WORD).is_ok();
         drop(self);
@@ -153,14 +150,5 @@ impl Daemon {
     /// Ends by itself when the node can no longer take part; the text says why.
     pub fn ended(&self) -> Option<String> {
         self.node.cluster.metrics().stopped.or_else(|| self.node.refused())
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        self.supervisor.stop();
-        if let Some((handle, thread)) = self.server.take() {
-            shutdown::stop_server(&handle, thread);
-        }
     }
 }

@@ -80,7 +80,7 @@ impl Drop for Notice {
     fn drop(&mut self) {
         self.end.store(true, Ordering::Relaxed);
         if let Some(t) = self.thread.take() {
-            crate::shutdown::join(t);
+            zoneward_http::server::join(t);
         }
     }
 }

@@ -1,8 +1,9 @@
-//! The `zoneward` program: the command line, the daemon and the REST API. This crate puts the other crates together,
+//! The `zoneward` program: the command line and the daemon. This crate puts the other crates together,
 //! reads the options, sets up the log, and turns results into text, JSON and exit codes.
 //!
 //! **It never edits the zone's state itself, and never packs or copies a sector itself.** It calls the operations of
-//! `zoneward_ops`, which also has the errors, texts, troubles and notices, and hands work to `zoneward_actors`.
+//! `zoneward_ops`, which also has the errors, texts, troubles and notices, hands work to `zoneward_actors`, and
+//! serves `zoneward_http`.
 //!
 //! Start at [`run`]. A folder uses only those below it in this table:
 //!
@@ -10,18 +11,13 @@
 //! | --- | --- |
 //! | `commands` | the code of each command |
 //! | [`cli`] | commands, options and help texts |
-//! | `web` | the pages of the console |
-//! | [`api`] | the REST API, and the questions and changes that it shares with the console |
 //! | [`daemon`] | a running node, and its socket for the command line |
-//! | [`console_auth`] | who may use the console: codes, sign-ins, password, certificate |
 //! | `output`, `columns`, `progress`, `summary`, `log` | printing |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-pub mod api;
 pub mod cli;
 mod columns;
 mod commands;
-pub mod console_auth;
 pub mod daemon;
 mod disk_full;
 mod log;
@@ -29,11 +25,8 @@ mod no_core;
 mod output;
 mod passphrase;
 mod progress;
-mod qr;
-mod shutdown;
 mod summary;
 pub mod version;
-mod web;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -46,7 +39,7 @@ use zoneward_ops::words::{self, Lang};
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
     no_core::forbid();
-    if let Some(code) = zoneward_actors::mounts::probe::as_child(&args) {
+    if let Some(code) = zoneward_zone::mounts::probe::as_child(&args) {
         return code;
     }
     if !commands::trial::end_with_trial() {

@@ -21,16 +21,12 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::layer as lines;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use zoneward_actors::clock::now_ms;
 use zoneward_ops::escape::one_line;
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::Repeats;
+use zoneward_zone::clock::now_ms;
 
 use crate::output::tell;
 
-/// The header with the id of a request.
-pub const REQUEST_ID: &str = "x-request-id";
 /// Lines that wait for standard error.
 const WAITING_MAX: usize = 8_192;
 /// How long the end of the process waits for the last lines.
@@ -97,7 +93,7 @@ pub fn start(level: Level, format: Format) {
     };
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
-        zoneward_actors::zone::failure_log::number_by(zoneward_ops::errors::convert::number);
+        zoneward_zone::failure_log::number_by(zoneward_ops::errors::convert::number);
         zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
     }
 }
@@ -113,18 +109,6 @@ fn levels(level: Level) -> Targets {
         .with_target("zoneward", own)
         .with_target("quinn_udp", raft)
         .with_target("openraft", raft)
-}
-
-/// An id for a request: what it brings about is found by it.
-pub fn request_id() -> String {
-    let mut bytes = [0; 8];
-    fill_random(&mut bytes);
-    hex(&bytes)
-}
-
-/// An id that another program sent, if it can be one of ours.
-pub fn is_request_id(text: &str) -> bool {
-    text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 /// Waits until what was logged is written.

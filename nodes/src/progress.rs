@@ -1,20 +1,17 @@
 //! Progress: one line with rate and time left on a terminal, one JSON object a second with --json, nothing in a pipe.
 
-mod rate;
-pub mod recovery;
-
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use zoneward_actors::backup::Event;
+use zoneward_backup::packing::Event;
+use zoneward_ops::throughput::Rate;
 use zoneward_ops::units;
 use zoneward_ops::words::local;
 use zoneward_sectors::pack::Progress;
 
-use self::rate::Rate;
 use crate::cli::Global;
 use crate::columns::{self, cut};
 

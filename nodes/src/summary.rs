@@ -1,17 +1,17 @@
 //! The summary of a new checkpoint: its text, its JSON and its exit code. `backup` and `prune` print it, with and
 //! without a daemon.
 
-use zoneward_actors::backup::dropped;
-use zoneward_actors::backup::repack::rewrite::Rewritten;
-use zoneward_actors::backup::retention::Applied;
-use zoneward_actors::sources::folder::own;
-use zoneward_actors::sources::survey::LeftOut;
-use zoneward_actors::work::checkpoint::{BackupReport, Synthetic};
+use zoneward_backup::packing::dropped;
+use zoneward_backup::repack::rewrite::Rewritten;
+use zoneward_backup::retention::Applied;
+use zoneward_backup::work::checkpoint::{BackupReport, Synthetic};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, State, TaskState, TaskStats};
 use zoneward_ops::backups::Waiting;
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sources::folder::own;
+use zoneward_sources::survey::LeftOut;
 
 use crate::output::Out;
 

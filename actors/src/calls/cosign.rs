@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use zoneward_backup::heads::headchain::HeadPayload;
 use zoneward_consensus::heads::{assent, is_majority};
 use zoneward_consensus::model::{Head, State};
 use zoneward_consensus::secrets::keepers;
@@ -14,11 +15,10 @@ use zoneward_sectors::crypto::Signer as _;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, CallError, Handler, Refusal, kind};
+use zoneward_zone::Authority as _;
 
 use crate::calls::handler::{alive, question};
-use crate::heads::headchain::HeadPayload;
 use crate::node::Node;
-use crate::zone::Authority as _;
 
 /// How long another node may take to sign, and how long those are asked again that have not heard of the head yet.
 const ASK: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ impl Handler for SignHandler {
 fn is_true(state: &State, head: &Head, voters: &BTreeSet<NodeId>) -> bool {
     let Ok(said) = serde_json::from_str::<HeadPayload>(&head.payload) else { return false };
     let sector = state.sectors.get(&said.sector).filter(|s| s.system && s.is_sealed());
-    let copy = |c: &crate::heads::headchain::HeadCopy| {
+    let copy = |c: &zoneward_backup::heads::headchain::HeadCopy| {
         let known = state.copies.get(&c.copy);
         known.is_some_and(|k| (k.sector, k.target, k.header_hash) == (said.sector, c.target, c.header_hash))
     };

@@ -13,12 +13,12 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, files, io_at};
+use zoneward_zone::sealed_key::{has_new_words, newer, retire};
 
 use crate::calls::handler::alive;
-use crate::home::{Home, files, io_at};
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
-use crate::zone::sealed_key::{has_new_words, newer, retire};
 
 /// How long another node may take to hand it over, ms.
 const ASK_MS: u64 = 2_000;

@@ -18,12 +18,12 @@ use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::Capabilities;
 use zoneward_targets::lent::{CALL_TIME, Failed, Line};
 use zoneward_transport::{CallError, Status, kind};
+use zoneward_zone::borrowed_targets::{LenderSearch, device_name};
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::failure_log;
 
 use self::lend::Purpose;
 use crate::node::{Node, NodeReport};
-use crate::zone::borrowed_targets::{LenderSearch, device_name};
-use crate::zone::copy_reader::Targets;
-use crate::zone::failure_log;
 
 /// How long a node may take to say whether it has a target.
 const LOOK_TIME: Duration = Duration::from_secs(2);

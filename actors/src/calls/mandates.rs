@@ -12,10 +12,10 @@ use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::errors::ZoneError;
 
 use crate::calls::handler::{alive, question};
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
 
 /// How long a node may take. A stolen one can delay its removal by so much.
 const ASK: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ impl Handler for MandateHandler {
             }
             let given = tokio::task::spawn_blocking(move || give(&node, &voters)).await;
             let given = given.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
-            given.map(|()| Vec::new()).map_err(|e| Refusal::new(Retry::Later, crate::log::chain(&e)))
+            given.map(|()| Vec::new()).map_err(|e| Refusal::new(Retry::Later, zoneward_zone::log::chain(&e)))
         })
     }
 }
@@ -52,7 +52,7 @@ pub fn collect(node: &Arc<Node>, asked: &[NodeId], voters: &BTreeSet<NodeId>) ->
     let body = serde_json::to_vec(voters).map_err(|_| ZoneError::State { what: "the voters" })?;
     let others: Vec<NodeId> = asked.iter().copied().filter(|id| *id != node.id()).collect();
     for (_, answer) in node.cluster.ask_all(&others, kind::MANDATE, &body, ASK) {
-        crate::log::dropped("ask for a mandate", answer);
+        zoneward_zone::log::dropped("ask for a mandate", answer);
     }
     // Whoever asked counts the mandates in this node's state.
     node.cluster.linearizable()?;

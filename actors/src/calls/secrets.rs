@@ -11,11 +11,11 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::{ZoneSecret, ZoneSecrets};
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::secrets::{held, renew};
 
 use crate::calls::handler::{alive, question};
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
-use crate::zone::secrets::{held, renew};
 
 /// How long another node may take to hand a secret over.
 const ASK_MS: u64 = 2_000;

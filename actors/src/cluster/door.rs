@@ -12,11 +12,11 @@ use tracing::{debug, error, info};
 use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{Boxed, CallError, Door, Endpoint, Refusal, Retry};
+use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::log;
 
 use super::{Cluster, LOOK_MS, Parts, peers};
 use crate::calls::handler::{alive, question};
-use crate::home::{HomeError, files, io_at};
-use crate::log;
 use crate::node::known::Known;
 use crate::node::refetch;
 
@@ -179,7 +179,7 @@ impl Cluster {
         }
         self.parts.write_known()?;
         if self.parts.consensus.yields() {
-            crate::heads::adoption::put_aside(&self.parts.home, &self.view())?;
+            zoneward_backup::heads::adoption::put_aside(&self.parts.home, &self.view())?;
         }
         refetch::begin(&self.parts.home).map(|()| true)
     }

@@ -186,7 +186,7 @@ pub(super) async fn announce(parts: Weak<Parts>) {
                 Some(id) if id == p.me => {
                     let peer = Peer { address: p.position.address(), public_key: p.key.clone() };
                     // Whatever keeps it from being done now, it is tried again.
-                    crate::log::dropped("tell where this device is", p.consensus.set_peer(p.me, peer).await);
+                    zoneward_zone::log::dropped("tell where this device is", p.consensus.set_peer(p.me, peer).await);
                 }
                 // A copy must not draw the leader's entries away from its original.
                 _ if mine.public_key != p.key || !p.check_start().await => {}

@@ -80,7 +80,7 @@ pub(super) fn introduce(endpoint: &Endpoint, nodes: &BTreeMap<NodeId, Peer>) {
 pub(super) fn hint(endpoint: &Endpoint, origin: Origin, id: NodeId, peer: &Peer) {
     if !peer.address.is_empty() {
         // It fails only for a node that was removed meanwhile.
-        crate::log::dropped(
+        zoneward_zone::log::dropped(
             "note where a device is",
             endpoint.set_hints(id, origin, std::slice::from_ref(&peer.address)),
         );

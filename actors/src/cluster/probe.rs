@@ -13,10 +13,10 @@ use zoneward_consensus::store::Store;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Origin, Services, system_clock};
+use zoneward_zone::errors::ClusterError;
 
 use super::peers;
 use crate::node::join::Introduction;
-use crate::zone::errors::ClusterError;
 
 const WAIT: Duration = Duration::from_secs(2);
 

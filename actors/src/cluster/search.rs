@@ -12,9 +12,9 @@ use zoneward_consensus::raft::{NotePace, Peer};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::ADDRESSES_MAX;
 use zoneward_transport::{Interfaces, Nearby, NearbyError, Origin};
+use zoneward_zone::log;
 
 use super::{Cluster, Parts};
-use crate::log;
 
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -4,12 +4,13 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::*;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::raft::Role;
 use zoneward_sectors::crypto::{Secret32, SigningKey};
 use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_transport::kind;
+
+use super::*;
 
 const ZONE: ZoneId = ZoneId([9; 16]);
 
@@ -84,7 +85,7 @@ impl Disk {
             discovery: false,
             snapshots: self.dir.path().join("snapshots"),
             home: self.dir.path().to_owned(),
-            incarnation: crate::home::next_incarnation(self.dir.path()).unwrap(),
+            incarnation: zoneward_zone::home::next_incarnation(self.dir.path()).unwrap(),
             introduced: introduced
                 .iter()
                 .map(|c| (c.node(), Peer { address: c.address(), public_key: c.parts.key.clone() }))

@@ -11,12 +11,12 @@ use zoneward_consensus::habit::Habit;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
+use zoneward_zone::Authority;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::following::Following;
 
 use crate::calls::secrets;
 use crate::node::Node;
-use crate::zone::Authority;
-use crate::zone::errors::{CommandError, ZoneError};
-use crate::zone::following::Following;
 
 /// Wait before a command is tried again, ms: doubled up to [`RETRY_MS_MAX`].
 const RETRY_MS: u64 = 50;

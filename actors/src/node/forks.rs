@@ -6,17 +6,17 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
+use zoneward_backup::heads::system::demand_known_head;
+use zoneward_restore::recover::Reunited;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::side_state::has_kept;
 
-use crate::clock::now_ms;
-use crate::heads::system::demand_known_head;
 use crate::node::known::Known;
 use crate::node::{Node, refetch};
-use crate::restore::recover::Reunited;
-use crate::zone::Zone;
-use crate::zone::errors::ZoneError;
-use crate::zone::side_state::has_kept;
 
 /// A home that was an old copy twice within this time may be one of two machines that take turns, ms.
 const TURNS_MS: u64 = 30 * 24 * 3_600_000;

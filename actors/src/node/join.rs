@@ -29,14 +29,14 @@ use zoneward_transport::identity::{NewNode, NodeIdentity};
 use zoneward_transport::limits::JOIN_CONFIRM_MS_MAX;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Invite, JoinError, JoinHost, Joiner, Refusal, TokenHash};
+use zoneward_zone::Authority;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::home::{Home, HomeFile, LoadError, consent, files, io_at};
 
 use crate::calls::change_members;
 use crate::calls::handler::alive;
 use crate::cluster::member_change::MemberChange;
-use crate::home::{Home, HomeFile, LoadError, consent, files, io_at};
 use crate::node::Node;
-use crate::zone::Authority;
-use crate::zone::errors::{CommandError, ZoneError};
 
 /// How long a joiner waits for the owner's signature after the inviting command last looked at the desk, ms.
 const SIGN_MS: u64 = 20_000;
@@ -251,7 +251,7 @@ impl Host {
             change_members(&work, &MemberChange::Add { node: id, public_key: key })
         });
         let done = done.await.map_err(|e| operator(e.to_string()))?;
-        done.map_err(|e| operator(crate::log::chain(&e)))?;
+        done.map_err(|e| operator(zoneward_zone::log::chain(&e)))?;
         node.cluster.joined_from(joiner.from.ip());
         node.desk.set(&token, Waiting::Joined { node: joiner.node });
         Ok(())
@@ -366,8 +366,8 @@ pub enum JoinFailed {
     Threads(#[source] std::io::Error),
 }
 
-impl From<crate::home::HomeError> for JoinFailed {
-    fn from(e: crate::home::HomeError) -> Self {
+impl From<zoneward_zone::home::HomeError> for JoinFailed {
+    fn from(e: zoneward_zone::home::HomeError) -> Self {
         Self::Zone(e.into())
     }
 }
@@ -439,5 +439,5 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
 
 /// The identity in a home, which the owner certified.
 pub fn identity(home: &Home, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
-    crate::zone::at_rest::identity(home, owner)
+    zoneward_zone::at_rest::identity(home, owner)
 }

@@ -9,8 +9,8 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::raft::Peer;
 use zoneward_consensus::roster::Anchor;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::home::{HomeFile, files};
 
-use crate::home::{HomeFile, files};
 use crate::node::join::Introduction;
 
 /// The zone as this node last knew it. Nothing in it is secret.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zoneward_backup::copies::bucket_locks::Guard;
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::copy_reader::Targets;
 
-use crate::copies::bucket_locks::Guard;
 use crate::node::Node;
-use crate::zone::copy_reader::Targets;
 
 /// A leader's records. Each start begins without them.
 #[derive(Default)]

@@ -28,7 +28,7 @@ pub(crate) struct Memory {
     stalled: Mutex<Stalled>,
     failed: Mutex<Failed>,
     /// Refusals of targets that had no room.
-    pub refused: crate::copies::target_capacity::Refused,
+    pub refused: zoneward_backup::copies::target_capacity::Refused,
 }
 
 impl Memory {

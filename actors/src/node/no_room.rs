@@ -1,13 +1,12 @@
 //! Backups that wait because their target is full. People are told how to free room, and a prune may give them up.
 
 use serde::{Deserialize, Serialize};
+use zoneward_backup::copies::target_capacity::target_error;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_targets::TargetError;
-
-use crate::copies::target_capacity::target_error;
-use crate::zone::errors::ZoneError;
+use zoneward_zone::errors::ZoneError;
 
 /// A node's word that it found no room for a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,13 +13,13 @@ use zoneward_consensus::plan::Takes;
 use zoneward_consensus::terms::Told;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Target, TargetError};
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::log::{self, chain};
+use zoneward_zone::{ZoneParts, failure_log, open_target};
 
-use crate::log::{self, chain};
 use crate::node::Node;
 use crate::services::chores::PAUSE;
-use crate::zone::copy_reader::Targets;
-use crate::zone::errors::{CommandError, ZoneError};
-use crate::zone::{ZoneParts, failure_log, open_target};
 
 /// How often a target behind a network is asked whether it is there, ms.
 const REMOTE_LOOK_MS: u64 = 60_000;

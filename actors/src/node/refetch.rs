@@ -18,14 +18,14 @@ use zoneward_consensus::store::{Store, StoreError};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, Endpoint, NodeIdentity};
+use zoneward_zone::errors::{ClusterError, ZoneError};
+use zoneward_zone::home::{Home, HomeError, HomeFile, count_start, files, io_at, next_incarnation};
+use zoneward_zone::log::chain;
 
 use crate::cluster::door::knock;
 use crate::cluster::{probe, raft_settings};
-use crate::home::{Home, HomeError, HomeFile, count_start, files, io_at, next_incarnation};
-use crate::log::chain;
 use crate::node::join::identity;
 use crate::node::known::Known;
-use crate::zone::errors::{ClusterError, ZoneError};
 
 /// The pause between two rounds of questions doubles from the first of these to the second.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
@@ -96,7 +96,7 @@ pub(super) fn put_back(home: &Path) -> Vec<u64> {
 }
 
 fn note_put_back(home: &Path) -> Result<(), HomeError> {
-    let times: Vec<u64> = put_back(home).pop().into_iter().chain([crate::clock::now_ms()]).collect();
+    let times: Vec<u64> = put_back(home).pop().into_iter().chain([zoneward_zone::clock::now_ms()]).collect();
     HomeFile::of(&files::PUT_BACK, home).store(&times)
 }
 

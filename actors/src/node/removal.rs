@@ -10,12 +10,12 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::home::{Home, HomeFile, files, next_incarnation};
 
 use crate::cluster::probe;
-use crate::home::{Home, HomeFile, files, next_incarnation};
 use crate::node::Node;
 use crate::node::join::identity;
-use crate::zone::errors::{CommandError, ZoneError};
 
 /// Without a leader for so long, a node looks whether it still belongs to the zone.
 const QUIET: Duration = Duration::from_secs(4);

@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zoneward_backup::copies::bucket_locks::Guard;
+use zoneward_backup::health::smart::FailingDisk;
+use zoneward_backup::repack::dead_data::DeadData;
+use zoneward_backup::repack::readers;
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
 use zoneward_consensus::decide::Habits;
 use zoneward_consensus::habit::Habit;
@@ -16,24 +20,20 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
 use zoneward_consensus::time::Said;
+use zoneward_restore::mirror::moving::Readiness;
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_transport::kind;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::following::Following;
 
-use crate::backup::repack::dead_data::DeadData;
-use crate::backup::repack::readers;
-use crate::clock::now_ms;
-use crate::copies::bucket_locks::Guard;
-use crate::health::smart::FailingDisk;
 use crate::node::Node;
 use crate::node::forks::Signs;
 use crate::node::machine_load::MachineLoad;
 use crate::node::no_room::NoRoom;
 use crate::node::reach::Tries;
 use crate::node::running_steps::StepReport;
-use crate::restore::mirror::moving::Readiness;
 use crate::roles::health_checker::backlog::Backlog;
 use crate::services::garage::EngineReport;
-use crate::zone::following::Following;
 
 /// How long another node may take to say how it does, ms.
 const REPORT_MS: u64 = 1_000;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use tracing::Span;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_zone::errors::{CommandError, ZoneError};
 
 use crate::node::Node;
-use crate::zone::errors::{CommandError, ZoneError};
 
 /// The pause between two roll calls while a change is under way.
 const LOOK: Duration = Duration::from_millis(500);

@@ -6,10 +6,10 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::plan::staged_in_vain;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::io_at;
 
-use crate::home::io_at;
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
 
 impl Node {
     /// Lets go of what this node holds staged and nobody waits for, and of what it no longer has.

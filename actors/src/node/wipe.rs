@@ -15,12 +15,11 @@ use std::path::{Path, PathBuf};
 
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
-
-use crate::home::files::{self, Wipe, wiped};
-use crate::home::{Home, HomeError, io_at};
-use crate::log::dropped;
-use crate::sources::{self, Cleaning, Depth, Here};
-use crate::zone::Zone;
+use zoneward_sources::{Cleaning, Depth, Here};
+use zoneward_zone::Zone;
+use zoneward_zone::home::files::{self, Wipe, wiped};
+use zoneward_zone::home::{Home, HomeError, io_at};
+use zoneward_zone::log::dropped;
 
 /// How deep folders of a home lie in each other at most.
 const DEPTH_MAX: usize = 8;
@@ -38,11 +37,11 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     // The zone no longer opens in a wipe that was cut.
     let zone = Zone::read_only_without_targets(dir).ok();
     let here = zone.as_ref().map(Here::of);
-    let workloads = here.map(sources::own_workloads).unwrap_or_default();
+    let workloads = here.map(zoneward_sources::own_workloads).unwrap_or_default();
     // A snapshot that stays mounted here is not entered.
-    let mut left = sources::clean_up(Cleaning { home: dir, here, depth: Depth::Whole });
+    let mut left = zoneward_sources::clean_up(Cleaning { home: dir, here, depth: Depth::Whole });
     erase_all(dir, &wiped(Wipe::First))?;
-    left.extend(sources::release_all(dir, &workloads));
+    left.extend(zoneward_sources::release_all(dir, &workloads));
     left.into_iter().for_each(|e| dropped::<(), _>("let go of a live service", Err(e)));
     erase_all(dir, &wiped(Wipe::Then))
 }
@@ -157,11 +156,11 @@ mod tests {
             fs::hard_link(outside.path().join("twice"), dir.path().join("index/name")).unwrap();
             begin(&Home::guest(dir.path())).unwrap();
             erase_all(dir.path(), &all[..cut]).unwrap();
-            assert!(crate::home::is_being_wiped(dir.path()));
+            assert!(zoneward_zone::home::is_being_wiped(dir.path()));
             assert!(matches!(Home::open(dir.path()), Err(HomeError::Wiping(_) | HomeError::NoZone(_))), "{cut}");
             assert!(matches!(Home::create(dir.path()), Err(HomeError::Wiping(_))), "{cut}");
             assert_eq!(finish(dir.path()).unwrap(), [dir.path().join("mine")], "{cut}");
-            assert!(!crate::home::is_being_wiped(dir.path()));
+            assert!(!zoneward_zone::home::is_being_wiped(dir.path()));
             assert_eq!(fs::read(dir.path().join("mine/letter")).unwrap(), b"stays");
         }
         for name in ["source", "twice"] {

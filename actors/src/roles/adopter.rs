@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zoneward_backup::heads::adoption::Adoption;
+use zoneward_backup::work::checkpoint::{BackupRequest, backup};
+use zoneward_backup::work::side_backup::write_records;
 use zoneward_consensus::model::{CheckpointKind, CheckpointState, Standing, State};
 use zoneward_consensus::side::depart;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Authority, side_state};
 
 use super::Role;
 use super::scheduler::calendar;
 use crate::claim::Step;
-use crate::clock::now_ms;
-use crate::heads::adoption::Adoption;
 use crate::node::Node;
 use crate::node::removal::refused_by;
 use crate::node::running_steps::Running;
-use crate::work::checkpoint::{BackupRequest, backup};
-use crate::work::side_backup::write_records;
-use crate::zone::errors::ZoneError;
-use crate::zone::{Authority, side_state};
 
 pub(super) const ROLE: Role =
     Role { name: "adopter", width: 1, choose: |_, node, _| due(node).map(|_| Vec::new()), run: |node, _| step(node) };

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use tracing::info;
+use zoneward_backup::health::drill::{Chooser, drill, newest_of, record};
+use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::model::{Source, State};
+use zoneward_zone::Authority;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::Role;
 use super::scheduler::calendar;
-use crate::backup::repack::readers::Reader;
-use crate::health::drill::{Chooser, drill, newest_of, record};
-use crate::log::chain;
 use crate::node::Node;
-use crate::zone::Authority;
-use crate::zone::errors::ZoneError;
 
 pub(super) const ROLE: Role = Role {
     name: "driller",

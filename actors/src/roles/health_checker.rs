@@ -1,4 +1,4 @@
-//! The health checker looks after stored copies. Under a lease it audits their bytes, by [`crate::health::audit`].
+//! The health checker looks after stored copies. Under a lease it audits their bytes, by [`zoneward_backup::health::audit`].
 //! Without one it compares the lists of targets with the state, looks at copies that readers found damaged, measures
 //! backlogs, and begins the zone's own prunes.
 
@@ -9,24 +9,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::debug;
+use zoneward_backup::copies::bucket_locks::Round;
+use zoneward_backup::copies::listing;
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::{limits, raft};
 use zoneward_sectors::ids::{SourceId, TargetId};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log::{self, whole};
+use zoneward_zone::{Authority, log};
 
 use super::scheduler::tell;
 use super::{Chosen, Role};
-use crate::clock::now_ms;
-use crate::copies::bucket_locks::Round;
-use crate::copies::listing;
+use crate::claim;
 use crate::node::Node;
-use crate::zone::Authority;
-use crate::zone::copy_reader::Targets;
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log::{self, whole};
-use crate::{claim, log};
 
 pub(super) const ROLE: Role = Role { name: "health-checker", width: 1, choose: choose, run: run };
 
@@ -73,7 +73,7 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     if has_suspects(node) {
         let mut zone = node.zone(None)?;
         let suspects = zone.suspects().clone();
-        crate::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
+        zoneward_backup::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
     }
     let state = node.view();
     if let Some(source) = waiting_source(&state, node) {
@@ -92,7 +92,7 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         let Some(alias) = state.targets.get(&id).map(|t| t.alias) else { continue };
         // After a failure the next look tries again. The target's list counts all the same.
         let (mut hidden, mut pause) = (Vec::new(), CHECK_SOON);
-        match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
+        match zoneward_backup::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
             Ok(Round { guard, hidden: found, pause: next }) => {
                 (hidden, pause) = (found, next);
                 failure_log::alarms(id, &state, guard.alarms());
@@ -109,12 +109,12 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
                 continue;
             }
         }
-        crate::heads::freshness::check_head(&**node, id, target.as_ref())?;
+        zoneward_backup::heads::freshness::check_head(&**node, id, target.as_ref())?;
         node.look_for_unknown_head(id)?;
         node.check_in(id, pause);
         let home = node.parts.as_ref().map(|p| &*p.home);
         let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
-        if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
+        if let Some(command) = zoneward_zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
             tell(node, command)?;
         }
     }

@@ -1,22 +1,22 @@
-//! The packer packs sources into sectors, by [`crate::work`]. Another thread then indexes their catalogs, so that no backup
+//! The packer packs sources into sectors, by [`zoneward_backup::work`]. Another thread then indexes their catalogs, so that no backup
 //! waits for that.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use zoneward_backup::work::until_it_fits;
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
+use zoneward_restore::history::{History, Watch, aside};
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
 
 use super::health_checker::pruning;
 use super::{Chosen, Role};
 use crate::claim;
-use crate::log::dropped;
 use crate::node::Node;
-use crate::restore::history::{History, Watch, aside};
-use crate::work::until_it_fits;
-use crate::zone::errors::ZoneError;
 
 pub(super) const ROLE: Role = Role { name: "packer", width: 1, choose: choose, run: run };
 

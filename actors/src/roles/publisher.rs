@@ -6,11 +6,11 @@ use zoneward_consensus::choose::Kind;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::errors::ZoneError;
 
 use super::{Chosen, Role};
 use crate::claim;
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
 
 pub(super) const ROLE: Role = Role { name: "publisher", width: 1, choose, run };
 

@@ -1,5 +1,5 @@
 //! The rebuilder makes copies anew that were lost or damaged, from any copy that is left. The health checker finds them,
-//! and [`crate::copies::copy_sector`] copies the bytes. If no copy is left, the scheduler has the files stored again.
+//! and [`zoneward_backup::copies::copy_sector`] copies the bytes. If no copy is left, the scheduler has the files stored again.
 
 use zoneward_consensus::choose::Kind;
 

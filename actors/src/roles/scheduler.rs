@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zoneward_backup::retention;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::decide::{self, Facts};
 use zoneward_consensus::model::{CheckpointKind, State};
@@ -14,14 +15,13 @@ use zoneward_consensus::raft;
 use zoneward_consensus::time::SLACK_MS;
 use zoneward_consensus::turns::OFF_MS;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Authority;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::{CommandError, ZoneError};
 
 use super::Role;
-use crate::backup::retention;
-use crate::clock::now_ms;
 use crate::node::Node;
 use crate::node::machine_load::MachineLoad;
-use crate::zone::Authority;
-use crate::zone::errors::{CommandError, ZoneError};
 
 pub(super) const ROLE: Role = Role {
     name: "scheduler",
@@ -221,7 +221,7 @@ fn redate(node: &Arc<Node>) -> Option<Command> {
 fn handover(node: &Arc<Node>) -> Option<Command> {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
     let (voters, settled) = node.cluster.electorate();
-    if leads && settled { crate::heads::system::handover(&node.view(), &voters) } else { None }
+    if leads && settled { zoneward_backup::heads::system::handover(&node.view(), &voters) } else { None }
 }
 
 /// Says something that the zone may have moved past. Answers whether it counts.

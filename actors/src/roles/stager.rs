@@ -8,23 +8,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use zoneward_backup::copies::keyless::{Reading, Sealed};
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::command::Command;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_transport::kind;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::io_at;
+use zoneward_zone::log::chain;
 
 use super::Role;
 use crate::calls::{READ_LEN_MAX, ReadCopy};
 use crate::claim;
-use crate::copies::keyless::{Reading, Sealed};
-use crate::home::io_at;
-use crate::log::chain;
 use crate::node::Node;
 use crate::node::running_steps::Running;
-use crate::zone::Zone;
-use crate::zone::errors::ZoneError;
 
 pub(super) const ROLE: Role = Role {
     name: "stager",

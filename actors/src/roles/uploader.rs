@@ -1,5 +1,5 @@
 //! The uploader brings further copies of sectors to their targets. Each target has its own upload, so a slow one holds
-//! up no other. The bytes are copied by [`crate::copies::copy_sector`].
+//! up no other. The bytes are copied by [`zoneward_backup::copies::copy_sector`].
 //!
 //! If no device has both targets at hand, the one with the destination reads through another one. A sector that only
 //! one device can read is staged first, and that may bring it to the destination's device.

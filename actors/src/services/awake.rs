@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use zoneward_consensus::habit::{Habit, Week};
+use zoneward_zone::credited_time::Look;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{HomeFile, files};
 
-use crate::home::{HomeFile, files};
 use crate::node::Node;
 use crate::services::{Service, Stop};
-use crate::zone::credited_time::Look;
-use crate::zone::errors::ZoneError;
 
 /// The node looks at its clock so often a day: every ten minutes.
 const LOOKS_A_DAY: u32 = 144;
@@ -50,7 +50,7 @@ impl Awake {
 
     /// The habit up to this moment, with a sleep that has just ended.
     pub(crate) fn habit(&self, battery: bool) -> Habit {
-        crate::log::dropped("read the clocks", self.look());
+        zoneward_zone::log::dropped("read the clocks", self.look());
         self.record.lock().week.habit(self.day_ms, battery)
     }
 

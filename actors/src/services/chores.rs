@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log;
 
 use crate::calls::{keyfile, secrets};
-use crate::clock::now_ms;
 use crate::node::Node;
 use crate::services::{Service, Stop};
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log;
 
 /// The pause between two rounds.
 pub(crate) const PAUSE: Duration = Duration::from_secs(3);
@@ -86,7 +86,7 @@ fn begin_list(node: &Arc<Node>) -> Result<(), ZoneError> {
 /// Another device may have made a source write-only. Its names must go even if nobody runs a command here.
 fn sweep_indexes(node: &Node) {
     if let Some(parts) = &node.parts {
-        crate::restore::history::sweep(&parts.home, &node.cluster.view());
+        zoneward_restore::history::sweep(&parts.home, &node.cluster.view());
     }
 }
 
@@ -181,20 +181,20 @@ fn remove_leftovers(node: &Node) {
     }
     let Some(parts) = &node.parts else { return };
     let view = node.cluster.view();
-    if let Err(e) = crate::sources::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
+    if let Err(e) = zoneward_sources::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
         failure_log::failed("write the list of allowed commands", &ZoneError::from(e));
     }
     // Side backups have catalogs and pieces that the zone's state does not know yet.
-    if !crate::zone::side_state::exists(&parts.home) {
+    if !zoneward_zone::side_state::exists(&parts.home) {
         parts.home.forget_catalogs(|l| view.layers.contains_key(l));
-        crate::copies::keyless::forget_pieces(&parts.home, &view);
+        zoneward_backup::copies::keyless::forget_pieces(&parts.home, &view);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::zone::errors::CommandError;
+    use zoneward_zone::errors::CommandError;
 
     #[test]
     fn a_chore_is_failing_only_while_its_last_error_is_a_lasting_one() {

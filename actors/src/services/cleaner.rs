@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use zoneward_sources::{Cleaning, Depth, Here, clean_up};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
+
 use super::{Service, Stop};
-use crate::log::dropped;
 use crate::node::Node;
-use crate::sources::{Cleaning, Depth, Here, clean_up};
 use crate::supervisor::TICK;
-use crate::zone::errors::ZoneError;
 
 /// The pause between two calls of a server that is away.
 const SERVERS_EVERY: Duration = Duration::from_secs(60);

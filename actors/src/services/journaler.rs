@@ -11,18 +11,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zoneward_backup::follow::Wish;
+use zoneward_backup::journal::spool::Spool;
 use zoneward_consensus::continuous::LEVEL;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{SourceId, TargetId};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log::failed;
+use zoneward_zone::following::Following;
+use zoneward_zone::{Authority, ZoneParts};
 
-use crate::follow::Wish;
-use crate::journal::spool::Spool;
 use crate::node::Node;
 use crate::services::{Service, Stop, Threads};
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log::failed;
-use crate::zone::following::Following;
-use crate::zone::{Authority, ZoneParts};
 
 const TICK: Duration = Duration::from_secs(1);
 /// A daemon that stops waits so long for the last records, and then for their targets. Either may hang on a share.

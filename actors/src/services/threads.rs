@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use zoneward_zone::log::dropped;
+
 use super::Stop;
-use crate::log::dropped;
 use crate::node::Node;
 
 type Body<K> = dyn Fn(&Arc<Node>, K, &Stop) + Send + Sync;

@@ -8,11 +8,12 @@ mod watch_log;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zoneward_sources::folder::watch::Watches;
+use zoneward_zone::errors::ZoneError;
+
 use super::{Service, Stop};
 use crate::node::Node;
-use crate::sources::folder::watch::Watches;
 use crate::supervisor::TICK;
-use crate::zone::errors::ZoneError;
 
 pub(super) struct Watcher;
 

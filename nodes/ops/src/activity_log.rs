@@ -14,14 +14,14 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use utoipa::ToSchema;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::files::ACTIVITY_LOG;
-use zoneward_actors::home::is_being_wiped;
-use zoneward_actors::log::again;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::files::ACTIVITY_LOG;
+use zoneward_zone::home::is_being_wiped;
+use zoneward_zone::log::again;
 
 use crate::units::show_path;
 

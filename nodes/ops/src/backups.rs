@@ -20,12 +20,12 @@ use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::turns::{fit_of, separation};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::turns::Fit;
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::errors::ZoneError;
 
 pub use self::begin::{BeginBackup, begin, companions};
 pub use self::run::{Finished, make_way, pass_rollbacks, run, wait_for};

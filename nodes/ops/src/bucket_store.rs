@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
 use zoneward_actors::services::garage::Count;
 use zoneward_actors::services::garage::engine::StoreError;
 use zoneward_actors::services::garage::engine::program::{Program, TESTED, Unfit};
 use zoneward_consensus::bucket_store::{BucketStore, Change};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::chain;
 
 pub use self::buckets::{add_bucket, remove_bucket, set_copies, write_key};
 pub use self::disks::{DiskRequest, Forecast, NewDisk, Plan, free_device};

@@ -1,13 +1,13 @@
 //! Brings the findings of a check into the zone's state.
 
-use zoneward_actors::health::check::{CheckReport, Depth};
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
-use zoneward_actors::zone::{Zone, archived};
+use zoneward_backup::health::check::{CheckReport, Depth};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::VERIFIED_MAX;
 use zoneward_consensus::model::CopyState;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::CopyId;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::{Zone, archived};
 
 use crate::errors::Failure;
 

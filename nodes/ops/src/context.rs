@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_actors::home::HomeError;
-use zoneward_actors::home::consent::Consent;
 use zoneward_actors::node::{Node, NodeReport};
 use zoneward_actors::roles::scheduler::turns::{self, Proposed};
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::{Authority, Zone};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::HomeError;
+use zoneward_zone::home::consent::Consent;
+use zoneward_zone::{Authority, Zone};
 
 use crate::errors::Failure;
 

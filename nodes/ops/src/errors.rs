@@ -111,4 +111,4 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-pub use zoneward_actors::paths::typed;
+pub use zoneward_zone::paths::typed;

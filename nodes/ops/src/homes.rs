@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::{files, is_being_wiped, real};
+use zoneward_zone::home::{files, is_being_wiped, real};
 
 /// The home of `zoneward.service`. The package makes the folder.
 pub const SERVICE: &str = "/var/lib/zoneward";

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{NewZone, TargetAccess, init as make_zone};
 use zoneward_sectors::fsx;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::init::{NewZone, TargetAccess, init as make_zone};
 
 use crate::errors::Failure;
 use crate::kit::file::refuse_foreign;

@@ -16,16 +16,16 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use zoneward_actors::home::HomeError;
-use zoneward_actors::log::chain;
-use zoneward_actors::path_warnings::shorten;
-use zoneward_actors::restore::mirror::MirrorError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::WHY_LEN_MAX;
 use zoneward_consensus::mirrors::{Change, Folder};
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::mirror::MirrorError;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
+use zoneward_zone::home::HomeError;
+use zoneward_zone::log::chain;
+use zoneward_zone::path_warnings::shorten;
 
 pub use self::keeper::Keeper;
 pub use self::moves::{Moved, Takeover, switch, takeover};

@@ -5,15 +5,15 @@ pub mod typed_time;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::paths::absolute;
-use zoneward_actors::restore::moment::Taken;
-pub use zoneward_actors::restore::when::When;
 use zoneward_consensus::model::State;
+use zoneward_restore::moment::Taken;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::paths::absolute;
 
 use self::typed_time::exact;
 use crate::errors::{Failure, table};
 use crate::units::{show_path, utc_time};
+pub use zoneward_restore::when::When;
 
 /// The state that a checkpoint's name means, alone or with a time.
 pub fn when(state: &State, checkpoint: &str, at_ms: Option<u64>) -> Result<When, Failure> {
@@ -125,6 +125,6 @@ pub(crate) fn not_covered(
 }
 
 /// The exit code of a command that would end with `code`. Damage may have cost it a newer moment.
-pub fn exit_code(view: Option<&zoneward_actors::restore::moment::View>, code: i32) -> i32 {
+pub fn exit_code(view: Option<&zoneward_restore::moment::View>, code: i32) -> i32 {
     if view.iter().flat_map(|view| &view.doubts).any(|doubt| doubt.damage) { crate::errors::exit::DAMAGE } else { code }
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::{Node, NodeReport};
-use zoneward_actors::places::Places;
 use zoneward_actors::services::garage::Count;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::{AllFindings, Answer, Cluster, DAY_MS, Distance, SILENT_MS, Seen, Spot};
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::TargetError;
+use zoneward_zone::Zone;
+use zoneward_zone::places::Places;
 
 use crate::status::Status;
 

@@ -2,6 +2,7 @@
 //! [`files()`]. Until those are back, the zone is read-only.
 
 mod channels;
+pub mod course;
 pub mod devices;
 mod files;
 pub mod find_zone;
@@ -13,21 +14,21 @@ pub mod target;
 use std::path::Path;
 use std::sync::Arc;
 
-use zoneward_actors::home::files::STATE;
-use zoneward_actors::home::{Home, HomeError};
-use zoneward_actors::log::chain;
-use zoneward_actors::restore::moment::View;
-use zoneward_actors::restore::recover::{Doubt, Found, find, finish, pending, take_over, zones_on};
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
-use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
+use zoneward_restore::moment::View;
+use zoneward_restore::recover::{Doubt, Found, find, finish, pending, take_over, zones_on};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Target;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::files::STATE;
+use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::init::{TargetAccess, put_owner_key};
+use zoneward_zone::log::chain;
+use zoneward_zone::{Zone, sealed_key};
 
 pub use self::files::{Files, files};
 use self::find_zone::{Chosen, choose, lacking, takes_passphrase};

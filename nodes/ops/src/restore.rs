@@ -7,19 +7,19 @@ mod selection;
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::history::{History, Order};
-use zoneward_actors::restore::{
+use zoneward_restore::history::{History, Order};
+use zoneward_restore::{
     Foresight, Foretold, Held, Options, RestoreRequest, Stage, destination, foresee_checkpoint, in_place,
     restore_by_source, sources_of,
 };
-use zoneward_actors::sources::bucket::restore::{Preview, Request, restore as restore_bucket};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::extract::ExtractError;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
+use zoneward_sources::bucket::restore::{Preview, Request, restore as restore_bucket};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within as within;
 
 pub use self::selection::{Selection, missing};
 use crate::Voice;

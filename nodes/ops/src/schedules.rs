@@ -5,7 +5,6 @@ pub mod settings;
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::calendar::{self, Stands};
 use zoneward_actors::roles::scheduler::turns::fit_of;
@@ -16,6 +15,7 @@ use zoneward_consensus::policy::{Schedule, Window};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 use zoneward_consensus::workloads::DrillPlan;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_zone::clock::now_ms;
 
 use crate::errors::{Failure, table, typed};
 use crate::units::show_path;

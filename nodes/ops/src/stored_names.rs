@@ -5,16 +5,16 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::history::{History, Item, Order};
-use zoneward_actors::restore::moment::View;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, labelled, split};
 use zoneward_consensus::model::Source;
 use zoneward_consensus::names::SourceName;
+use zoneward_restore::history::{History, Item, Order};
+use zoneward_restore::moment::View;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
 
 use crate::Voice;
 use crate::errors::{Failure, table};

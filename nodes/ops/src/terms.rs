@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_consensus::terms::{Outlook, Per, Price, Terms, Told, decimal, outlook};
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
 
 use crate::status::Status;
 use crate::units::{bytes, parse_size, plural, utc_time};

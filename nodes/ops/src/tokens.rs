@@ -1,12 +1,12 @@
 //! Tokens: `zwt_<id>_<secret>`. The id is public; of the secret, 256 random bits, the zone keeps a hash.
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::sources::allowed::allow_for_setup;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::{Scope, State, Token};
 use zoneward_sectors::crypto::{fill_random, same_secret, sha256};
 use zoneward_sectors::ids::{Digest, TokenId, hex, unhex};
+use zoneward_sources::allowed::allow_for_setup;
+use zoneward_zone::clock::now_ms;
 
 use crate::Context;
 use crate::errors::{Failure, table};

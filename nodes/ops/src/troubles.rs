@@ -207,7 +207,7 @@ fn explains(state: &State, cause: &Trouble, effect: &Trouble) -> bool {
         (
             Kind::TargetArchived { .. },
             Level(Cause::CopiesDamaged { .. } | Cause::OlderDamaged { .. } | Unreadable { target: None, .. }),
-        ) => zoneward_actors::zone::archived::is_all_harm(state),
+        ) => zoneward_zone::archived::is_all_harm(state),
         (Kind::NoRoom { .. }, Kind::ActorWaits { actor, .. }) => actor == "packer",
         (Level(Refused { .. }), Kind::MomentsStopped { .. }) => cause.subject == effect.subject,
         (Level(NoMajority { .. }), Level(NothingWorks { .. })) => true,

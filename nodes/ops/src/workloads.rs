@@ -4,21 +4,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use zoneward_actors::health::drill::{self, Chooser, Finding};
-use zoneward_actors::restore::destination::{self, Shape};
-use zoneward_actors::restore::sources_of;
-use zoneward_actors::restore::stored_files::CheckpointFiles;
-use zoneward_actors::sources::revival::{Load, Revival, Unrevived, Warned, split};
-use zoneward_actors::sources::{Here, allowed, require_allowed};
+use zoneward_backup::health::drill::{self, Chooser, Finding};
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::destination::{self, Shape};
+use zoneward_restore::sources_of;
+use zoneward_restore::stored_files::CheckpointFiles;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::Progress;
+use zoneward_sources::revival::{Load, Revival, Unrevived, Warned, split};
+use zoneward_sources::{Here, allowed, require_allowed};
 
 use crate::errors::{Failure, table};
 use crate::sources::no_source;
 use crate::units::{local_time, show_path};
 use crate::{Context, Outcome};
-pub use zoneward_actors::sources::revival::{ONLY_DISKS, Restored, Running};
+pub use zoneward_sources::revival::{ONLY_DISKS, Restored, Running};
 
 /// The progress of long work, and the flag that ends it.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! Arguments of the commands that keep and forget checkpoints.
 
 use clap::{Args, Subcommand};
-use zoneward_actors::backup::repack::MAX_WASTE;
+use zoneward_backup::repack::MAX_WASTE;
 
 /// Rules that keep checkpoints. Each is a reason to keep one.
 #[derive(Clone, Debug, Default, Args)]

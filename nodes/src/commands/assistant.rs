@@ -23,26 +23,26 @@ use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpResponse, get, post};
 use clap::Parser;
 use parking_lot::Mutex;
-use zoneward_actors::restore::recover::pending;
-use zoneward_actors::sources::files_of;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::Source;
+use zoneward_http::api::queries::folders::user_homes;
+use zoneward_http::api::{self, Problem};
+use zoneward_http::console_auth::link;
+use zoneward_http::web::assistant as pages;
+use zoneward_http::web::assistant::server::Server;
+use zoneward_http::web::assistant::{Computer, Fields, Visit, encoded, own_page, respond};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::homes::holds_zone;
 use zoneward_ops::kit::proof::Proof;
 use zoneward_ops::recover::find_zone::may_take_passphrase;
 use zoneward_ops::units::{show_path, shown};
+use zoneward_restore::recover::pending;
 use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sources::files_of;
+use zoneward_zone::Zone;
 
 use super::{Purpose, home, open_for, serving, ui};
-use crate::api::queries::folders::user_homes;
-use crate::api::{self, Problem};
 use crate::cli::{Cli, Global};
-use crate::console_auth::link;
 use crate::output::{self, Out};
-use crate::web::assistant as pages;
-use crate::web::assistant::server::Server;
-use crate::web::assistant::{Computer, Fields, Visit, encoded, own_page, respond};
 
 const UNUSED_MAX: Duration = Duration::from_secs(30 * 60);
 const LOOK: Duration = Duration::from_millis(200);
@@ -258,6 +258,6 @@ pub fn assistant(g: &Global, out: Out, listen: &str) -> Result<i32, Failure> {
     drop(server);
     // They have seen the signal too, and end where nothing is lost.
     let (_turn, job) = (desk.turn.lock(), desk.job.lock().take());
-    job.into_iter().for_each(|job| _ = crate::shutdown::join(job));
+    job.into_iter().for_each(|job| _ = zoneward_http::server::join(job));
     Ok(0)
 }

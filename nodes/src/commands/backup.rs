@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::{chain, dropped};
-use zoneward_actors::restore::history::{History, Watch};
-use zoneward_actors::work::checkpoint::{BackupReport, BackupRequest, backup as run_backup};
-use zoneward_actors::zone::Zone;
+use zoneward_backup::work::checkpoint::{BackupReport, BackupRequest, backup as run_backup};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
 use zoneward_ops::backups::{self, Waiting};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::sources::Change;
+use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::{chain, dropped};
 
 use super::{context, open, source, threads};
 use crate::cli::{BackupArgs, Global, RuleArgs, SourceArgs};

@@ -9,9 +9,6 @@ mod versions;
 use std::collections::HashSet;
 use std::io::{IsTerminal, Write};
 
-use zoneward_actors::restore::history::{History, Item, Order, Search, content};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
@@ -22,9 +19,12 @@ use zoneward_ops::sources::patterns;
 use zoneward_ops::stored_names::{Listed, Reach, meant, other_name, patterns, touched};
 use zoneward_ops::targets::alone::disks_needed;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
+use zoneward_restore::history::{History, Item, Order, Search, content};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
 
 pub use self::diff::diff;
 use self::open::{to_look, with_journals};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use zoneward_actors::health::check::{CheckProgress, CheckReport, Depth, check as run_check};
-use zoneward_actors::zone::Zone;
+use zoneward_backup::health::check::{CheckProgress, CheckReport, Depth, check as run_check};
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::SectorId;
+use zoneward_zone::Zone;
 
 use super::{majority, open, threads};
 use crate::cli::{CheckArgs, Global};

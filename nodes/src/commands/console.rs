@@ -3,15 +3,15 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use zoneward_actors::clock::now_ms;
+use zoneward_http::api::{self, Listener, Listeners};
+use zoneward_http::console_auth::certificate::Certificate;
+use zoneward_http::console_auth::{ConsoleAuth, Invitation, leave_code, link};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::ports::Missed;
+use zoneward_zone::clock::now_ms;
 
 use super::ui::invitation;
-use crate::api::{self, Listener, Listeners};
 use crate::cli::{ConsoleArgs, Global};
-use crate::console_auth::certificate::Certificate;
-use crate::console_auth::{ConsoleAuth, Invitation, leave_code, link};
 use crate::daemon::Daemon;
 use crate::output::Out;
 
@@ -55,7 +55,7 @@ impl Taken {
             &daemon.supervisor,
             daemon.console_auth.clone(),
             home,
-            crate::web::mount,
+            zoneward_http::web::mount,
         )
     }
 }

@@ -1,9 +1,9 @@
 //! Tells the zone of the damage that a command met while it read.
 
-use zoneward_actors::health::suspects::examine;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::copy_reader::Suspects;
+use zoneward_backup::health::suspects::examine;
 use zoneward_ops::errors::Failure;
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Suspects;
 
 use super::{Purpose, majority};
 use crate::cli::Global;

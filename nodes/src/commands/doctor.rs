@@ -11,11 +11,7 @@ use std::path::Path;
 
 use serde::Serialize;
 use serde_json::json;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::health::smart;
-use zoneward_actors::places::Places;
-use zoneward_actors::sources::discovery;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::health::smart;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::{Scope, State};
 use zoneward_consensus::secrets::keepers;
@@ -25,6 +21,10 @@ use zoneward_ops::escape::one_line;
 use zoneward_ops::status::Status;
 use zoneward_ops::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView, device_name, of_disk};
 use zoneward_ops::words::{Lang, troubles as words};
+use zoneward_sources::discovery;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::places::Places;
 
 use super::{node, open, serving, status};
 use crate::cli::Global;
@@ -82,7 +82,7 @@ impl Line {
 }
 
 pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failure> {
-    let dir = zoneward_actors::home::real(&super::home(g)?);
+    let dir = zoneward_zone::home::real(&super::home(g)?);
     let silent = Client::connect(&dir).ok().filter(Client::hangs).map(|daemon| service::silent(&dir, &daemon));
     let opened = if silent.is_some() {
         out.warn("the daemon does not answer; checking what can be checked without it");

@@ -4,14 +4,15 @@ mod room;
 mod rules;
 mod tags;
 
-use zoneward_actors::backup::retention::{Judged, UNDELETED};
-use zoneward_actors::zone::Zone;
+use zoneward_backup::retention::{Judged, UNDELETED};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_ops::errors::Failure;
-use zoneward_ops::retention::{self as operations, Forget, Plan, Selection, Unlock, numbers, records};
+use zoneward_ops::retention as operations;
+use zoneward_ops::retention::{Forget, Plan, Selection, Unlock, numbers, records};
 use zoneward_ops::units::{local_time, plural, span};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::owner::OwnerKeys;
+use zoneward_zone::Zone;
 
 use super::keys::unlock;
 use super::{open, operate};

@@ -4,19 +4,19 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::time::Instant;
 
-use zoneward_actors::paths::absolute as joined;
-use zoneward_actors::restore::destination::{self, Shape};
-use zoneward_actors::restore::from_image;
-use zoneward_actors::restore::history::Item;
-use zoneward_actors::sources::Here;
-use zoneward_actors::sources::image::inside::{Found, InnerPath, Inside};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::names::SourceName;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::stored_names::absolute;
 use zoneward_ops::units::{kind_name, show_path};
 use zoneward_ops::words::next;
+use zoneward_restore::destination::{self, Shape};
+use zoneward_restore::from_image;
+use zoneward_restore::history::Item;
 use zoneward_sectors::entry::Kind;
+use zoneward_sources::Here;
+use zoneward_sources::shared::image::inside::{Found, InnerPath, Inside};
+use zoneward_zone::Zone;
+use zoneward_zone::paths::absolute as joined;
 
 use super::browse::{entry_json, long_line};
 use super::restore;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::NewZone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::init::{Init, usual};
 use zoneward_ops::retention::SET_STANDARD;
 use zoneward_ops::targets::disks;
 use zoneward_sectors::owner::RsaSize;
+use zoneward_zone::Zone;
+use zoneward_zone::init::NewZone;
 
 use super::home;
 use super::question::{agrees, is_person};

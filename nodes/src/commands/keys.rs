@@ -5,12 +5,7 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::heads::freshness::demand_newest;
-use zoneward_actors::home::files::OWNER_KEY;
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
-use zoneward_actors::zone::{Zone, sealed_key};
+use zoneward_backup::heads::freshness::demand_newest;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Standing;
 use zoneward_ops::errors::{Failure, table};
@@ -23,6 +18,11 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::ObjectName;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::files::OWNER_KEY;
+use zoneward_zone::init::{put_owner_key, try_owner_key};
+use zoneward_zone::log::chain;
+use zoneward_zone::{Zone, sealed_key};
 
 use super::init::rsa_size;
 use super::open;
@@ -111,7 +111,7 @@ pub(super) fn unlock_file(
     let Opened { file, keys, mended, words_in_doubt } = opened;
     if mended && !words_in_doubt && file.has_passphrase() {
         // Saves the repaired file. If that fails, the next reader repairs it again.
-        zoneward_actors::log::dropped("save the repaired key file", fsx::write_durably(path, &file.to_bytes(), 0o600));
+        zoneward_zone::log::dropped("save the repaired key file", fsx::write_durably(path, &file.to_bytes(), 0o600));
     }
     Ok(Unlocked { file, keys, passphrase, is_from_target: false })
 }

@@ -1,10 +1,10 @@
 //! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
 //! after it has opened targets, read data or asked for a passphrase.
 
-use zoneward_actors::log::chain;
 use zoneward_actors::node::removal;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_ops::errors::Failure;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::node::client_failed;
 use super::{home, serving};

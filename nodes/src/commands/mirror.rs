@@ -8,9 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
-use zoneward_actors::home::real;
-use zoneward_actors::restore::mirror::{Divergence, Names, Updated, work_path};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::mirrors::{How, Version};
 use zoneward_consensus::model::{Source, State};
 use zoneward_ops::errors::{Failure, exit, table, typed};
@@ -19,8 +16,11 @@ use zoneward_ops::mirrors::{self, AddMirror, MirrorView, MoveView, Moved, Settin
 use zoneward_ops::status::Status;
 use zoneward_ops::units::{bytes, count, local_time, plural, show_path, shown};
 use zoneward_ops::{Context, Outcome};
+use zoneward_restore::mirror::{Divergence, Names, Updated, work_path};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
+use zoneward_zone::Zone;
+use zoneward_zone::home::real;
 
 use super::restore::limits;
 use super::{Purpose, damage, node, node_by_name, open, open_for, operate, serving, source};

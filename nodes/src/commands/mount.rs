@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 
 use fuser::{Config, MountOption, Session, SessionACL};
 use rustix::mount::{UnmountFlags, unmount};
-use zoneward_actors::copies::keyless::closed;
-use zoneward_actors::home::{real, target_around};
-use zoneward_actors::log::chain;
-use zoneward_actors::restore::mount::{Shown, View};
-use zoneward_actors::restore::sources_of;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::keyless::closed;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::stored_names::absolute;
 use zoneward_ops::units::{local_stamp, plural, shown};
+use zoneward_restore::mount::{Shown, View};
+use zoneward_restore::sources_of;
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::home::{real, target_around};
+use zoneward_zone::log::chain;
 
 use super::{Purpose, damage, open_for};
 use crate::cli::{Global, MountArgs};

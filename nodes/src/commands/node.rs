@@ -8,18 +8,19 @@ mod wipe;
 
 use std::borrow::Cow;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::nodes::votes::SILENT_MS;
 use zoneward_ops::nodes::{self, ChangeNode};
+use zoneward_ops::release::split;
 use zoneward_ops::status::Status;
 use zoneward_ops::units::duration;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::zone_fingerprint;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::chain;
 
 use self::compare::Comparison;
 use super::{node_by_name, open, operate, serving};
@@ -27,7 +28,6 @@ use crate::cli::{Global, NodeCommand};
 use crate::columns::{left, listed};
 use crate::daemon::client::{Client, ClientError};
 use crate::output::Out;
-use crate::version::split;
 
 pub(super) use self::compare::is_watched;
 
@@ -113,7 +113,7 @@ pub(crate) fn client_failed(e: ClientError) -> Failure {
     if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || matches!(r.code, RefusalCode::Member | RefusalCode::Forked))
         || matches!(e, ClientError::Interrupted)
     {
-        return zoneward_actors::zone::errors::ZoneError::from(e).into();
+        return zoneward_zone::errors::ZoneError::from(e).into();
     }
     let failure = Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e));
     match e {

@@ -8,8 +8,6 @@ use std::io::IsTerminal;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use zoneward_actors::places::Places;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::secrets::keepers;
 use zoneward_ops::channels::change::{self, Added, Editor, named};
 use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState, Post};
@@ -22,6 +20,8 @@ use zoneward_ops::troubles::{Kind, Subject, Trouble, device_name};
 use zoneward_ops::units::{local_time, utc_time};
 use zoneward_ops::words::{Lang, local};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::places::Places;
 
 use self::settings::Settings;
 use super::{home, node, open, serving, status};

@@ -5,12 +5,10 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Instant;
 
-use zoneward_actors::backup::Event;
-use zoneward_actors::backup::repack::{Outlook, outlook};
-use zoneward_actors::work::checkpoint::synthesize;
-use zoneward_actors::work::foreground;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_backup::packing::Event;
+use zoneward_backup::repack::{Outlook, outlook};
+use zoneward_backup::work::checkpoint::synthesize;
+use zoneward_backup::work::foreground;
 use zoneward_consensus::owner::{Act, OwnerWord};
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
@@ -18,6 +16,8 @@ use zoneward_ops::retention::{owner_word, prune};
 use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
 
 use super::backup::via_daemon;
 use super::keys::{Unlocked, unlock};

@@ -2,9 +2,9 @@
 
 use zoneward_actors::node::refetch::forget_others;
 use zoneward_actors::node::removal::ask_peers;
-use zoneward_actors::restore::recover::{History, Note, Obstacle, WentOn, go_on_alone};
-use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_restore::recover::{History, Note, Obstacle, WentOn, go_on_alone};
+use zoneward_zone::{Zone, sealed_key};
 
 use super::keys::{NO_PASSPHRASE, adopt, needs_newest_words, newer_files, unlock};
 use super::question::{agrees, is_person};

@@ -6,25 +6,26 @@ mod place;
 
 use std::sync::Arc;
 
-use zoneward_actors::restore::Options;
-use zoneward_actors::restore::moment::View;
-use zoneward_actors::restore::recover::Found;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::TargetAccess;
 use zoneward_consensus::model::State;
 use zoneward_ops::Voice;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::kit::grouped;
 use zoneward_ops::moments::{TakenView, When};
+use zoneward_ops::recover::course::Course;
 use zoneward_ops::recover::find_zone::Chosen;
 use zoneward_ops::recover::notes::{WAS_IT_YOU, note, side_note};
 use zoneward_ops::recover::{self, Files, Person, Recover, Search};
 use zoneward_ops::restore::Plan;
 use zoneward_ops::units::{bytes, local_time, plural, utc_time};
+use zoneward_restore::Options;
+use zoneward_restore::moment::View;
+use zoneward_restore::recover::Found;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
+use zoneward_zone::Zone;
+use zoneward_zone::init::TargetAccess;
 
 use super::home;
 use super::keys::{VARIABLE, unlock};
@@ -35,7 +36,6 @@ use crate::commands::node::is_watched;
 use crate::commands::question::{agrees, is_person};
 use crate::output::Out;
 use crate::passphrase;
-use crate::progress::recovery::Course;
 
 pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     let dir = &home(g)?;

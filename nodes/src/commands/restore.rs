@@ -8,11 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::log::dropped;
-use zoneward_actors::restore::dry_run_summary::{DryRunItem, Sums};
-use zoneward_actors::restore::size::wanted_size;
-use zoneward_actors::restore::{Foresight, Options, Stage};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::{bare, split};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::restore::{Place, Plan, Selection, exit_code, missing};
@@ -20,9 +15,14 @@ use zoneward_ops::sources::patterns;
 use zoneward_ops::stored_names::Reach;
 use zoneward_ops::units::{bytes, duration, plural, show_path};
 use zoneward_ops::words::next;
+use zoneward_restore::dry_run_summary::{DryRunItem, Sums};
+use zoneward_restore::size::wanted_size;
+use zoneward_restore::{Foresight, Options, Stage};
 use zoneward_sectors::extract::{Moved, Overwrite};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_zone::Zone;
+use zoneward_zone::log::dropped;
 
 use super::stored_names::Spot;
 use super::{Purpose, damage, in_image, open_for};

@@ -1,10 +1,10 @@
 //! `zone reunite`: the owner makes one history of two.
 
-use zoneward_actors::restore::recover::{Obstacle, Reunited};
-use zoneward_actors::zone::sealed_key;
 use zoneward_consensus::model::State;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{plural, show_path};
+use zoneward_restore::recover::{Obstacle, Reunited};
+use zoneward_zone::sealed_key;
 
 use super::keys::{adopt, newer_files, unlock};
 use super::quorum::stopped;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::log::chain;
-use zoneward_actors::restore::rollback::{self, Done, IntentLog, LeftWhy, Outlook, Phase, RollbackError};
-use zoneward_actors::zone::Zone;
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, count, show_path};
 use zoneward_ops::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
+use zoneward_restore::rollback::{self, Done, IntentLog, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_sectors::restore::Progress;
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
 
 use super::{open, threads};
 use crate::cli::{Global, RollbackArgs};

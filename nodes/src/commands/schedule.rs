@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::roles::scheduler::calendar::{Stands, Wait};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
@@ -13,6 +12,7 @@ use zoneward_ops::schedules::{self, SetSchedule, settings};
 use zoneward_ops::units::{duration, local_time, show_path, utc_time};
 use zoneward_ops::window::show_window;
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
 
 use super::{open, operate, serving, source};
 use crate::cli::{AuditArgs, ConditionArgs, Global, Kind, LimitArgs, Permit, ScheduleArgs, ScheduleCommand};

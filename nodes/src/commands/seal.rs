@@ -3,10 +3,6 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::{Home, files};
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::store::Store;
 use zoneward_ops::channels::delivery_state::DeliveryFile;
 use zoneward_ops::channels::send::send;
@@ -14,6 +10,10 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::kit::printing::OTHER_KEY_FILE;
 use zoneward_ops::notices::{Sender, failure_message};
 use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, files};
+use zoneward_zone::{Zone, at_rest};
 
 use super::keys::unlock_file;
 use super::question::{agrees, is_person};

@@ -3,9 +3,6 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{CopyState, RawSector};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, local_time, show_path, utc_time};
@@ -13,6 +10,9 @@ use zoneward_sectors::frames::FrameReader;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pax::Reader;
 use zoneward_sectors::sector_reader::SectorReader;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::open;
 use crate::cli::{Global, SectorCommand};

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use zoneward_actors::home::real;
-use zoneward_actors::restore::recover::pending;
 use zoneward_ops::errors::{Failure, exit, typed};
+use zoneward_restore::recover::pending;
+use zoneward_zone::home::real;
 
 use super::doctor::units::{self, Unit};
 use super::home;

@@ -10,9 +10,6 @@ mod request;
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::sources::folder::permitted::is_permitted;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_ops::errors::Failure;
@@ -20,6 +17,9 @@ use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
 use zoneward_ops::units::{show_path, shown};
 use zoneward_ops::words::next;
 use zoneward_sectors::glob::Excludes;
+use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
 
 use super::{open, operate};
 use crate::cli::{Global, SourceCommand};
@@ -87,7 +87,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         }
     };
     // A source may have become write-only.
-    zoneward_actors::restore::history::sweep(&zone.home, zone.state());
+    zoneward_restore::history::sweep(&zone.home, zone.state());
     if let Some(said) = said {
         out.say(said);
         if !out.json {

@@ -5,11 +5,7 @@ mod without;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::Home;
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
-use zoneward_actors::places::{Places, is_encrypted};
-use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
 use zoneward_consensus::model::{CheckpointState, Source, State, TaskState};
@@ -25,6 +21,10 @@ use zoneward_ops::units::{bytes, count, duration, local_time, plural, show_path,
 use zoneward_ops::words::{self, Ladder, Lang, local};
 use zoneward_ops::workloads::DrillView;
 use zoneward_transport::zone_fingerprint;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::Home;
+use zoneward_zone::places::{Places, is_encrypted};
+use zoneward_zone::{Zone, at_rest};
 
 pub use self::without::without;
 use super::{Purpose, mirror, node, open, open_for, schedule, serving};
@@ -233,7 +233,7 @@ fn theft_line(is_encrypted: Option<bool>, home: &Home) -> String {
     let is_sealed = at_rest::is_sealed(home);
     match is_encrypted {
         _ if is_sealed && home.recovery_kit().exists() => "the zone's keys are sealed to this machine, but the recovery kit in the home opens all backups",
-        _ if is_sealed && zoneward_actors::home::files::STORE.path(home.dir()).exists() => "the zone's keys are sealed to this machine, but its disk alone gives away names of files and the keys of the store",
+        _ if is_sealed && zoneward_zone::home::files::STORE.path(home.dir()).exists() => "the zone's keys are sealed to this machine, but its disk alone gives away names of files and the keys of the store",
         _ if is_sealed => "the zone's keys are sealed to this machine: its disk alone shows names of files, and opens no backup without the passphrase. The whole machine opens all",
         Some(true) => "the zone's keys lie on an encrypted disk: a thief needs its key too",
         Some(false) => "the zone's keys lie on a disk without encryption: whoever takes it can read all backups that are not write-only",

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::places::Places;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Seen;
 use zoneward_consensus::names::dfs_path;
 use zoneward_ops::bucket_store::{self, DiskRequest, Forecast, NewDisk, Plan, StoreView, Watch};
@@ -17,6 +14,9 @@ use zoneward_ops::units::{bytes, count, plural, shown};
 use zoneward_ops::words::Lang;
 use zoneward_ops::{Context, Outcome, observations};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::places::Places;
 
 use super::{Purpose, daemon_for, node, open, open_for, operate, serving};
 use crate::cli::{BucketCommand, DiskCommand, DiskExit, Global, StoreCommand};

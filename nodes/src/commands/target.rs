@@ -10,12 +10,12 @@ pub(super) mod token;
 
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::targets::folder::warn_of_doubts;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_ops::targets::{self, Address, Candidate, Change, Copies, Login, by_name};
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::Zone;
 
 use super::target_place::read_credentials;
 use super::{context, open, operate};

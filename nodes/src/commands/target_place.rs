@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use zoneward_actors::zone::init::TargetAccess;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::targets::unusable_credentials;
 use zoneward_targets::{Credentials, Url};
+use zoneward_zone::init::TargetAccess;
 
 pub(crate) use zoneward_ops::targets::place::{apart, parse_url, separate};
 

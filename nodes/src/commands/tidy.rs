@@ -1,9 +1,9 @@
 //! `zoneward tidy`: lets the services go on that a killed backup has left stopped.
 
-use zoneward_actors::home::{Home, HomeError};
-use zoneward_actors::log::chain;
-use zoneward_actors::sources::{Cleaning, Depth, clean_up};
 use zoneward_ops::errors::{Failure, exit};
+use zoneward_sources::{Cleaning, Depth, clean_up};
+use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::log::chain;
 
 use crate::cli::Global;
 

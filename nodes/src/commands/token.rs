@@ -1,11 +1,11 @@
 //! `token`: tokens for the REST API.
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::Token;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::tokens::{self, Secret};
 use zoneward_ops::units::utc_time;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
 
 use super::{context, open};
 use crate::cli::{Global, TokenCommand};

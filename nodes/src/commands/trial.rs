@@ -10,9 +10,6 @@ mod zone;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
-use zoneward_actors::home::real;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::kit::printing::write_kit;
 use zoneward_ops::units::shown;
@@ -20,6 +17,9 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::ZoneId;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::home::real;
+use zoneward_zone::init::{NewZone, TargetAccess, init};
 
 use crate::cli::{Global, TryArgs};
 use crate::output::Out;

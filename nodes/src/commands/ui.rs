@@ -1,12 +1,12 @@
 //! `ui`: a link that signs a browser in to the console.
 
 use hyper::Method;
+use zoneward_http::console_auth::{Invitation, link};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::utc_time;
 
 use super::node::client_failed;
 use crate::cli::Global;
-use crate::console_auth::{Invitation, link};
 use crate::daemon::client::ClientError;
 use crate::output::Out;
 
@@ -44,7 +44,7 @@ pub fn ui(g: &Global, out: Out, phone: bool) -> Result<i32, Failure> {
         "schema": "zoneward.ui/1", "link": link, "url": url, "code": code, "expires": utc_time(expires_ms),
         "fingerprint": fingerprint,
     }));
-    if let Some(picture) = crate::qr::terminal(&link).filter(|_| phone && !out.quiet) {
+    if let Some(picture) = zoneward_http::qr::terminal(&link).filter(|_| phone && !out.quiet) {
         out.answer(picture);
     }
     out.say("Open this link in a browser. It works once, within 10 minutes:");

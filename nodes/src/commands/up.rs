@@ -8,8 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tracing::{error, info};
-use zoneward_actors::home::{Home, HomeError};
-use zoneward_actors::log::chain;
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_actors::node::{refetch, wipe};
 use zoneward_actors::services::garage;
@@ -19,7 +17,10 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::mirrors::Keeper;
 use zoneward_ops::notices::Notifier;
 use zoneward_ops::ports::{self, Missed};
+use zoneward_ops::release::RELEASE;
 use zoneward_transport::{Broken, Invite, InviteError, JoinError};
+use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::log::chain;
 
 use super::{console, home, serving, threads};
 use crate::cli::{Global, JoinArgs, UpArgs};
@@ -28,7 +29,7 @@ use crate::daemon::presence::Presence;
 use crate::daemon::{Daemon, Settings, day, notify};
 use crate::disk_full;
 use crate::output::Out;
-use crate::version::{COMMIT, RELEASE};
+use crate::version::COMMIT;
 
 /// How long a start waits for a command, or a node that ended, to let go of the home.
 const LET_GO: Duration = Duration::from_secs(20);
@@ -94,7 +95,7 @@ enum Ended {
 pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let settings = settings(a)?;
-    if zoneward_actors::home::is_being_wiped(&dir) {
+    if zoneward_zone::home::is_being_wiped(&dir) {
         // The wipe was interrupted. The zone is not told: it notices that this node is silent.
         return wiped(out, false, &wipe::finish(&dir)?);
     }

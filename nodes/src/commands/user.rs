@@ -5,7 +5,6 @@ mod import;
 
 use std::ffi::OsString;
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_consensus::users::{Rights, User};
 use zoneward_ops::Context;
@@ -13,6 +12,7 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, plural, show_path, shown};
 use zoneward_ops::users::{self, NewKey, find_user, name_fits, put, refuse_locked};
 use zoneward_sectors::ids::{SourceId, UserId};
+use zoneward_zone::Zone;
 
 use super::init::rsa_size;
 use super::open;

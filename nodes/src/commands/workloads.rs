@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use serde_json::json;
-use zoneward_actors::backup::repack::readers::Reader;
-use zoneward_actors::health::drill::Chooser;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::health::drill::Chooser;
+use zoneward_backup::repack::readers::Reader;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
 use zoneward_ops::stored_names::{Reach, absolute};
 use zoneward_ops::units::{duration, plural, show_path};
 use zoneward_ops::workloads::{self, RestoreInto, Restored, Running, Watch};
+use zoneward_zone::Zone;
 
 use super::stored_names::Spot;
 use super::{Purpose, context, damage, home, open, open_for, operate, restore, source};

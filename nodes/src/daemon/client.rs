@@ -18,25 +18,25 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
-use zoneward_actors::home::Home;
-use zoneward_actors::log::chain;
 use zoneward_actors::node::running_steps::StepReport;
-use zoneward_actors::zone::Authority;
-use zoneward_actors::zone::borrowed_targets::Lenders;
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
-use zoneward_actors::zone::following::Following;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
+use zoneward_ops::request_id::{REQUEST_ID, request_id};
 use zoneward_ops::status::Status;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Authority;
+use zoneward_zone::borrowed_targets::Lenders;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::following::Following;
+use zoneward_zone::home::Home;
+use zoneward_zone::log::chain;
 
 use super::local::Refused;
 use super::patience::{LIMIT, Patience, UNNOTICED, blink};
 use super::presence::is_expected;
-use crate::log::{REQUEST_ID, request_id};
 
 /// How long the daemon may take for an answer: a command waits for a majority.
 pub(super) const WAIT: Duration = Duration::from_secs(60);
@@ -440,7 +440,7 @@ impl Authority for Guest {
     }
 
     fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
-        let asked_ms = zoneward_actors::clock::now_ms();
+        let asked_ms = zoneward_zone::clock::now_ms();
         let reports = self.client.status().map(|status| status.reports).unwrap_or_default();
         let answers = |id: &NodeId| *id == me || reports.get(id).is_some_and(|r| r.at_ms >= asked_ms);
         self.view().nodes.keys().copied().filter(|id| !answers(id)).collect()

@@ -17,21 +17,21 @@ use tracing::{Instrument, Span, debug, error_span};
 use zoneward_actors::calls::change_members;
 use zoneward_actors::calls::mandates::collect;
 use zoneward_actors::cluster::member_change::MemberChange;
-use zoneward_actors::log::{chain, millis};
 use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::{Node, role_name};
-use zoneward_actors::zone::Authority;
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
+use zoneward_http::console_auth::ConsoleAuth;
 use zoneward_ops::channels::exchange;
+use zoneward_ops::request_id::{REQUEST_ID, is_request_id, request_id};
 use zoneward_ops::status::Status;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
+use zoneward_zone::Authority;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::log::{chain, millis};
 
 use super::outdated::Outdated;
-use crate::console_auth::ConsoleAuth;
-use crate::log::{REQUEST_ID, is_request_id, request_id};
 
 /// How long a confirmed state waits for a leader.
 const ELECTION_WAIT: Duration = Duration::from_secs(30);
@@ -126,7 +126,7 @@ async fn console(shared: web::Data<Shared>) -> HttpResponse {
     if shared.console_auth.places.subscribe().wait_for(Option::is_some).await.is_err() {
         return refused(&ZoneError::Interrupted);
     }
-    HttpResponse::Ok().json(shared.console_auth.invite(zoneward_actors::clock::now_ms()))
+    HttpResponse::Ok().json(shared.console_auth.invite(zoneward_zone::clock::now_ms()))
 }
 
 fn refused(e: &ZoneError) -> HttpResponse {

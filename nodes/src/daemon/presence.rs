@@ -7,11 +7,11 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::{HomeError, files};
-use zoneward_actors::log::dropped;
 use zoneward_actors::node::refetch::{self, Waits};
 use zoneward_sectors::fsx::{self, Locked};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::{HomeError, files};
+use zoneward_zone::log::dropped;
 
 /// The gap after a stop, ms. It is short for a zone's only node, whose commands work without a daemon.
 const STOP_GAP_MS: u64 = 3_000;

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use tracing::warn;
-use zoneward_actors::home::{Home, HomeError};
-use zoneward_actors::log::chain;
 use zoneward_actors::node::known::Known;
 use zoneward_actors::node::refetch::{self, Waits};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::store::{Store, StoreError};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::log::chain;
 
 use super::notify;
 

@@ -5,17 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
-use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
-use zoneward_actors::home::{Home, files};
 use zoneward_actors::node::Node;
+use zoneward_http::console_auth::ConsoleAuth;
+use zoneward_zone::home::{Home, files};
 
 use super::local;
 use super::outdated::{self, Outdated};
-use crate::console_auth::ConsoleAuth;
 
 /// Bytes of one request: a command, and room around it.
 const BODY_LEN_MAX: usize = zoneward_consensus::limits::COMMAND_LEN_MAX + (64 << 10);
@@ -27,7 +25,7 @@ pub fn serve(
     dir: &Path,
     node: &Arc<Node>,
     console_auth: Arc<ConsoleAuth>,
-) -> std::io::Result<(ServerHandle, JoinHandle<std::io::Result<()>>)> {
+) -> std::io::Result<zoneward_http::server::Running> {
     let listener = listen(dir)?;
     let shared = web::Data::new(local::Shared { node: node.clone(), console_auth, outdated: Outdated::default() });
     let app = move || {
@@ -39,7 +37,7 @@ pub fn serve(
             .configure(super::through::routes)
             .wrap(from_fn(local::known))
     };
-    crate::shutdown::start_server("socket", move || {
+    zoneward_http::server::start("socket", move || {
         // actix counts a request's deadline from a clock of its own, which is late after the daemon has hung.
         let server = HttpServer::new(app).workers(1).client_request_timeout(std::time::Duration::ZERO);
         Ok(server

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use actix_web::{HttpResponse, web};
 use hyper::Method;
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::borrowed_targets::{LenderSearch, Lenders};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::lent::{Failed, Line};
 use zoneward_transport::limits::RPC_BODY_MAX;
+use zoneward_zone::borrowed_targets::{LenderSearch, Lenders};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::client::{Client, ClientError};
 use super::local::{Shared, on_node};

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use serde_json::Value;
 use zoneward::daemon::client::Client;
-use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::sha256;
+use zoneward_zone::Zone;
 
 use crate::support::{Bench, copy_all, files_below, noise, text, until};
 use crate::through::with_one_disk;

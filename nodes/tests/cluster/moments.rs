@@ -5,13 +5,13 @@ use std::fs;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use zoneward_actors::zone::following::Following;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::habit::Habit;
 use zoneward_ops::moments::typed_time::parse_at;
 use zoneward_ops::troubles::Severity::{self, Info, Warning};
 use zoneward_ops::troubles::fixtures::{HOUR_MS, House, add_checkpoint, node};
 use zoneward_sectors::limits::HEADER_LEN;
+use zoneward_zone::following::Following;
 
 use crate::json::schema::Schemas;
 use crate::support::{Bench, daemon, files_below, json_lines, text, until};

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use zoneward::daemon::client::Client;
-use zoneward_actors::zone::Zone as Opened;
 use zoneward_sectors::ids::ZoneAlias;
 use zoneward_targets::ObjectName;
+use zoneward_zone::Zone as Opened;
 
 use crate::support::{Disk, Running, Zone, files_below, first_line, flip, largest_sector, noise, text, until, zone_of};
 

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use zoneward_actors::home::files::{self, Wipe};
 use zoneward_actors::node::wipe;
+use zoneward_zone::home::files::{self, Wipe};
 
 use crate::support::{Bench, Zone, copy_all, fill_round, names, start};
 

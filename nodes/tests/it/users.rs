@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, mknodat, setxattr};
 use serde_json::Value;
-use zoneward_actors::restore::recover::{find, zones_on};
 use zoneward_consensus::export::export_state;
+use zoneward_restore::recover::{find, zones_on};
 use zoneward_sectors::keyfile::Words;
 use zoneward_targets::{Target, Url};
 

@@ -10,16 +10,16 @@ use std::process::{Command as Program, Stdio};
 use std::sync::Arc;
 
 use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
-use zoneward_actors::backup::SourceReport;
-use zoneward_actors::sources::folder::look::{Hints, Scope};
-use zoneward_actors::sources::folder::watch::{Watches, expect_fold};
-use zoneward_actors::work::checkpoint::{BackupRequest, backup};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_backup::packing::SourceReport;
+use zoneward_backup::work::checkpoint::{BackupRequest, backup};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::walk::Claim;
+use zoneward_sources::folder::look::{Hints, Scope};
+use zoneward_sources::folder::watch::{Watches, expect_fold};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
 
 use crate::support::{Bench, Disk, all_below, files_below, first_line, furnish, noise, settled};
 

@@ -4,6 +4,8 @@
 use std::sync::{Arc, Weak};
 
 use tokio::sync::Semaphore;
+use zoneward_backup::copies::bucket_locks::lock_s;
+use zoneward_backup::journal::tidy::is_spent;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::TargetError;
@@ -11,8 +13,6 @@ use zoneward_targets::lent::{Ask, Call, Failed};
 use zoneward_transport::{Boxed, Handler, Refusal, Retry};
 
 use crate::calls::handler::alive;
-use crate::copies::bucket_locks::lock_s;
-use crate::journal::tidy::is_spent;
 use crate::node::Node;
 
 /// Threads that may wait for targets, for calls and for looks each. A disk that hangs keeps its threads.

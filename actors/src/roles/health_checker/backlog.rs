@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::survey::{Base, Compare};
+use zoneward_sources::{Here, Pass, Purpose};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Authority, Zone};
 
-use crate::clock::now_ms;
 use crate::node::Node;
-use crate::sources::survey::{Base, Compare};
-use crate::sources::{self, Here, Pass, Purpose};
-use crate::zone::errors::ZoneError;
-use crate::zone::{Authority, Zone};
 
 /// A backup older than this is overdue, ms.
 pub const OVERDUE_MS: u64 = 24 * 3_600_000;
@@ -65,7 +65,7 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     let state = node.view();
     let Some(source) = state.sources.get(&id) else { return Ok(None) };
     let unknown = || Ok(Some(Backlog { source: id, bytes: None, files: 0, at_ms: now_ms() }));
-    let source = &match sources::admit(Here::of(&zone), source) {
+    let source = &match zoneward_sources::admit(Here::of(&zone), source) {
         Err(ZoneError::PathNotAllowed { .. } | ZoneError::WasWriteOnly { .. }) => return unknown(),
         admitted => admitted?,
     };
@@ -77,7 +77,7 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
     let base = Base { entries, gone: Arc::default(), compare: Compare::Changes };
     let pass = Pass { zone: &zone, purpose: Purpose::Backlog, allow_empty: true, stop: &node.stop };
-    let counts = sources::prepare(pass, source)?.survey(base, node.threads_now(), &node.stop)?.scanned.counts;
+    let counts = zoneward_sources::prepare(pass, source)?.survey(base, node.threads_now(), &node.stop)?.scanned.counts;
     let (bytes, files) = (Some(counts.changed_bytes), counts.new + counts.changed);
     Ok(Some(Backlog { source: id, bytes, files, at_ms: now_ms() }))
 }

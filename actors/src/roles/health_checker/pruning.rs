@@ -5,23 +5,23 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zoneward_backup::repack::MAX_WASTE;
+use zoneward_backup::repack::dead_data::{DeadData, is_stale};
+use zoneward_backup::repack::small::merges_by_itself;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::policy::Policy;
+use zoneward_restore::recover::pending;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_zone::clock::{minute_of_day, now_ms};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Authority, failure_log};
 
-use crate::backup::repack::MAX_WASTE;
-use crate::backup::repack::dead_data::{DeadData, is_stale};
-use crate::backup::repack::small::merges_by_itself;
-use crate::clock::{minute_of_day, now_ms};
 use crate::node::Node;
 use crate::node::no_room::{NoRoom, waiting};
-use crate::restore::recover::pending;
 use crate::roles::scheduler::calendar::is_fit;
 use crate::roles::scheduler::{began, leads};
-use crate::zone::errors::ZoneError;
-use crate::zone::{Authority, failure_log};
 
 /// The pause after a measurement that failed, or a prune that could not begin.
 const REST: Duration = Duration::from_secs(600);
@@ -125,7 +125,7 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
     }
     // A side backup may build on a chain that is no longer the newest. The prune spares it once the zone knows that backup.
     if let Err(e) = node.adopt_now() {
-        tracing::warn!(error = %crate::log::chain(&e), "a silent device may have made backups that the zone does not know");
+        tracing::warn!(error = %zoneward_zone::log::chain(&e), "a silent device may have made backups that the zone does not know");
     }
     let state = node.view();
     for c in waiting(&state, node.no_room()).into_iter().filter(|_| !state.is_parallel()) {

@@ -4,18 +4,18 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::destination::{self, Shape, meets_a_source};
 use zoneward_sectors::ids::NodeId;
+use zoneward_sources::allowed::others_may_put_back;
+use zoneward_sources::folder::permitted::is_listed;
+use zoneward_sources::{Here, live_path};
+use zoneward_zone::ZoneParts;
+use zoneward_zone::errors::BadDestination;
+use zoneward_zone::home::real;
+use zoneward_zone::paths::is_within;
 
 use super::{Ask, WAITING_MAX};
-use crate::home::real;
 use crate::node::Node;
-use crate::paths::is_within;
-use crate::restore::destination::{self, Shape, meets_a_source};
-use crate::sources::allowed::others_may_put_back;
-use crate::sources::folder::permitted::is_listed;
-use crate::sources::{Here, live_path};
-use crate::zone::ZoneParts;
-use crate::zone::errors::BadDestination;
 
 /// Why a restore is not taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,10 +9,10 @@ use tracing::warn;
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::RestoreId;
+use zoneward_zone::home::HomeFile;
+use zoneward_zone::home::files::RESTORES;
 
 use super::{Job, Jobs};
-use crate::home::HomeFile;
-use crate::home::files::RESTORES;
 
 #[derive(Debug)]
 pub(super) struct Files(PathBuf);

@@ -13,8 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use zoneward_sectors::fsx;
 use zoneward_sectors::restore::RestoreReport;
-
-use crate::log::dropped;
+use zoneward_zone::log::dropped;
 
 pub(super) struct NewFolder {
     open: File,

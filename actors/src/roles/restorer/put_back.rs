@@ -10,16 +10,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 use zoneward_consensus::model::{Standing, State};
+use zoneward_restore::when::When;
 use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::log::chain;
+use zoneward_zone::paths::is_within;
 
 use super::{Ask, Job, PATHS_MAX, Refused, folder_around};
 use crate::calls::handler::{alive, question};
-use crate::log::chain;
 use crate::node::Node;
-use crate::paths::is_within;
-use crate::restore::when::When;
 
 /// How long another device may take to answer. It looks at its disks first.
 const ANSWER: Duration = Duration::from_secs(10);

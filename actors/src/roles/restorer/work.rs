@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
 use tracing::{debug, info, warn};
+use zoneward_restore::moment::View;
+use zoneward_restore::size::wanted_size;
+use zoneward_restore::{Foretold, Options, RestoreRequest, Wanted, foresee_checkpoint, restore_checkpoint};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log::{Shown, whole};
+use zoneward_zone::log::{chain, millis};
+use zoneward_zone::paths::is_within;
 
 use super::new_folder::NewFolder;
 use super::{Ask, FAILURES_MAX, Job, PATHS_MAX, Stage, admit, next};
 use crate::claim::METER_MS;
-use crate::clock::now_ms;
-use crate::log::{chain, millis};
 use crate::node::Node;
 use crate::node::running_steps::Running;
-use crate::paths::is_within;
-use crate::restore::moment::View;
-use crate::restore::size::wanted_size;
-use crate::restore::{Foretold, Options, RestoreRequest, Wanted, foresee_checkpoint, restore_checkpoint};
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log::{Shown, whole};
 
 /// How long after the node's start a restore waits for disks and networks, ms.
 const BOOT_MS: u64 = 300_000;

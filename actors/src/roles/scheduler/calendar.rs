@@ -12,8 +12,8 @@ use zoneward_consensus::parallel::Obstacle;
 use zoneward_consensus::policy::{Conditions, Schedule};
 use zoneward_consensus::time::{SLACK_MS, begun_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
+use zoneward_zone::clock::minute_of_day;
 
-use crate::clock::minute_of_day;
 use crate::node::machine_load::MachineLoad;
 pub use moments::{Moments, parse};
 
@@ -268,7 +268,7 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
         let drilled = source.drill.as_ref().map_or(0, |d| d.at_ms);
         return tab
             .after(since.max(drilled))
-            .filter(|at| *at <= now_ms && crate::health::drill::newest_of(state, source).is_some());
+            .filter(|at| *at <= now_ms && zoneward_backup::health::drill::newest_of(state, source).is_some());
     }
     let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source.id, now_ms)).max();
     let at = tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms)?;

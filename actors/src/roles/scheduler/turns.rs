@@ -11,13 +11,13 @@ use zoneward_consensus::model::{Checkpoint, Standing, State, TaskState};
 use zoneward_consensus::parallel;
 use zoneward_consensus::turns::{self, Fit, Following, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_zone::Authority;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
 
 use super::{began, calendar, heard, leads};
-use crate::clock::now_ms;
 use crate::node::machine_load::MachineLoad;
 use crate::node::{Node, NodeReport};
-use crate::zone::Authority;
-use crate::zone::errors::ZoneError;
 
 /// A device that is back is asked so often what it runs on.
 const RETURNED_EVERY: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ pub mod program;
 
 use std::path::{Path, PathBuf};
 
-use crate::zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 /// Why a step on the store failed. No text has the name of an object.
 #[derive(Debug, thiserror::Error)]

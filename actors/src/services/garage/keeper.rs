@@ -13,20 +13,20 @@ use zoneward_consensus::bucket_store::Disk;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::hkdf32;
 use zoneward_sectors::ids::{Digest, hex};
+use zoneward_sources::shared::tool::{Patience, Tool};
+use zoneward_zone::clock::steady_ms;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::log::{again, chain};
 
 use super::pace::{Pace, TICK};
 use super::relay::Relay;
 use super::{ClusterView, EngineReport, Fault, Run, SILENCE, round, upkeep};
-use crate::clock::steady_ms;
-use crate::log::{again, chain};
 use crate::node::Node;
 use crate::services::garage::engine::admin::Admin;
 use crate::services::garage::engine::folder::{ADMIN_SOCKET, Folder, Settings};
 use crate::services::garage::engine::program::Program;
 use crate::services::garage::engine::{StoreError, disks};
 use crate::services::{Finally, Service, Stop};
-use crate::sources::tool::{Patience, Tool};
-use crate::zone::errors::{WorkloadError, ZoneError};
 
 /// The longest pause between two whole looks, and between two calls to an engine that is away.
 const AT_REST: Duration = Duration::from_secs(30);

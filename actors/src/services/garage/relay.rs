@@ -21,12 +21,12 @@ use tracing::debug;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::home::{HomeFile, files};
+use zoneward_zone::log::chain;
 
 use super::Fault;
 use super::pace::TICK;
 use crate::calls::handler::alive;
-use crate::home::{HomeFile, files};
-use crate::log::chain;
 use crate::node::Node;
 use crate::services::garage::engine::folder::{S3_SOCKET, sync_records};
 

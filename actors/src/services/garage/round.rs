@@ -13,12 +13,12 @@ use zoneward_consensus::bucket_store::Change;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_sectors::ids::Digest;
+use zoneward_zone::clock::{now_ms, steady_ms};
+use zoneward_zone::log::{again, chain};
 
 use super::keeper::settings_of;
 use super::pace::{TICK, pause};
 use super::{Check, ClusterView, Run};
-use crate::clock::{now_ms, steady_ms};
-use crate::log::{again, chain};
 use crate::node::Node;
 use crate::services::garage::engine::StoreError;
 use crate::services::garage::engine::admin::Worker;

@@ -10,18 +10,18 @@ use zoneward_consensus::bucket_store::{BucketStore, Change, Contact};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::Digest;
+use zoneward_zone::Authority;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::{again, chain};
+use zoneward_zone::places::machine_name;
 
 use super::keeper::Addresses;
 use super::pace::{Pace, TICK};
 use super::{ClusterView, Count, Run, Usage};
-use crate::clock::now_ms;
-use crate::log::{again, chain};
 use crate::node::Node;
-use crate::places::machine_name;
 use crate::services::garage::engine::StoreError;
 use crate::services::garage::engine::buckets::{KEY, SECRET, key_of};
 use crate::services::garage::engine::disks::require_writable;
-use crate::zone::Authority;
 
 type Result<T> = std::result::Result<T, StoreError>;
 

@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zoneward_backup::follow::Wish;
+use zoneward_backup::journal::spool::{FOLD_LEN, Spool};
+use zoneward_backup::journal::tidy::{is_settled, tidy};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId};
+use zoneward_zone::Authority;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::{dropped, millis};
 
 use super::TICK;
-use crate::clock::now_ms;
-use crate::follow::Wish;
-use crate::journal::spool::{FOLD_LEN, Spool};
-use crate::journal::tidy::{is_settled, tidy};
-use crate::log::{dropped, millis};
 use crate::node::Node;
 use crate::services::Stop;
-use crate::zone::Authority;
-use crate::zone::errors::ZoneError;
 
 /// A source with news is folded when its last reading is so old.
 const FOLD_EVERY: Duration = Duration::from_secs(3600);
@@ -141,7 +141,7 @@ impl Folding<'_> {
         self.spool.close();
         let is_fold = sources.iter().all(|id| !node.view().bases(*id).is_empty());
         let (checkpoint, checkpoint_kind) = (CheckpointId::random(), CheckpointKind::Incremental);
-        crate::sources::folder::watch::expect_fold(node.id(), &sources, checkpoint);
+        zoneward_sources::folder::watch::expect_fold(node.id(), &sources, checkpoint);
         if node.offer(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })? {
             self.begun.extend(begun);
             if is_fold {

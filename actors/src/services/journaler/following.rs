@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zoneward_backup::follow::{Follower, Recorder, Wish, follower};
+use zoneward_backup::journal::spool::Spool;
 use zoneward_consensus::continuous::Base;
 use zoneward_consensus::model::{CheckpointState, Source, State};
 use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_zone::Authority;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log::failed;
+use zoneward_zone::following::{Following, LOOK_EVERY};
+use zoneward_zone::log::{chain, dropped};
 
-use crate::follow::{Follower, Recorder, Wish, follower};
-use crate::journal::spool::Spool;
-use crate::log::{chain, dropped};
 use crate::node::Node;
 use crate::services::Stop;
-use crate::zone::Authority;
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log::failed;
-use crate::zone::following::{Following, LOOK_EVERY};
 
 /// The pause after a failure doubles up to this, or is twice as long as the try. A new base ends it.
 const AGAIN_MAX: Duration = Duration::from_secs(30);
@@ -55,7 +55,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: 
         let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
         let unsent_since_ms = spool.unsent_since_ms(source);
         let unsent_why = unsent_since_ms.and_then(|_| node.journaler.unsent.lock().values().next().cloned());
-        let since_ms = thread.told.trouble_since_ms.unwrap_or_else(crate::clock::now_ms);
+        let since_ms = thread.told.trouble_since_ms.unwrap_or_else(zoneward_zone::clock::now_ms);
         thread.told.trouble_since_ms = thread.told.trouble.as_ref().map(|_| since_ms);
         let told = Following { mark, unsent_since_ms, unsent_why, ..thread.told.clone() };
         match wish {

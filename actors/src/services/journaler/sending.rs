@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zoneward_backup::journal::sender::Sender;
+use zoneward_backup::journal::spool::Spool;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Journals;
+use zoneward_zone::Authority;
+use zoneward_zone::failure_log::failed;
+use zoneward_zone::log::chain;
 
-use crate::journal::sender::Sender;
-use crate::journal::spool::Spool;
-use crate::log::chain;
 use crate::node::Node;
 use crate::services::Stop;
-use crate::zone::Authority;
-use crate::zone::failure_log::failed;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A target that cannot append gets a new object so often.

@@ -9,9 +9,9 @@ use zoneward_consensus::raft::NotePace;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_transport::Origin;
 use zoneward_transport::limits::ADDRESSES_MAX;
+use zoneward_zone::log::{self, chain};
 
 use super::address_note::{Places, Visit};
-use crate::log::{self, chain};
 use crate::node::Node;
 
 /// The visits of one node.

@@ -10,9 +10,9 @@ use zoneward_consensus::raft::Role;
 use zoneward_consensus::time::Here;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::repeats::count;
+use zoneward_zone::clock::here;
+use zoneward_zone::log::{again, millis};
 
-use crate::clock::here;
-use crate::log::{again, millis};
 use crate::node::Node;
 
 /// A node logs the loss of its leader after this time.

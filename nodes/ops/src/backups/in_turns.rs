@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::work::checkpoint::BackupRequest;
+use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, RefusedSource, State, TaskState};
 use zoneward_consensus::turns::{self, How, OFF_MS, hindrance};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::work::foreground::{lost_sectors, needed_targets};
+use zoneward_backup::work::checkpoint::BackupRequest;
+use zoneward_backup::work::foreground::{lost_sectors, needed_targets};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 

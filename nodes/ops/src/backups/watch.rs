@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::backup::Event;
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::turns::fit_of;
+use zoneward_backup::packing::Event;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
 use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::{Fit, OFF_MS, outlasts_silence, patience_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
+use zoneward_zone::clock::now_ms;
 
 use super::absence::{Absence, Absent};
 use super::outage::{self, Outages};

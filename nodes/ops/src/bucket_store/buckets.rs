@@ -33,7 +33,7 @@ fn with_key_file(path: &Path, key: &Credentials, then: impl FnOnce() -> Result<(
     let file = fsx::create_new(path, 0o600).map_err(unwritten)?;
     let written = fsx::write_all_at(&file, &key.to_json(), 0).and_then(|()| fsx::sync(&file));
     written.map_err(unwritten).and_then(|()| then()).inspect_err(|_| {
-        zoneward_actors::log::dropped("remove the file of an unused key", fsx::remove_file(path));
+        zoneward_zone::log::dropped("remove the file of an unused key", fsx::remove_file(path));
     })
 }
 

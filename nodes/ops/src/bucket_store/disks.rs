@@ -3,8 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::real;
 use zoneward_actors::services::garage::Count;
 use zoneward_actors::services::garage::engine::{disks, folder};
 use zoneward_consensus::apply::{Outcome as Applied, apply};
@@ -17,6 +15,8 @@ use zoneward_consensus::names::is_place;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::homes;
 use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::real;
 
 use super::view::{availability, reliability};
 use super::{StoreView, Watch, change, known, refused, require_garage, wait};

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicBool;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::sources::allowed;
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
+use zoneward_sources::allowed;
+use zoneward_zone::clock::now_ms;
 
 use super::delivery_state::{DeliveryFile, DeliveryState, Post};
 use super::send::{Message, send};

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zoneward_actors::home::{Home, HomeFile, LoadError, files};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::home::{Home, HomeFile, LoadError, files};
 
 use super::{Channel, Way};
 

@@ -7,13 +7,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use zoneward_actors::log::chain;
 use zoneward_actors::node::{Node, NodeReport};
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::log::chain;
 
 use super::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 

@@ -12,8 +12,8 @@ use lettre::transport::smtp::commands::{Data, Mail as MailFrom, Rcpt};
 use lettre::transport::smtp::extension::{ClientId, MailBodyParameter, MailParameter};
 use lettre::transport::smtp::response::Response;
 use serde::{Deserialize, Serialize};
-use zoneward_actors::log::chain;
 use zoneward_targets::how_to_certify;
+use zoneward_zone::log::chain;
 
 use super::send::{LIMIT, Message};
 use super::{Undelivered, is_loopback};

@@ -9,9 +9,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use zoneward_actors::log::chain;
-use zoneward_actors::sources::{allowed, run};
 use zoneward_sectors::kernel::memory_file;
+use zoneward_sources::allowed;
+use zoneward_sources::shared::run;
+use zoneward_zone::log::chain;
 
 use super::{Undelivered, Way};
 

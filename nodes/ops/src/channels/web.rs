@@ -5,9 +5,9 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Client, RequestBuilder, Response, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
 use zoneward_targets::how_to_certify;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::chain;
 
 use super::answer::Answer;
 use super::send::{LIMIT, Message, Urgency};

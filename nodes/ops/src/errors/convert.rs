@@ -5,11 +5,6 @@ mod files;
 use std::path::Path;
 
 use rustix::io::Errno;
-use zoneward_actors::home::HomeError;
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::errors::CommandError;
-use zoneward_actors::zone::errors::WorkloadError;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::apply::Refusal;
 use zoneward_consensus::model::NoSuchCheckpoint;
@@ -18,6 +13,9 @@ use zoneward_sectors::restore::RestoreError;
 use zoneward_targets::server::{ServeError, TokenError};
 use zoneward_targets::{Op, Retry, TargetError};
 use zoneward_transport::identity::IdentityError;
+use zoneward_zone::errors::{CommandError, WorkloadError, ZoneError};
+use zoneward_zone::home::HomeError;
+use zoneward_zone::log::chain;
 
 use crate::channels::delivery_state::DeliveryStateError;
 use crate::errors::{Failure, Fault, exit, table, typed};

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::{Refusal, RefusalCode};
+use zoneward_zone::errors::{CommandError, ZoneError};
 
 use super::Failure;
 

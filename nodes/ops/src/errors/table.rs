@@ -102,9 +102,9 @@ rows! {
     DFS_UNMAPPED = RefusedSource::UNMAPPED, REFUSED;
     SOURCE_PATTERN_UNUSABLE = RefusedSource::PATTERN, REFUSED;
     SOURCE_IS_HOME_OR_KIT = RefusedSource::OWN, REFUSED;
-    SOURCE_NOT_ALLOWED = zoneward_actors::zone::errors::ZoneError::PATH_NOT_ALLOWED, REFUSED;
+    SOURCE_NOT_ALLOWED = zoneward_zone::errors::ZoneError::PATH_NOT_ALLOWED, REFUSED;
     SOURCE_SILENT = RefusedSource::SILENT, FAILED;
-    SOURCE_WAS_WRITE_ONLY = zoneward_actors::zone::errors::ZoneError::WAS_WRITE_ONLY, REFUSED;
+    SOURCE_WAS_WRITE_ONLY = zoneward_zone::errors::ZoneError::WAS_WRITE_ONLY, REFUSED;
     SOURCE_OF_OTHER_DEVICE = 1422, REFUSED;
     DEVICE_NEEDED = 1426, USAGE;
     SOURCE_NEEDS_DAEMON = RefusedSource::ELSEWHERE, REFUSED;
@@ -113,7 +113,7 @@ rows! {
     WORKLOAD_UNFIT = 1432, USAGE;
     DRILL_FAILED = 1433, DAMAGE;
     NOT_COVERED = 1434, REFUSED;
-    SOURCE_IN_MIRROR = zoneward_actors::zone::errors::ZoneError::IN_MIRROR, REFUSED;
+    SOURCE_IN_MIRROR = zoneward_zone::errors::ZoneError::IN_MIRROR, REFUSED;
     MIRROR_REFUSED = 1441, REFUSED;
     MIRROR_FAILED = 1442, FAILED;
     PROGRAM_FAILED = 1443, HOOK;
@@ -133,9 +133,9 @@ rows! {
     BAD_AUDIT_TIMES = 1815, USAGE;
 
     // Stored data
-    DATA_DAMAGED = zoneward_actors::zone::errors::ZoneError::DAMAGED, DAMAGE;
+    DATA_DAMAGED = zoneward_zone::errors::ZoneError::DAMAGED, DAMAGE;
     WORK_FAILED = 1502, FAILED;
-    DATA_UNREACHABLE = zoneward_actors::zone::errors::ZoneError::OUT_OF_REACH, TARGET;
+    DATA_UNREACHABLE = zoneward_zone::errors::ZoneError::OUT_OF_REACH, TARGET;
 
     // Names
     NO_SUCH_CHECKPOINT = 1601, FAILED;

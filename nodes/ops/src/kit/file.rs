@@ -6,11 +6,10 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use zoneward_actors::home::kits;
-use zoneward_actors::home::{Home, HomeFile, files, real};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, ZoneId};
+use zoneward_zone::home::{Home, HomeFile, files, kits, real};
 
 use crate::errors::{Failure, table};
 

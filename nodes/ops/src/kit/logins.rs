@@ -4,12 +4,11 @@ use std::path::Path;
 
 use qrcode::{EcLevel, QrCode};
 use zeroize::Zeroizing;
-use zoneward_actors::home::HomeError;
-use zoneward_actors::places;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::credentials_of;
 use zoneward_consensus::model::Target;
 use zoneward_targets::code::TargetCode;
+use zoneward_zone::home::HomeError;
+use zoneward_zone::init::credentials_of;
+use zoneward_zone::{Zone, places};
 
 use super::{LISTED_BYTES_MAX, NAME_CHARS_MAX, escape, qr_svg, shown};
 use crate::errors::Failure;

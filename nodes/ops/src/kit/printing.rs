@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::{kits, target_around};
-use zoneward_actors::zone::Zone;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{FILE_LEN_MAX, OwnerKeyFile, Words, printed};
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::{kits, target_around};
 
 use super::{KitInput, logins, render_html};
 use crate::errors::{Failure, table};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use zoneward_actors::home::{Home, HomeFile, files};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
+use zoneward_zone::home::{Home, HomeFile, files};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Proof {

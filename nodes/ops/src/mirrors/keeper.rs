@@ -10,20 +10,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tracing::{debug, info, warn};
-use zoneward_actors::clock::steady_ms;
-use zoneward_actors::heads::freshness::demand_newest;
-use zoneward_actors::home::mirrors::{Lock, Program, Records, Settings};
-use zoneward_actors::log::again;
 use zoneward_actors::node::Node;
-use zoneward_actors::restore::mirror::Trees;
 use zoneward_actors::services::{Finally, Service, Stop, Threads};
-use zoneward_actors::sources::folder::require_present;
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
+use zoneward_backup::heads::freshness::demand_newest;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Permit, Vigil};
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::mirror::Trees;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
+use zoneward_sources::folder::require_present;
+use zoneward_zone::clock::steady_ms;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::home::mirrors::{Lock, Program, Records, Settings};
+use zoneward_zone::log::again;
 
 use super::program::{Commands, running};
 use super::{Watch, change, in_brief, known, path_of, require_folder, switch, update};

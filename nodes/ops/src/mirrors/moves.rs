@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zoneward_actors::home::mirrors::{Lock, Records};
-use zoneward_actors::restore::mirror::Trees;
-use zoneward_actors::restore::mirror::moving::Readiness;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Version};
 use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, Standing, State, TaskState};
+use zoneward_restore::mirror::Trees;
+use zoneward_restore::mirror::moving::Readiness;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_zone::home::mirrors::{Lock, Records};
 
 use super::program::{self, Commands};
 use super::setup::refuse_overlap;

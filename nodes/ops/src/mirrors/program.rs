@@ -5,10 +5,10 @@ use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use zoneward_actors::home::mirrors::{Program, Records, Settings};
-use zoneward_actors::log::chain;
-use zoneward_actors::sources::run::run;
 use zoneward_consensus::limits::HOOK_S;
+use zoneward_sources::shared::run::run;
+use zoneward_zone::home::mirrors::{Program, Records, Settings};
+use zoneward_zone::log::chain;
 
 use crate::errors::{Failure, table};
 

@@ -3,17 +3,17 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::mirrors::{Lock, Program, Records, Settings};
-use zoneward_actors::home::real;
-use zoneward_actors::restore::mirror::moving::Readiness;
-use zoneward_actors::restore::mirror::{Trees, work_path};
-use zoneward_actors::sources::folder::mounts::has_mount_point;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::{AUTO_S, HOOK_LEN_MAX};
 use zoneward_consensus::mirrors::Change;
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::mirror::moving::Readiness;
+use zoneward_restore::mirror::{Trees, work_path};
 use zoneward_sectors::homes;
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::folder::mounts::has_mount_point;
+use zoneward_zone::home::mirrors::{Lock, Program, Records, Settings};
+use zoneward_zone::home::real;
 
 use super::{Watch, change, known, own_mirror, path_of, program, refused, travel, word};
 use crate::errors::{Failure, table};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use zoneward_actors::restore::mirror::Names;
-use zoneward_actors::restore::mirror::moving::{Extras, Readiness, is_on_btrfs, is_subvolume};
 use zoneward_consensus::model::{Source, State};
+use zoneward_restore::mirror::Names;
+use zoneward_restore::mirror::moving::{Extras, Readiness, is_on_btrfs, is_subvolume};
 use zoneward_sectors::ids::NodeId;
 
 use super::word;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use zoneward_actors::backup::repack::readers::Reader;
-use zoneward_actors::home::mirrors::{Lock, Program, Records};
-use zoneward_actors::restore::mirror::{self, Divergence, Keep, Trees, UpdateRequest, Updated};
+use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::mirrors::{Change, Folder, Report, Version};
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::retention_rules::sudden;
+use zoneward_restore::mirror::{self, Divergence, Keep, Trees, UpdateRequest, Updated};
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::home::mirrors::{Lock, Program, Records};
 
 use super::program::Commands;
 use super::setup::refuse_overlap;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::mirrors::{Folder, Move};
 use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::clock::now_ms;
 
 use crate::units::{local_time, show_path, utc_time};
 

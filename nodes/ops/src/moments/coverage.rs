@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::journal::timeline::Timeline;
-use zoneward_actors::log::dropped;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::following::Following;
+use zoneward_backup::journal::timeline::Timeline;
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::following::Following;
+use zoneward_zone::log::dropped;
 
 use super::typed_time::exact;
 use crate::status::Status;
@@ -92,7 +92,7 @@ impl CoverageView {
         spans.extend(runs.flat_map(|run| &run.spans));
         spans.extend(bases.iter().filter_map(|base| base.2.log));
         spans.extend(own.clone().filter_map(|f| Some(f.mark?.span)));
-        let spans = zoneward_actors::journal::timeline::joined(spans);
+        let spans = zoneward_backup::journal::timeline::joined(spans);
         let unsent_why = own.clone().find_map(|f| f.unsent_why.clone());
         let (newest, unsent_since_ms) = (spans.last().copied(), own.filter_map(|f| f.unsent_since_ms).min());
         let name = state.name_on(me, source);

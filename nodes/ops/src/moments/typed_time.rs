@@ -3,7 +3,7 @@
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan, Zoned};
-use zoneward_actors::clock::now_ms;
+use zoneward_zone::clock::now_ms;
 
 use crate::units::parse_time;
 

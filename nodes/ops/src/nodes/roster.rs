@@ -1,11 +1,11 @@
 //! Changes the list of devices, with the owner's signature if they are there.
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Node, State};
 use zoneward_consensus::roster::by_owner;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 
 use crate::errors::{Failure, table};
 

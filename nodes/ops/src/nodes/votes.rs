@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::clock::now_ms;
 
 use crate::status::Status;
 

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tracing::warn;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::{again, chain};
 use zoneward_actors::node::{Node, NodeReport};
 use zoneward_actors::services::{Finally, Service, Stop};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::levels;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::{again, chain};
 
 use super::cases::{View, judge};
 use super::clock::{Clock, MINUTE_MS};
@@ -80,7 +80,7 @@ impl Rounds<'_> {
         let (mut awake, mut last) = (Instant::now(), (Instant::now(), now_ms()));
         while !self.stop.is_set() {
             // The steady clock stands still while the device sleeps.
-            if now_ms().abs_diff(last.1 + zoneward_actors::log::millis(last.0.elapsed())) > MINUTE_MS {
+            if now_ms().abs_diff(last.1 + zoneward_zone::log::millis(last.0.elapsed())) > MINUTE_MS {
                 awake = Instant::now();
             }
             last = (Instant::now(), now_ms());

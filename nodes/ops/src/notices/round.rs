@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::{info, warn};
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
 
 use super::cases::{View, judge};
 use super::clock::{Clock, HOUR_MS};

@@ -6,10 +6,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use tracing::warn;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::{again, chain};
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_targets::server::Server;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::{again, chain};
 
 use super::clock::Clock;
 use super::message::Sender;

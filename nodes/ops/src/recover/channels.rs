@@ -1,8 +1,8 @@
 //! The channels of a zone that is recovered.
 
 use zeroize::Zeroizing;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::restore::recover::Found;
+use zoneward_restore::recover::Found;
+use zoneward_zone::clock::now_ms;
 
 use crate::channels::delivery_state::DeliveryState;
 use crate::escape::one_line;

@@ -1,8 +1,8 @@
 //! Whose place the new device takes, and the steps that bring the rest of the household back.
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 
 use super::Person;
 use crate::errors::{Failure, table, typed};

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::copies::keyless::closed;
-use zoneward_actors::restore::Options;
-use zoneward_actors::restore::recover::{Doubt, finish};
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::keyless::closed;
+use zoneward_restore::Options;
+use zoneward_restore::recover::{Doubt, finish};
+use zoneward_zone::Zone;
 
 use super::{Person, Recovered, devices, exit_of, judge};
 use crate::errors::{Failure, table};

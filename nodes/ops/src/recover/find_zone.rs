@@ -8,15 +8,15 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
-use zoneward_actors::restore::recover::{ZoneOn, is_owners, replaced_keys};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Copy as BackupCopy, State};
+use zoneward_restore::recover::{ZoneOn, is_owners, replaced_keys};
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{Digest, ZoneAlias};
 use zoneward_sectors::keyfile::{FILE_LEN_MAX, KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words, printed};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::Target;
+use zoneward_zone::errors::ZoneError;
 
 use crate::Voice;
 use crate::errors::{Failure, table};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::restore::recover::{Found, Gap, Incomplete, Note, gap};
 use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_restore::recover::{Found, Gap, Incomplete, Note, gap};
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::TargetId;
 

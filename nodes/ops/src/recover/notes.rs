@@ -1,9 +1,9 @@
 //! The findings and the failures of a recovery, in words.
 
-use zoneward_actors::heads::adoption::SideBackup;
-use zoneward_actors::log::chain;
-use zoneward_actors::restore::recover::{Note, RecoverError};
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_backup::heads::adoption::SideBackup;
+use zoneward_restore::recover::{Note, RecoverError};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::target::write_marker;
 use crate::errors::{Failure, table};

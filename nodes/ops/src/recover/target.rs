@@ -1,8 +1,8 @@
 //! The target of a lost zone, as a person names it.
 
-use zoneward_actors::zone::init::TargetAccess;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{DirectoryTarget, TargetError, Url, marker_text};
+use zoneward_zone::init::TargetAccess;
 
 use crate::Voice;
 use crate::errors::{Failure, table};

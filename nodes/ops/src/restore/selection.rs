@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::history::History;
-use zoneward_actors::restore::sources_of;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::split;
+use zoneward_restore::history::History;
+use zoneward_restore::sources_of;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within as within;
 
 use crate::errors::{Failure, table};
 use crate::stored_names::{meant, name, patterns};

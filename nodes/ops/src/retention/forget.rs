@@ -1,8 +1,8 @@
 //! Chooses checkpoints to forget, forgets them, and takes that back.
 
 use jiff::tz::TimeZone;
-use zoneward_actors::backup::retention::{Judged, UNDELETED, judge, own_rules, would_keep};
-use zoneward_actors::work::foreground::credit_time;
+use zoneward_backup::retention::{Judged, UNDELETED, judge, own_rules, would_keep};
+use zoneward_backup::work::foreground::credit_time;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::Act;

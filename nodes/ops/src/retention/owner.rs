@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::{Act, OwnerWord, message};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::owner::OwnerKeys;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
 
 use crate::Context;
 use crate::errors::{Failure, table};

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use zoneward_actors::sources::image::stored::is_served;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::OwnerWord;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::shared::image::stored::is_served;
 
 use crate::Context;
 use crate::backups::{BackupWatch, make_way};

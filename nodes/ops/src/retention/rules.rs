@@ -1,6 +1,6 @@
 //! Sets the zone's own rules, their grace, and whether the zone prunes by itself.
 
-use zoneward_actors::backup::retention::would_keep;
+use zoneward_backup::retention::would_keep;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::KEEP_RANGE_S;
 use zoneward_consensus::edit_check::of_retention;

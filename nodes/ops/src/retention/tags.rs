@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::backup::retention::own_rules;
+use zoneward_backup::retention::own_rules;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::{TAG_LEN_MAX, TAGS_MAX};
 use zoneward_consensus::model::{Checkpoint, State};

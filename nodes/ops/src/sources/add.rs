@@ -4,11 +4,11 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::sources::devices_of;
-use zoneward_actors::sources::folder::mounts::share_of;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::devices_of;
+use zoneward_sources::folder::mounts::share_of;
 
 use super::change::{Change, Note, Put, check_here, refuse_own};
 use super::paths;

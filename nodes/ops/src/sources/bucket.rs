@@ -1,11 +1,11 @@
 //! Lets a dfs name stand for a bucket.
 
-use zoneward_actors::log::chain;
-use zoneward_actors::sources::bucket::record;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::dfs_path;
+use zoneward_sources::bucket::record;
 use zoneward_targets::{Credentials, S3Url};
+use zoneward_zone::log::chain;
 
 use super::devices::demand_level;
 use crate::errors::{Failure, table};

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zoneward_actors::log::chain;
-use zoneward_actors::sources::folder::permitted::note_share;
-use zoneward_actors::sources::{self, Cleaning, Depth, Here, allowed, guard};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_sources::folder::permitted::note_share;
+use zoneward_sources::{Cleaning, Depth, Here, allowed, guard};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::devices::{self, Before};
 use super::settings::{Settings, checked_readers};
@@ -102,7 +102,7 @@ pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcom
     let schedules = before.policy.schedules.iter();
     let emptied = schedules.filter(|(_, s)| !s.sources.is_empty() && s.sources.iter().all(|source| *source == id));
     let warnings = emptied.map(|(name, _)| format!("schedule {name} had no other source, and is removed too"));
-    let stopped = sources::clean_up(Cleaning { home: cx.home(), here: None, depth: Depth::Stopped });
+    let stopped = zoneward_sources::clean_up(Cleaning { home: cx.home(), here: None, depth: Depth::Stopped });
     Ok(Outcome::with_warnings(
         (),
         warnings.chain(stopped.iter().map(|e| chain(e))).chain(release(cx, source)).collect(),
@@ -112,7 +112,7 @@ pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcom
 /// Takes out of a live service what a source no longer needs. Returns warnings of what stays for now.
 fn release(cx: &Context, before: &Source) -> Vec<String> {
     let here = Here { home: cx.home(), state: &cx.newest_state(), node: cx.me() };
-    sources::release(here, before).iter().map(|e| chain(e)).collect()
+    zoneward_sources::release(here, before).iter().map(|e| chain(e)).collect()
 }
 
 /// Takes back the readers, settings and consent that a backup or a dry run gave to a source.
@@ -157,7 +157,7 @@ pub fn forget_older_keys(cx: &Context, id: SourceId) -> Result<Outcome<()>, Fail
 /// Fails if this device is to read a source, and may not or cannot.
 pub(super) fn check_here(cx: &Context, state: &State, source: &Source) -> Result<(), ZoneError> {
     match state.can_read(cx.me(), source) {
-        true => sources::check(Here { home: cx.home(), state, node: cx.me() }, source),
+        true => zoneward_sources::check(Here { home: cx.home(), state, node: cx.me() }, source),
         false => Ok(()),
     }
 }

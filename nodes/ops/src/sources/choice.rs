@@ -1,10 +1,10 @@
 //! The checks and warnings around a source's choice of targets.
 
-use zoneward_actors::sources::folder::rules::reads_too;
 use zoneward_consensus::chosen::Choice;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State, Target};
 use zoneward_sectors::ids::TargetId;
+use zoneward_sources::folder::rules::reads_too;
 
 use super::devices::demand_level;
 use crate::Context;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::sources::allowed;
-use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_sectors::ids::SourceId;
+use zoneward_sources::allowed;
+use zoneward_sources::folder::permitted::is_permitted;
 
 use super::known;
 use crate::errors::{Failure, table};
@@ -55,10 +55,10 @@ pub fn disallow(cx: &Context, typed: &Path, source: Option<SourceId>) -> Result<
     let source = source.and_then(|id| state.sources.get(&id));
     if let Some(workload) = source.filter(|s| s.workload().is_some()) {
         allowed::disallow_workload(cx.home(), workload)?;
-        return Ok(Outcome::new(zoneward_actors::sources::source_path(workload)));
+        return Ok(Outcome::new(zoneward_sources::source_path(workload)));
     }
     let of_source = source.and_then(|s| state.folder_read_by(cx.me(), s));
-    let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_actors::home::real(typed))];
+    let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_zone::home::real(typed))];
     let listed = consent.paths()?;
     let Some(path) = meant.into_iter().flatten().find(|path| listed.contains(path)) else {
         return Err(Failure::new(table::NO_SUCH_SOURCE, format!("{} is not on this device's list", shown(typed)))

@@ -1,9 +1,9 @@
 //! The rules for making a source continuous.
 
-use zoneward_actors::sources::{self, Here, allowed};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
+use zoneward_sources::{Here, allowed};
 
 use super::Note;
 use super::devices::demand_level;
@@ -45,8 +45,9 @@ pub(super) fn switch_on(cx: &Context, before: Option<&Source>, source: &Source) 
     let is_known = before.is_some_and(|old| old.reading.access().eq(source.reading.access()));
     let can_try = is_known && source.is_database() && source.is_on(cx.me()) && source.reading.before.is_none();
     if can_try && allowed::has_workload(cx.home(), source, allowed::Use::Read)? {
-        let found = sources::probe(Here { home: cx.home(), state: &cx.state(), node: cx.me() }, source, &cx.stop())
-            .map_err(|e| super::workload::unusable(e).in_field("/continuous"))?;
+        let found =
+            zoneward_sources::probe(Here { home: cx.home(), state: &cx.state(), node: cx.me() }, source, &cx.stop())
+                .map_err(|e| super::workload::unusable(e).in_field("/continuous"))?;
         notes.extend(found.iter().map(|warning| Note::Workload(format!("{}: {warning}", show_path(&source.path)))));
     }
     if before.is_none_or(|old| !old.continuous) {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::sources::devices_of;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::devices::{self, Ambiguous};
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_sources::devices_of;
 
 use crate::Context;
 use crate::errors::{Failure, table};

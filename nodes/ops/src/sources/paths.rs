@@ -5,15 +5,15 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::real;
-use zoneward_actors::log::chain;
-use zoneward_actors::mounts::probe::refuse_silent;
-use zoneward_actors::sources::folder::link::follow;
-use zoneward_actors::sources::folder::not_storable;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State, Target};
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sources::folder::link::follow;
+use zoneward_sources::folder::not_storable;
 use zoneward_targets::Url;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::real;
+use zoneward_zone::log::chain;
+use zoneward_zone::mounts::probe::refuse_silent;
 
 use crate::errors::{Failure, table};
 

@@ -4,10 +4,10 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use zoneward_actors::mounts::probe::Shares;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::glob::PatternError;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::mounts::probe::Shares;
 
 /// Help for a pattern that cannot be used.
 pub const HELP: &str = "docs/excludes.md explains patterns; nothing was changed";

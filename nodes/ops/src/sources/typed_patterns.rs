@@ -6,11 +6,11 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::sources::folder::fit::{leads_past, unfit};
-use zoneward_actors::sources::folder::link::follow;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::NodeId;
+use zoneward_sources::folder::fit::{leads_past, unfit};
+use zoneward_sources::folder::link::follow;
+use zoneward_zone::errors::ZoneError;
 
 use crate::escape::one_line;
 use crate::sources::patterns::{Refused, Typed};

@@ -1,13 +1,13 @@
 //! The rules for the name and the settings of a workload, and this device's consent to it.
 
-use zoneward_actors::sources::database::address::Login;
-use zoneward_actors::sources::{self, Here, allowed};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_consensus::workloads::{Family, Workload};
+use zoneward_sources::database::address::Login;
+use zoneward_sources::{Here, allowed};
+use zoneward_zone::errors::ZoneError;
 
 use super::devices::demand_level;
 use super::settings::ReadChange;
@@ -48,7 +48,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         kind,
         None | Some(Workload::Docker | Workload::Vm | Workload::Database(Family::Postgres | Family::Mariadb))
     );
-    let is_salvaged = kind == Some(Workload::Disk) && source.excludes == [sources::disk::salvage::PATTERN];
+    let is_salvaged = kind == Some(Workload::Disk) && source.excludes == [zoneward_sources::disk::salvage::PATTERN];
     let takes_snapshot = match reading.snapshot {
         SnapshotKind::Auto => true,
         _ if state.bucket_of(&source.path).is_some() => false,
@@ -78,7 +78,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         (Some(Workload::Disk), _) => {
             Err(unfit("/from", "a disk needs --from with the path of a device or an image file"))
         }
-        (Some(Workload::Vm), uri) if uri.is_none_or(|uri| sources::vm::URIS.contains(&uri)) => Ok(()),
+        (Some(Workload::Vm), uri) if uri.is_none_or(|uri| zoneward_sources::vm::URIS.contains(&uri)) => Ok(()),
         (Some(Workload::Vm), _) => Err(unfit(
             "/from",
             "for a machine, --from is qemu:///system, qemu:///session or the path of a QMP socket. Zoneward must run on the machine's host",
@@ -115,7 +115,7 @@ pub(super) fn admit(
     let can_try = is_new && source.is_on(cx.me()) && source.reading.before.is_none();
     let was_allowed = is_allowed(source)?;
     allowed::allow_typed_workload(cx.home(), cx.me(), source)?;
-    let probe = || sources::probe(Here { home: cx.home(), state: &state, node: cx.me() }, source, &cx.stop());
+    let probe = || zoneward_sources::probe(Here { home: cx.home(), state: &state, node: cx.me() }, source, &cx.stop());
     let tried = can_try.then(probe).transpose();
     if tried.is_err() && !was_allowed {
         allowed::disallow_workload(cx.home(), source)?;

@@ -1,9 +1,9 @@
 //! Checks a new target, and adds it.
 
-use zoneward_actors::zone::init::{TargetAccess, add_target};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{MARKER_NAME, Url};
+use zoneward_zone::init::{TargetAccess, add_target};
 
 use super::folder::{self, Doubt};
 use super::place::{check_answers, check_place};

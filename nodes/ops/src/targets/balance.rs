@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use serde::Serialize;
-use zoneward_actors::health::proof::{Proof, Verdict};
-use zoneward_actors::log::chain;
+use zoneward_backup::health::proof::{Proof, Verdict};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{State, Target};
 use zoneward_consensus::terms::{InReturn, Outlook, Terms};
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::server::{TokenFile, used_by};
+use zoneward_zone::log::chain;
 
 use crate::Context;
 use crate::errors::{Failure, table};
@@ -72,7 +72,7 @@ fn usage(data: &Path, account: &str) -> Result<(u64, Option<u64>), String> {
 
 /// Checks an account of a server on this device.
 pub(super) fn in_return(cx: &Context, target: &Target, account: &str, data: &Path) -> Result<InReturn, Failure> {
-    let data = zoneward_actors::home::real(data).display().to_string();
+    let data = zoneward_zone::home::real(data).display().to_string();
     usage(Path::new(&data), account).map_err(|why| {
         Failure::new(table::TARGET_TOKENS_UNUSABLE, why).help(
             "type this on the device with your target server; zoneward target token ls --data DIR lists its accounts",

@@ -1,8 +1,5 @@
 //! Changes, evacuates and removes the zone's targets.
 
-use zoneward_actors::zone::archived;
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::{Edit, credentials_of, edit_target, set_credentials};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check::of_target;
 use zoneward_consensus::model::{State, Target};
@@ -10,6 +7,9 @@ use zoneward_consensus::terms::Price;
 use zoneward_sectors::ids::{Digest, TargetId};
 use zoneward_targets::code::TargetCode;
 use zoneward_targets::{Credentials, Url};
+use zoneward_zone::archived;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::init::{Edit, credentials_of, edit_target, set_credentials};
 
 use super::code::merged;
 use super::place::{check_place, parse_url};

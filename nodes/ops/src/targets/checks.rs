@@ -1,11 +1,11 @@
 //! Tests a target step by step, and reports each step as it begins and ends.
 
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::{TargetAccess, credentials_of, try_target};
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 use zoneward_targets::{Target, TargetError, Url};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::init::{TargetAccess, credentials_of, try_target};
+use zoneward_zone::log::chain;
 
 use super::place::check_answers;
 use super::probe::{Finding, Probe, Step};

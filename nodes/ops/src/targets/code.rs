@@ -1,9 +1,9 @@
 //! The text that names a target: a path, a URL, or a code that another device has shown.
 
-use zoneward_actors::zone::init::{TargetAccess, credentials_of};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::code::{TargetCode, is_code};
 use zoneward_targets::{Credentials, Url};
+use zoneward_zone::init::{TargetAccess, credentials_of};
 
 use super::place::parse_url;
 use super::{known, unusable_credentials};

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::real;
-use zoneward_actors::mounts::{mount_of, mounts};
-use zoneward_actors::places::on_disk_of;
 use zoneward_consensus::model::State;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
+use zoneward_zone::home::real;
+use zoneward_zone::mounts::{mount_of, mounts};
+use zoneward_zone::places::on_disk_of;
 
 use super::disks;
 use crate::Voice;

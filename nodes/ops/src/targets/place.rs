@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::{real, target_around};
-use zoneward_actors::mounts::probe::refuse_silent;
-use zoneward_actors::sources::bucket;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::ids::TargetId;
+use zoneward_sources::bucket;
 use zoneward_targets::Url;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{real, target_around};
+use zoneward_zone::mounts::probe::refuse_silent;
 
 use crate::Context;
 use crate::errors::{Failure, table};

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::copies::bucket_locks::{self, Guard};
-use zoneward_actors::health::suspects::unlisted;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::bucket_locks::{self, Guard};
+use zoneward_backup::health::suspects::unlisted;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
 use zoneward_targets::{Capabilities, Op, SectorReader, Target, TargetError};
+use zoneward_zone::Zone;
 
 /// Bytes of one write and one read.
 const PIECE: usize = 1 << 20;

@@ -1,6 +1,6 @@
 //! The commands that mend a trouble, or that show more where no command can mend it.
 
-use zoneward_actors::restore::rollback::Phase;
+use zoneward_restore::rollback::Phase;
 
 use super::{Kind, THAT_WAS_ME, Trouble};
 use crate::errors::typed;

@@ -1,8 +1,8 @@
 //! The troubles of continuous sources.
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::zone::following::Following;
 use zoneward_consensus::model::Source;
+use zoneward_zone::following::Following;
 
 use super::{Kind, NIGHT_MS, Severity, Sight, Trouble, device_name};
 use crate::notices::sleeps;

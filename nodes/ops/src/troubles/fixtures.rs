@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, clippy::new_without_default)]
 
 use serde_json::{Value, json};
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::{About, Answer, Cluster, Seen, Spare, levels};
 use zoneward_consensus::model::{Checkpoint, Standing, Task};
 use zoneward_consensus::terms::Outlook;
+use zoneward_restore::rollback::Phase;
 use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId, ZoneAlias};
 
 use super::*;

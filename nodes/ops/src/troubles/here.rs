@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_actors::backup::repack::dead_data::DeadData;
 use zoneward_actors::health_board::Health;
-use zoneward_actors::home::Home;
-use zoneward_actors::log::chain;
 use zoneward_actors::node::Node;
-use zoneward_actors::restore::recover::pending;
-use zoneward_actors::restore::rollback::{IntentLog, Phase};
 use zoneward_actors::services::chores::ChoreReport;
-use zoneward_actors::sources::discovery;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::copy_reader::Targets;
+use zoneward_backup::repack::dead_data::DeadData;
 use zoneward_consensus::terms::Outlook;
+use zoneward_restore::recover::pending;
+use zoneward_restore::rollback::{IntentLog, Phase};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sources::discovery;
 use zoneward_targets::ObjectName;
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::home::Home;
+use zoneward_zone::log::chain;
 
 use super::Notes;
 use crate::channels::delivery_state::{DeliveryFile, DeliveryState};
@@ -136,8 +136,8 @@ impl Here {
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
             notes: Notes::read(home.dir()),
-            side_backups: zoneward_actors::zone::side_state::count(home),
-            tracked: zoneward_actors::backup::patches::tracked(home),
+            side_backups: zoneward_zone::side_state::count(home),
+            tracked: zoneward_backup::packing::patches::tracked(home),
             servers: discovery::servers(),
             refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
@@ -165,7 +165,7 @@ fn last_older_servers(open: Targets) -> BTreeSet<TargetId> {
             let older = older_servers(&open);
             lock().1 = older;
         });
-        zoneward_actors::log::dropped("ask target servers for their release", asking);
+        zoneward_zone::log::dropped("ask target servers for their release", asking);
     }
     last.1.clone()
 }

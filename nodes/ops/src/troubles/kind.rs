@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Cause;
+use zoneward_restore::rollback::Phase;
 
 use super::{Severity, causes};
 

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_actors::home::{HomeFile, files};
 use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
+use zoneward_zone::home::{HomeFile, files};
 
 const PUT_OFF_MAX: usize = 100;
 /// The backlog counts as growing once it rose on so many days in a row.

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_actors::backup::retention::unkept;
-use zoneward_actors::health::smart::FailingDisk;
 use zoneward_actors::node::{NodeReport, no_room};
 use zoneward_actors::roles::health_checker::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::roles::scheduler::calendar;
 use zoneward_actors::services::garage::Count;
-use zoneward_actors::sources::database::log_archive::NEEDS_ROWS;
+use zoneward_backup::health::smart::FailingDisk;
+use zoneward_backup::retention::unkept;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_consensus::model::{Source, Standing, Target, TaskState};
@@ -19,6 +18,7 @@ use zoneward_consensus::secrets::keepers;
 use zoneward_consensus::terms::Outlook;
 use zoneward_consensus::time::{self, SLACK_MS};
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::database::log_archive::NEEDS_ROWS;
 
 use super::here::Rollback;
 use super::{Kind, Severity, Sight, Subject, THAT_WAS_ME, Trouble, device_name, reader};
@@ -129,7 +129,7 @@ impl Sight<'_> {
         if self.here.older_servers.contains(&t.id) {
             all.push(about(Kind::TargetServerOlder {}));
         }
-        let archived = zoneward_actors::zone::archived::only_on(self.state, t.id) as u64;
+        let archived = zoneward_zone::archived::only_on(self.state, t.id) as u64;
         if archived > 0 {
             all.push(about(Kind::TargetArchived { sectors: archived }));
         }
@@ -350,7 +350,7 @@ impl Sight<'_> {
             let kind = Kind::PruneDue { bytes: due.freed, of: due.bytes, needs_owner: due.is_much };
             all.push(Trouble::new(kind, Subject::Zone));
         }
-        let missed = zoneward_actors::backup::patches::missed(self.state, &self.here.tracked);
+        let missed = zoneward_backup::packing::patches::missed(self.state, &self.here.tracked);
         all.extend(missed.map(|bytes| Trouble::new(Kind::PatchesOff { bytes }, Subject::Zone)));
     }
 

@@ -1,6 +1,6 @@
 //! English texts that `rollback` and the list of troubles share.
 
-use zoneward_actors::restore::rollback::Phase;
+use zoneward_restore::rollback::Phase;
 
 use crate::units::local_time;
 

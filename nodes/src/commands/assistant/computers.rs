@@ -6,18 +6,18 @@ use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
+use zoneward_http::api::Problem;
+use zoneward_http::web::assistant::computers::{Invitation, Joining};
+use zoneward_http::web::assistant::{Fields, Retry, Visit, computers as pages, respond, untrimmed};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::Invite;
 
 use super::{Answer, Desk, Secret, ask, begin, problem};
-use crate::api::Problem;
 use crate::cli::{Command, JoinArgs, NodeCommand};
 use crate::commands::node::invite::{Host, invite};
 use crate::commands::up;
 use crate::output::warnings;
-use crate::web::assistant::computers::{Invitation, Joining};
-use crate::web::assistant::{Fields, Retry, Visit, computers as pages, respond, untrimmed};
 
 #[derive(Default)]
 pub struct Board {

@@ -5,8 +5,11 @@ use std::path::PathBuf;
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
-use zoneward_actors::zone::init::TargetAccess;
 use zoneward_consensus::model::CheckpointKind;
+use zoneward_http::api::Problem;
+use zoneward_http::api::queries::setup::disks;
+use zoneward_http::console_auth::password;
+use zoneward_http::web::assistant::{Fields, Retry, Visit, first, respond, untrimmed};
 use zoneward_ops::backups::{self, BeginBackup};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::init::{Init, Made, usual};
@@ -14,14 +17,11 @@ use zoneward_ops::targets::disks::Disk;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::keyfile::sealed_form;
 use zoneward_targets::Url;
+use zoneward_zone::init::TargetAccess;
 
 use super::{Answer, Desk, Secret, ask, inherited, task};
-use crate::api::Problem;
-use crate::api::queries::setup::disks;
 use crate::commands::{begin, open, operate, warn_of_own_home};
-use crate::console_auth::password;
 use crate::output::warnings;
-use crate::web::assistant::{Fields, Retry, Visit, first, respond, untrimmed};
 
 pub fn pages(config: &mut ServiceConfig) {
     config.service((pick, ask_passphrase, create, ask_change, change, ask_folders, add_folders));

@@ -3,19 +3,19 @@
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
-use zoneward_actors::home::{Home, HomeError};
+use zoneward_http::api::Problem;
+use zoneward_http::web::assistant::{Fields, Page, Retry, Visit, kit, respond, server, untrimmed};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::kit::proof::Proof;
 use zoneward_ops::kit::{file, word_in};
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::WORD_COUNT;
+use zoneward_zone::home::{Home, HomeError};
 
 use super::{Answer, Desk, Secret, ask, task};
-use crate::api::Problem;
 use crate::commands::{Purpose, open_for};
 use crate::output::warnings;
-use crate::web::assistant::{Fields, Page, Retry, Visit, kit, respond, server, untrimmed};
 
 /// The numbers of the words that are asked for: one of each third.
 pub struct Asked([usize; 3]);

@@ -8,33 +8,33 @@ use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
-use zoneward_actors::restore::moment::View;
-use zoneward_actors::restore::recover::pending;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::TargetAccess;
+use zoneward_http::api::Problem;
+use zoneward_http::api::queries::setup::disks;
+use zoneward_http::web::assistant::loss::{Found, Return};
+use zoneward_http::web::assistant::{Fields, Retry, Visit, loss as pages, respond};
 use zoneward_ops::Voice;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::When;
+use zoneward_ops::recover::course::Course;
 use zoneward_ops::recover::find_zone::Chosen;
 use zoneward_ops::recover::{self, Files, Person, Recover, Search};
 use zoneward_ops::restore::Plan;
 use zoneward_ops::targets::Address;
 use zoneward_ops::units::show_path;
+use zoneward_restore::moment::View;
+use zoneward_restore::recover::pending;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::code::TargetCode;
+use zoneward_zone::Zone;
+use zoneward_zone::init::TargetAccess;
 
 use super::{Answer, Desk, ask, begin, inherited, problem, task};
-use crate::api::Problem;
-use crate::api::queries::setup::disks;
 use crate::commands::recover::{page, tell_found};
 use crate::commands::stored_names::tell_taken;
 use crate::commands::{Purpose, open_for};
 use crate::output::warnings;
-use crate::progress::recovery::Course;
-use crate::web::assistant::loss::{Found, Return};
-use crate::web::assistant::{Fields, Retry, Visit, loss as pages, respond};
 
 /// All that opens the backups.
 struct Way {
@@ -75,7 +75,7 @@ impl Person for Browser<'_> {
         self.desk.unlock(zone, &self.way()?.words)
     }
 
-    fn hear_of_state(&self, found: &zoneward_actors::restore::recover::Found, owner: &Digest) {
+    fn hear_of_state(&self, found: &zoneward_restore::recover::Found, owner: &Digest) {
         tell_found(self.desk.g.out(), found, owner);
     }
 

@@ -1,11 +1,11 @@
 //! `backup` on a device whose zone is out of reach: a side backup.
 
-use zoneward_actors::work::side_backup::{own_sources, write_records};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_backup::work::side_backup::{own_sources, write_records};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
 
 use super::via_daemon;
 use crate::cli::{BackupArgs, Global};

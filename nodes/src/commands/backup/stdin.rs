@@ -2,10 +2,10 @@
 
 use std::io::IsTerminal;
 
-use zoneward_actors::sources::stream::input::Offer;
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::SourceId;
+use zoneward_sources::stream::input::Offer;
+use zoneward_zone::Zone;
 
 use crate::cli::BackupArgs;
 

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use zoneward_actors::work::foreground::tidy;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::work::foreground::tidy;
 use zoneward_ops::backups::{self, Stop};
 use zoneward_ops::errors::Failure;
+use zoneward_zone::Zone;
 
 use crate::cli::Global;
 use crate::commands::operate;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_ops::backups::{self, BackupWatch, Finished, Observer};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::status::Status;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
 
 use super::Made;
 use crate::cli::Global;

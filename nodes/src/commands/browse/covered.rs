@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use zoneward_actors::journal::saves::each_save;
-use zoneward_actors::journal::timeline::{Timeline, joined};
-use zoneward_actors::paths::is_within;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::journal::saves::each_save;
+use zoneward_backup::journal::timeline::{Timeline, joined};
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
@@ -17,6 +15,8 @@ use zoneward_ops::units::{bytes, duration, utc_time};
 use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
+use zoneward_zone::Zone;
+use zoneward_zone::paths::is_within;
 
 use crate::output::Out;
 

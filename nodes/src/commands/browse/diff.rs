@@ -3,15 +3,15 @@
 use std::cmp::Ordering;
 use std::path::Path;
 
-use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::history::{History, Item, Order};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::names;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::stored_names::{FIND, Listed, hold, name, one_name};
 use zoneward_ops::units::show_path;
+use zoneward_restore::history::{History, Item, Order};
 use zoneward_sectors::entry::{Kind, path_cmp};
+use zoneward_zone::Zone;
+use zoneward_zone::paths::is_within;
 
 use super::to_look;
 use crate::cli::{DiffArgs, Global};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::restore::history::{History, Item, Sought};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::units::{bytes, kind_name, show_path};
 use zoneward_ops::words::next;
+use zoneward_restore::history::{History, Item, Sought};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 

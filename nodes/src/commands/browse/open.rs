@@ -1,10 +1,10 @@
 //! Opens a zone for a command that only looks at names.
 
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::is_being_wiped;
-use zoneward_actors::log::dropped;
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::is_being_wiped;
+use zoneward_zone::log::dropped;
 
 use crate::cli::Global;
 use crate::commands::{Purpose, home, node, open_for, serving};

@@ -1,14 +1,14 @@
 //! `versions`: each content that a path has had.
 
 use serde_json::{Value, json};
-use zoneward_actors::restore::history::{Item, Kept, Moment, Version};
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::stored_names::{FIND, one_name};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_ops::words::next;
+use zoneward_restore::history::{Item, Kept, Moment, Version};
 use zoneward_sectors::entry::Kind;
+use zoneward_zone::errors::ZoneError;
 
 use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{Global, VersionsArgs};

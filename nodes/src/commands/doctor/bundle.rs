@@ -8,9 +8,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde_json::{Map, Value, json};
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::mounts::{Mount, mount_of, mounts};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::{Node, Source, State, Target};
 use zoneward_consensus::policy::Schedule;
@@ -20,6 +17,9 @@ use zoneward_ops::troubles::Subject;
 use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::mounts::{Mount, mount_of, mounts};
 
 use super::Line;
 use crate::daemon::client::Client;
@@ -69,7 +69,7 @@ impl Bundle<'_> {
         json!({
             "schema": "zoneward.bundle/1",
             "made": utc_time(now_ms()),
-            "program": {"version": version::RELEASE, "commit": version::COMMIT, "feature_level": LEVEL},
+            "program": {"version": zoneward_ops::release::RELEASE, "commit": version::COMMIT, "feature_level": LEVEL},
             "machine": {
                 "kernel": rustix::system::uname().release().to_string_lossy(), "architecture": std::env::consts::ARCH,
                 "threads": zoneward_ops::machine::threads(), "root": rustix::process::geteuid().is_root(),

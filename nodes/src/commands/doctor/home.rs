@@ -4,8 +4,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
-use zoneward_actors::mounts::{mount_of, mounts};
 use zoneward_ops::troubles::{Kind, Subject, Trouble};
+use zoneward_zone::mounts::{mount_of, mounts};
 
 const FREE_MIN: u64 = 1 << 30;
 const FREE_PERCENT_MIN: u64 = 5;

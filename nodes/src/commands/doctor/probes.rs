@@ -5,16 +5,16 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use rustix::fs::Access;
-use zoneward_actors::log::chain;
-use zoneward_actors::mounts::{mount_of, mounts};
-use zoneward_actors::sources::{self, Here};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{self, Source};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_ops::targets::probe::takes_bytes;
 use zoneward_ops::troubles::{Kind, Severity, Subject, Trouble};
 use zoneward_ops::words::next::path_text;
+use zoneward_sources::Here;
 use zoneward_targets::ObjectName;
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
+use zoneward_zone::mounts::{mount_of, mounts};
 
 /// The time for all probes together.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -85,18 +85,19 @@ fn source(zone: &Zone, s: &Source) -> Option<Probe> {
     // A running backup holds the disk, or the machine's socket.
     let is_held = s.has_images() && state.running_on(me).next().is_some();
     if s.workload().is_some() && s.is_on(me) && !is_prepared && !is_held {
-        let admitted = sources::admit(Here::of(zone), s);
+        let admitted = zoneward_sources::admit(Here::of(zone), s);
         let home = zone.home.dir().to_owned();
         let state = zone.shared_state();
         return Some(Probe::start(silent, move || {
             let here = Here { home: &home, state: &state, node: me };
-            let why = chain(&admitted.and_then(|source| sources::probe(here, &source, &Default::default())).err()?);
+            let why =
+                chain(&admitted.and_then(|source| zoneward_sources::probe(here, &source, &Default::default())).err()?);
             Some(about(Kind::SourceUnopened { path, why }))
         }));
     }
     if state.bucket_of(&s.path).is_some() && s.is_on(me) {
-        let objects =
-            sources::check(Here::of(zone), s).and_then(|()| sources::bucket::open(zone, &s.path, Default::default()));
+        let objects = zoneward_sources::check(Here::of(zone), s)
+            .and_then(|()| zoneward_sources::bucket::open(zone, &s.path, Default::default()));
         return Some(Probe::start(silent, move || {
             let why = chain(&objects.and_then(|all| Ok(all.list(None).wait()?)).err()?);
             Some(about(Kind::SourceUnopened { path, why }))
@@ -110,7 +111,7 @@ fn source(zone: &Zone, s: &Source) -> Option<Probe> {
                     asked,
                     &found,
                     path,
-                    |tool| sources::tool::which(tool).is_some(),
+                    |tool| zoneward_sources::shared::tool::which(tool).is_some(),
                     rustix::process::geteuid().is_root(),
                 )?;
                 // Without a snapshot that was asked for by name, the source is refused.

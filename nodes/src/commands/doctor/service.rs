@@ -3,12 +3,12 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use zoneward_actors::home::real;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::State;
 use zoneward_ops::homes::{self, Caller};
 use zoneward_ops::status::Status;
 use zoneward_ops::troubles::{Kind, Severity, Subject, Trouble};
+use zoneward_zone::home::real;
 
 use super::units::{self, Unit};
 use crate::daemon::client::Client;

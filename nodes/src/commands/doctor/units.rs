@@ -142,7 +142,7 @@ impl Scope {
         let listen = option(&text, "--listen", "ZONEWARD_LISTEN");
         let port =
             if timer.is_some() { None } else { Some(port_of(listen.as_deref().unwrap_or(crate::daemon::LISTEN))?) };
-        Some(Unit { name, user: self.user, home: zoneward_actors::home::real(&home), port })
+        Some(Unit { name, user: self.user, home: zoneward_zone::home::real(&home), port })
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use zoneward_actors::backup::repack::{MAX_WASTE, Outlook, outlook_without};
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::repack::{MAX_WASTE, Outlook, outlook_without};
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::needed;
 use zoneward_ops::units::bytes;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
 
 use crate::output::Out;
 

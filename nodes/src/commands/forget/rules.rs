@@ -1,6 +1,6 @@
 //! `retention`: the zone's own rules, their grace, and whether it prunes by itself.
 
-use zoneward_actors::backup::retention::{due, unkept};
+use zoneward_backup::retention::{due, unkept};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules::{Rules, grace_is_over};
 use zoneward_ops::errors::{Failure, typed};

@@ -1,9 +1,9 @@
 //! `tag`, and the tags of `backup --tag`.
 
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::retention::{self, Tags, check_tags, records};
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
 
 use super::{find, line};
 use crate::cli::{Global, TagArgs};

@@ -17,7 +17,7 @@ use fuser::{
     ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use parking_lot::Mutex;
-use zoneward_actors::restore::mount::{Name, Node, Trouble, View};
+use zoneward_restore::mount::{Name, Node, Trouble, View};
 use zoneward_sectors::entry::{Kind, Stamp};
 
 /// How long the kernel may cache an answer. Nothing in a mount ever changes.

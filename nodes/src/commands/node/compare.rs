@@ -49,7 +49,7 @@ impl Host for Comparison {
         out.answer(code);
         out.say("");
         if !out.quiet && !out.json {
-            out.say(crate::qr::terminal(code).unwrap_or_default());
+            out.say(zoneward_http::qr::terminal(code).unwrap_or_default());
         }
         out.say(format!("on the new device: zoneward join {code:.16}…"));
         out.say(format!(

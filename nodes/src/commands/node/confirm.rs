@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::heads::system::publish_all;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::heads::system::publish_all;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::needs_word;
 use zoneward_consensus::model::State;
@@ -13,6 +12,7 @@ use zoneward_ops::nodes::roster;
 use zoneward_ops::words::local;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 
 use super::compare::is_watched;
 use super::{client_failed, need_daemon, wipe};

@@ -6,8 +6,6 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::dropped;
 use zoneward_actors::node::join::Waiting;
 use zoneward_consensus::command::Command;
 use zoneward_ops::errors::{Failure, table};
@@ -17,6 +15,8 @@ use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
 use zoneward_transport::{Invite, Role, zone_fingerprint};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::dropped;
 
 use super::{LOOK_MS, client_failed, confirm, leave, need_daemon};
 use crate::cli::{Global, InviteArgs};

@@ -3,10 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hyper::Method;
-use zoneward_actors::clock::now_ms;
 use zoneward_actors::cluster::member_change::MemberChange;
-use zoneward_actors::paths::is_within;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
@@ -17,6 +14,9 @@ use zoneward_ops::sources::devices::restore_step;
 use zoneward_ops::sources::hand_over;
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::paths::is_within;
 
 use super::confirm::{complete, owner_if_there};
 use super::{LOOK_MS, client_failed, need_daemon, show};
@@ -209,7 +209,7 @@ fn drain(g: &Global, zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failur
 
 /// Waits until a node holds no work.
 pub(super) fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<(), Failure> {
-    zoneward_actors::work::foreground::end_stale_leases(zone)?;
+    zoneward_backup::work::foreground::end_stale_leases(zone)?;
     let (until, stop) = (Instant::now() + DRAIN, zoneward_ops::interrupt::stop());
     let mut said = false;
     while holds(zone.state()) {

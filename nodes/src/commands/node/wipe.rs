@@ -6,9 +6,7 @@
 use std::time::{Duration, Instant};
 
 use zoneward_actors::cluster::member_change::MemberChange;
-use zoneward_actors::home::{Home, is_being_wiped};
 use zoneward_actors::node::wipe;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Node, Standing, State, Wipe};
 use zoneward_consensus::roster::Role;
 use zoneward_ops::errors::{Failure, table};
@@ -17,6 +15,8 @@ use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::units::plural;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::home::{Home, is_being_wiped};
 
 use super::confirm::owner_if_there;
 use super::leave::{ask_votes, change, ended, mandate, not_this, stuck, take_out, tell_secrets, walk};
@@ -175,7 +175,7 @@ fn is_wiped(zone: &mut Zone, id: NodeId) -> bool {
 
 /// Waits a little for a node that was called back.
 fn answers(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
-    let called_ms = zoneward_actors::clock::now_ms();
+    let called_ms = zoneward_zone::clock::now_ms();
     let is_back = || Ok(client.status().map_err(client_failed)?.reports.get(&id).is_some_and(|r| r.at_ms >= called_ms));
     within(ANSWER, || if is_wiped(zone, id) { Ok(true) } else { is_back() })
 }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use zoneward_actors::backup::repack::dead_data::DeadData;
-use zoneward_actors::backup::repack::{MAX_WASTE, readers};
-use zoneward_actors::backup::retention::unkept;
-use zoneward_actors::work::checkpoint::synthesize;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::repack::dead_data::DeadData;
+use zoneward_backup::repack::{MAX_WASTE, readers};
+use zoneward_backup::retention::unkept;
+use zoneward_backup::work::checkpoint::synthesize;
 use zoneward_ops::backups::waiting_for_room;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, plural};
 use zoneward_ops::words::holds::{hold_text, way_on};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
+use zoneward_zone::Zone;
 
 use super::{context, threads, with_progress};
 use crate::cli::Global;

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use zoneward_actors::log::chain;
 use zoneward_consensus::model::{State, Task};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::recover::{Seen, exit_of};
 use zoneward_ops::targets::probe::read_some;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_targets::TargetError;
+use zoneward_zone::log::chain;
 
 use crate::output::Out;
 

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use zoneward_actors::zone::Zone;
+use zoneward_http::api::{self, Listener};
+use zoneward_http::console_auth::link;
+use zoneward_http::web::RecoveryServer;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::recover::course::Course;
 use zoneward_ops::restore::Plan;
 use zoneward_sectors::restore::RestoreReport;
+use zoneward_zone::Zone;
 
-use crate::api::{self, Listener};
 use crate::cli::Global;
 use crate::commands::console::may_show_link;
 use crate::commands::restore;
-use crate::console_auth::link;
 use crate::output;
-use crate::progress::recovery::Course;
-use crate::web::RecoveryServer;
 
 /// Restores the files of a recovery, and prints the result. The page is served only where its link can be shown: nobody could sign in otherwise.
 pub fn run(

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use serde_json::json;
-use zoneward_actors::sources::bucket::restore::{Action, Preview};
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::restore::Plan;
 use zoneward_ops::units::{bytes, plural, show_path};
 use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_sources::bucket::restore::{Action, Preview};
+use zoneward_zone::Zone;
 
 use crate::cli::Global;
 use crate::output::Out;

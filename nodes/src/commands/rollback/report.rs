@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::restore::rollback::{Done, IntentLog, Left, LeftWhy, Outlook, Phase, Swap, has_late};
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_ops::backups::maintenance_stops_zone;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
-use zoneward_ops::words::rollback::{self as words, how_on, phase};
+use zoneward_ops::words::rollback as words;
+use zoneward_ops::words::rollback::{how_on, phase};
+use zoneward_restore::rollback::{Done, IntentLog, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 
 use crate::columns::listed;
 use crate::commands::restore::limits;

@@ -2,12 +2,12 @@
 
 use std::ffi::OsStr;
 
-use zoneward_actors::home::real;
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::sources::consent::{self, Allow};
 use zoneward_ops::units::{show_path, shown};
+use zoneward_zone::Zone;
+use zoneward_zone::home::real;
 
 use super::find_source;
 use crate::cli::Global;

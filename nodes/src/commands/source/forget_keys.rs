@@ -5,15 +5,15 @@ use std::ffi::OsStr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use zoneward_actors::copies::copy_sector::CopyProgress;
-use zoneward_actors::health::identify::identify_all;
-use zoneward_actors::journal::timeline::Timeline;
-use zoneward_actors::work::foreground::forget_keys;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::copy_sector::CopyProgress;
+use zoneward_backup::health::identify::identify_all;
+use zoneward_backup::journal::timeline::Timeline;
+use zoneward_backup::work::foreground::forget_keys;
 use zoneward_consensus::model::State;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::sources::forget_older_keys;
 use zoneward_sectors::ids::{SectorId, SourceId};
+use zoneward_zone::Zone;
 
 use super::find_source;
 use crate::cli::Global;

@@ -4,7 +4,6 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::Ambiguous;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
@@ -12,6 +11,7 @@ use zoneward_ops::sources::{self, paths};
 use zoneward_ops::stored_names::typed;
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
 
 /// A source that is backed up, by its path, its name, its id, or the beginning of its id.
 pub(crate) fn find_source(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {

@@ -1,12 +1,12 @@
 //! Prints the consequences of a change to a source.
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::escape::one_line;
 use zoneward_ops::sources::{Change, Note};
 use zoneward_ops::units::show_path;
 use zoneward_ops::words::next;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 
 use crate::output::{Out, tell};
 

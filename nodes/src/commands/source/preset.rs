@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
 
 use super::{remember, tell_readers};
 use crate::cli::{Global, Preset, SourceArgs};

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, TaskState};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::{self, Change};
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
 
 use super::{notes, request};
 use crate::cli::{Global, SourceArgs};

@@ -4,13 +4,13 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::{
     AddSource, ChangeSource, IfKnown, PatternChange, ReadChange, Readers, Settings, SharedPath,
 };
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_zone::Zone;
 
 use super::find_source;
 use crate::cli::{RuleArgs, SourceArgs};

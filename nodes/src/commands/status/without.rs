@@ -1,13 +1,13 @@
 //! `status --without`: the levels after a loss that has not happened.
 
 use serde_json::json;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::places::Places;
 use zoneward_consensus::levels::{Levels, Lost, levels, levels_without};
 use zoneward_consensus::model::State;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::observations::seen;
 use zoneward_ops::words::{self, Ladder, Lang, local};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::places::Places;
 
 use crate::cli::Global;
 use crate::commands::{Purpose, node, node_by_name, open_for, serving};

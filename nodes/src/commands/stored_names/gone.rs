@@ -6,11 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use clap::ValueEnum;
-use zoneward_actors::journal::saves::each_save;
-use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::history::{History, Moment, Order, Versions};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_backup::journal::saves::each_save;
 use zoneward_consensus::devices::meet;
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::moments::typed_time::exact;
@@ -18,7 +14,11 @@ use zoneward_ops::sources::paths::other_names;
 use zoneward_ops::stored_names::{FIND, hold, one_name};
 use zoneward_ops::units::{local_time, show_path};
 use zoneward_ops::words::next;
+use zoneward_restore::history::{History, Moment, Order, Versions};
 use zoneward_sectors::entry::Kind;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
 
 use super::Spot;
 use crate::cli::{Global, RestoreArgs};

@@ -4,12 +4,12 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::typed_time::{self, exact};
 use zoneward_ops::sources::devices::device_and_path;
 use zoneward_ops::words::next;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
 
 /// A checkpoint, and perhaps a path in it.
 pub(in crate::commands) struct Spot {

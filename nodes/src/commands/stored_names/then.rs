@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::moment::View;
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::moments::{self, TakenView, When};
 use zoneward_ops::stored_names::{Reach, view_of};
+use zoneward_restore::moment::View;
+use zoneward_zone::Zone;
+use zoneward_zone::paths::is_within;
 
 use super::Spot;
 use crate::output::{Out, tell};

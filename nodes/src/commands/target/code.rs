@@ -4,19 +4,19 @@ use std::io::Read;
 use std::path::Path;
 
 use zeroize::Zeroizing;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::TargetAccess;
+use zoneward_http::qr;
 use zoneward_ops::Outcome;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::targets::place::parse_url;
 use zoneward_ops::targets::{self, Address};
 use zoneward_targets::code::{CodeError, TargetCode};
 use zoneward_targets::limits::CODE_TEXT_MAX;
+use zoneward_zone::Zone;
+use zoneward_zone::init::TargetAccess;
 
 use crate::cli::Global;
 use crate::commands::target_place::place;
 use crate::commands::{context, question};
-use crate::qr;
 
 /// The argument that means standard input.
 const STDIN: &str = "-";

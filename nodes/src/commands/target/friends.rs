@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::json;
-use zoneward_actors::copies::copy_sector::CopyProgress;
-use zoneward_actors::health::proof::{self, Verdict};
-use zoneward_actors::log::chain;
-use zoneward_actors::work::foreground::end_stale_leases;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::copy_sector::CopyProgress;
+use zoneward_backup::health::proof::{self, Verdict};
+use zoneward_backup::work::foreground::end_stale_leases;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::stored_names::absolute;
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::by_name;
 use zoneward_ops::terms::Said;
 use zoneward_ops::units::{bytes, plural};
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
 
 use crate::cli::Global;
 use crate::commands::{node, serving};

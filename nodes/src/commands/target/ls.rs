@@ -1,14 +1,14 @@
 //! `target ls`: the targets, what lies on them, what they cost, until when they are paid for.
 
-use zoneward_actors::copies::bucket_locks::Guard;
-use zoneward_actors::log::chain;
-use zoneward_actors::places::Places;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::copies::bucket_locks::Guard;
 use zoneward_consensus::levels::Place;
 use zoneward_ops::status::Status;
 use zoneward_ops::terms;
 use zoneward_ops::units::{bytes, local_time, plural, span, utc_time};
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
+use zoneward_zone::places::Places;
 
 use crate::cli::Global;
 use crate::columns::{left, listed, right};
@@ -88,7 +88,7 @@ fn guard_of(zone: &Zone, status: Option<&Status>, id: TargetId) -> Option<Guard>
     let newest = told.filter_map(|r| Some((r.at_ms, r.guards.get(&id)?))).max_by_key(|(at, _)| *at);
     newest
         .map(|(_, guard)| guard.clone())
-        .or_else(|| zoneward_actors::copies::bucket_locks::known(&**zone.target(id)?).ok())
+        .or_else(|| zoneward_backup::copies::bucket_locks::known(&**zone.target(id)?).ok())
 }
 
 /// A target's protection as lines. A target that simply deletes has none.

@@ -1,12 +1,12 @@
 //! The place of a target in words, for `target ls`, `target add` and `target set`.
 
-use zoneward_actors::places::Places;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::hosts::is_site_domain;
 use zoneward_consensus::levels::{AllFindings, Distance, Place};
 use zoneward_consensus::model::{State, Target};
 use zoneward_ops::errors::typed;
 use zoneward_sectors::ids::TargetId;
+use zoneward_zone::Zone;
+use zoneward_zone::places::Places;
 
 use crate::output::Out;
 

@@ -2,14 +2,14 @@
 
 use std::cell::RefCell;
 
-use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::targets::by_name;
 use zoneward_ops::targets::checks::{Event, Test, test_known};
 use zoneward_ops::targets::probe::{Finding, Step};
 use zoneward_ops::units::bytes;
 use zoneward_targets::{Capabilities, TargetError};
+use zoneward_zone::Zone;
+use zoneward_zone::log::chain;
 
 use crate::cli::Global;
 use crate::columns::{left, listed, word};

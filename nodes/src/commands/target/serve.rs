@@ -5,18 +5,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::{Level, debug, enabled, error, info, warn};
-use zoneward_actors::clock::now_ms;
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::machine::host_name;
+use zoneward_ops::release::RELEASE;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::ServerUrl;
 use zoneward_targets::server::{Event, GivenCertificate, Server, Settings, address};
 use zoneward_transport::Interfaces;
+use zoneward_zone::clock::now_ms;
 
 use crate::cli::ServeArgs;
 use crate::output::Out;
-use crate::version::{COMMIT, RELEASE};
+use crate::version::COMMIT;
 
 /// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);

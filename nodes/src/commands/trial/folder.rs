@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::time::Instant;
 
-use zoneward_actors::health::check::Depth;
-use zoneward_actors::restore::Options;
-use zoneward_actors::restore::history::{History, Order};
-use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::zone::Zone;
+use zoneward_backup::health::check::Depth;
+use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::machine::host_name;
 use zoneward_ops::restore::{Place, Plan, Selection};
 use zoneward_ops::units::{bytes, duration, plural, show_path};
+use zoneward_restore::Options;
+use zoneward_restore::history::{History, Order};
+use zoneward_zone::Zone;
 
 use super::comparison::is_same;
 use super::{WorkFolder, failed, quoted};

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::log::chain;
-use zoneward_actors::restore::users::UserError;
-use zoneward_actors::restore::users::export::{Exported, Wish, export as write_export, held, newest};
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::users::User;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_ops::users::{find_user, path_of, refuse_locked};
+use zoneward_restore::users::UserError;
+use zoneward_restore::users::export::{Exported, Wish, export as write_export, held, newest};
 use zoneward_sectors::pack::{PackError, Progress};
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Url;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use crate::cli::{Global, UserExportArgs};
 use crate::commands::target_place::{apart, parse_url, place, separate};

@@ -52,7 +52,7 @@ fn the_table_of_resources_has_exactly_the_served_paths() {
     let cells = table.lines().filter_map(|row| row.split('|').nth(1));
     let short = |path: &'static str| path.trim_start_matches("/api/v1");
     let listed: BTreeSet<_> = cells.flat_map(|c| c.split('`')).filter(|p| p.starts_with('/')).map(short).collect();
-    assert_eq!(listed, zoneward::api::document()["paths"].as_object().unwrap().keys().map(|p| short(p)).collect());
+    assert_eq!(listed, zoneward_http::api::document()["paths"].as_object().unwrap().keys().map(|p| short(p)).collect());
 }
 
 #[test]

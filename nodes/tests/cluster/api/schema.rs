@@ -1,7 +1,7 @@
 //! The bounds and formats in the OpenAPI document are those that the node keeps.
 
 use serde_json::{Value, json};
-use zoneward::api::document;
+use zoneward_http::api::document;
 
 use super::Daemon;
 

@@ -1,14 +1,15 @@
 mod lost;
 
-use super::super::turns;
-use super::*;
-use crate::clock::minute_of_day;
 use zoneward_consensus::apply::apply;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CheckpointKind, CopyState, Part, RefusedSource};
 use zoneward_consensus::policy::Window;
 use zoneward_consensus::turns::Fit;
 use zoneward_sectors::ids::{CopyId, Digest, LayerId, TargetId, ZoneAlias};
+use zoneward_zone::clock::minute_of_day;
+
+use super::super::turns;
+use super::*;
 
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;

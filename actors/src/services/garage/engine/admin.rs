@@ -12,10 +12,10 @@ use tokio::runtime::Handle;
 use zeroize::Zeroizing;
 use zoneward_consensus::bucket_store::{Role, Roles};
 use zoneward_sectors::ids::Digest;
+use zoneward_zone::log::chain;
+use zoneward_zone::path_warnings::shorten;
 
 use super::StoreError;
-use crate::log::chain;
-use crate::path_warnings::shorten;
 
 type Result<T> = std::result::Result<T, StoreError>;
 

@@ -10,14 +10,13 @@ use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{SourceId, hex};
 use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sources::bucket::listing::Listing;
+use zoneward_sources::bucket::members::has_etag_of;
+use zoneward_sources::bucket::{failed, open, seal_id};
 use zoneward_targets::Credentials;
 use zoneward_targets::objects::Objects;
-
-use crate::sources::bucket::listing::Listing;
-use crate::sources::bucket::members::has_etag_of;
-use crate::sources::bucket::{failed, open, seal_id};
-use crate::zone::errors::{WorkloadError, ZoneError};
-use crate::zone::{Zone, open_credentials, seal_credentials};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::{Zone, open_credentials, seal_credentials};
 
 pub(crate) const KEY: &str = "access_key_id";
 pub(crate) const SECRET: &str = "secret_access_key";

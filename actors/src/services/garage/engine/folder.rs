@@ -14,11 +14,11 @@ use zoneward_consensus::bucket_store::Disk;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, hex};
+use zoneward_sources::shared::tool::{Patience, Tool};
+use zoneward_zone::home::files;
 
 use super::program::Program;
 use super::{StoreError, io_at};
-use crate::home::files;
-use crate::sources::tool::{Patience, Tool};
 
 const SETTINGS: &str = "garage.toml";
 /// A seed and its public key.

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
-
-use crate::sources::tool::{Patience, Tool, which};
+use zoneward_sources::shared::tool::{Patience, Tool, which};
 
 /// The release line that Zoneward is tested with.
 pub const TESTED: &str = "2.2";

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 use rustix::process::geteuid;
-use zoneward_actors::home::files::{HOME_LOCK, STATE};
+use zoneward_zone::home::files::{HOME_LOCK, STATE};
 
 use crate::errors::typed;
 

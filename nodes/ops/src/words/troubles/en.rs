@@ -1,7 +1,7 @@
 //! Troubles in English.
 
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_actors::services::garage::engine::program::TESTED;
+use zoneward_restore::rollback::Phase;
 
 use crate::errors::typed;
 use crate::terms::day;

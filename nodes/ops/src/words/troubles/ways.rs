@@ -1,7 +1,7 @@
 //! Troubles with two commands of which a person types only one, and what each is for. All other commands are steps.
 
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Next;
+use zoneward_restore::rollback::Phase;
 
 use crate::troubles::Kind;
 use crate::words::Lang;

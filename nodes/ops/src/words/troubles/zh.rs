@@ -1,7 +1,7 @@
 //! Troubles in Chinese. Their details are English texts of the program, and come from the catalog.
 
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_actors::services::garage::engine::program::TESTED;
+use zoneward_restore::rollback::Phase;
 
 use crate::terms::day;
 use crate::troubles::{Area, Kind, Trouble};

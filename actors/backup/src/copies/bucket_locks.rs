@@ -1,0 +1,144 @@
+//! Targets that keep deleted data: extends their locks in time, and brings back files that somebody hid.
+//!
+//! Nothing is remembered: each round asks the target. A lock lasts twice the zone's grace and is extended after a third
+//! of that time. So live data stays longer than the grace, whatever happens to the nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{CopyState, State};
+use zoneward_sectors::ids::{CopyId, TargetId};
+use zoneward_targets::{Guarded, Target, TargetError};
+
+/// Seconds for which what is put is locked.
+pub fn lock_s(state: &State) -> u64 {
+    u64::from(state.policy.grace_s) * 2
+}
+
+/// How a target keeps what is removed, as a person sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Guard {
+    /// Removing only hides; `None`: it does not let us ask.
+    pub versions: Option<bool>,
+    /// It refuses to remove what is locked.
+    pub locks: Option<bool>,
+    /// Days that it keeps what is removed by itself.
+    #[serde(default)]
+    pub kept_days: Option<u32>,
+    /// Things that could not be locked.
+    pub unlocked: u64,
+    /// Sectors that are hidden, and could not be brought back.
+    pub hidden: u64,
+    /// Sectors that were hidden and were brought back since this was first looked at.
+    pub brought_back: u64,
+    /// Things that the zone removed and the target still keeps.
+    pub kept: u64,
+}
+
+impl Guard {
+    /// Nothing is to be said of a target that just removes.
+    pub fn is_plain(&self) -> bool {
+        *self == Guard { versions: Some(false), locks: Some(false), ..Guard::default() }
+    }
+
+    /// Messages about changes that somebody else made in the bucket.
+    pub fn alarms(&self) -> Vec<String> {
+        let mut out = Vec::new();
+        if self.hidden > 0 {
+            out.push(format!(
+                "{} of its sectors are hidden by delete markers and still there: they are read, but the marks have to be \
+                 removed by whoever may (s3:DeleteObjectVersion)",
+                self.hidden
+            ));
+        }
+        if self.brought_back > 0 {
+            out.push(format!(
+                "{} of its sectors were hidden by delete markers and were brought back: somebody else uses its credentials",
+                self.brought_back
+            ));
+        }
+        out
+    }
+
+    /// Messages about all problems, the alarms included.
+    pub fn concerns(&self) -> Vec<String> {
+        let mut out = self.alarms();
+        if self.unlocked > 0 {
+            out.push(format!(
+                "{} things there could not be guarded: these credentials need s3:ListBucketVersions, s3:GetObjectRetention and s3:PutObjectRetention",
+                self.unlocked
+            ));
+        }
+        out
+    }
+
+    fn take(&mut self, found: &Guarded) {
+        self.unlocked = found.unlocked;
+        self.hidden = found.hidden.len() as u64;
+        self.brought_back += found.brought_back.len() as u64;
+        self.kept = found.kept;
+    }
+}
+
+/// The protection that a target itself reports.
+pub fn known(target: &dyn Target) -> Result<Guard, TargetError> {
+    let p = target.protection()?;
+    Ok(Guard { versions: p.versions, locks: p.locks, kept_days: p.kept_days, ..Guard::default() })
+}
+
+/// The result of one round at one target.
+#[derive(Debug, Default)]
+pub struct Round {
+    pub guard: Guard,
+    pub hidden: Vec<CopyId>,
+    /// The time until the next round.
+    pub pause: Duration,
+}
+
+/// The longest pause, of at most a day, with which each lock is looked at within a sixth of its length. So half of it is
+/// always left. Only divisors of a day let the rounds reach every object.
+fn pause(lock_s: u64, rounds: u64) -> Duration {
+    let hours = [24, 12, 8, 6, 4, 3, 2].into_iter().find(|hours| hours * 3600 * rounds <= lock_s / 6);
+    Duration::from_secs(hours.unwrap_or(1) * 3600)
+}
+
+/// Makes one round at one target. `before` is the result of earlier rounds.
+pub fn guard(
+    state: &State,
+    id: TargetId,
+    target: &dyn Target,
+    purge: bool,
+    before: Option<Guard>,
+) -> Result<Round, TargetError> {
+    let Some(t) = state.targets.get(&id) else { return Ok(Default::default()) };
+    let asked = known(target)?;
+    let mut guard = Guard {
+        versions: asked.versions,
+        locks: asked.locks,
+        kept_days: asked.kept_days,
+        ..before.unwrap_or_default()
+    };
+    target.lock_for(lock_s(state));
+    // Of what is abandoned or needed no more, nothing is to come back.
+    let lives = |c: &&zoneward_consensus::model::Copy| {
+        c.target == id && c.state != CopyState::Abandoned && c.unneeded.is_none()
+    };
+    let living: BTreeSet<CopyId> = state.copies.values().filter(lives).map(|c| c.id).collect();
+    let found = target.guard(t.alias, &living, purge)?;
+    guard.take(&found);
+    Ok(Round { guard, hidden: found.hidden, pause: pause(lock_s(state), found.rounds) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_daily_unless_locks_are_short_or_many() {
+        let hours = |lock_days: u64, rounds| pause(lock_days * 86_400, rounds).as_secs() / 3600;
+        assert_eq!([hours(14, 0), hours(0, 0), hours(14, 1)], [24; 3]);
+        assert_eq!([hours(14, 5), hours(14, 25), hours(14, 100), hours(2, 1), hours(0, 1)], [8, 2, 1, 8, 1]);
+    }
+}

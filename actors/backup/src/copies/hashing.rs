@@ -1,0 +1,50 @@
+//! Which hashes a zone spares when it stores a sector (decision 0071).
+//!
+//! The first release takes a shared leaf for damage. So only a zone that has left that release behind spares any.
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::SectorId;
+use zoneward_sectors::sector_writer::Spare;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::files;
+
+/// A shorter backup gains a few milliseconds at most, which is no reason to shut the first release out.
+const WORTH_LEN: u64 = 16 << 20;
+
+/// The hashes that a copy of this sector can do without.
+pub(crate) fn spare(state: &State, sector: SectorId) -> Spare {
+    // System data is short, and loses its keys with any source that becomes write-only.
+    let keeps_keys = state.sectors.get(&sector).is_some_and(|s| !s.write_only && !s.system);
+    Spare { leaves: state.spares_hashes(), pieces: state.spares_hashes() && keeps_keys }
+}
+
+/// Raises a new zone of one device before it stores about `len` bytes.
+pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError> {
+    if len >= WORTH_LEN { raise_new(zone, Command::RaiseLevel {}) } else { Ok(()) }
+}
+
+/// Proposes a command that raises the level, if the zone has one device and was made by a release of that level. Any
+/// other zone may have to go back to an older release, so there the owner decides.
+pub(crate) fn raise_new(zone: &mut Zone, command: Command) -> Result<(), ZoneError> {
+    let level = command.level();
+    if zone.state().feature_level() >= level || zone.state().nodes.len() != 1 || made_at(zone) < level {
+        return Ok(());
+    }
+    match zone.propose(command) {
+        // Another device joined meanwhile.
+        Err(e) if e.is_refusal() => Ok(()),
+        raised => raised.map(drop),
+    }
+}
+
+/// The level of the release with which this home made the zone, or 1. An `init` that was killed may have left the mark
+/// of another zone.
+fn made_at(zone: &Zone) -> u32 {
+    let mark = files::NEW_ZONE.read(zone.home.dir()).ok().and_then(|mark| String::from_utf8(mark).ok());
+    match mark.as_ref().and_then(|mark| mark.strip_prefix(&zone.keys().zone().to_string())) {
+        Some("") => 2,
+        level => level.and_then(|level| level.trim().parse().ok()).unwrap_or(1),
+    }
+}

@@ -1,0 +1,34 @@
+//! Compares a target's list of sectors with the copies that the state has there.
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_consensus::rotation::compare_list;
+use zoneward_sectors::ids::{CopyId, TargetId};
+use zoneward_targets::{Listing, Target};
+use zoneward_zone::Authority;
+use zoneward_zone::errors::ZoneError;
+
+/// Marks copies as lost that the list lacks, unless they are hidden, and lets lost ones count that it has again. `state` must
+/// be older than the list. Returns the stored copies that are listed.
+pub fn compare(
+    authority: &dyn Authority,
+    state: &State,
+    (target, listing): (TargetId, Listing),
+    is_hidden: impl Fn(&Copy) -> bool,
+) -> Result<Vec<CopyId>, ZoneError> {
+    let listed = compare_list(state, target, &listing.sectors.into_iter().collect());
+    let lost = listed.missing.iter().filter(|c| !is_hidden(c)).map(|c| (c.id, CopyState::Lost));
+    // A list shows an archived copy whether it is thawed or not.
+    let back = listed.back.iter().filter(|c| !zoneward_zone::archived::is_marked(c)).map(|c| (c.id, CopyState::Stored));
+    for (copy, state) in lost.chain(back) {
+        // A refusal means that another copy took its place meanwhile.
+        authority.offer(Command::MarkCopy { copy, state })?;
+    }
+    Ok(listed.whole.iter().map(|c| c.id).collect())
+}
+
+/// True for an unlisted copy that a bucket with versions still has behind a delete marker.
+pub(crate) fn is_hidden(target: &dyn Target, copy: &Copy) -> bool {
+    let may_hide = !target.protection().is_ok_and(|p| p.versions == Some(false));
+    may_hide && target.reader(copy.alias, copy.id).map_or_else(|e| !e.is_not_found(), |r| r.len() == copy.stored_len)
+}

@@ -1,0 +1,237 @@
+//! Opening copies: a fresh data key, its header, and both in the zone's state before the first byte leaves.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::RwLock;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::RawSector;
+use zoneward_consensus::stripes::StripeSet;
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::fsx;
+use zoneward_sectors::header::{Core, Header};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
+use zoneward_sectors::sector_writer::SectorOut;
+use zoneward_sectors::stream::{Layout, RecordKeys};
+use zoneward_sectors::stripes::Stripes;
+use zoneward_targets::{Incoming, NewCopy, Target, TargetError};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::speed_limits::Pace;
+
+use crate::copies::SAMPLES;
+
+/// A sector on its way into a target.
+pub(crate) struct TargetOut {
+    incoming: RwLock<Option<Box<dyn Incoming>>>,
+    pace: Arc<Pace>,
+    /// Learns what the target will have to answer, where it can.
+    stripes: Option<Stripes>,
+}
+
+impl TargetOut {
+    pub fn new(incoming: Box<dyn Incoming>, pace: Arc<Pace>, stripes: Option<Stripes>) -> Arc<Self> {
+        Arc::new(Self { incoming: RwLock::new(Some(incoming)), pace, stripes })
+    }
+
+    /// The expected stripe answers for the sector of `len` bytes; `None` if the target gives no proofs, or not all
+    /// bytes passed here.
+    fn learned(&self, copy: CopyId, len: u64) -> Option<StripeSet> {
+        let stripes = self.stripes.as_ref()?;
+        // A sector that each audit reads in full needs no answers.
+        Layout::of_file(len).filter(|l| l.segments() > SAMPLES)?;
+        Some(StripeSet::new(copy, stripes.first(), &stripes.answers(len)?))
+    }
+
+    fn take(&self) -> Option<Box<dyn Incoming>> {
+        self.incoming.write().take()
+    }
+
+    /// Makes the sector durable and final.
+    pub fn seal(&self, len: u64) -> Result<(), TargetError> {
+        match self.take() {
+            Some(i) => i.seal(len),
+            None => Ok(()),
+        }
+    }
+
+    /// Throws away what was written.
+    pub fn abandon(&self) {
+        if let Some(i) = self.take() {
+            // If the removal fails, the next run finds the file and removes it.
+            zoneward_zone::log::dropped("delete an unfinished copy", i.abandon());
+        }
+    }
+}
+
+impl SectorOut for TargetOut {
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
+        self.pace.send(bytes.len());
+        if let Some(s) = &self.stripes {
+            s.pass(offset, bytes);
+        }
+        // Threads are in here together: a target that takes bytes in order lets a stretch wait for those before it.
+        match &*self.incoming.read() {
+            Some(i) => i.write_at(offset, bytes).map_err(std::io::Error::other),
+            None => Err(std::io::Error::other("the sector is closed already")),
+        }
+    }
+}
+
+/// A copy that may now be written.
+pub(crate) struct Minted {
+    pub copy: CopyId,
+    pub header: Header,
+    pub keys: RecordKeys,
+    pub out: Arc<TargetOut>,
+}
+
+/// Goes on with a copy that was minted before, by any node: its header and key are in the zone's state. Answers how many
+/// bytes of it its target has.
+pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_consensus::model::Copy) -> Result<(Minted, u64), ZoneError> {
+    let bad = |what| ZoneError::State { what };
+    let used = STANDARD.decode(&known.header).map_err(|_| bad("the header of a copy"))?;
+    let header = Header::from_used(&used).map_err(|_| bad("the header of a copy"))?;
+    if header.hash() != known.header_hash {
+        return Err(bad("the header of a copy"));
+    }
+    let sealed = STANDARD.decode(&known.sealed_dek).map_err(|_| bad("the key of a copy"))?;
+    let dek = zone.keys().open_dek(known.id, &sealed).map_err(|_| bad("the key of a copy"))?;
+    header.check_commitment(&dek).map_err(|_| bad("the key of a copy"))?;
+    let keys = RecordKeys::derive(&dek, &header);
+    let t = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    let incoming = match is_urgent(zone, known.sector) {
+        true => t.open_urgent(known.alias, known.id, zone.epoch())?,
+        false => t.open_with_epoch(known.alias, known.id, zone.epoch())?,
+    };
+    // A target that cannot resume gets the same bytes again.
+    let held = if t.capabilities().resume { incoming.offset() } else { 0 };
+    // Of what was sent before, nothing is learned: the next reading of all of it does that.
+    let stripes = (held == 0).then(|| stripes(t.as_ref(), &keys, known.id)).flatten();
+    Ok((Minted { copy: known.id, header, keys, out: TargetOut::new(incoming, zone.pace().clone(), stripes) }, held))
+}
+
+fn stripes(target: &dyn Target, keys: &RecordKeys, copy: CopyId) -> Option<Stripes> {
+    target.capabilities().proves.then(|| Stripes::new(keys.audit_root(), copy, 0))
+}
+
+/// Tells the zone what the target of a copy that was just stored has to answer.
+pub(crate) fn record_stripes(zone: &mut Zone, copy: CopyId, out: &TargetOut, len: u64) -> Result<(), ZoneError> {
+    match out.learned(copy, len) {
+        Some(set) => zone.propose(Command::SetStripes { sets: vec![set] }).map(|_| ()),
+        None => Ok(()),
+    }
+}
+
+/// The signed header of a copy, with its key wrapped for the owner.
+pub fn mint_header(zone: &Zone, (target, copy): (TargetId, CopyId), class_log2: u8, dek: &Secret32) -> Header {
+    let (alias, cert) = (zone.keys().alias(target), zone.identity().certificate());
+    let core =
+        Core { class_log2, signer_epoch: cert.epoch, alias, copy, owner_fingerprint: zone.owner().fingerprint() };
+    let wrapped = zone.owner().wrap(dek, &core.label().0);
+    Header::mint(core, &wrapped, dek, cert, zone.signer())
+}
+
+/// Mints a copy of `sector` for `target`.
+pub(crate) fn mint_copy(
+    zone: &mut Zone,
+    sector: SectorId,
+    class_log2: u8,
+    target: TargetId,
+) -> Result<Minted, ZoneError> {
+    let (copy, dek, alias) = (CopyId::random(), Secret32::random(), zone.keys().alias(target));
+    let header = mint_header(zone, (target, copy), class_log2, &dek);
+    let sealed_dek = zone.keys().seal_dek(copy, &dek);
+    fsx::point("open-copy:before");
+    zone.propose(Command::OpenCopy {
+        copy,
+        sector,
+        target,
+        alias,
+        header: STANDARD.encode(header.used()),
+        header_hash: header.hash(),
+        sealed_dek: STANDARD.encode(sealed_dek),
+        relayed: None,
+    })?;
+    fsx::point("open-copy:after");
+    let keys = RecordKeys::derive(&dek, &header);
+    let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let stripes = stripes(t.as_ref(), &keys, copy);
+    t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    let first = zone.state().sectors.get(&sector).filter(|s| !s.is_sealed());
+    // Only the packer turns to another target.
+    let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector), probe: first.is_some_and(|s| !s.system) };
+    let incoming = t.open_new(alias, copy, new)?;
+    if first.is_some() {
+        // A first copy is given up with its sector when the packer stops.
+        incoming.never_resumed();
+    }
+    let out = TargetOut::new(incoming, zone.pace().clone(), stripes);
+    Ok(Minted { copy, header, keys, out })
+}
+
+/// System data, and what a synthetic checkpoint writes, may take the room that a full target keeps for it: nothing goes before
+/// they are there.
+fn is_urgent(zone: &Zone, sector: SectorId) -> bool {
+    let state = zone.state();
+    let rewrites = |s: &RawSector| state.checkpoints.get(&s.checkpoint).is_some_and(|c| c.rewrite.is_some());
+    state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)))
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::{Condvar, Mutex};
+    use std::time::Duration;
+
+    use super::*;
+
+    /// A target that takes bytes in order, as one behind a network may.
+    #[derive(Clone, Default)]
+    struct Ordered(Arc<(Mutex<(u64, bool)>, Condvar)>);
+
+    impl Ordered {
+        fn wait_until(&self, fits: impl Fn(&(u64, bool)) -> bool) -> bool {
+            let mut state = self.0.0.lock();
+            !self.0.1.wait_while_for(&mut state, |s| !fits(s), Duration::from_secs(60)).timed_out()
+        }
+    }
+
+    impl Incoming for Ordered {
+        fn offset(&self) -> u64 {
+            0
+        }
+
+        fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+            self.0.0.lock().1 |= offset > 0;
+            self.0.1.notify_all();
+            assert!(self.wait_until(|(end, _)| *end == offset), "the stretch before {offset} never came");
+            self.0.0.lock().0 += bytes.len() as u64;
+            self.0.1.notify_all();
+            Ok(())
+        }
+
+        fn seal(self: Box<Self>, _: u64) -> Result<(), TargetError> {
+            Ok(())
+        }
+
+        fn abandon(self: Box<Self>) -> Result<(), TargetError> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_stretch_that_waits_for_its_turn_keeps_no_other_out() {
+        let target = Ordered::default();
+        let out = TargetOut::new(Box::new(target.clone()), Arc::default(), None);
+        std::thread::scope(|scope| {
+            let later = scope.spawn(|| out.write_at(3, b"def"));
+            // The later stretch is in the target's hands before the first one sets out.
+            assert!(target.wait_until(|(_, waits)| *waits));
+            out.write_at(0, b"abc").unwrap();
+            later.join().unwrap().unwrap();
+        });
+        assert!(target.wait_until(|(end, _)| *end == 6));
+    }
+}

@@ -1,0 +1,45 @@
+//! Turns the changes of continuous sources into moments. Each kind has a [`Follower`], which feeds a [`Recorder`].
+
+mod database;
+mod folder;
+mod recorder;
+
+pub use recorder::Recorder;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::model::Source;
+use zoneward_sources::Here;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::following::Following;
+
+/// The wish of a follower after a look.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wish {
+    #[default]
+    None,
+    /// The source has changed since its base, so the hourly backup is worth making.
+    Fold,
+    /// Little or nothing can be recorded until there is a new base.
+    Backup,
+}
+
+pub trait Follower {
+    /// Records the news. A follower that fails is dropped, and a new one begins a new run after a pause. One that can go
+    /// on by itself names its trouble in `told` instead, which keeps its values between looks.
+    fn look(
+        &mut self,
+        zone: &Zone,
+        source: &Source,
+        recorder: &mut Recorder,
+        told: &mut Following,
+    ) -> Result<Wish, ZoneError>;
+}
+
+/// Begins to follow a source, if this device may read it.
+pub fn follower(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Box<dyn Follower>, ZoneError> {
+    zoneward_sources::admit(Here::of(zone), source)?;
+    if source.is_database() { database::follower(zone, source, stop) } else { folder::follower(zone, source, stop) }
+}

@@ -1,0 +1,136 @@
+//! Follows a database: each moment holds the part of the server's log that its base and the earlier moments lack.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use zoneward_consensus::continuous::Span;
+use zoneward_consensus::model::Source;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::Here;
+use zoneward_sources::database::log_archive::layout::Layout;
+use zoneward_sources::database::log_archive::log_buffer::LogBuffer;
+use zoneward_sources::database::log_archive::mark::{Mark, Position};
+use zoneward_sources::database::log_archive::receiver::{Access, FULL, IfFull, LogReceiver};
+use zoneward_sources::shared::tool::Patience;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::following::Following;
+
+use super::{Follower, Recorder, Wish};
+
+/// A server that says nothing for so long is called anew.
+const SILENCE: Duration = Duration::from_secs(60);
+
+struct Database {
+    patience: Patience,
+    log_receiver: Option<LogReceiver>,
+    /// The base that moments build on, and its files.
+    stored: Option<(CheckpointId, Layout)>,
+    /// Why nothing can be recorded on that base.
+    broken: Option<String>,
+    /// The end of the log in the run's moments.
+    recorded: Option<Position>,
+    /// The last mark, if it brought no news. It is stored with the next news, and proves that those came after it.
+    quiet: Option<Mark>,
+}
+
+pub(super) fn follower(_: &Zone, _: &Source, stop: &Arc<AtomicBool>) -> Result<Box<dyn Follower>, ZoneError> {
+    let patience = Patience { silence: SILENCE, stop: stop.clone() };
+    Ok(Box::new(Database { patience, log_receiver: None, stored: None, broken: None, recorded: None, quiet: None }))
+}
+
+impl Follower for Database {
+    fn look(
+        &mut self,
+        zone: &Zone,
+        source: &Source,
+        recorder: &mut Recorder,
+        told: &mut Following,
+    ) -> Result<Wish, ZoneError> {
+        if self.stored.as_ref().is_none_or(|(id, _)| *id != recorder.base.id) {
+            let stored = Layout::read(zone, &recorder.layers)?;
+            LogBuffer::trim_to(zone.home.dir(), source, &stored);
+            (self.stored, self.broken) = (Some((recorder.base.id, stored)), None);
+        }
+        self.recorded.take_if(|_| recorder.is_new_run());
+        told.trouble = None;
+        if self.broken.is_none() {
+            match self.catch_up(zone, source) {
+                Ok(Some((buffer, mark))) => told.trouble = self.record(zone, source, recorder, &buffer, mark)?,
+                Ok(None) => self.broken = Some(FULL.into()),
+                Err(WorkloadError::Stopped) => return Err(ZoneError::Interrupted),
+                Err(e) => (told.trouble, self.log_receiver) = (Some(e.to_string()), None),
+            }
+        }
+        if let Some(why) = &self.broken {
+            (told.trouble, self.log_receiver) = (Some(format!("it waits for a new base: {why}")), None);
+        }
+        if told.trouble.is_some() {
+            recorder.write_mark(zone)?;
+        }
+        let has_news = self.stored.as_ref().is_some_and(|(_, stored)| self.recorded > stored.end);
+        // A trouble with an open log receiver is a journal without room.
+        Ok(match self.broken.is_some() || (told.trouble.is_some() && self.log_receiver.is_some()) {
+            true => Wish::Backup,
+            false if has_news => Wish::Fold,
+            false => Wish::None,
+        })
+    }
+}
+
+impl Database {
+    fn catch_up(&mut self, zone: &Zone, source: &Source) -> Result<Option<(LogBuffer, Mark)>, WorkloadError> {
+        let log_receiver = match &mut self.log_receiver {
+            Some(log_receiver) => log_receiver,
+            None => self.log_receiver.insert(Access::of(Here::of(zone), source, &self.patience)?.open()?),
+        };
+        log_receiver.catch_up(0, IfFull::Stop)
+    }
+
+    /// Records the log up to a mark. Returns why that has to wait.
+    fn record(
+        &mut self,
+        zone: &Zone,
+        source: &Source,
+        recorder: &mut Recorder,
+        buffer: &LogBuffer,
+        mark: Mark,
+    ) -> Result<Option<String>, ZoneError> {
+        let of_source = |e: WorkloadError| e.of(&source.path);
+        let joint = self.stored.as_ref().and_then(|(_, stored)| buffer.joint(stored));
+        let Some((joint, history)) = joint.zip(recorder.base.log) else {
+            self.broken = Some(buffer.why_apart().into());
+            return Ok(None);
+        };
+        let (start, span) = (
+            self.recorded.clone().unwrap_or(joint.end),
+            Span { until_ms: mark.sure_ms.max(history.until_ms), ..history },
+        );
+        self.quiet.take_if(|quiet| quiet.end != start);
+        if mark.end == start {
+            match recorder.is_new_run() {
+                true => recorder.record(zone, None, span, &[])?,
+                false => recorder.confirm(span.until_ms),
+            }
+            self.quiet = Some(mark);
+            return Ok(None);
+        }
+        let mut marks = Vec::from_iter(self.quiet.take().into_iter().chain([mark.clone()]));
+        marks.iter().try_for_each(|mark| buffer.note(mark)).map_err(of_source)?;
+        if recorder.is_new_run() {
+            marks = buffer.marks(&start, &mark).map_err(of_source)?;
+        }
+        let (task, changes) = buffer.changes(source, &buffer.pieces(&start..&mark.end).map_err(of_source)?, &marks);
+        if task.estimate > recorder.room() {
+            return Ok(Some(FULL.into()));
+        }
+        let packed = recorder.pack(zone, task, changes)?;
+        if let Some((_, why)) = packed.report.unread.first() {
+            return Err(of_source(WorkloadError::Failed(why.clone())));
+        }
+        recorder.record(zone, Some(packed), span, &[])?;
+        self.recorded = Some(mark.end);
+        Ok(None)
+    }
+}

@@ -1,0 +1,214 @@
+//! Writes the moments of one source. Changes pass the same packer as in a backup, and its sectors become records.
+
+use std::io::Cursor;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::continuous::{Base, Span};
+use zoneward_consensus::model::Source;
+use zoneward_sectors::catalog::{Line, PartReader, SectorTable};
+use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
+use zoneward_sectors::index::ChunkIndex;
+use zoneward_sectors::journal::{CLASS_LOG2, Capture, Moment, RawSector};
+use zoneward_sectors::pack::{
+    OpenedSector, PackError, PackReport, Packer, PlacedPart, Progress, Sectors, Settings, Task,
+};
+use zoneward_sectors::sector_writer::{Finished, SectorFacts};
+use zoneward_sectors::shown::show_path;
+use zoneward_sources::ready::Changes;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::following::Mark;
+use zoneward_zone::path_warnings::shorten;
+
+use crate::journal::spool::{Spool, Writer};
+use crate::packing::chunk_index::learn;
+
+/// Changes of so many bytes are worth a look at the base's chunks.
+const LEARN_MIN: u64 = 1 << 20;
+/// Late files that a moment names, and the bytes of each name.
+const LATE_NAMED_MAX: (usize, usize) = (10, 200);
+
+/// The chunks that a moment may name: those in its own journal, and those of the base.
+struct Known {
+    journal: CopyId,
+    index: ChunkIndex,
+    has_base: bool,
+}
+
+/// Packed changes. They count once they are [recorded](Recorder::record), and may be dropped if no byte is new.
+pub struct Packed {
+    pub lines: Vec<Line>,
+    pub report: PackReport,
+    writer: Arc<Writer>,
+    layer: LayerId,
+    parts: Vec<(SectorId, u64, u64)>,
+    last: Option<RawSector>,
+}
+
+pub struct Recorder {
+    spool: Arc<Spool>,
+    source: SourceId,
+    stop: Arc<AtomicBool>,
+    pub base: Base,
+    /// The base's catalog.
+    pub layers: Vec<LayerId>,
+    /// The last moment, and the time until which it is known to be true.
+    last: Option<(Moment, u64)>,
+    is_new_run: bool,
+    era: u64,
+    known: Option<Known>,
+    /// The run's own numbers of sectors.
+    table: Option<SectorTable>,
+}
+
+impl Recorder {
+    pub fn new(spool: Arc<Spool>, source: &Source, base: Base, stop: Arc<AtomicBool>) -> Self {
+        let (era, layers, last, known, table) = Default::default();
+        Self { spool, source: source.id, stop, base, layers, last, is_new_run: true, era, known, table }
+    }
+
+    /// Prepares a look with this handle. Another base begins a new run.
+    pub fn begin_look(&mut self, zone: &mut Zone, base: Base, layers: &[LayerId]) {
+        let era = self.spool.era(zone.state());
+        if (base.id, era) != (self.base.id, self.era) {
+            (self.base, self.era, self.is_new_run, self.known, self.table) = (base, era, true, None, None);
+        }
+        self.layers = layers.to_vec();
+        zone.renumber(self.table.take());
+        self.table = Some(zone.table().clone());
+    }
+
+    /// Whether the next moment is the first of a run. It must then hold all differences to the base.
+    pub fn is_new_run(&self) -> bool {
+        self.is_new_run
+    }
+
+    /// The bytes that may still be recorded.
+    pub fn room(&self) -> u64 {
+        self.spool.room()
+    }
+
+    pub fn mark(&self) -> Option<Mark> {
+        let (moment, until_ms) = self.last.as_ref()?;
+        Some(Mark { moment: moment.id, span: Span { from_ms: moment.from_ms, until_ms: *until_ms } })
+    }
+
+    /// Notes in memory that the last moment covers the time up to this one.
+    pub fn confirm(&mut self, until_ms: u64) {
+        self.last.iter_mut().for_each(|(_, known)| *known = until_ms.max(*known));
+    }
+
+    /// Writes down how long the last moment was true, before a gap or a stop.
+    pub fn write_mark(&mut self, zone: &Zone) -> Result<(), ZoneError> {
+        let Some((last, until_ms)) = self.last.as_mut().filter(|(last, until_ms)| *until_ms > last.at_ms) else {
+            return Ok(());
+        };
+        let (id, number, after) = (LayerId::random(), last.number + 1, Some(last.id));
+        let mark = Moment { id, number, after, at_ms: *until_ms, parts: Vec::new(), ..last.clone() };
+        self.spool.writer(zone, self.source)?.append(zone, self.source, None, Some(mark.clone()))?;
+        *last = mark;
+        Ok(())
+    }
+
+    /// Reads changes into the journal. The task's layer must be new.
+    pub fn pack(&mut self, zone: &Zone, task: Task, changes: Changes) -> Result<Packed, ZoneError> {
+        let writer = self.spool.writer(zone, self.source)?;
+        let mut known = self.known.take().filter(|known| known.journal == writer.id()).unwrap_or_else(|| Known {
+            journal: writer.id(),
+            index: ChunkIndex::temporary(&zone.home.index(), zone.table()),
+            has_base: false,
+        });
+        // A database's log repeats nothing of its base.
+        if task.estimate >= LEARN_MIN && !known.has_base && self.base.log.is_none() {
+            let gone = zone.state().gone_under(&self.layers);
+            learn(zone, &known.index, [&self.layers].into_iter(), &|sector| !gone.contains(&sector))?;
+            known.has_base = true;
+        }
+        // A restore takes both from the base.
+        let task = Task { above: Vec::new(), accounts: Default::default(), ..task };
+        let (lines, report, parts) = Default::default();
+        let packed = Packed { lines, report, writer, layer: task.layer, parts, last: None };
+        let mut records = Records { zone, source: self.source, base: self.base.id, open: None, packed };
+        // The fastest level, and one thread: people are working on this machine.
+        let (settings, keys) = (Settings::of_live(1, 1, now_ms()), zone.keys());
+        let progress = Progress { stop: self.stop.clone(), ..Progress::default() };
+        let mut packer =
+            Packer::new(&settings, &known.index, zone.table(), keys.gear(), *keys.fingerprint_key(), &mut records)?;
+        let report = packer.run(&task, changes, 0, &progress)?;
+        packer.finish()?;
+        self.known = Some(known);
+        Ok(Packed { report, ..records.packed })
+    }
+
+    /// Records the moment at the end of `span`. A span with another start than the last one follows a gap.
+    pub fn record(&mut self, zone: &Zone, packed: Option<Packed>, span: Span, late: &[&[u8]]) -> Result<(), ZoneError> {
+        if self.is_new_run || self.last.as_ref().is_some_and(|(last, _)| last.from_ms != span.from_ms) {
+            self.write_mark(zone)?;
+        }
+        let (writer, id, parts, sector) = match packed {
+            Some(packed) => (packed.writer, packed.layer, packed.parts, packed.last),
+            None => (self.spool.writer(zone, self.source)?, LayerId::random(), Vec::new(), None),
+        };
+        let (run, rank, number, after) = match self.last.as_ref().filter(|_| !self.is_new_run) {
+            Some((last, _)) => (last.run, last.rank, last.number + 1, Some(last.id)),
+            None => (id, self.spool.next_rank(), 0, None),
+        };
+        let (base, from_ms, at_ms, late_count) = (self.base.id, span.from_ms, span.until_ms, late.len() as u64);
+        let late = late.iter().take(LATE_NAMED_MAX.0).map(|path| shorten(show_path(path), LATE_NAMED_MAX.1)).collect();
+        let moment = Moment { id, run, base, rank, number, after, from_ms, at_ms, parts, late_count, late };
+        writer.append(zone, self.source, sector, Some(moment.clone()))?;
+        (self.last, self.is_new_run) = (Some((moment, at_ms)), false);
+        Ok(())
+    }
+}
+
+/// Takes the packer's sectors. The last one is held back, to share a record with its moment.
+struct Records<'a> {
+    zone: &'a Zone,
+    source: SourceId,
+    base: CheckpointId,
+    open: Option<(SectorId, Capture)>,
+    packed: Packed,
+}
+
+fn unwritten(e: impl Into<ZoneError>) -> PackError {
+    PackError::Provider("the journal cannot be written".into(), Some(Box::new(e.into())))
+}
+
+impl Sectors for Records<'_> {
+    fn open(&mut self, _: u64, at_least: u64) -> Result<OpenedSector, PackError> {
+        if at_least > 1 << CLASS_LOG2 {
+            return Err(PackError::Provider("no class is large enough".into(), None));
+        }
+        if let Some(full) = self.packed.last.take() {
+            self.packed.writer.append(self.zone, self.source, Some(full), None).map_err(unwritten)?;
+        }
+        let (keys, sector, packer) = (self.zone.keys(), SectorId::random(), self.zone.node());
+        let (zone, epoch, checkpoint) = (keys.zone(), keys.epoch(), self.base);
+        let facts = SectorFacts { zone, sector, checkpoint, packer, epoch, system: false, created_ms: now_ms() };
+        let (capture, opened) = Capture::begin(facts, &self.packed.writer.header);
+        self.open = Some((sector, capture));
+        Ok(opened)
+    }
+
+    fn is_due(&self, _: u64) -> bool {
+        false
+    }
+
+    fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
+        let sector = self.open.as_ref().ok_or(PackError::Threads)?.0;
+        let text = Cursor::new(zstd::decode_all(frames).map_err(PackError::Compress)?);
+        for line in PartReader::new(text, self.zone.table(), sector, part.source, part.layer, part.part)? {
+            self.packed.lines.push(line?);
+        }
+        self.packed.parts.push((sector, part.offset, part.length));
+        Ok(())
+    }
+
+    fn seal(&mut self, _: SectorId, _: Finished, _: Vec<PlacedPart>) -> Result<(), PackError> {
+        self.packed.last = Some(self.open.take().ok_or(PackError::Threads)?.1.finish().map_err(unwritten)?);
+        Ok(())
+    }
+}

@@ -1,0 +1,262 @@
+//! Finds backups that were made outside the zone's log, and has the zone adopt them (decision 0137).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tracing::warn;
+use zoneward_consensus::Outcome;
+use zoneward_consensus::apply::apply;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::export::{export_state, import_state};
+use zoneward_consensus::limits::EXPORT_LEN_MAX;
+use zoneward_consensus::model::{Copy, CopyState, Source, State};
+use zoneward_consensus::side::adoption::{admit, commands};
+use zoneward_consensus::side::{leftovers, record};
+use zoneward_consensus::store::StoreError;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, HomeError, files, io_at};
+use zoneward_zone::log::chain;
+use zoneward_zone::{Zone, side_state};
+
+use super::record::{self, Record};
+
+/// Time that one target may cost with files that are no records. A list can be made up.
+const WASTE_MAX: Duration = Duration::from_secs(60);
+
+/// Commits a command, and returns the state with it.
+pub(crate) type Say<'a> = &'a mut dyn FnMut(Command) -> Result<Arc<State>, ZoneError>;
+
+/// A side backup that was found on a target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SideBackup {
+    pub device: String,
+    pub time_ms: u64,
+    /// Why the zone does not take it.
+    pub refused: Option<String>,
+}
+
+/// One zone's adoptions, with the targets at hand.
+pub struct Adoption<'a> {
+    pub state: Arc<State>,
+    pub keys: &'a ZoneKeys,
+    /// Set in a recovery, whose state may be older than the zone's secret.
+    pub owner: Option<&'a OwnerKeys>,
+    pub targets: &'a Targets,
+    pub say: Say<'a>,
+    /// The side backups that were adopted or refused.
+    pub found: Vec<SideBackup>,
+    /// The first target that failed. The others were looked at all the same.
+    pub failure: Option<ZoneError>,
+    listed: BTreeMap<TargetId, Option<BTreeMap<CopyId, u64>>>,
+}
+
+impl<'a> Adoption<'a> {
+    pub fn new(state: Arc<State>, keys: &'a ZoneKeys, targets: &'a Targets, say: Say<'a>) -> Self {
+        Self { state, keys, owner: None, targets, say, found: Vec::new(), failure: None, listed: BTreeMap::new() }
+    }
+
+    /// The files of a target; `None` if it is not at hand.
+    fn list(&mut self, id: TargetId) -> Option<&BTreeMap<CopyId, u64>> {
+        let list = || match self.targets.get(&id)?.list(self.keys.alias(id)) {
+            Ok(listing) => Some(listing.sectors.into_iter().collect()),
+            Err(e) => {
+                self.failure.get_or_insert(e.into());
+                None
+            }
+        };
+        self.listed.entry(id).or_insert_with(list).as_ref()
+    }
+
+    /// Adopts the records on these targets. `passed` remembers the files that are none, or that are refused.
+    pub fn of_records(&mut self, on: &[TargetId], passed: &mut BTreeSet<CopyId>) -> Result<(), ZoneError> {
+        let owner = self.state.zone.as_ref().and_then(|z| z.owner_signer());
+        let owner = owner.ok_or(ZoneError::State { what: "the owner's signing key" })?;
+        // Only their places are kept: each record may be as long as the zone's state.
+        let mut records = Vec::new();
+        for (id, target) in self.targets.iter().filter(|(id, _)| on.contains(id)) {
+            let (mut wasted, listed) = (Duration::ZERO, self.list(*id).cloned().unwrap_or_default());
+            for file in listed.into_iter().filter(|(copy, _)| !self.state.copies.contains_key(copy)) {
+                let begun = Instant::now();
+                if wasted > WASTE_MAX || passed.contains(&file.0) {
+                    continue;
+                }
+                // A record that is passed over would later look like that of a forgotten backup.
+                let read = || record::read((self.keys, self.owner), &owner, &**target, file);
+                match read().or_else(|_| read()) {
+                    Ok(Some(found)) => {
+                        let seq = found.state.checkpoints.values().map(|c| c.seq).max();
+                        records.push((found.state.departure().map(|d| d.at_ms), seq, *id, file));
+                        continue;
+                    }
+                    Ok(None) => drop(passed.insert(file.0)),
+                    Err(e) if e.is_damage() => drop(passed.insert(file.0)),
+                    Err(e) => drop(self.failure.get_or_insert(e.into())),
+                }
+                wasted += begun.elapsed();
+            }
+        }
+        records.sort();
+        if !records.is_empty() {
+            // A record is written after its sectors, which an earlier list may lack.
+            self.listed.clear();
+        }
+        for (.., id, file) in records {
+            let read =
+                self.targets.get(&id).map(|target| record::read((self.keys, self.owner), &owner, &**target, file));
+            match read {
+                Some(Ok(Some(found))) => self.of_record(found, passed)?,
+                Some(Err(e)) => {
+                    self.failure.get_or_insert(e.into());
+                    break;
+                }
+                Some(Ok(None)) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn of_record(
+        &mut self,
+        Record { state, sealer, file }: Record,
+        passed: &mut BTreeSet<CopyId>,
+    ) -> Result<(), ZoneError> {
+        let (device, copy) = (self.state.label(sealer), file.id);
+        let time_ms = state.checkpoints.values().map(|c| c.started_ms.min(now_ms())).max().unwrap_or(0);
+        let refused = match admit(&self.state, sealer, &state) {
+            Err(why) => Some(why.to_string()),
+            Ok(own) => match self.take(own, self.keys, &[file]) {
+                Ok(false) => return Ok(()),
+                Ok(true) => {
+                    let is_moved = |s: &&Source| self.state.source_ever(s.id).is_some_and(|s| !s.is_only_on(sealer));
+                    for moved in state.sources.values().filter(is_moved) {
+                        warn!(node = device, source = %moved.id, "a side backup is adopted without a source that has moved");
+                    }
+                    None
+                }
+                // One record that is wrong must not keep the others out.
+                Err(e) if e.is_refusal() => Some(chain(&e)),
+                Err(e) => return Err(e),
+            },
+        };
+        if let Some(error) = &refused {
+            warn!(node = device, error, "a side backup is not adopted");
+            passed.insert(copy);
+        }
+        self.found.push(SideBackup { device, time_ms, refused });
+        Ok(())
+    }
+
+    /// Adopts the backups of another history. `keys` open its copies. Returns how many the zone lacked.
+    pub fn of_history(&mut self, other: &State, keys: &ZoneKeys) -> Result<usize, ZoneError> {
+        let mut count = 0;
+        for checkpoint in other.complete().into_iter().filter(|c| c.forgotten.is_none() && c.rewrite.is_none()) {
+            if !self.state.checkpoints.get(&checkpoint.id).is_some_and(|known| known.is_complete()) {
+                count += usize::from(self.take(record(other, checkpoint), keys, &[])?);
+            }
+        }
+        Ok(count)
+    }
+
+    /// Adopts what a home kept outside the zone's state, and then deletes that there.
+    pub fn of_home(&mut self, home: &Home) -> Result<(), ZoneError> {
+        let path = files::FORMER_STATE.path(home.dir());
+        if path.exists() {
+            let former = fsx::read_limited(&path, EXPORT_LEN_MAX).and_then(|json| import_state(&json));
+            let former = former.map_err(io_at("read", &path))?;
+            self.of_history(&former, self.keys)?;
+            fsx::remove_file(&path).map_err(io_at("remove", &path))?;
+        }
+        let _lock = match side_state::exists(home).then(|| home.lock_side()) {
+            // A side backup that is still being made is handed over next time.
+            None | Some(Err(HomeError::Busy { .. })) => return Ok(()),
+            Some(lock) => lock?,
+        };
+        if let Some(private) = side_state::read(home)? {
+            // The target with their records may be away.
+            for checkpoint in private.side_backups().into_iter().filter(|c| c.is_complete()) {
+                let is_own = |c: &&Copy| private.sectors.get(&c.sector).is_some_and(|s| s.checkpoint == checkpoint.id);
+                let mut on = private.copies.values().filter(is_own).map(|c| c.target).peekable();
+                let is_gone = on.peek().is_some() && on.all(|id| !self.state.targets.contains_key(&id));
+                match self.take(record(&private, checkpoint), self.keys, &[]) {
+                    Ok(false) if is_gone && !self.state.checkpoints.contains_key(&checkpoint.id) => {
+                        warn!(checkpoint = %checkpoint.id, "a side backup is not adopted, because its target was removed");
+                    }
+                    Err(e) if e.is_refusal() => warn!(error = chain(&e), "a side backup is not adopted"),
+                    taken => drop(taken?),
+                }
+            }
+            self.take(State::default(), self.keys, &leftovers(&private))?;
+        }
+        side_state::remove(home)
+    }
+
+    /// Has the zone adopt the checkpoint of a record. False if it does not lack that.
+    fn take(&mut self, mut record: State, keys: &ZoneKeys, leftovers: &[Copy]) -> Result<bool, ZoneError> {
+        let state = self.state.clone();
+        let is_known = |c: &Copy| state.copies.get(&c.id).is_some_and(Copy::is_stored);
+        for copy in record.copies.values_mut().filter(|c| !is_known(c)) {
+            if copy.is_stored() && self.list(copy.target).is_some_and(|all| all.get(&copy.id) != Some(&copy.stored_len))
+            {
+                copy.state = CopyState::Lost;
+            }
+            // The zone may lack the secret that sealed it. Without its key, only the owner opens the copy.
+            let dek = STANDARD.decode(&copy.sealed_dek).ok().and_then(|sealed| keys.open_dek(copy.id, &sealed).ok());
+            let dek = dek.or_else(|| record::owners_dek(self.owner.filter(|_| !copy.is_keyless())?, copy));
+            copy.sealed_dek = dek.map_or_else(String::new, |dek| STANDARD.encode(self.keys.seal_dek(copy.id, &dek)));
+        }
+        let all = commands(&state, &record, leftovers, CheckpointId::random());
+        let is_adopted = all.iter().any(|c| matches!(c, Command::Adopt { parcel } if parcel.backup.is_some()));
+        drop(state);
+        for command in all {
+            fsx::point("adopt:before");
+            self.state = (self.say)(command)?;
+        }
+        Ok(is_adopted)
+    }
+}
+
+/// Runs adoptions on a state that no store keeps yet, as `node`.
+pub fn in_state<T>(
+    state: &mut State,
+    (node, keys, targets): (NodeId, &ZoneKeys, &Targets),
+    owner: Option<&OwnerKeys>,
+    adopt: impl FnOnce(&mut Adoption<'_>) -> Result<T, ZoneError>,
+) -> Result<T, ZoneError> {
+    let first = Arc::new(state.clone());
+    let say = &mut |command: Command| match apply(state, state.revision, now_ms(), node, &command).0 {
+        Outcome::Done => Ok(Arc::new(state.clone())),
+        Outcome::Refused(refusal) => Err(StoreError::Refused(refusal).into()),
+    };
+    adopt(&mut Adoption { owner, ..Adoption::new(first, keys, targets, say) })
+}
+
+/// Adopts what waits for that, where no daemon does. A zone of one device has only what its own home kept.
+pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
+    let (home, keys, targets, state) =
+        (zone.home.clone(), zone.keys().clone(), zone.targets().clone(), zone.shared_state());
+    let is_possible = state.nodes.len() > 1 || side_state::exists(&home);
+    if !is_possible || !state.older_devices(zone.node()).is_empty() {
+        return Ok(());
+    }
+    let say = &mut |command| zone.propose(command).map(|()| zone.shared_state());
+    let mut adoption = Adoption::new(state, &keys, &targets, say);
+    adoption.of_home(&home)?;
+    // A target that fails is named by the backup itself.
+    adoption.of_records(&Vec::from_iter(targets.keys().copied()), &mut BTreeSet::new())
+}
+
+/// Keeps a state whose backups the zone is to adopt once this node has the zone's new one.
+pub fn put_aside(home: &std::path::Path, state: &State) -> Result<(), HomeError> {
+    let mut json = Vec::new();
+    export_state(state, &mut json).map_err(io_at("export", &files::STATE.path(home)))?;
+    files::FORMER_STATE.write(home, &json)
+}

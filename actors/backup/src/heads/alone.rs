@@ -1,0 +1,54 @@
+//! Remembers where a node went on alone while a target could not be asked. That target may show newer heads of the lost
+//! nodes, and their numbers no longer tell once this node has written as many.
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::State;
+use zoneward_zone::home::{Home, HomeError, HomeFile, files};
+
+use crate::heads::headchain::HeadPayload;
+
+const STARTS_MAX: usize = 64;
+
+/// The state with which a node went on alone.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Start {
+    /// The generation that it began.
+    generation: u32,
+    /// The number of the newest head that it knew.
+    pub head: u64,
+    next_seq: u64,
+    roster: Option<u64>,
+}
+
+impl Start {
+    pub fn of(state: &State, generation: u32) -> Self {
+        let head = state.head.as_ref().map_or(0, |h| h.n);
+        Self { generation, head, next_seq: state.next_seq, roster: state.roster().map(|r| r.serial) }
+    }
+
+    /// Whether the lost nodes wrote this head, and the node went on without it.
+    pub fn missed(&self, head: &HeadPayload) -> bool {
+        head.generation < self.generation && head.n > self.head
+    }
+
+    /// Whether the state has got no checkpoint, device or key since.
+    pub fn is_all_of(&self, state: &State) -> bool {
+        (self.next_seq, self.roster) == (state.next_seq, state.roster().map(|r| r.serial))
+    }
+}
+
+fn file(home: &Home) -> HomeFile<Vec<Start>> {
+    HomeFile::of(&files::WENT_ALONE, home.dir())
+}
+
+/// Most homes have no such note.
+pub fn read(home: &Home) -> Vec<Start> {
+    file(home).load_if_readable().unwrap_or_default()
+}
+
+pub fn write(home: &Home, starts: &[Start]) -> Result<(), HomeError> {
+    if starts.is_empty() {
+        return file(home).remove();
+    }
+    file(home).store(&starts.get(starts.len().saturating_sub(STARTS_MAX)..).unwrap_or_default().to_vec())
+}

@@ -1,0 +1,114 @@
+//! The record of a side backup: a sector with the state that its restore needs (`docs/dev/format.md` §8.3).
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::export::{export_state, import_state};
+use zoneward_consensus::limits::EXPORT_LEN_MAX;
+use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::frames::FrameWriter;
+use zoneward_sectors::fsx;
+use zoneward_sectors::header::Header;
+use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, SectorId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
+use zoneward_sectors::sector_writer::{SectorFacts, SectorWriteError, SectorWriter};
+use zoneward_sectors::stream::RecordKeys;
+use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_targets::{NewCopy, Target};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::{OnTarget, to_io};
+use zoneward_zone::errors::ZoneError;
+
+use super::system::{add_member, class_for};
+use crate::copies::new_copy::{TargetOut, mint_header};
+
+/// A record, as it was found on a target.
+#[derive(Debug)]
+pub(crate) struct Record {
+    pub state: State,
+    /// The node that signed its header.
+    pub sealer: NodeId,
+    /// Its own file, which is to be deleted after the adoption.
+    pub file: Copy,
+}
+
+/// Writes a record to a target.
+pub(crate) fn write(
+    zone: &Zone,
+    target: &dyn Target,
+    checkpoint: CheckpointId,
+    state: &State,
+) -> Result<(), ZoneError> {
+    let (mut json, mut tar) = (Vec::new(), Vec::new());
+    export_state(state, &mut json).map_err(SectorWriteError::Io)?;
+    let record = Some(add_member(&mut tar, ".zoneward/side/state.json", &json));
+    let (copy, sector, keys) = (CopyId::random(), SectorId::random(), zone.keys());
+    let dek = keys.record_deks(copy).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
+    let header = mint_header(zone, (target.id(), copy), class_for(zone.state(), &tar), &dek);
+    let (catalogs, above, accounts) = Default::default();
+    let index = IndexJson { format: 1, sector, catalogs, system: None, record, above, accounts };
+    let index = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
+    target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    let incoming =
+        target.open_new(keys.alias(target.id()), copy, NewCopy { epoch: None, urgent: true, probe: false })?;
+    incoming.never_resumed();
+    let out = TargetOut::new(incoming, zone.pace().clone(), None);
+    let write = || -> Result<(), ZoneError> {
+        let (packer, epoch, created_ms) = (zone.node(), keys.epoch(), now_ms());
+        let facts = SectorFacts { zone: keys.zone(), sector, checkpoint, packer, epoch, system: false, created_ms };
+        let mut frames = FrameWriter::new(3).map_err(SectorWriteError::Io)?;
+        let mut writer = SectorWriter::begin(facts, &header, RecordKeys::derive(&dek, &header), out.clone(), None)?;
+        writer.add_tar(&mut frames, &tar)?;
+        let done = writer.finish(&mut frames, &index)?;
+        fsx::point("record:before");
+        out.seal(done.file_len)?;
+        fsx::point("record:after");
+        Ok(())
+    };
+    write().inspect_err(|_| out.abandon())
+}
+
+/// The data key in a header, if the owner's key opens it.
+fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
+    owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).ok()
+}
+
+/// The same for the header that the state has of a copy.
+pub fn owners_dek(owner: &OwnerKeys, copy: &Copy) -> Option<Secret32> {
+    unwrapped(owner, &Header::from_used(&STANDARD.decode(&copy.header).ok()?).ok()?)
+}
+
+/// Reads a file that no state tells of. `None` if it is no record of this zone. The owner's keys also open a record that
+/// was sealed under a secret which `keys` lack.
+pub(crate) fn read(
+    (keys, owner): (&ZoneKeys, Option<&OwnerKeys>),
+    owner_sign_public: &[u8; 32],
+    target: &dyn Target,
+    (copy, stored_len): (CopyId, u64),
+) -> Result<Option<Record>, SectorReadError> {
+    let (id, alias): (TargetId, _) = (target.id(), keys.alias(target.id()));
+    let input: Arc<dyn SectorIn> = Arc::new(OnTarget::new(target.reader(alias, copy).map_err(to_io)?));
+    let header = read_header(&*input)?;
+    if (header.core().copy, header.core().alias) != (copy, alias) {
+        return Ok(None);
+    }
+    let derived = keys.record_deks(copy).into_iter().find(|dek| header.check_commitment(dek).is_ok());
+    let is_record = derived.is_some();
+    let Some(dek) = derived.or_else(|| unwrapped(owner?, &header)) else { return Ok(None) };
+    let sealer = header.verify(owner_sign_public)?.node;
+    let reader = SectorReader::open(input, &header, owner_sign_public, &dek, &Expected::default())?;
+    let index = serde_json::from_slice::<IndexJson>(&reader.index_json()?).ok();
+    let Some((offset, len)) = index.and_then(|index| index.record) else {
+        return if is_record { Err(SectorReadError::Other("its index names no record")) } else { Ok(None) };
+    };
+    let state = import_state(&reader.read_tar(offset, len, EXPORT_LEN_MAX)?);
+    let state = state.map_err(|_| SectorReadError::Other("its state cannot be read"))?;
+    let file = Copy::new(copy, reader.trailer().sector, (id, alias), (STANDARD.encode(header.used()), header.hash()));
+    let file = Copy { state: CopyState::Abandoned, stored_len, ..file };
+    Ok(Some(Record { state, sealer, file }))
+}

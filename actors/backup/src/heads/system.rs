@@ -1,0 +1,349 @@
+//! System sectors and heads: how a zone is found again from one target and the owner's key.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::export::export_state;
+use zoneward_consensus::heads::{
+    Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
+};
+use zoneward_consensus::limits::HANDOVERS_MAX;
+use zoneward_consensus::model::{CheckpointState, Head, State};
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::frames::FrameWriter;
+use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId};
+use zoneward_sectors::pack::{IndexJson, IndexSystem};
+use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriter};
+use zoneward_sectors::stream::stored_id;
+use zoneward_sectors::{fsx, pax};
+use zoneward_targets::{ObjectName, TargetError};
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::files;
+use zoneward_zone::{Zone, at_once, sealed_key};
+
+use crate::copies::first_target::first_target;
+use crate::copies::new_copy::{mint_copy, record_stripes};
+use crate::heads::freshness::{older_home, read_head, unknown_head};
+use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
+
+/// The priority of system data: above all else.
+const SYSTEM_PRIORITY: i32 = 50;
+
+/// Packs the zone's state into a system sector on the first target.
+pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+    zoneward_zone::secrets::demand_newest(zone)?;
+    let mut state = Vec::new();
+    export_state(zone.state(), &mut state).map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
+    if state.len() as u64 > zoneward_consensus::limits::EXPORT_LEN_MAX {
+        return Err(ZoneError::Sector(
+            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups".into(),
+        ));
+    }
+    let secret = zone.keys().secrets().to_json();
+    let mut tar = Vec::with_capacity(state.len() + 8192);
+    let state_at = add_member(&mut tar, ".zoneward/system/state.json", &state);
+    let secret_at = add_member(&mut tar, ".zoneward/system/zone-secret.json", &secret);
+    // A file that cannot be read is a trouble of its own, and stops no backup.
+    let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
+    let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
+    let target = first_target(zone)?;
+    let sector = SectorId::random();
+    let class_log2 = class_for(zone.state(), &tar);
+    let copies = zone.state().targets.len().clamp(1, 255) as u8;
+    fsx::point("system:before");
+    zone.propose(Command::OpenSector {
+        sector,
+        checkpoint,
+        class_log2,
+        system: true,
+        copies_wanted: copies,
+        targets: Default::default(),
+        min_priority: SYSTEM_PRIORITY,
+        write_only: false,
+    })?;
+    let minted = mint_copy(zone, sector, class_log2, target)?;
+    let facts = SectorFacts {
+        zone: zone.keys().zone(),
+        sector,
+        checkpoint,
+        packer: zone.node(),
+        epoch: zone.keys().epoch(),
+        system: true,
+        created_ms: now_ms(),
+    };
+    let write = || -> Result<Finished, ZoneError> {
+        let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::sector_writer::SectorWriteError::Io)?;
+        let mut w = SectorWriter::begin(facts, &minted.header, minted.keys, minted.out.clone(), None)?;
+        w.add_tar(&mut frames, &tar)?;
+        let system = Some(IndexSystem { state: state_at, secret: secret_at, notices });
+        let index = IndexJson {
+            format: 1,
+            sector,
+            catalogs: Vec::new(),
+            system,
+            record: None,
+            above: Vec::new(),
+            accounts: Default::default(),
+        };
+        let json = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
+        let done = w.finish(&mut frames, &json)?;
+        fsx::point("system-seal:before");
+        minted.out.seal(done.file_len)?;
+        fsx::point("system-seal:after");
+        Ok(done)
+    };
+    let done = match write() {
+        Ok(d) => d,
+        Err(e) => {
+            minted.out.abandon();
+            zone.propose(Command::AbandonSector { sector })?;
+            return Err(e);
+        }
+    };
+    zone.propose(Command::SealSector {
+        sector,
+        raw_id: done.raw_id,
+        raw_len: done.raw_len,
+        tar_len: done.tar_len,
+        index: done.index,
+        seek_table: done.seek_table,
+        entries: 0,
+        parts: Vec::new(),
+        refs: BTreeMap::new(),
+        copy: minted.copy,
+        stored_len: done.file_len,
+        stored_id: done.pieces.as_deref().map(stored_id),
+    })?;
+    record_stripes(zone, minted.copy, &minted.out, done.file_len)?;
+    fsx::point("system:after");
+    Ok(())
+}
+
+/// The class of a sector that holds this tar stream.
+pub(super) fn class_for(state: &State, tar: &[u8]) -> u8 {
+    let min = state.zone.as_ref().map_or(31, |z| z.sector_min_log2);
+    min.max((tar.len() as u64 + (64 << 10)).next_power_of_two().trailing_zeros() as u8)
+}
+
+/// Adds a member and answers where its content lies.
+pub(super) fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
+    pax::append_simple(tar, name, content.len() as u64);
+    let at = tar.len() as u64;
+    tar.extend_from_slice(content);
+    tar.resize(tar.len() + pax::padding(content.len() as u64), 0);
+    (at, content.len() as u64)
+}
+
+/// The ids by which a head names the newest sealed system sector.
+fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> {
+    let newest = zoneward_consensus::plan::newest_system(state)?;
+    Some((newest.id, newest.raw_id?, newest.checkpoint))
+}
+
+/// A state that came from a target does not list the system sector that held it. A head for the newest one that it lists would
+/// hide the last backup. So this writes the system data anew. False if there was no need.
+fn catch_up(zone: &mut Zone) -> Result<bool, ZoneError> {
+    let state = zone.state();
+    let is_taken_over = state.head.as_ref().is_some_and(|head| !state.sectors.contains_key(&head.sector));
+    let written = newest_system_ids(state).map(|(.., checkpoint)| checkpoint);
+    let newest = state.complete().last().filter(|c| c.state == CheckpointState::Stored).map(|c| c.id);
+    let Some(newest) = newest.filter(|id| is_taken_over && written != Some(*id)) else { return Ok(false) };
+    write_system(zone, newest).map(|()| true)
+}
+
+fn has_copy(state: &State, sector: SectorId, target: TargetId) -> bool {
+    state.copies.values().any(|c| c.sector == sector && c.target == target && c.is_stored())
+}
+
+/// Publishes the newest head on one target, making the head first if it does not exist yet.
+pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
+    let is_new = catch_up(zone)?;
+    let (sector, raw_id, checkpoint) =
+        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
+    if is_new && !has_copy(zone.state(), sector, target) {
+        // The copy is planned next, and then the head again.
+        return Ok(());
+    }
+    let voters = zone.voters();
+    if is_behind(zone.state(), sector, &voters) {
+        let left = zone.left_behind().map(|l| (l.n, l.payload_hash));
+        zone.propose(next_head(zone.state(), (sector, raw_id, checkpoint), voters, left)?)?;
+    }
+    let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head is missing" })?;
+    let pointer = signed(zone, &head)?;
+    let bytes = serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    let alias = zone.keys().alias(target);
+    let t = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let left = zone.left_behind().map_or(0, |l| l.n);
+    let (shown, faults) =
+        at_once::both(|| read_head(t.as_ref(), alias), || sealed_key::faults(zone, target, t.as_ref()));
+    if let Some(theirs) = unknown_head(zone, &shown).filter(|h| h.n > left) {
+        return Err(older_home(zone, target, theirs));
+    }
+    t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    sealed_key::put_back(zone, target, t.as_ref(), faults)?;
+    fsx::point("publish:before");
+    t.put_object(alias, ObjectName::Pointer, &bytes)?;
+    fsx::point("publish:after");
+    zone.propose(Command::PublishedPointer { target, n: head.n, hash: sha256(&[&bytes]) })?;
+    Ok(())
+}
+
+/// Publishes a head after the owner began a generation, where no daemon does. Only targets that hold the newest system
+/// data can show it. Returns the names of the targets that did not get it.
+pub fn publish_all(zone: &mut Zone) -> Vec<String> {
+    if let Err(e) = catch_up(zone) {
+        zoneward_zone::failure_log::failed("write the system data", &e);
+        return zone.state().targets.values().map(|t| t.name.clone()).collect();
+    }
+    let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
+    let mut behind = Vec::new();
+    for t in zone.state().targets.values().cloned().collect::<Vec<_>>() {
+        let done = (has_copy(zone.state(), sector, t.id) && !t.paused).then(|| publish(zone, t.id));
+        if !matches!(done, Some(Ok(()))) {
+            behind.push(t.name);
+        }
+        zoneward_zone::log::dropped("publish a head", done.unwrap_or(Ok(())));
+    }
+    behind
+}
+
+/// Whether the newest head speaks of another system sector, or in the name of others than those who vote now.
+fn is_behind(state: &State, sector: SectorId, voters: &BTreeSet<NodeId>) -> bool {
+    let generation = state.zone.as_ref().map_or(0, |z| z.generation);
+    let right = |h: &Head| {
+        let said = Electorate::of(&h.payload);
+        h.sector == sector && said.is_some_and(|e| e.generation == generation && e.voters == *voters)
+    };
+    !state.head.as_ref().is_some_and(right)
+}
+
+/// The head after the newest, in the name of these voters. What was left behind (its number and hash) has its numbers.
+fn next_head(
+    state: &State,
+    (sector, raw_id, checkpoint): (SectorId, Digest, CheckpointId),
+    voters: BTreeSet<NodeId>,
+    left: Option<(u64, Digest)>,
+) -> Result<Command, ZoneError> {
+    let copies = state.copies.values().filter(|c| c.sector == sector && c.is_stored());
+    let own = state.head.as_ref().map(|h| (h.n, h.payload_hash));
+    let last = own.max(left);
+    let n = last.map_or(0, |l| l.0).checked_add(1);
+    let n = n.ok_or(ZoneError::State { what: "there is no number left for a head" })?;
+    let payload = HeadPayload {
+        n,
+        previous: last.map_or(Digest([0; 32]), |l| l.1),
+        sector,
+        raw_id,
+        copies: copies.map(|c| HeadCopy { target: c.target, copy: c.id, header_hash: c.header_hash }).collect(),
+        checkpoint,
+        time_ms: now_ms(),
+        generation: state.zone.as_ref().map_or(0, |z| z.generation),
+        voters,
+    };
+    let text = serde_json::to_string(&payload);
+    let payload = text.map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    Ok(Command::PublishHead { n, payload_hash: sha256(&[payload.as_bytes()]), payload, sector, checkpoint })
+}
+
+/// The leader's command after the voters have changed: a new head for the same system data. The old voters can then
+/// hand over while they are still there.
+pub fn handover(state: &State, voters: &BTreeSet<NodeId>) -> Option<Command> {
+    let head = state.head.as_ref()?;
+    let sector = state.sectors.get(&head.sector)?;
+    let newest = newest_system_ids(state)?;
+    // A newer system sector brings a head of its own.
+    if newest.0 != head.sector || !is_behind(state, head.sector, voters) {
+        return None;
+    }
+    next_head(state, (head.sector, sector.raw_id?, head.checkpoint), voters.clone(), None).ok()
+}
+
+fn handovers_of(state: &State) -> &[Handover] {
+    state.head.as_ref().map_or(&[], |h| &h.handovers)
+}
+
+/// The head with the signatures of a majority of its voters; if those are others than before, of those too.
+fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
+    let said = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head" })?;
+    let own = |how: Assent| (zone.node(), STANDARD.encode(zone.signer().sign(&how.message(&head.payload))));
+    let mut signatures = Vec::from_iter(zone.assent(&said.voters).map(own));
+    // The owner may have begun another generation since this head was made. Its word does not reach this one.
+    let is_current = zone.state().zone.as_ref().is_some_and(|z| z.generation == said.generation);
+    let before = speakers(zone.state()).filter(|_| is_current);
+    let asked: BTreeSet<NodeId> = before.iter().flatten().chain(&said.voters).copied().collect();
+    let others: Vec<NodeId> = asked.into_iter().filter(|id| *id != zone.node()).collect();
+    signatures.extend(zone.cosigned(&others, head));
+    let by = signers(zone.state(), &head.payload, &signatures);
+    let seconds = assenting(zone.state(), Assent::Second, &head.payload, &signatures);
+    let seconds: Vec<_> = signatures.iter().filter(|(node, _)| seconds.contains(node)).cloned().collect();
+    signatures.retain(|(node, _)| by.contains(node));
+    if !is_majority(&said.voters, &by) {
+        return Err(ZoneError::Unsigned { n: head.n, by: by.len(), of: said.voters.len() });
+    }
+    // If those who spoke before are too few by now, the head has no more than its signatures until they are back, or until the
+    // owner vouches anew.
+    let handed_over = match &before {
+        Some(before) if *before == said.voters => true,
+        // A handover that does not fit into the pointer is not recorded. Backups go on.
+        Some(before) if is_majority(before, &by) && handovers_of(zone.state()).len() < HANDOVERS_MAX => {
+            zone.propose(Command::HandOver { n: head.n, signatures: signatures.clone() })?;
+            true
+        }
+        _ => false,
+    };
+    let state = zone.state();
+    let named = |(node, signature): &(NodeId, String)| {
+        let certificate = state.nodes.get(node)?.certificate.clone();
+        Some(HeadSignature { certificate, signature: signature.clone() })
+    };
+    let record = state.zone.as_ref().and_then(|z| Some((z.id, z.vouched.as_ref()?)));
+    let handovers = handovers_of(state);
+    let vouched = record
+        .filter(|(_, word)| handed_over && word.generation == said.generation)
+        .map(|(id, word)| Chain::of(id, word, handovers));
+    Ok(Pointer {
+        format: 2,
+        payload: head.payload.clone(),
+        signatures: signatures.iter().chain(&seconds).filter_map(named).collect(),
+        mandates: if vouched.is_none() { state.mandates().to_vec() } else { Vec::new() },
+        vouched,
+    })
+}
+
+/// Fails if a target shows a head that this state does not know. An old state takes copies for abandoned that were sealed
+/// since, so it must delete nothing there.
+pub fn demand_known_head(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
+    // A private state knows no head, and gives up only copies that it has begun itself.
+    let Some(t) = zone.target(target).cloned().filter(|_| !zone.is_aside()) else { return Ok(()) };
+    let shown = match read_head(t.as_ref(), zone.keys().alias(target)) {
+        Err(e) if !e.is_not_found() && !matches!(e, TargetError::TooLarge { .. }) => return Err(e.into()),
+        shown => shown,
+    };
+    let unknown =
+        |zone: &Zone| unknown_head(zone, &shown).filter(|h| zone.left_behind().is_none_or(|left| h.n > left.n));
+    if unknown(zone).is_some() {
+        // Another node may have written it a moment ago.
+        zone.confirm()?;
+    }
+    unknown(zone).map_or(Ok(()), |theirs| Err(older_home(zone, target, theirs)))
+}
+
+/// Removes what a given-up copy left on its target, sealed or not, and forgets the copy.
+pub(crate) fn remove_abandoned(zone: &mut Zone, target: TargetId, copy: CopyId) -> Result<(), ZoneError> {
+    let alias = zone.keys().alias(target);
+    if let Some(t) = zone.target(target).cloned() {
+        match t.discard_incoming(alias, copy) {
+            Ok(()) | Err(TargetError::NotFound { .. }) => {}
+            Err(e) => return Err(e.into()),
+        }
+        t.remove(alias, copy)?;
+    } else {
+        return Err(ZoneError::NoTarget("it is not reachable".into()));
+    }
+    zone.propose(Command::AbandonCopy { copy })?;
+    Ok(())
+}

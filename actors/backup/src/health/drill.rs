@@ -1,0 +1,49 @@
+//! Proves the newest backup of a database server or a machine: starts a private copy, tests it, and removes it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::WHY_LEN_MAX;
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_sources::revival::Drill;
+use zoneward_sources::shared::tool::Patience;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::log::chain;
+use zoneward_zone::path_warnings::shorten;
+
+pub use zoneward_sources::revival::Chooser;
+
+/// The number of tables or disks in the copy, or why the backup is no good.
+pub type Finding = Result<usize, String>;
+
+/// The newest checkpoint that holds a source.
+pub fn newest_of<'s>(state: &'s State, source: &Source) -> Option<&'s Checkpoint> {
+    let holds =
+        |c: &&Checkpoint| c.is_complete() && c.tasks.iter().any(|t| t.source == source.id && !t.layers.is_empty());
+    state.checkpoints.values().filter(holds).max_by_key(|c| c.seq)
+}
+
+/// Drills a source. An error says nothing of the backup: this device could not try it. `read` counts the loaded bytes.
+pub fn drill(
+    zone: &Zone,
+    checkpoint: &Checkpoint,
+    source: &Source,
+    chooser: Chooser,
+    read: Arc<AtomicU64>,
+    stop: &Arc<AtomicBool>,
+) -> Result<Finding, ZoneError> {
+    let drill = Drill { zone, checkpoint, source, read, patience: Patience::of(source, stop) };
+    match drill.run(chooser) {
+        Err(ZoneError::Workload { source: WorkloadError::Failed(why), .. }) => Ok(Err(why)),
+        Err(e) if e.is_damage() => Ok(Err(chain(&e))),
+        done => done.map(Ok),
+    }
+}
+
+/// The command that records a finding.
+pub fn record(checkpoint: &Checkpoint, source: &Source, finding: &Finding) -> Command {
+    let failure = finding.clone().err().map(|why| shorten(why, WHY_LEN_MAX - 4));
+    Command::Drilled { source: source.id, seq: checkpoint.seq, failure }
+}

@@ -1,0 +1,198 @@
+//! Reads the changes that moments hold, and lends the packer their content.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::io::Cursor;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
+use zoneward_sectors::entry::{Entry, Extent, path_cmp};
+use zoneward_sectors::extents::Builder;
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::journal::{Moment, RawSector};
+use zoneward_sectors::limits::CATALOG_PART_WRITTEN_MAX;
+use zoneward_sectors::pack::Moving;
+use zoneward_sectors::restore::{NoCopy, OpenSectors};
+use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+
+use super::folded::{Item, item_of};
+use super::timeline::{Run, Timeline};
+
+/// Records that are kept open. Each has up to 16 MiB.
+const OPEN_MAX: usize = 3;
+
+pub fn of_catalog(e: impl Into<CatalogError>) -> ZoneError {
+    ZoneError::Catalogs(e.into().into())
+}
+
+fn damage(why: String) -> NoCopy {
+    NoCopy { why, damage: true, owner_only: false }
+}
+
+/// A run at one of its moments.
+pub struct Replayed {
+    /// `None` if not even the first one can be read.
+    pub moment: Option<Moment>,
+    /// The difference to the base, in path order.
+    pub lines: Vec<Line>,
+    /// Why a later moment that was wanted cannot be read.
+    pub failure: Option<NoCopy>,
+}
+
+/// The raw sectors in the records of a timeline.
+pub struct Changes {
+    pub timeline: Timeline,
+    table: SectorTable,
+    /// The journal and the record of each sector, by its number.
+    records: HashMap<u32, (usize, usize)>,
+    numbers: HashSet<u32>,
+    /// The sectors that were read whole.
+    whole: Mutex<HashSet<u32>>,
+    open: Mutex<VecDeque<(u32, Arc<SectorReader>)>>,
+}
+
+impl Changes {
+    /// Each record takes a number of the handle's table for good, so a daemon [gives it a new one](Zone::renumber) first.
+    pub fn new(zone: &Zone, timeline: Timeline) -> Self {
+        let (table, mut records) = (zone.table().clone(), HashMap::new());
+        let used: HashSet<usize> = timeline.runs.iter().flat_map(|run| &run.unfolded).map(|(at, _)| *at).collect();
+        for at in used {
+            let notes = timeline.journals[at].notes.iter().enumerate();
+            let sectors = notes.filter_map(|(i, (_, note))| Some((note.sector.as_ref()?.sector, i)));
+            let own = sectors.filter(|(id, _)| !zone.state().sectors.contains_key(id));
+            records.extend(own.map(|(id, i)| (table.number(id), (at, i))));
+        }
+        let (numbers, (whole, open)) = (records.keys().copied().collect(), Default::default());
+        Self { timeline, table, records, numbers, whole, open }
+    }
+
+    /// Lets the packer take content out of the records.
+    pub fn moving(&self) -> Moving<'_> {
+        Moving { sectors: self, leaves: &self.numbers, overlaps: None, foreign: None }
+    }
+
+    /// The lines of a moment in a journal. Fails unless all records with its content are whole.
+    pub fn lines(&self, source: SourceId, (journal, moment): &(usize, Moment)) -> Result<Vec<Line>, NoCopy> {
+        let mut lines = Vec::new();
+        for (part, (sector, offset, len)) in (0..).zip(&moment.parts) {
+            let number = self.table.number(*sector);
+            // Otherwise another device could put a record of its own in this one's place.
+            let number = Some(number).filter(|n| self.records.get(n).is_some_and(|record| record.0 == *journal));
+            let reader = self.open(number.ok_or_else(unknown)?)?;
+            let text = reader.read_tar(*offset, *len, CATALOG_PART_WRITTEN_MAX).map_err(|e| damage(chain(&e)))?;
+            let read = PartReader::new(Cursor::new(text), &self.table, *sector, source, moment.id, part);
+            lines.extend(read.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|e| damage(chain(&e)))?);
+        }
+        for number in entries(&mut lines).flat_map(|entry| entry.extents.sectors().collect::<Vec<_>>()) {
+            if self.numbers.contains(&number) && !self.whole.lock().contains(&number) {
+                self.open(number)?;
+            }
+        }
+        Ok(lines)
+    }
+
+    /// Applies a run's moments in order, until one is not `wanted`.
+    pub fn replay(
+        &self,
+        zone: &Zone,
+        run: &Run,
+        wanted: &mut dyn FnMut(&Moment) -> bool,
+    ) -> Result<Replayed, ZoneError> {
+        let (opener, mut last, mut failure) = (zone.opener(), None, None);
+        let (mut folded, mut unfolded) = (HashMap::new(), HashMap::new());
+        'moments: {
+            for chain in &run.folds {
+                for entry in zone.catalogs(&opener).entries(chain)? {
+                    match entry.and_then(|entry| item_of(run.whole.run, entry)).map_err(of_catalog)? {
+                        Some(Item::Moment(moment)) if !wanted(&moment) => break 'moments,
+                        Some(Item::Moment(moment)) => last = Some(moment),
+                        Some(Item::Line(line)) => drop(folded.insert(line.path().to_vec(), line)),
+                        None => {}
+                    }
+                }
+            }
+            for recorded in run.unfolded.iter().take_while(|(_, moment)| wanted(moment)) {
+                match self.lines(run.source, recorded) {
+                    Ok(lines) => unfolded.extend(lines.into_iter().map(|line| (line.path().to_vec(), line))),
+                    Err(e) => {
+                        failure = Some(e);
+                        break;
+                    }
+                }
+                last = Some(recorded.1.clone());
+            }
+        }
+        folded.retain(|path, _| !unfolded.contains_key(path));
+        let mut lines: Vec<Line> = unfolded.into_values().collect();
+        self.find_in_base(zone, run, entries(&mut lines).collect())?;
+        lines.extend(folded.into_values());
+        lines.sort_unstable_by(|a, b| path_cmp(a.path(), b.path()));
+        Ok(Replayed { moment: last, lines, failure })
+    }
+
+    /// Gives content that no record holds its place in the base. A prune may have moved it since it was recorded.
+    pub fn find_in_base(&self, zone: &Zone, run: &Run, mut entries: Vec<&mut Entry>) -> Result<(), ZoneError> {
+        let key = |extent: &Extent| match extent {
+            Extent::Data { sector, fingerprint, .. } if !self.numbers.contains(sector) => Some(*fingerprint),
+            _ => None,
+        };
+        entries.retain(|entry| entry.extents.sectors().any(|number| !self.numbers.contains(&number)));
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let mut places = HashMap::new();
+        for extent in entries.iter().flat_map(|entry| entry.extents.iter()) {
+            places.extend(key(&extent.map_err(of_catalog)?).map(|key| (key, None)));
+        }
+        for entry in zone.catalogs(&zone.opener()).entries(&run.layers)? {
+            for extent in entry.map_err(of_catalog)?.extents.iter() {
+                let extent = extent.map_err(of_catalog)?;
+                key(&extent).and_then(|key| places.get_mut(&key)).into_iter().for_each(|place| *place = Some(extent));
+            }
+        }
+        for entry in entries {
+            let mut found = Builder::default();
+            for extent in entry.extents.iter() {
+                let extent = extent.map_err(of_catalog)?;
+                let place = key(&extent).map_or(Some(extent), |key| places.get(&key).copied().flatten());
+                found.push(place.ok_or_else(|| ZoneError::NoCopy(unknown()))?);
+            }
+            entry.extents = found.finish();
+        }
+        Ok(())
+    }
+}
+
+fn unknown() -> NoCopy {
+    damage("the catalog names an unknown sector".into())
+}
+
+fn entries(lines: &mut [Line]) -> impl Iterator<Item = &mut Entry> {
+    lines.iter_mut().filter_map(|line| if let Line::Entry(entry) = line { Some(entry) } else { None })
+}
+
+impl OpenSectors for Changes {
+    fn open(&self, number: u32) -> Result<Arc<SectorReader>, NoCopy> {
+        let mut open = self.open.lock();
+        if let Some((_, reader)) = open.iter().find(|(known, _)| *known == number) {
+            return Ok(reader.clone());
+        }
+        let (journal, record) = *self.records.get(&number).ok_or_else(unknown)?;
+        let journal = &self.timeline.journals[journal];
+        let record = &journal.notes[record];
+        let (opened, trailer) = journal.opened.as_ref().zip(record.1.sector.clone()).ok_or_else(unknown)?;
+        let raw = RawSector { trailer, bytes: journal.body(record)? };
+        let reader = Arc::new(raw.reader(&opened.header).map_err(|e| damage(chain(&e)))?);
+        self.whole.lock().insert(number);
+        open.truncate(OPEN_MAX - 1);
+        open.push_front((number, reader.clone()));
+        Ok(reader)
+    }
+
+    fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
+        Err(damage(chain(why)))
+    }
+}

@@ -1,0 +1,294 @@
+//! Finds the journals in the home and on the targets, and reads each record from a copy that has it right.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::header::Header;
+use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
+use zoneward_sectors::journal::{JournalKey, Note, Place, RecordError, body_hash};
+use zoneward_sectors::limits::HEADER_LEN;
+use zoneward_sectors::restore::NoCopy;
+use zoneward_sectors::sector_reader::{SectorIn, SectorReadError, read_header};
+use zoneward_sectors::{fsx, scratch};
+use zoneward_targets::{Journals, Target};
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::{Staged, to_io};
+use zoneward_zone::home::files;
+use zoneward_zone::log::chain;
+
+use super::{HOME, dek_of};
+
+/// Bytes that are fetched from a target at once. Most records are far shorter.
+const BLOCK_LEN: u64 = 1 << 20;
+/// Bytes of fetched blocks that are kept. Beyond that they are all forgotten.
+const FETCHED_LEN_MAX: u64 = 1 << 30;
+/// Journals that are read of one target. Seven devices keep less than 200.
+const JOURNALS_MAX: usize = 1000;
+
+pub(super) fn path_in(home: &Path, id: CopyId) -> PathBuf {
+    files::JOURNAL.path(home).join(format!("{id}.zwj"))
+}
+
+pub(super) fn ids_in(home: &Path) -> io::Result<Vec<CopyId>> {
+    let names = fsx::list(&files::JOURNAL.path(home))?;
+    Ok(names.iter().filter_map(|name| name.file_name()?.to_str()?.strip_suffix(".zwj")?.parse().ok()).collect())
+}
+
+/// A temporary file for encrypted bytes: in the home, or else where the system keeps such files.
+pub fn temporary(home: &Path) -> io::Result<std::fs::File> {
+    scratch::file(&files::INDEX.path(home)).or_else(|first| scratch::file(&std::env::temp_dir()).map_err(|_| first))
+}
+
+/// The blocks that were fetched from targets, in one temporary file.
+#[derive(Default)]
+struct Fetched {
+    file: Option<std::fs::File>,
+    offsets: BTreeMap<(ZoneAlias, CopyId, u64), u64>,
+    len: u64,
+}
+
+/// A copy on a target. Its header is fetched alone, so that a file which is no journal costs no more than that.
+struct Distant {
+    target: Arc<dyn Target>,
+    name: (ZoneAlias, CopyId),
+    len: u64,
+    home: PathBuf,
+    header: OnceLock<Vec<u8>>,
+    fetched: Arc<Mutex<Fetched>>,
+}
+
+impl Distant {
+    fn header(&self) -> io::Result<&[u8]> {
+        if let Some(known) = self.header.get() {
+            return Ok(known);
+        }
+        let mut header = vec![0; self.len.min(HEADER_LEN as u64) as usize];
+        self.target.read_journal(self.name.0, self.name.1, 0, &mut header).map_err(to_io)?;
+        Ok(self.header.get_or_init(|| header))
+    }
+}
+
+impl SectorIn for Distant {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len)
+    }
+
+    fn read_at(&self, mut buf: &mut [u8], mut offset: u64) -> io::Result<()> {
+        if offset.saturating_add(buf.len() as u64) > self.len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if offset + buf.len() as u64 <= HEADER_LEN as u64 {
+            buf.copy_from_slice(&self.header()?[offset as usize..][..buf.len()]);
+            return Ok(());
+        }
+        let Fetched { file, offsets, len } = &mut *self.fetched.lock();
+        let (alias, id) = self.name;
+        let file = match file {
+            Some(file) => file,
+            None => file.insert(temporary(&self.home)?),
+        };
+        while !buf.is_empty() {
+            let (start, inside) = (offset - offset % BLOCK_LEN, offset % BLOCK_LEN);
+            if *len >= FETCHED_LEN_MAX {
+                offsets.clear();
+                *len = 0;
+            }
+            let at = offsets.get(&(alias, id, start)).copied().unwrap_or(*len);
+            if at == *len {
+                let mut block = vec![0; BLOCK_LEN.min(self.len - start) as usize];
+                self.target.read_journal(alias, id, start, &mut block).map_err(to_io)?;
+                fsx::write_all_at(file, &block, at)?;
+                offsets.insert((alias, id, start), at);
+                *len += block.len() as u64;
+            }
+            let (piece, rest) = buf.split_at_mut(buf.len().min((BLOCK_LEN - inside) as usize));
+            fsx::read_exact_at(file, piece, at + inside)?;
+            (offset, buf) = (offset + piece.len() as u64, rest);
+        }
+        Ok(())
+    }
+}
+
+/// A copy whose header is right.
+pub(super) struct Opened {
+    pub header: Header,
+    pub root: Secret32,
+    pub key: JournalKey,
+    pub device: NodeId,
+    pub public_key: [u8; 32],
+}
+
+/// The keys that open the copies of one journal.
+pub(super) struct Keys {
+    id: CopyId,
+    roots: Vec<Secret32>,
+    owner: [u8; 32],
+}
+
+impl Keys {
+    pub fn of(zone: &Zone, id: CopyId) -> Self {
+        Self { id, roots: zone.keys().record_deks(id), owner: *zone.owner().sign_public() }
+    }
+
+    pub fn open(&self, input: &dyn SectorIn) -> Result<Opened, SectorReadError> {
+        let header = read_header(input)?;
+        let (signer, alias) = (header.verify(&self.owner)?, header.core().alias);
+        if header.core().copy != self.id {
+            return Err(SectorReadError::Other("its header names another copy"));
+        }
+        let root = self.roots.iter().find(|root| header.check_commitment(&dek_of(root, alias)).is_ok());
+        let root = Secret32(root.ok_or(SectorReadError::Key)?.0);
+        let key = JournalKey::new(self.id, dek_of(&root, alias));
+        Ok(Opened { header, root, key, device: signer.node, public_key: signer.public_key })
+    }
+}
+
+pub(super) struct JournalCopy {
+    /// A target, or [`HOME`].
+    pub place: TargetId,
+    /// The target's name, or the home's path.
+    name: String,
+    pub len: u64,
+    input: Box<dyn SectorIn>,
+}
+
+/// One journal, as far as its best copy goes.
+pub(crate) struct Journal {
+    pub(super) id: CopyId,
+    /// `None` if no copy has a whole header.
+    pub(super) opened: Option<Opened>,
+    pub(super) notes: Vec<(Place, Note)>,
+    pub(super) copies: Vec<JournalCopy>,
+    /// Why a copy that goes further cannot be read.
+    pub(super) doubt: Option<NoCopy>,
+    keys: Keys,
+}
+
+impl Journal {
+    fn read(keys: Keys, copies: Vec<JournalCopy>) -> Self {
+        let (mut best, mut notes, mut end, mut failed) = (None, Vec::new(), HEADER_LEN as u64 - 1, Vec::new());
+        for copy in &copies {
+            if copy.len <= end {
+                continue;
+            }
+            match keys.open(&*copy.input) {
+                Ok(opened) => {
+                    let (found, ending) = opened.key.notes(&*copy.input, &opened.public_key);
+                    let ending = ending.filter(|e| !matches!(e, RecordError::Torn(_)));
+                    failed.extend(ending.map(|e| (copy.len, copy.failure(keys.id, e))));
+                    if best.is_none() || found.len() > notes.len() {
+                        end = found.last().map_or(HEADER_LEN as u64, |(place, _)| place.end);
+                        (best, notes) = (Some(opened), found);
+                    }
+                }
+                Err(e) => failed.push((copy.len, copy.unopened(keys.id, &e))),
+            }
+        }
+        let doubt = failed.into_iter().filter(|f| f.0 > end).map(|(_, why)| why).min_by_key(|why| why.damage);
+        Self { id: keys.id, opened: best, notes, copies, doubt, keys }
+    }
+
+    fn body_in(&self, copy: &JournalCopy, key: &JournalKey, (place, note): &(Place, Note)) -> Result<Vec<u8>, NoCopy> {
+        let (_, body) = key.read(&*copy.input, *place).map_err(|e| copy.failure(self.id, e))?;
+        if body_hash(&body) == note.body {
+            Ok(body)
+        } else {
+            Err(copy.failure(self.id, RecordError::Changed(place.number)))
+        }
+    }
+
+    fn key_of(&self, copy: &JournalCopy) -> Result<JournalKey, NoCopy> {
+        self.keys.open(&*copy.input).map(|opened| opened.key).map_err(|e| copy.unopened(self.id, &e))
+    }
+
+    /// The body of a record, from the first copy that has it right.
+    pub(super) fn body(&self, record: &(Place, Note)) -> Result<Vec<u8>, NoCopy> {
+        let mut failures = Vec::new();
+        for copy in self.copies.iter().filter(|copy| copy.place == HOME || copy.len >= record.0.end) {
+            match self.key_of(copy).and_then(|key| self.body_in(copy, &key, record)) {
+                Ok(body) => return Ok(body),
+                Err(e) => failures.push(e),
+            }
+        }
+        let why = failures.iter().map(|e| e.why.as_str()).collect::<Vec<_>>().join("; ");
+        Err(NoCopy { why, damage: failures.iter().any(|e| e.damage), owner_only: false })
+    }
+
+    /// Reads all of each copy, and returns the first failure of each.
+    pub(super) fn check(&self) -> impl Iterator<Item = NoCopy> {
+        let check = |copy: &JournalCopy| {
+            let key = self.key_of(copy)?;
+            let mut records = self.notes.iter().take_while(|(place, _)| place.end <= copy.len);
+            records.try_for_each(|record| self.body_in(copy, &key, record).map(drop))
+        };
+        self.copies.iter().filter(|copy| copy.len >= HEADER_LEN as u64).filter_map(move |copy| check(copy).err())
+    }
+}
+
+impl JournalCopy {
+    fn told(&self, id: CopyId, why: &str, damage: bool) -> NoCopy {
+        NoCopy { why: format!("journal {id} on {}: {why}", self.name), damage, owner_only: false }
+    }
+
+    fn failure(&self, id: CopyId, e: RecordError) -> NoCopy {
+        self.told(id, &chain(&e), !matches!(e, RecordError::Io(_)))
+    }
+
+    fn unopened(&self, id: CopyId, e: &SectorReadError) -> NoCopy {
+        self.told(id, &chain(e), !matches!(e, SectorReadError::Io(_) | SectorReadError::Key))
+    }
+}
+
+fn in_home(home: &Path) -> io::Result<Vec<(CopyId, JournalCopy)>> {
+    let mut all = Vec::new();
+    for id in ids_in(home)? {
+        let input = match fsx::open_read(&path_in(home, id)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+            file => Box::new(Staged(file?)),
+        };
+        all.push((id, JournalCopy { place: HOME, name: home.display().to_string(), len: input.len()?, input }));
+    }
+    Ok(all)
+}
+
+/// All journals within reach, and the places that could not be listed.
+pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
+    let (home, fetched) = (zone.home.dir(), Arc::<Mutex<Fetched>>::default());
+    let targets = zone.state().targets.values().filter_map(|t| Some((t, zone.target(t.id)?)));
+    let on_targets = zoneward_zone::at_once::each(targets, |(known, target)| {
+        let copy = |(id, len)| {
+            let (target, home, fetched) = (target.clone(), home.to_owned(), fetched.clone());
+            let input =
+                Box::new(Distant { target, name: (known.alias, id), len, home, header: OnceLock::new(), fetched });
+            (id, JournalCopy { place: known.id, name: known.name.clone(), len, input })
+        };
+        let listed =
+            if target.journals() == Journals::None { Ok(Vec::new()) } else { target.list_journals(known.alias) };
+        (known.name.clone(), listed.map(|all| all.into_iter().map(copy).collect::<Vec<_>>()).map_err(to_io))
+    });
+    // The home is listed last, so that no target seems to be ahead of it.
+    let (mut copies, mut unlisted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    for (name, listed) in [(home.display().to_string(), in_home(home))].into_iter().chain(on_targets) {
+        match listed {
+            Ok(mut found) => {
+                if found.len() > JOURNALS_MAX {
+                    let why = format!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
+                    unlisted.push(NoCopy { why, damage: false, owner_only: false });
+                    // Those that another place has too are surely the zone's.
+                    found.sort_by_key(|(id, _)| !copies.contains_key(id));
+                    found.truncate(JOURNALS_MAX);
+                }
+                found.into_iter().for_each(|(id, copy)| copies.entry(id).or_default().push(copy));
+            }
+            Err(e) => {
+                let why = format!("the journals on {name} cannot be listed: {}", chain(&e));
+                unlisted.push(NoCopy { why, damage: false, owner_only: false });
+            }
+        }
+    }
+    (copies.into_iter().map(|(id, copies)| Journal::read(Keys::of(zone, id), copies)).collect(), unlisted)
+}

@@ -1,0 +1,119 @@
+//! Sends the home's journals to one target, under keys of that target.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{CopyId, TargetId};
+use zoneward_sectors::journal::{CLASS_LOG2, JournalKey, Place};
+use zoneward_sectors::limits::HEADER_LEN;
+use zoneward_targets::Target;
+use zoneward_targets::limits::JOURNAL_APPEND_MAX;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use super::dek_of;
+use super::spool::{Spool, Spooled};
+use crate::copies::new_copy::mint_header;
+
+/// The length that stands for a copy which cannot be continued.
+const GIVEN_UP: u64 = u64::MAX;
+
+pub struct Sender {
+    spool: Arc<Spool>,
+    target: TargetId,
+    /// The bytes that the target is known to have. A failure makes that unknown.
+    sent: BTreeMap<CopyId, u64>,
+}
+
+impl Sender {
+    pub fn new(spool: Arc<Spool>, target: TargetId) -> Self {
+        Self { spool, target, sent: BTreeMap::new() }
+    }
+
+    /// The journals of which the target may lack something.
+    fn behind(&self, state: &State) -> Vec<Arc<Spooled>> {
+        let is_chosen = |journal: &Spooled| {
+            journal
+                .sources()
+                .iter()
+                .filter_map(|id| state.source_ever(*id))
+                .all(|s| state.is_chosen(&s.targets, self.target))
+        };
+        let mut all = self.spool.journals();
+        all.retain(|j| j.len() > self.sent.get(&j.id).copied().unwrap_or(HEADER_LEN as u64) && is_chosen(j));
+        all
+    }
+
+    pub fn has_news(&self, state: &State) -> bool {
+        !self.behind(state).is_empty()
+    }
+
+    /// Sends all records that are written by now.
+    pub fn send(&mut self, zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
+        let kept = self.spool.journals();
+        self.sent.retain(|id, _| kept.iter().any(|journal| journal.id == *id));
+        target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+        for journal in self.behind(zone.state()) {
+            let known = self.sent.remove(&journal.id);
+            let len = send(zone, target, &journal, known)?.unwrap_or_else(|| {
+                // This machine was put back in time, or one of the two files is damaged.
+                tracing::warn!(target = %self.target, journal = %journal.id, "a journal cannot be continued on a target");
+                if journal.is_open() {
+                    self.spool.begin_again();
+                }
+                GIVEN_UP
+            });
+            self.sent.insert(journal.id, len);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the copy's new length; `None` if it differs from the home's, or that cannot be read.
+fn send(zone: &Zone, target: &dyn Target, journal: &Spooled, known: Option<u64>) -> Result<Option<u64>, ZoneError> {
+    let (alias, id) = (zone.keys().alias(target.id()), journal.id);
+    let key = JournalKey::new(id, dek_of(&journal.root, alias));
+    let sealed = |place: Place| {
+        journal.key.read(&journal.file, place).ok().map(|(signed, body)| key.seal(place.number, &signed, &body))
+    };
+    let mut len = match known {
+        Some(len) => len,
+        None => target.list_journals(alias)?.into_iter().find(|found| found.0 == id).map_or(0, |found| found.1),
+    };
+    let places: Vec<Place> =
+        journal.records.lock().iter().map(|record| record.place).filter(|p| p.end >= len).collect();
+    let mut waiting = Vec::new();
+    if len <= HEADER_LEN as u64 {
+        // No header can be made twice, so a torn one cannot be completed.
+        if std::mem::take(&mut len) > 0 {
+            target.remove_journal(alias, id)?;
+        }
+        waiting
+            .extend_from_slice(mint_header(zone, (target.id(), id), CLASS_LOG2, &dek_of(&journal.root, alias)).bytes());
+    } else if known.is_none() {
+        // Each record depends on all before it, so the last one tells whether the histories agree.
+        let Some(last) = places.first() else { return Ok(None) };
+        let mut theirs = vec![0; (len - last.start) as usize];
+        target.read_journal(alias, id, last.start, &mut theirs)?;
+        if !sealed(*last).is_some_and(|ours| ours.starts_with(&theirs)) {
+            return Ok(None);
+        }
+        journal.sent.fetch_max(len, Ordering::Relaxed);
+    }
+    let (from, end) = (len, places.last().map_or(len, |place| place.end));
+    for place in places.into_iter().filter(|place| place.end > from) {
+        let Some(bytes) = sealed(place) else { return Ok(None) };
+        waiting.extend_from_slice(&bytes[from.saturating_sub(place.start) as usize..]);
+        while waiting.len() >= JOURNAL_APPEND_MAX || (place.end == end && !waiting.is_empty()) {
+            let piece = waiting.len().min(JOURNAL_APPEND_MAX);
+            zone.pace().send(piece);
+            target.append_journal(alias, id, len, &waiting[..piece])?;
+            waiting.drain(..piece);
+            len += piece as u64;
+            journal.sent.fetch_max(len, Ordering::Relaxed);
+        }
+    }
+    Ok(Some(len))
+}

@@ -1,0 +1,271 @@
+//! The journals in a daemon's home. Sources that chose the same targets share the one that is being written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use zoneward_consensus::chosen::Choice;
+use zoneward_consensus::model::State;
+use zoneward_sectors::crypto::{Secret32, sha256};
+use zoneward_sectors::fsx;
+use zoneward_sectors::header::Header;
+use zoneward_sectors::ids::{CopyId, Digest, SourceId};
+use zoneward_sectors::journal::{CLASS_LOG2, JournalKey, Moment, Note, Place, RECORDS_MAX, RawSector, body_hash};
+use zoneward_sectors::limits::HEADER_LEN;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::Staged;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{files, io_at};
+use zoneward_zone::log::dropped;
+
+use super::files::{Keys, ids_in, path_in};
+use super::{HOME, dek_of};
+use crate::copies::new_copy::mint_header;
+
+/// With so many bytes of journals, a fold is due at once.
+pub const FOLD_LEN: u64 = 1 << 30;
+/// Bytes of journals in a home. Beyond that, nothing is recorded until a fold has made room.
+const SPOOL_LEN_MAX: u64 = 4 << 30;
+/// So many journals wait for the copies of their folds at most.
+const CROWDED: usize = 24;
+/// Journals leave so many bytes of the home's disk free, for the zone's state.
+const FREE_MIN: u64 = 128 << 20;
+
+/// A record that is on the home's disk.
+#[derive(Clone, Copy)]
+pub(super) struct Written {
+    pub place: Place,
+    pub source: SourceId,
+    pub at_ms: u64,
+}
+
+/// A journal in the home.
+pub(super) struct Spooled {
+    pub id: CopyId,
+    pub root: Secret32,
+    pub key: JournalKey,
+    pub file: Staged,
+    pub records: Mutex<Vec<Written>>,
+    /// The most bytes that any target has.
+    pub sent: AtomicU64,
+    writer: Weak<Writer>,
+}
+
+impl Spooled {
+    pub fn len(&self) -> u64 {
+        self.records.lock().last().map_or(HEADER_LEN as u64, |record| record.place.end)
+    }
+
+    pub fn sources(&self) -> BTreeSet<SourceId> {
+        self.records.lock().iter().map(|record| record.source).collect()
+    }
+
+    /// Whether it can still grow.
+    pub fn is_open(&self) -> bool {
+        self.writer.strong_count() > 0
+    }
+}
+
+/// The right to append to a journal. A moment holds it until its last record, so no moment lies in two journals.
+pub struct Writer {
+    journal: Arc<Spooled>,
+    pub header: Header,
+    /// The epoch of the zone's secret, and the owner's key, that open it.
+    keys: (u32, Digest),
+    /// The hash of the last note. `None` after a write has failed.
+    after: Mutex<Option<Digest>>,
+}
+
+impl Writer {
+    pub fn id(&self) -> CopyId {
+        self.journal.id
+    }
+
+    /// Appends a record durably. So no target ever has a record that the home can lose.
+    pub fn append(
+        &self,
+        zone: &Zone,
+        source: SourceId,
+        sector: Option<RawSector>,
+        moment: Option<Moment>,
+    ) -> Result<(), ZoneError> {
+        let (sector, body) = sector.map_or((None, Vec::new()), |raw| (Some(raw.trailer), raw.bytes));
+        let (journal, mut after) = (&self.journal, self.after.lock());
+        let write = || -> io::Result<()> {
+            let previous = after.take().ok_or_else(|| io::Error::other("an earlier write has failed"))?;
+            let note = Note { after: previous, source, body: body_hash(&body), sector, moment };
+            let signed = note.signed(journal.id, zone.signer())?;
+            let number = journal.records.lock().len() as u32;
+            let (start, sealed) = (journal.len(), journal.key.seal(number, &signed, &body));
+            fsx::write_all_at(&journal.file.0, &sealed, start)?;
+            fsx::sync(&journal.file.0)?;
+            let place = Place { number, start, end: start + sealed.len() as u64 };
+            journal.records.lock().push(Written { place, source, at_ms: now_ms() });
+            *after = Some(sha256(&[&signed]));
+            Ok(())
+        };
+        Ok(write().map_err(io_at("write", &path_in(zone.home.dir(), journal.id)))?)
+    }
+}
+
+pub struct Spool {
+    home: PathBuf,
+    /// The oldest first.
+    journals: Mutex<Vec<Arc<Spooled>>>,
+    writers: Mutex<BTreeMap<Choice, Arc<Writer>>>,
+    /// Rises when all runs have to begin again.
+    era: AtomicU64,
+    /// The highest rank of a run in the home.
+    rank: Mutex<u64>,
+}
+
+impl Spool {
+    pub fn exists(home: &Path) -> bool {
+        ids_in(home).is_ok_and(|ids| !ids.is_empty())
+    }
+
+    /// Takes over the journals of earlier starts. They are sent to their ends, and never grow again.
+    pub fn open(zone: &Zone) -> Result<Self, ZoneError> {
+        let (home, mut journals, mut rank) = (zone.home.dir(), Vec::new(), 0);
+        for id in ids_in(home).map_err(io_at("read", &files::JOURNAL.path(home)))? {
+            let path = path_in(home, id);
+            let file = Staged(fsx::open_read(&path).map_err(io_at("read", &path))?);
+            // Readers and `check` name a damaged one.
+            let Ok(opened) = Keys::of(zone, id).open(&file) else { continue };
+            let written = |(place, note): (Place, Note)| {
+                let at_ms = note.sector.map(|s| s.created_ms).or(note.moment.map(|m| m.at_ms)).unwrap_or(0);
+                Written { place, source: note.source, at_ms }
+            };
+            let notes = opened.key.notes(&file, &opened.public_key).0;
+            rank = notes.iter().filter_map(|(_, note)| note.moment.as_ref()).map(|m| m.rank).fold(rank, u64::max);
+            let records = Mutex::new(notes.into_iter().map(written).collect());
+            let (sent, writer) = Default::default();
+            journals.push(Arc::new(Spooled { id, root: opened.root, key: opened.key, file, records, sent, writer }));
+        }
+        journals.sort_by_cached_key(|journal| journal.records.lock().first().map(|record| record.at_ms));
+        let (writers, era) = Default::default();
+        Ok(Self { home: home.to_owned(), journals: Mutex::new(journals), writers, era, rank: Mutex::new(rank) })
+    }
+
+    /// The journal that takes the moments of a source.
+    pub fn writer(&self, zone: &Zone, source: SourceId) -> Result<Arc<Writer>, ZoneError> {
+        let choice = &zone.state().source_ever(source).map(|source| source.targets.clone()).unwrap_or_default();
+        let (mut writers, keys) = (self.writers.lock(), (zone.keys().epoch(), zone.owner().fingerprint()));
+        let is_fit = |w: &&Arc<Writer>| {
+            w.keys == keys && w.after.lock().is_some() && w.journal.records.lock().len() < RECORDS_MAX / 2
+        };
+        if let Some(writer) = writers.get(choice).filter(is_fit) {
+            return Ok(writer.clone());
+        }
+        let (id, folder) = (CopyId::random(), files::JOURNAL.path(&self.home));
+        let root =
+            zone.keys().record_deks(id).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
+        let (dek, path) = (dek_of(&root, zone.keys().alias(HOME)), path_in(&self.home, id));
+        let header = mint_header(zone, (HOME, id), CLASS_LOG2, &dek);
+        let create = || {
+            fsx::create_dir_all(&folder, 0o700)?;
+            fsx::write_durably(&path, header.bytes(), 0o600)?;
+            fsx::open_rw(&path, 0o600)
+        };
+        let file = create().inspect_err(|_| dropped("remove a journal", fsx::remove_file(&path)));
+        let (file, key) = (Staged(file.map_err(io_at("write", &path))?), JournalKey::new(id, dek));
+        let writer = Arc::new_cyclic(|writer| {
+            let (records, sent) = Default::default();
+            let journal = Arc::new(Spooled { id, root, key, file, records, sent, writer: writer.clone() });
+            Writer { journal, header, keys, after: Mutex::new(Some(Digest([0; 32]))) }
+        });
+        self.journals.lock().push(writer.journal.clone());
+        writers.insert(choice.clone(), writer.clone());
+        Ok(writer)
+    }
+
+    /// Later moments go into new journals.
+    pub fn close(&self) {
+        self.writers.lock().clear();
+    }
+
+    /// Whether a moment is still being written into a closed journal.
+    pub fn is_closing(&self) -> bool {
+        let writers = self.writers.lock();
+        self.journals().iter().filter(|journal| journal.is_open()).count() > writers.len()
+    }
+
+    /// Like [`Self::close`], and the later moments need none of the earlier ones.
+    pub(super) fn begin_again(&self) {
+        self.close();
+        self.era.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// A journal goes only to targets that all its sources choose. So the era also ends when one of them chooses anew.
+    pub fn era(&self, state: &State) -> u64 {
+        let has_strayed = |(choice, writer): (&Choice, &Arc<Writer>)| {
+            writer
+                .journal
+                .sources()
+                .iter()
+                .filter_map(|id| state.source_ever(*id))
+                .any(|source| source.targets != *choice)
+        };
+        let is_over = self.writers.lock().iter().any(has_strayed);
+        if is_over {
+            self.begin_again();
+        }
+        self.era.load(Ordering::SeqCst)
+    }
+
+    /// The clock lifts it above the runs that only targets have, because the home was put back.
+    pub fn next_rank(&self) -> u64 {
+        let mut rank = self.rank.lock();
+        *rank = rank.saturating_add(1).max(now_ms());
+        *rank
+    }
+
+    pub(super) fn journals(&self) -> Vec<Arc<Spooled>> {
+        self.journals.lock().clone()
+    }
+
+    /// The journals that are open, including one that is just being made.
+    pub(super) fn may_grow(&self) -> BTreeSet<CopyId> {
+        let _making = self.writers.lock();
+        self.journals().iter().filter(|journal| journal.is_open()).map(|journal| journal.id).collect()
+    }
+
+    pub(super) fn remove(&self, id: CopyId) -> io::Result<()> {
+        self.journals.lock().retain(|journal| journal.id != id);
+        fsx::remove_file(&path_in(&self.home, id))
+    }
+
+    /// The bytes of all journals.
+    pub fn len(&self) -> u64 {
+        self.journals().iter().map(|journal| journal.len()).sum()
+    }
+
+    /// Whether spent journals must go, although some target has not taken their fold. It may be full for good.
+    pub fn is_crowded(&self) -> bool {
+        self.len() >= SPOOL_LEN_MAX / 2 || self.journals().len() >= CROWDED
+    }
+
+    /// The bytes of the journals that are being written.
+    pub fn open_len(&self) -> u64 {
+        self.writers.lock().values().map(|writer| writer.journal.len()).sum()
+    }
+
+    /// The bytes that may still be recorded.
+    pub fn room(&self) -> u64 {
+        let free = rustix::fs::statvfs(&self.home).map_or(u64::MAX, |fs| fs.f_bavail.saturating_mul(fs.f_frsize));
+        SPOOL_LEN_MAX.saturating_sub(self.len()).min(free.saturating_sub(FREE_MIN))
+    }
+
+    /// The time of a source's oldest record that no target has.
+    pub fn unsent_since_ms(&self, source: SourceId) -> Option<u64> {
+        self.journals().iter().find_map(|journal| {
+            let (sent, records) = (journal.sent.load(Ordering::Relaxed), journal.records.lock());
+            let unsent = &records[records.partition_point(|record| record.place.end <= sent)..];
+            unsent.iter().find(|record| record.source == source).map(|record| record.at_ms)
+        })
+    }
+}

@@ -1,0 +1,187 @@
+//! The times that are covered: the runs of each source, joined from folds, journals and the marks of running daemons.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use zoneward_consensus::continuous::{Base, FoldedRun, Span};
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::journal::Moment;
+use zoneward_sectors::restore::NoCopy;
+use zoneward_zone::Zone;
+use zoneward_zone::following::Following;
+
+use super::files::{Journal, gather};
+
+/// Moments without a hole, from the first one on a base.
+pub struct Run {
+    pub source: SourceId,
+    pub base: Base,
+    /// The base's catalog.
+    pub layers: Vec<LayerId>,
+    /// The description of all its moments.
+    pub whole: FoldedRun,
+    /// The catalogs that hold its first moments.
+    pub folds: Vec<Vec<LayerId>>,
+    /// The further moments, each with the index of its journal.
+    pub unfolded: Vec<(usize, Moment)>,
+}
+
+/// The description of one moment.
+pub(crate) fn described(m: &Moment) -> FoldedRun {
+    FoldedRun {
+        run: m.run,
+        base: m.base,
+        rank: m.rank,
+        first: m.number,
+        next: m.number.saturating_add(1),
+        last: m.id,
+        changed_ms: if m.parts.is_empty() { 0 } else { m.at_ms },
+        spans: vec![Span { from_ms: m.from_ms, until_ms: m.at_ms }],
+    }
+}
+
+/// Adds the description of the moments that follow.
+pub(crate) fn extend(run: &mut FoldedRun, more: &FoldedRun) {
+    (run.next, run.last) = (more.next, more.last);
+    run.changed_ms = if more.changed_ms > 0 { more.changed_ms } else { run.changed_ms };
+    for span in &more.spans {
+        run.spans.pop_if(|last| last.from_ms == span.from_ms);
+        run.spans.push(*span);
+    }
+}
+
+/// Sorts spans, and joins those that touch.
+pub fn joined(mut all: Vec<Span>) -> Vec<Span> {
+    all.sort_unstable();
+    all.dedup_by(|next, span| {
+        let touches = next.from_ms <= span.until_ms;
+        span.until_ms = if touches { span.until_ms.max(next.until_ms) } else { span.until_ms };
+        touches
+    });
+    all
+}
+
+/// All moments that can be read from here.
+#[derive(Default)]
+pub struct Timeline {
+    pub(super) state: Arc<State>,
+    pub(super) journals: Vec<Journal>,
+    /// For each source by base, then by rank.
+    pub(super) runs: Vec<Run>,
+    /// Why further moments may exist that cannot be read.
+    pub doubts: Vec<NoCopy>,
+}
+
+impl std::fmt::Debug for Timeline {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Timeline({} runs)", self.runs.len())
+    }
+}
+
+impl Timeline {
+    /// Lists the journals of all targets at hand, and reads those that the home lacks. A zone without moments asks nobody.
+    pub fn read(zone: &Zone) -> Self {
+        // The marks come first, so that their moments are in the journals.
+        if zone.state().has_moments() { Self::with_marks(zone, &zone.following()) } else { Self::default() }
+    }
+
+    pub(crate) fn with_marks(zone: &Zone, following: &[Following]) -> Self {
+        let (journals, mut doubts) = gather(zone);
+        doubts.extend(journals.iter().filter_map(|journal| journal.doubt.clone()));
+        let state = zone.shared_state();
+        let sources = state.sources.keys().chain(state.former.keys());
+        let mut runs: Vec<Run> = sources.flat_map(|source| runs_of(&state, &journals, *source, &mut doubts)).collect();
+        for mark in following.iter().filter_map(|following| following.mark) {
+            let marked = runs.iter_mut().find(|run| run.whole.last == mark.moment);
+            marked.and_then(|run| run.whole.spans.last_mut()).into_iter().for_each(|span| *span = mark.span);
+        }
+        Self { state, journals, runs, doubts }
+    }
+
+    /// The runs of a source, the newest last.
+    pub fn runs(&self, source: SourceId) -> impl DoubleEndedIterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.source == source)
+    }
+
+    /// The covered times of a source, in order. There is a gap between any two.
+    pub fn covered(&self, source: SourceId) -> Vec<Span> {
+        let logs = self.state.bases(source).into_iter().filter_map(|(_, _, base)| base.log);
+        let all: Vec<Span> = self.runs(source).flat_map(|run| run.whole.spans.clone()).chain(logs).collect();
+        joined(all)
+    }
+
+    /// Whether a later base of a database has all of a run's log, alone or with its own moments.
+    pub(crate) fn is_superseded(&self, run: &Run) -> bool {
+        let Some(own) = run.whole.spans.last().filter(|_| run.base.log.is_some()) else { return false };
+        let includes = |span: &Span| span.from_ms == own.from_ms && span.until_ms >= own.until_ms;
+        let mut later =
+            self.state.bases(run.source).into_iter().map(|b| b.2).skip_while(|b| b.id != run.base.id).skip(1);
+        later.any(|base| {
+            let spans =
+                self.runs(run.source).filter(|other| other.base.id == base.id).flat_map(|other| &other.whole.spans);
+            spans.chain(&base.log).any(includes)
+        })
+    }
+
+    /// Reads every copy of every journal to its end, and returns all failures.
+    pub fn check(&self) -> Vec<NoCopy> {
+        let mut all: Vec<NoCopy> = self.journals.iter().flat_map(Journal::check).chain(self.doubts.clone()).collect();
+        all.sort_by(|a, b| a.why.cmp(&b.why));
+        all.dedup();
+        all
+    }
+}
+
+fn runs_of(state: &State, journals: &[Journal], source: SourceId, doubts: &mut Vec<NoCopy>) -> Vec<Run> {
+    let bases = state.bases(source);
+    let place: HashMap<_, _> = bases.iter().enumerate().map(|(i, (_, _, base))| (base.id, i)).collect();
+    let mut runs: BTreeMap<(usize, u64, LayerId), Run> = BTreeMap::new();
+    // Adds moments if they begin or continue a run. Returns its key.
+    let join = |runs: &mut BTreeMap<_, Run>, more: &FoldedRun, after: Option<LayerId>| {
+        let key = (*place.get(&more.base)?, more.rank, more.run);
+        match runs.get_mut(&key) {
+            Some(run) if run.whole.next == more.first && after.is_none_or(|id| id == run.whole.last) => {
+                extend(&mut run.whole, more);
+            }
+            None if more.first == 0 => {
+                let ((_, task, base), (folds, unfolded)) = (bases[key.0], Default::default());
+                runs.insert(
+                    key,
+                    Run { source, base, layers: task.layers.clone(), whole: more.clone(), folds, unfolded },
+                );
+            }
+            _ => return None,
+        }
+        Some(key)
+    };
+    for fold in state.complete().into_iter().flat_map(|c| &c.folds).filter(|fold| fold.source == source) {
+        for more in &fold.runs {
+            if let Some(run) = join(&mut runs, more, None).and_then(|key| runs.get_mut(&key)) {
+                run.folds.push(fold.layers.clone());
+            }
+        }
+    }
+    let mut moments = Vec::new();
+    for (at, journal) in journals.iter().enumerate() {
+        let device = journal.opened.as_ref().map(|opened| opened.device);
+        let own = journal.notes.iter().filter(|(_, note)| note.source == source).filter_map(|(_, n)| n.moment.as_ref());
+        moments.extend(own.filter(|m| place.get(&m.base).map(|i| bases[*i].2.node) == device).map(|m| (at, m)));
+    }
+    moments.sort_by_key(|(_, moment)| moment.number);
+    let mut orphaned = None;
+    for (at, moment) in moments {
+        match join(&mut runs, &described(moment), moment.after).and_then(|key| runs.get_mut(&key)) {
+            Some(run) => run.unfolded.push((at, moment.clone())),
+            // The first moments on an older base may have been forgotten, or be in a later base.
+            None if bases.last().is_some_and(|newest| newest.2.id == moment.base) => {
+                let next = runs.get(&(bases.len() - 1, moment.rank, moment.run)).map_or(0, |run| run.whole.next);
+                orphaned = orphaned.or((moment.number > next).then_some(journals[at].id));
+            }
+            None => {}
+        }
+    }
+    let why = orphaned.map(|id| format!("journal {id} continues records that are not within reach"));
+    doubts.extend(why.map(|why| NoCopy { why, damage: false, owner_only: false }));
+    runs.into_values().collect()
+}

@@ -1,0 +1,76 @@
+//! Names the stored files that a new backup no longer holds, where a person may not expect that.
+
+use zoneward_consensus::retention_rules::{FILES_MIN, MOST_GONE};
+use zoneward_sectors::diff::{Counts, Dropped, Hiding};
+use zoneward_sectors::shown::show_path;
+use zoneward_sectors::walk::Why;
+use zoneward_zone::path_warnings::shorten;
+
+/// Bytes of a path in a warning, so that several fit.
+const SHOWN_LEN_MAX: usize = 150;
+
+/// How the warning begins that names what is left out now.
+const NO_LONGER: &str = "stored files that are no longer backed up: ";
+
+/// Whether a warning of a checkpoint is one of these.
+pub fn is_note(warning: &str) -> bool {
+    warning.starts_with(NO_LONGER) || warning.starts_with(MOST_GONE)
+}
+
+/// The warnings for a source that held `before` files at its last backup.
+pub(super) fn notes(before: u64, counts: &Counts) -> Vec<String> {
+    counts.dropped.iter().map(left_out).chain(most_gone(before, counts)).collect()
+}
+
+fn left_out(d: &Dropped) -> String {
+    let name = |p: &Vec<u8>| if p.is_empty() { ".".into() } else { shorten(show_path(p), SHOWN_LEN_MAX) };
+    let paths = d.paths.iter().map(name).chain(d.more.then(|| "…".into())).collect::<Vec<_>>().join(", ");
+    let why = match d.why {
+        Hiding::Mount => "a file system that was mounted there since the last backup hides them",
+        Hiding::Link => {
+            "a link is there now, and links are not followed: if its folder has no backup, add that as a source"
+        }
+        Hiding::Skipped(Why::OtherFileSystem) => {
+            "another file system is there now, and the source has --one-file-system"
+        }
+        Hiding::Skipped(Why::Cache) => "a CACHEDIR.TAG marks a cache there, and the source has --exclude-caches",
+        Hiding::Skipped(Why::Kernel) => "a file system that is never read is mounted there",
+        Hiding::Skipped(Why::Own) => "they are Zoneward's own",
+        Hiding::Skipped(Why::Excluded | Why::Socket | Why::Database) => "a pattern leaves them out",
+    };
+    format!("{NO_LONGER}{} ({paths}): {why}", d.files)
+}
+
+/// A full backup compares with nothing, so the files are counted. An unreadable file is not gone.
+fn most_gone(before: u64, c: &Counts) -> Option<String> {
+    let missing = before.saturating_sub(c.files);
+    let missing = if c.unread > 0 { missing.min(c.gone) } else { missing };
+    let gone =
+        missing.saturating_sub(c.dropped.iter().filter(|d| matches!(d.why, Hiding::Skipped(_))).map(|d| d.files).sum());
+    let is_most = gone > before / 2 && (before >= FILES_MIN || c.files == 0);
+    is_most.then(|| format!("most stored files are gone: {gone} of {before}. Earlier backups hold them"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_gone_only_if_they_are_neither_left_out_nor_unreadable() {
+        for (before, files, gone, unread, excluded, told) in [
+            (100, 50, 50, 0, 0, None),
+            (100, 49, 51, 0, 0, Some("51 of 100")),
+            (100, 1, 0, 0, 0, Some("99 of 100")),
+            (100, 1, 0, 1, 0, None),
+            (100, 1, 99, 0, 60, None),
+            (10, 1, 9, 0, 0, None),
+            (1, 0, 1, 0, 0, Some("1 of 1")),
+            (0, 0, 0, 0, 0, None),
+        ] {
+            let dropped =
+                vec![Dropped { why: Hiding::Skipped(Why::Excluded), files: excluded, paths: Vec::new(), more: false }];
+            let said = most_gone(before, &Counts { files, gone, unread, dropped, ..Counts::default() });
+            assert_eq!(said, told.map(|n| format!("{MOST_GONE}{n}. Earlier backups hold them")), "{files} left");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Decides whether a backup may store patches, and deletes the block hashes that no backup needs (decision 0140).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::rotation::Within;
+use zoneward_sectors::diff::Counts;
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::{blocks, fsx};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, files};
+
+use crate::copies::hashing::raise_new;
+
+/// New bytes from which patches would save much. Each new file may account for as many again.
+const MUCH_LEN: u64 = 16 << 20;
+/// The newest checkpoints that are looked at for that.
+const RECENT: usize = 10;
+
+/// Whether a backup may store patches. If its scans found files that gain by level 3, a new zone allows it now.
+pub(super) fn are_allowed<'a>(zone: &mut Zone, mut scans: impl Iterator<Item = &'a Counts>) -> Result<bool, ZoneError> {
+    if scans.any(|counts| counts.changed_large > 0 || counts.very_large > 0) {
+        raise_new(zone, Command::AllowPatches { devices: 1 })?;
+    }
+    Ok(zone.state().allows_patches())
+}
+
+/// The sources that have block hashes in this home. A cache that cannot be read has none.
+pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
+    let all = files::BLOCKS.path(home.dir());
+    let has_hashes = |name: &std::path::PathBuf| fsx::list(&all.join(name)).is_ok_and(|files| !files.is_empty());
+    fsx::list(&all)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(has_hashes)
+        .filter_map(|name| name.to_str()?.parse().ok())
+        .collect()
+}
+
+/// The most bytes that a recent backup stored of one of these sources, if patches would have saved much of that.
+pub fn missed(state: &State, tracked: &BTreeSet<SourceId>) -> Option<u64> {
+    if state.allows_patches() || tracked.is_empty() {
+        return None;
+    }
+    let tasks = state.complete().into_iter().rev().take(RECENT).flat_map(|c| &c.tasks);
+    let stats = tasks.filter(|t| tracked.contains(&t.source)).map(|t| &t.stats);
+    let much = stats.filter(|s| s.changed_files > 0 && s.new_bytes / (s.new_files + 1) >= MUCH_LEN);
+    much.map(|s| s.new_bytes).max()
+}
+
+/// The marks of a source's large files in the last whole backups of absent disks. After a swap, a backup builds on those.
+fn marks_for_absent(zone: &Zone, source: SourceId) -> Vec<u64> {
+    let (state, absent, mut marks) = (zone.state(), zone.absent(), Vec::new());
+    for disk in state.targets.values().filter(|t| t.is_disk() && absent.contains(&t.id)) {
+        let Some((_, task)) = Within::target(state, disk.id).last(&state.complete(), source) else { continue };
+        let opener = zone.opener();
+        // Without the catalog, the next backup to that disk stores whole chunks.
+        let entries = zone.catalogs(&opener).entries(&task.layers).into_iter().flatten().map_while(Result::ok);
+        marks.extend(entries.filter(|e| e.meta.size >= blocks::TRACKED_MIN).map(|e| e.extents.mark()));
+    }
+    marks
+}
+
+/// Deletes the hashes of these sources but those with the given marks and those that absent disks need. Also deletes all
+/// hashes of sources that were removed.
+pub(super) fn keep_only(zone: &Zone, mut marks: BTreeMap<SourceId, Vec<u64>>) -> io::Result<()> {
+    let (all, tracked) = (files::BLOCKS.path(zone.home.dir()), tracked(&zone.home));
+    for (source, marks) in marks.iter_mut().filter(|(source, _)| tracked.contains(*source)) {
+        marks.extend(marks_for_absent(zone, *source));
+    }
+    for name in fsx::list(&all)? {
+        let source = zone.state().sources.keys().find(|id| name.as_os_str() == id.to_string().as_str());
+        match source.map(|id| marks.get(id)) {
+            Some(Some(marks)) => blocks::keep_only(&all.join(name), marks.iter().copied())?,
+            Some(None) => {}
+            None => std::fs::remove_dir_all(all.join(name))?,
+        }
+    }
+    Ok(())
+}

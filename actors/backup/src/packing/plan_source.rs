@@ -1,0 +1,212 @@
+//! Plans the packing of one source: chooses its base, and has its kind compare the source with that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::model::{CheckpointKind, Source, State};
+use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
+use zoneward_sources::folder::watch::round::Round;
+use zoneward_sources::ready::Ready;
+use zoneward_sources::survey::{Base, Compare, Survey};
+use zoneward_sources::{Here, Pass, Purpose, files_of, source_path};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+
+use super::Event;
+use crate::copies::first_target::lacks_target;
+use crate::packing::reachable_base::{ReachableBase, Stand};
+use crate::packing::sector_provider::Group;
+
+/// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
+const CHAIN_MAX: usize = 16;
+/// Bytes of later layers that are read in a moment.
+const LATER_LEN_MIN: u64 = 1 << 20;
+/// The note for a source that could not be compared with its last backup.
+const NO_BASE: &str =
+    "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
+/// The note for a source whose last catalog no release reads.
+const TOO_LONG: &str =
+    "all of it was stored again: a part of its last catalog is longer than 1 GiB, and cannot be read";
+/// The note for a source that was partly stored again.
+const READ_AGAIN: &str =
+    "no whole copy is left of some stored data: its files are stored again as far as they can be read";
+/// The note for a source that has left the targets of other sources.
+const OWN_SECTORS: &str = "data that lay together with sources of other targets is stored again";
+
+/// How sources are surveyed and packed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PackOptions {
+    pub kind: CheckpointKind,
+    pub dry_run: bool,
+    pub allow_empty: bool,
+    pub threads: usize,
+}
+
+/// Sources that were surveyed before their work was claimed.
+pub type Surveyed = BTreeMap<SourceId, Result<Planned, ZoneError>>;
+
+/// A source that is ready to be packed.
+pub struct Planned {
+    /// When its survey began.
+    pub(super) begun_ms: u64,
+    pub(super) source: Source,
+    pub(super) ready: Ready,
+    pub(super) survey: Survey,
+    pub(super) base: Vec<LayerId>,
+    /// Numbers of the sectors whose content is read again: they have no copy left, or none within reach.
+    pub(super) gone: Arc<BTreeSet<u32>>,
+    pub(super) stand: Stand,
+    pub(super) compare: Compare,
+    pub(super) group: Group,
+    /// Files that its last backup holds.
+    pub(super) files_before: u64,
+    /// Set if this daemon watches the source.
+    pub(super) round: Option<Round>,
+}
+
+/// The layers a source is compared with.
+fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option<CheckpointId>) -> Vec<LayerId> {
+    if let Some(c) = resumed.and_then(|id| zone.state().checkpoints.get(&id)) {
+        return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
+    }
+    zone.state().base_chain(source, request.kind)
+}
+
+/// Whether a whole catalog should replace a chain. Each layer repeats all extents of a patched file, and a reader holds
+/// one entry of each layer. So the later layers must not outweigh the first by much.
+fn is_long(state: &State, chain: &[LayerId]) -> bool {
+    let len = |l: &LayerId| state.layers.get(l).map_or(0, |l| l.parts.iter().map(|part| part.length).sum::<u64>());
+    let Some((first, later)) = chain.split_first() else { return false };
+    chain.len() >= CHAIN_MAX || later.iter().map(len).sum::<u64>() > len(first).max(LATER_LEN_MIN)
+}
+
+/// Makes a source ready and compares it with its base. Changes nothing in the zone.
+pub(crate) fn plan_source(
+    zone: &Zone,
+    source: Source,
+    request: &PackOptions,
+    resumed: Option<CheckpointId>,
+    reachable_base: &mut ReachableBase,
+    stop: &Arc<AtomicBool>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<Planned, ZoneError> {
+    let begun_ms = now_ms();
+    let path = source_path(&source);
+    let admitted = zoneward_sources::admit(Here::of(zone), &source)?;
+    if !request.dry_run && lacks_target(zone, &source) {
+        return Err(ZoneError::ChosenAway { path, targets: zone.state().target_names(&source.targets).join(", ") });
+    }
+    tell(Event::Scanning(&path));
+    let mut base = base_of(zone, source.id, request, resumed);
+    let mut compare = match request.kind {
+        CheckpointKind::Full if resumed.is_none() => Compare::All,
+        _ => Compare::Changes,
+    };
+    let is_dumped = source.is_dumped() && !source.continuous;
+    if source.is_database() && source.continuous {
+        // A log goes on from the last finished backup, not from an older or an interrupted one.
+        let kind = if request.kind == CheckpointKind::Full { request.kind } else { CheckpointKind::Incremental };
+        let last = zone.state().base_chain(source.id, kind);
+        if last != base {
+            (base, compare) = (last, Compare::WholeCatalog);
+        }
+    }
+    let mut stand = reachable_base.stand(zone.state(), source.id, &base);
+    if stand.moves {
+        // The checkpoint's chain is the usual one until a whole catalog replaces it.
+        (base, compare) = (stand.older.take().unwrap_or(base), Compare::WholeCatalog);
+    }
+    let opener = zone.opener();
+    // A write-only backup is no base without a local catalog, so this one starts from nothing.
+    let closed = !zone.catalogs(&opener).are_open(&base);
+    if closed {
+        (base, compare) = (Vec::new(), Compare::All);
+    }
+    // An earlier release wrote a part that it cannot read itself. The new catalog does without it.
+    let parts = base.iter().filter_map(|l| zone.state().layers.get(l)).flat_map(|l| &l.parts);
+    let longest = parts.map(|part| part.length).max().unwrap_or(0);
+    if longest > CATALOG_PART_MAX {
+        (base, compare) = (Vec::new(), Compare::All);
+    } else if longest > CATALOG_PART_WRITTEN_MAX && compare == Compare::Changes {
+        compare = Compare::WholeCatalog;
+    }
+    // Lost content is read again, and no later backup builds on the lost sectors.
+    let mut under = zone.state().gone_under(&base);
+    let is_damaged = !under.is_empty();
+    under.extend(stand.far.iter().filter(|_| stand.moves));
+    let foreign = zone.state().of_other_choice(&source);
+    let is_mixed = !foreign.is_empty() && !is_dumped && !zone.state().needed_by(&base).0.is_disjoint(&foreign);
+    under.extend(foreign.iter().filter(|_| is_mixed));
+    if zone.is_aside() {
+        // An older base may have sectors that the zone deletes meanwhile.
+        under.extend(&zoneward_consensus::side::unheld(zone.state()) & &zone.state().needed_by(&base).0);
+    }
+    let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
+    if compare != Compare::All && !under.is_empty() {
+        compare = Compare::WholeCatalog;
+        if !zone.catalogs(&opener).are_readable(&base, &under) {
+            (base, compare) = (Vec::new(), Compare::All);
+        }
+    }
+    if is_dumped {
+        (base, compare) = (if stand.moves { base } else { Vec::new() }, Compare::All);
+    }
+    // A catalog that cannot be read stops its source alone.
+    let of_base = |e: ZoneError| match e {
+        ZoneError::Catalogs(_) => ZoneError::NoBase { path: path.clone(), source: Box::new(e) },
+        e => e,
+    };
+    let entries = zone.catalogs(&opener).entries(&base).map_err(|e| of_base(e.into()))?;
+    let purpose = if request.dry_run { Purpose::DryRun } else { Purpose::Backup };
+    let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop };
+    let mut round = resumed.map(|checkpoint| Round::begin(pass, &source, checkpoint)).transpose()?.flatten();
+    let mut ready = zoneward_sources::prepare(pass, &admitted)?;
+    for (applies, note) in
+        [(longest > CATALOG_PART_MAX, TOO_LONG), (closed, NO_BASE), (is_damaged, READ_AGAIN), (is_mixed, OWN_SECTORS)]
+    {
+        if applies {
+            ready.note(note);
+        }
+    }
+    stand.note.iter().for_each(|note| ready.note(note));
+    let (stored, is_long) = (Base { entries, gone: Arc::clone(&gone), compare }, is_long(zone.state(), &base));
+    let survey = match round.as_mut().zip(ready.as_tree()) {
+        // A whole catalog needs a scan anyway.
+        Some((round, tree)) => round.survey(zone, tree, &base, stored, is_long, request.threads),
+        None => ready.survey(stored, request.threads, stop),
+    };
+    let survey = survey.map_err(of_base)?;
+    zoneward_sources::check_scan(pass, &source, &survey)?;
+    if compare == Compare::Changes && is_long && survey.any_change {
+        compare = Compare::WholeCatalog;
+    }
+    tell(Event::Scanned(&path, &survey.scanned.counts));
+    let group = Group {
+        copies: zone.state().copies_wanted(&source),
+        write_only: source.write_only,
+        targets: source.targets.clone(),
+    };
+    let files_before = files_of(zone.state(), source.id);
+    Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, group, files_before, round })
+}
+
+/// Compares a source with what its first pass has stored in a checkpoint.
+pub(super) fn plan_second_pass(
+    zone: &Zone,
+    mut first: Planned,
+    request: &PackOptions,
+    checkpoint: CheckpointId,
+    stop: &Arc<AtomicBool>,
+) -> Result<Planned, ZoneError> {
+    let (base, opener, compare) =
+        (base_of(zone, first.source.id, request, Some(checkpoint)), zone.opener(), Compare::Changes);
+    let (entries, begun_ms) = (zone.catalogs(&opener).entries(&base)?, now_ms());
+    let mut survey = first.ready.survey(Base { entries, gone: first.gone.clone(), compare }, request.threads, stop)?;
+    survey.scanned.counts.dropped = first.survey.scanned.counts.dropped;
+    // The index knows the chunks of the base by now.
+    first.stand.moves = false;
+    Ok(Planned { begun_ms, survey, base, compare, ..first })
+}

@@ -1,0 +1,289 @@
+//! The control plane's side of packing: opens sectors on the first target, seals them, and records both.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use zoneward_consensus::chosen::Choice;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Part, RawSector};
+use zoneward_consensus::sizes::plan_sectors;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId};
+use zoneward_sectors::index::ChunkIndex;
+use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
+use zoneward_sectors::sector_writer::{Finished, SectorFacts};
+use zoneward_sectors::stream::stored_id;
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::local_form;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{HomeFile, files};
+
+use crate::copies::first_target::{first_target_but, unchosen};
+use crate::copies::hashing;
+use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
+use crate::packing::sector_time::SectorTime;
+
+/// After an interruption, sectors are so many classes smaller. Otherwise a device that never stays on for a whole large
+/// sector would never seal one.
+const SMALLER_CLASSES: u8 = 3;
+/// They stay large enough for any piece that the packer places at once.
+const SMALL_CLASS_MIN: u8 = 23;
+
+/// All content of one sector has the same number of copies, the same targets, the same expiry and the same readers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group {
+    pub copies: u8,
+    pub write_only: bool,
+    pub targets: Choice,
+}
+
+impl Group {
+    /// Sectors whose content counts for nothing here: those with fewer copies or other targets, those that others may
+    /// read, and those that the zone may delete before it hears of a side backup.
+    pub fn apart(&self, zone: &Zone) -> HashSet<u32> {
+        let unheld = zoneward_consensus::side::unheld(zone.state());
+        let other = |s: &&RawSector| {
+            s.copies_wanted < self.copies
+                || s.write_only != self.write_only
+                || s.targets != self.targets
+                || unheld.contains(&s.id)
+        };
+        zone.state().sectors.values().filter(other).map(|s| zone.table().number(s.id)).collect()
+    }
+}
+
+pub struct Provider<'a> {
+    zone: &'a mut Zone,
+    checkpoint: CheckpointId,
+    group: Group,
+    min_priority: i32,
+    target: TargetId,
+    /// Targets that are not chosen, or did not take a sector.
+    refused: BTreeSet<TargetId>,
+    open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
+    /// Cached catalog parts whose sector is not sealed yet.
+    unsealed_parts: HashSet<PathBuf>,
+    /// The largest class after an interruption.
+    small_class: Option<u8>,
+    /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
+    pub index: Option<&'a ChunkIndex>,
+    /// Set for work that goes on from its last sealed sector.
+    pub time: Option<SectorTime>,
+    /// When the last sector was opened.
+    opened: Instant,
+    pub sectors: u64,
+    pub stored_bytes: u64,
+}
+
+fn failed(what: &str, e: impl Into<ZoneError>) -> PackError {
+    PackError::Provider(what.to_owned(), Some(Box::new(e.into())))
+}
+
+/// The largest classes of targets that take no long sectors, on whose disks files end early. A target that is away
+/// counts as last seen, because it gets its copies later.
+fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
+    let file = HomeFile::of(&files::SHORT_TARGETS, zone.home.dir());
+    let known: BTreeMap<TargetId, u8> = file.load_if_readable().unwrap_or_default();
+    let mut all = known.clone();
+    all.retain(|id, _| zone.state().targets.contains_key(id) && zone.target(*id).is_none());
+    let classes = zone.targets().iter().map(|(id, t)| (*id, t.capabilities().max_class_log2));
+    all.extend(classes.filter(|(_, class_log2)| *class_log2 < CLASS_LOG2_MAX));
+    if all != known {
+        // Where it cannot be noted, such a target is named when it lacks copies.
+        zoneward_zone::log::dropped("note targets that take no long sectors", file.store(&all));
+    }
+    all
+}
+
+impl<'a> Provider<'a> {
+    pub fn new(
+        zone: &'a mut Zone,
+        checkpoint: CheckpointId,
+        group: Group,
+        min_priority: i32,
+    ) -> Result<Self, ZoneError> {
+        let (refused, open) = (unchosen(zone, &group.targets), HashMap::new());
+        let target = first_target_but(zone, &refused, 0)?;
+        let (sectors, stored_bytes) = (0, 0);
+        Ok(Self {
+            zone,
+            checkpoint,
+            group,
+            min_priority,
+            target,
+            refused,
+            open,
+            unsealed_parts: HashSet::new(),
+            small_class: None,
+            index: None,
+            time: None,
+            opened: Instant::now(),
+            sectors,
+            stored_bytes,
+        })
+    }
+
+    /// The largest class that all targets take which are to get what is packed: a copy is as long as the first one.
+    fn largest(&self) -> u8 {
+        let further = |id: &TargetId| {
+            self.group.copies > 1 && self.zone.state().usable_of(&self.group.targets).any(|t| t.id == *id)
+        };
+        let all = short_targets(self.zone).into_iter().filter(|(id, _)| *id == self.target || further(id));
+        all.map(|(_, class_log2)| class_log2).min().unwrap_or(CLASS_LOG2_MAX)
+    }
+
+    /// Throws away what is not sealed.
+    pub fn abandon(&mut self) {
+        for path in self.unsealed_parts.drain() {
+            zoneward_zone::log::dropped("remove a cached catalog", fsx::remove_file(&path));
+        }
+        for (sector, (_, out)) in self.open.drain() {
+            out.abandon();
+            // If even this cannot be recorded, the next run finds the open sector and gives it up.
+            zoneward_zone::log::dropped("give up a sector", self.zone.propose(Command::AbandonSector { sector }));
+        }
+    }
+
+    /// Opens a sector where its first copy goes. A target that cannot begin one gives way to the next.
+    fn open_sector(&mut self, class_log2: u8) -> Result<OpenedSector, ZoneError> {
+        loop {
+            let sector = SectorId::random();
+            match self.open_on_target(sector, class_log2) {
+                Err(e @ ZoneError::Target(_)) => {
+                    self.zone.propose(Command::AbandonSector { sector })?;
+                    self.refused.insert(self.target);
+                    // The first reason tells most.
+                    self.target = first_target_but(self.zone, &self.refused, class_log2).map_err(|_| e)?;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    fn open_on_target(&mut self, sector: SectorId, class_log2: u8) -> Result<OpenedSector, ZoneError> {
+        fsx::point("open-sector:before");
+        self.zone.propose(Command::OpenSector {
+            sector,
+            checkpoint: self.checkpoint,
+            class_log2,
+            system: false,
+            copies_wanted: self.group.copies,
+            targets: self.group.targets.clone(),
+            min_priority: self.min_priority,
+            write_only: self.group.write_only,
+        })?;
+        fsx::point("open-sector:after");
+        let minted = mint_copy(self.zone, sector, class_log2, self.target)?;
+        self.open.insert(sector, (minted.copy, minted.out.clone()));
+        self.opened = Instant::now();
+        let facts = SectorFacts {
+            zone: self.zone.keys().zone(),
+            sector,
+            checkpoint: self.checkpoint,
+            packer: self.zone.node(),
+            epoch: self.zone.keys().epoch(),
+            system: false,
+            created_ms: now_ms(),
+        };
+        let spare = hashing::spare(self.zone.state(), sector);
+        Ok(OpenedSector { facts, header: minted.header, keys: minted.keys, out: minted.out, spare })
+    }
+
+    fn seal_sector(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), ZoneError> {
+        let Some((copy, out)) = self.open.remove(&sector) else {
+            return Err(ZoneError::Sector(format!("sector {sector} is not open")));
+        };
+        let mut placed = Vec::with_capacity(parts.len());
+        let mut entries = 0;
+        let mut refs: BTreeMap<LayerId, BTreeSet<SectorId>> = BTreeMap::new();
+        for p in parts {
+            let PlacedPart { part, offset, length, .. } = p;
+            entries += p.entries;
+            refs.entry(p.layer).or_default().extend(p.refs);
+            placed.push((p.layer, Part { sector, part, offset, length, entries: p.entries }));
+        }
+        fsx::point("seal:before");
+        out.seal(done.file_len)?;
+        fsx::point("seal:after");
+        // They stay from here on: a proposal that fails may still be recorded.
+        for (layer, part) in &placed {
+            self.unsealed_parts.remove(&self.zone.home.catalog_part(*layer, part.part));
+        }
+        self.zone.propose(Command::SealSector {
+            sector,
+            raw_id: done.raw_id,
+            raw_len: done.raw_len,
+            tar_len: done.tar_len,
+            index: done.index,
+            seek_table: done.seek_table,
+            entries,
+            parts: placed,
+            refs,
+            copy,
+            stored_len: done.file_len,
+            stored_id: done.pieces.as_deref().map(stored_id),
+        })?;
+        if let Some(pieces) = done.pieces.as_ref().filter(|_| self.group.write_only) {
+            crate::copies::keyless::keep(&self.zone.home, pieces);
+        }
+        if let Some(index) = self.index {
+            index.commit().map_err(zoneward_zone::home::io_at("write", &self.zone.home.index()))?;
+        }
+        fsx::point("seal-recorded:after");
+        record_stripes(self.zone, copy, &out, done.file_len)?;
+        self.sectors += 1;
+        self.stored_bytes += done.file_len;
+        Ok(())
+    }
+}
+
+impl Sectors for Provider<'_> {
+    fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError> {
+        // Between two sectors nothing is lost, and each turn stores at least one.
+        let state = self.zone.state();
+        let makes_way = |c| state.should_make_way(self.zone.node(), c, now_ms());
+        if self.sectors > 0 && state.checkpoints.get(&self.checkpoint).is_some_and(makes_way) {
+            return Err(PackError::Interrupted);
+        }
+        let (min, max) = self.zone.state().zone.as_ref().map_or((31, 36), |z| (z.sector_min_log2, z.sector_max_log2));
+        let most = self.largest().min(max);
+        // A disk may take less than the zone's smallest.
+        let min = min.min(most);
+        let mut first = plan_sectors(estimate.max(at_least), min, most).first().copied().unwrap_or(min);
+        if self.zone.state().checkpoints.get(&self.checkpoint).is_some_and(|c| c.interrupted) {
+            first = first.min(
+                *self.small_class.get_or_insert(first.saturating_sub(SMALLER_CLASSES).max(min).max(SMALL_CLASS_MIN)),
+            );
+        }
+        let class = first.max(at_least.next_power_of_two().trailing_zeros() as u8);
+        if class > 36 {
+            return Err(PackError::Provider("no class is large enough".into(), None));
+        }
+        hashing::raise_new_zone(self.zone, estimate).map_err(|e| failed("a sector cannot be opened", e))?;
+        if let Some(target) = self.zone.target(self.target) {
+            target.prepare_for(estimate);
+        }
+        self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
+    }
+
+    fn is_due(&self, len: u64) -> bool {
+        self.time.is_some_and(|time| time.is_due(self.opened.elapsed(), len))
+    }
+
+    fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
+        let path = self.zone.home.catalog_part(part.layer, part.part);
+        self.unsealed_parts.insert(path.clone());
+        // A cache that knows whether it is whole: it need not be durable.
+        let written =
+            fsx::write_plainly(&path, &local_form(frames), 0o600).map_err(zoneward_zone::home::io_at("write", &path));
+        written.map_err(|e| failed("the catalog cannot be written", e))
+    }
+
+    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
+        self.seal_sector(sector, done, parts).map_err(|e| failed("a sector cannot be sealed", e))
+    }
+}

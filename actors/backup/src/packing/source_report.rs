@@ -1,0 +1,177 @@
+//! The figures and warnings of one source in a backup.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use zoneward_consensus::continuous::Step;
+use zoneward_consensus::limits;
+use zoneward_consensus::model::{SourceMounts, TaskStats};
+use zoneward_sectors::diff::{Counts, Difference, Trouble};
+use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::pack::PackReport;
+use zoneward_sectors::walk::Scope;
+use zoneward_sources::folder::watch::round::Round;
+use zoneward_sources::ready::Verdict;
+use zoneward_sources::source_path;
+use zoneward_sources::survey::LeftOut;
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::CatalogsError;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::path_warnings::{shorten, told};
+
+use super::plan_source::Planned;
+
+/// Notes that a checkpoint keeps of one source.
+const NOTES_MAX: usize = 100;
+
+/// The result of one source.
+#[derive(Debug)]
+pub struct SourceReport {
+    pub source: SourceId,
+    pub path: PathBuf,
+    /// Its file systems at the time of the scan.
+    pub ground: SourceMounts,
+    /// Its path on this node.
+    pub live: PathBuf,
+    pub counts: Counts,
+    /// The changes of the whole checkpoint, if an earlier run stored a part of them. `counts` has those of this run.
+    pub(super) whole: Option<Difference>,
+    pub troubles: Vec<Trouble>,
+    /// The amount that each pattern excludes, for a dry run.
+    pub left_out: Vec<LeftOut>,
+    pub packed: PackReport,
+    /// Databases in use that were read as plain files: their path in the source, and the reason.
+    pub doubtful: BTreeMap<Vec<u8>, String>,
+    /// Notes from its commands and its snapshot.
+    pub notes: Vec<String>,
+    /// The number of notes that report a failure.
+    pub hooks_failed: u64,
+    /// Why the packed files do not count.
+    pub(super) refusal: Option<ZoneError>,
+    /// Set if moments can build on this reading.
+    pub(super) read: Option<Step>,
+    pub(super) round: Option<Round>,
+}
+
+impl SourceReport {
+    /// Paths that could not be read, by the scan or by the packing.
+    pub fn unread(&self) -> u64 {
+        self.counts.unread + self.packed.unread_count
+    }
+
+    /// The same paths. It is the whole source if the report does not name them all.
+    pub(super) fn unread_scope(&self) -> Scope {
+        let unseen = self.troubles.iter().filter(|t| !t.vanished).map(|t| &t.path);
+        let named: Vec<_> = unseen.chain(self.packed.unread.iter().map(|(path, _)| path)).collect();
+        let mut scope = if (named.len() as u64) < self.unread() { Scope::all() } else { Scope::default() };
+        named.into_iter().for_each(|path| scope.add_below(path));
+        scope
+    }
+
+    /// Its figures, as the zone keeps them.
+    pub fn stats(&self) -> TaskStats {
+        stats_of(self)
+    }
+
+    /// Warnings about single paths.
+    pub fn warnings(&self) -> Vec<String> {
+        warnings_of(self)
+    }
+}
+
+/// The reports of a dry run, the most important source first.
+pub(crate) fn unpacked(mut planned: Vec<Planned>) -> Vec<SourceReport> {
+    planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
+    planned.into_iter().map(|p| report_of(p, PackReport::default(), false)).collect()
+}
+
+/// Finishes the reading of a source, and makes its report.
+pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) -> SourceReport {
+    let Verdict { mut notes, failures, own_files, doubtful, refusal, log } =
+        p.ready.finish(has_failed, &mut p.survey.scanned.counts);
+    notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
+    notes.extend(own_files);
+    notes.extend(packed.untracked_why.iter().map(|e| {
+        told(
+            &p.source.path,
+            &format!("changes in its large files take more room, because the home cannot keep their block hashes: {e}"),
+        )
+    }));
+    notes.extend(packed.untold.iter().map(|u| {
+        let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
+        let first = if u.first.is_empty() { &p.source.path } else { &u.first };
+        told(first, &format!("stored without {}{more}: {}", u.what, u.why))
+    }));
+    SourceReport {
+        source: p.source.id,
+        path: source_path(&p.source),
+        ground: p.survey.ground,
+        live: p.survey.live,
+        counts: p.survey.scanned.counts,
+        whole: None,
+        troubles: p.survey.scanned.troubles,
+        left_out: p.survey.left_out,
+        packed,
+        doubtful,
+        notes,
+        hooks_failed: failures,
+        read: p.source.continuous.then_some(Step::Read { read_ms: p.begun_ms, log }),
+        refusal,
+        round: p.round,
+    }
+}
+
+/// Compares a packed source with the checkpoint's base. A resumed scan takes what was stored before the cut for
+/// unchanged, and would hide a sudden change.
+pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<Difference, ZoneError> {
+    let (state, opener) = (zone.state(), zone.opener());
+    let known = state.checkpoints.get(&checkpoint);
+    let known = known.and_then(|c| Some((c.kind, c.tasks.iter().find(|t| t.source == source)?)));
+    let (kind, task) = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+    let catalogs = zone.catalogs(&opener);
+    let (then, now) = (catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?);
+    Ok(Difference::between(then, now).map_err(CatalogsError::from)?)
+}
+
+fn stats_of(r: &SourceReport) -> TaskStats {
+    let (counts, packed) = (&r.counts, &r.packed);
+    let seen = Difference { new: counts.new.saturating_sub(packed.absent), changed: counts.changed, gone: counts.gone };
+    let difference = r.whole.unwrap_or(seen);
+    TaskStats {
+        files: counts.files.saturating_sub(packed.absent),
+        dirs: counts.dirs,
+        others: counts.others,
+        bytes: counts.bytes.saturating_sub(packed.absent_bytes),
+        new_files: difference.new,
+        changed_files: difference.changed,
+        removed: difference.gone,
+        new_bytes: packed.new_bytes,
+        unread: counts.unread + packed.unread_count,
+        sockets: counts.sockets,
+        excluded: counts.excluded + counts.caches + counts.other_file_systems + counts.kernel,
+        unsteady: packed.unsteady_count,
+        vanished: counts.vanished + packed.vanished,
+        hooks_failed: r.hooks_failed,
+    }
+}
+
+fn warnings_of(r: &SourceReport) -> Vec<String> {
+    let seen = r.troubles.iter().filter(|t| !t.vanished);
+    let scan = seen.map(|t| told(&t.path, &format!("cannot {}: {}", t.what, t.error)));
+    let unread = r.packed.unread.iter().map(|(p, why)| told(p, why));
+    let unsteady = r.packed.unsteady.iter().map(|p| match r.doubtful.get(p) {
+        Some(why) => told(p, &format!("this database is in use, and its copy may not open: {why}")),
+        None => told(p, "changed while it was read"),
+    });
+    let len = |w: &String| serde_json::to_string(w).map_or(usize::MAX, |json| json.len());
+    let fitting = |all: &mut dyn Iterator<Item = String>, room: &mut usize| -> Vec<String> {
+        let fits = |w: &String| room.checked_sub(len(w)).inspect(|left| *room = *left).is_some();
+        all.map(|w| shorten(w, limits::WARNING_LEN_MAX)).take_while(fits).collect()
+    };
+    // The notes get their room first: they are few, and none is counted elsewhere.
+    let mut room = limits::WARNINGS_LEN_MAX;
+    let notes = fitting(&mut r.notes.iter().take(NOTES_MAX).cloned(), &mut room);
+    // Warnings about single paths come first, because the first one is shown as an example.
+    let mut paths = scan.chain(unread).chain(unsteady).take(limits::WARNINGS_MAX - notes.len());
+    [fitting(&mut paths, &mut room), notes].concat()
+}

@@ -1,0 +1,129 @@
+//! Chooses small sectors to merge. Each costs records in the state, and several requests in a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zoneward_consensus::model::{RawSector, State};
+use zoneward_sectors::ids::{CheckpointId, SectorId};
+
+use super::Stand;
+use crate::packing::sector_provider::Group;
+
+/// Small sectors are merged once a group has so many.
+pub(super) const COUNT_MIN: usize = 16;
+/// Younger sectors call for no prune, ms. So merging begins at most one prune a day.
+const AGE_MIN_MS: u64 = 24 * 3_600_000;
+
+/// A sector is small below half of the smallest class. Two larger ones would not fit into one.
+fn len_limit(state: &State) -> u64 {
+    state.zone.as_ref().map_or(0, |z| (1u64 << z.sector_min_log2) / 2)
+}
+
+fn group_of(s: &RawSector) -> Group {
+    Group { copies: s.copies_wanted, write_only: s.write_only, targets: s.targets.clone() }
+}
+
+/// The data sectors that were written small, by their group and their checkpoint.
+fn written_small(state: &State) -> BTreeMap<(Group, CheckpointId), Vec<&RawSector>> {
+    let (limit, mut all) = (len_limit(state), BTreeMap::<_, Vec<_>>::new());
+    for s in state.sectors.values().filter(|s| s.is_sealed() && !s.system && s.raw_len < limit) {
+        all.entry((group_of(s), s.checkpoint)).or_default().push(s);
+    }
+    all
+}
+
+/// True for the pieces of a large backup, whose sectors ended early. Merging would send it over its slow line again.
+fn are_pieces(state: &State, of_checkpoint: &[&RawSector]) -> bool {
+    of_checkpoint.iter().map(|s| s.raw_len).sum::<u64>() >= len_limit(state)
+}
+
+/// The small ones among these sectors, with their live bytes. Only those of one group can be merged.
+pub(super) fn by_group<'a>(
+    state: &State,
+    all: impl Iterator<Item = &'a Stand>,
+) -> BTreeMap<Group, Vec<(u64, SectorId)>> {
+    let pieces = written_small(state).into_values().filter(|some| are_pieces(state, some));
+    let pieces: BTreeSet<SectorId> = pieces.flatten().map(|s| s.id).collect();
+    let mut small: BTreeMap<Group, Vec<_>> = BTreeMap::new();
+    for stand in all.filter(|s| s.bytes - s.dead < len_limit(state) && !pieces.contains(&s.sector)) {
+        let Some(s) = state.sectors.get(&stand.sector) else { continue };
+        small.entry(group_of(s)).or_default().push((stand.bytes - stand.dead, s.id));
+    }
+    small
+}
+
+/// True if the zone begins a prune for its small sectors without being asked.
+pub fn merges_by_itself(state: &State) -> bool {
+    state.policy.auto_prune || state.sources.values().any(|source| source.continuous)
+}
+
+/// True if a zone that merges by itself has enough small sectors for a prune. Those that the last prune has left do not
+/// count, because the next one would leave them too.
+pub(super) fn have_piled_up(state: &State, now_ms: u64) -> bool {
+    if !merges_by_itself(state) {
+        return false;
+    }
+    let last = state.checkpoints.values().filter(|c| c.is_prune()).max_by_key(|c| c.seq);
+    let times = last.map_or(0, |c| c.started_ms)..now_ms.saturating_sub(AGE_MIN_MS);
+    let mut counts: BTreeMap<Group, usize> = BTreeMap::new();
+    for ((group, _), some) in written_small(state) {
+        if !group.write_only && !are_pieces(state, &some) {
+            *counts.entry(group).or_default() += some.iter().filter(|s| times.contains(&s.created_ms)).count();
+        }
+    }
+    counts.values().any(|count| *count >= COUNT_MIN)
+}
+
+/// Chooses among the small sectors of a group. One is taken only if the smaller ones together have half its size, so a
+/// byte's sector grows by half with each move. Together they fit into `room`.
+pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<SectorId> {
+    if small.len() < COUNT_MIN {
+        return Vec::new();
+    }
+    small.sort_unstable();
+    let (mut sum, mut count) = (0, 0);
+    for (i, (len, _)) in small.iter().enumerate() {
+        if *len <= 2 * sum && sum + len <= room {
+            count = i + 1;
+        }
+        sum += len;
+    }
+    small.iter().take(count).map(|(_, sector)| *sector).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The indexes of those that are merged.
+    fn merged(lens: &[u64], room: u64) -> Vec<usize> {
+        let all = lens.iter().zip(0..).map(|(len, n)| (*len, SectorId([n; 16])));
+        to_merge(all.collect(), room).into_iter().map(|s| usize::from(s.0[0])).collect()
+    }
+
+    #[test]
+    fn many_small_sectors_are_merged_and_a_larger_one_waits_for_its_like() {
+        assert_eq!(merged(&[10; COUNT_MIN - 1], u64::MAX).len(), 0);
+        assert_eq!(merged(&[&[10; COUNT_MIN][..], &[1000]].concat(), u64::MAX), Vec::from_iter(0..COUNT_MIN));
+        assert_eq!([19, 35].map(|room| merged(&[10; COUNT_MIN], room).len()), [0, 3]);
+        assert_eq!(merged(&[&[10; COUNT_MIN][..], &[300, 900]].concat(), u64::MAX).len(), COUNT_MIN + 2);
+    }
+
+    #[test]
+    fn a_year_of_hourly_sectors_leaves_a_few_dozen_and_moves_each_byte_a_few_times() {
+        const HOURS: u64 = 365 * 24;
+        for (len, moves_max) in [(10 << 10, 7), (1 << 20, 5), (30 << 20, 1)] {
+            let (mut small, mut moved) = (Vec::new(), 0);
+            for hour in 1..=HOURS {
+                small.push(len);
+                assert!(small.len() < 48);
+                if hour % (COUNT_MIN as u64 + AGE_MIN_MS / 3_600_000) == 0 {
+                    let sum: u64 = merged(&small, u64::MAX).into_iter().map(|i| std::mem::take(&mut small[i])).sum();
+                    small.push(sum);
+                    small.retain(|len| (1..1 << 30).contains(len));
+                    moved += sum;
+                }
+            }
+            assert!(moved <= moves_max * HOURS * len, "{moved} bytes moved for {len} an hour");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The one executor of planned work: claim it, do it, report, let go.
+//!
+//! Two callers choose the work. A daemon's actors take one kind each, for as long as they run. Without a daemon, a
+//! command takes all kinds in turn until nothing is left ([`foreground`]). Both call `under_lease` and `run_one`.
+
+pub mod checkpoint;
+pub mod foreground;
+pub mod side_backup;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tracing::debug;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
+use zoneward_sectors::pack::Progress;
+use zoneward_targets::TargetError;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::failure_log::whole;
+use zoneward_zone::log::millis;
+
+use crate::copies::copy_sector::{CopyProgress, Unfinished, copy_sector};
+use crate::copies::target_capacity::target_error;
+use crate::heads::freshness::Heads;
+use crate::heads::system;
+use crate::health::audit::audit;
+use crate::packing::plan_source::Surveyed;
+use crate::packing::{Event, Packed, pack_sources};
+use crate::repack::rewrite::{self, Rewritten};
+
+/// A daemon's backup waits so long for the heads of its targets. One that hangs must not hold up the others.
+const HEADS_WAIT: Duration = Duration::from_secs(10);
+
+/// The help that a step gets from a running node.
+pub trait Daemon {
+    /// Whether one of these nodes answers now.
+    fn answers(&self, nodes: &[NodeId]) -> bool;
+    /// Notes that a target kept silent.
+    fn doubt(&self, target: TargetId);
+    /// Fetches a sector from the one node that can read it.
+    fn stage(&self, zone: &mut Zone, sector: SectorId) -> Result<(), ZoneError>;
+}
+
+/// Everything that a step needs besides the zone.
+pub struct Context<'a> {
+    pub threads: usize,
+    pub pack: &'a Arc<Progress>,
+    pub copy: &'a CopyProgress,
+    pub tell: &'a mut dyn FnMut(Event<'_>),
+    pub surveyed: Surveyed,
+    pub unfinished: Unfinished,
+    pub daemon: Option<&'a dyn Daemon>,
+}
+
+/// The figures of a step. Those of other kinds of work are zero.
+#[derive(Debug, Default)]
+pub struct Done {
+    pub packed: Packed,
+    pub rewritten: Rewritten,
+    pub copied_bytes: u64,
+}
+
+/// Claims work, runs `step` with the lease's epoch, and ends the lease. `None`: another node has the work, or it is done.
+pub fn under_lease<T>(
+    zone: &mut Zone,
+    incarnation: u64,
+    work: &[Work],
+    step: impl FnOnce(&mut Zone, u64) -> Result<T, ZoneError>,
+) -> Result<Option<T>, ZoneError> {
+    match zone.propose(Command::Claim { incarnation, work: work.to_vec() }) {
+        Err(e) if matches!(e.refusal(), Some(RefusalCode::Held | RefusalCode::State)) => return Ok(None),
+        claimed => claimed?,
+    }
+    let lease = zone.state().leases.values().find(|l| l.node == zone.node() && l.work == work);
+    let Some(epoch) = lease.map(|l| l.epoch) else { return Ok(None) };
+    let (kind, begun) = (work.first().map(Work::kind), Instant::now());
+    debug!(lease = epoch, work = kind, things = work.len(), "step begun");
+    let done = zone.under(epoch, |zone| step(zone, epoch));
+    debug!(
+        lease = epoch,
+        work = kind,
+        ms = millis(begun.elapsed()),
+        error = done.as_ref().err().map(whole),
+        "step ended"
+    );
+    // Also after a failure: the rest of the work is free for the next holder.
+    match zone.propose(Command::EndLease { epoch }) {
+        Err(e) if !e.is_refusal() => Err(done.err().unwrap_or(e)),
+        _ => done.map(Some),
+    }
+}
+
+/// Does work that was claimed together. All of it is of one kind.
+pub fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, ZoneError> {
+    let mut done = Done::default();
+    let Some(first) = work.first() else { return Ok(done) };
+    match *first {
+        Work::Pack { checkpoint, .. } => return pack(zone, checkpoint, work, cx),
+        Work::Copy { sector, target } => {
+            let name = zone.state().targets.get(&target).map_or("", |t| &t.name);
+            (cx.tell)(Event::Doing(format!("sector {:.8} to {name}", sector.to_string())));
+            done.copied_bytes = copy_sector(zone, sector, target, cx.threads, cx.copy, cx.unfinished)?;
+        }
+        Work::Stage { sector } => {
+            let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another device"));
+            cx.daemon.ok_or_else(no_links)?.stage(zone, sector)?;
+        }
+        Work::Audit { .. } => {
+            let doubt = |target| cx.daemon.iter().for_each(|d| d.doubt(target));
+            audit(zone, work, &mut |label| (cx.tell)(Event::Doing(label)), cx.copy, &doubt)?;
+        }
+        Work::WriteSystem { checkpoint } => system::write_system(zone, checkpoint)?,
+        Work::Publish { target } => system::publish(zone, target)?,
+        Work::RemoveCopy { target, .. } => {
+            system::demand_known_head(zone, target)?;
+            for w in work {
+                let Work::RemoveCopy { target: of, copy } = *w else { continue };
+                if of != target {
+                    system::demand_known_head(zone, of)?;
+                }
+                if cx.copy.stop.load(std::sync::atomic::Ordering::Relaxed) {
+                    return Err(ZoneError::Interrupted);
+                }
+                system::remove_abandoned(zone, of, copy)?;
+            }
+        }
+        // These are single commands of whoever leads. The zone grants no lease for them.
+        Work::ResumeCheckpoint { .. } | Work::StoreCheckpoint { .. } | Work::FinishCheckpoint { .. } => {}
+    }
+    Ok(done)
+}
+
+fn pack(zone: &mut Zone, checkpoint: CheckpointId, work: &[Work], cx: Context<'_>) -> Result<Done, ZoneError> {
+    let source = |w: &Work| if let Work::Pack { source, .. } = w { Some(*source) } else { None };
+    let sources: Vec<_> = work.iter().filter_map(source).collect();
+    if zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.rewrite.is_some()) {
+        let rewritten = rewrite::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
+        return Ok(Done { rewritten, ..Done::default() });
+    }
+    // Without a daemon, this was done before the survey.
+    if let Some(daemon) = cx.daemon {
+        let heads = Heads::read_within(zone, HEADS_WAIT);
+        zone.targets().keys().filter(|id| !heads.has_answered(**id)).for_each(|id| daemon.doubt(*id));
+        for wrong in heads.look_behind(zone)? {
+            zone.chore(|authority| wrong.record(authority))?;
+        }
+    }
+    let others = |nodes: &[NodeId]| cx.daemon.is_some_and(|d| d.answers(nodes));
+    let packed = pack_sources(zone, checkpoint, &sources, cx.surveyed, cx.threads, cx.pack, &others, cx.tell)?;
+    Ok(Done { packed, ..Done::default() })
+}
+
+/// Packs again each time that a target learns a smaller limit for its files. Sealed sectors stay, and the rest goes into
+/// shorter ones.
+pub fn until_it_fits<T>(mut pack: impl FnMut() -> Result<T, ZoneError>) -> Result<T, ZoneError> {
+    let mut least = u8::MAX;
+    loop {
+        let done = pack();
+        match done.as_ref().err().and_then(target_error) {
+            Some(TargetError::FilesEnd { class_log2, .. }) if *class_log2 < least => least = *class_log2,
+            _ => return done,
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! A checkpoint that a command makes without a daemon: it opens one, has the executor pack it, and closes it.
+
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState};
+use zoneward_consensus::owner::OwnerWord;
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::turns::{self, Fit};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::pack::Progress;
+use zoneward_sources::{Cleaning, Depth, Here, clean_up};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
+use zoneward_zone::{Zone, at_once};
+
+use super::foreground::{self, Leftovers, Settled};
+use super::until_it_fits;
+use crate::heads::adoption;
+use crate::heads::freshness::Heads;
+use crate::packing::plan_source::{PackOptions, Surveyed, plan_source};
+use crate::packing::reachable_base::ReachableBase;
+use crate::packing::source_report::unpacked;
+use crate::packing::{Event, Packed, SourceReport};
+use crate::repack::rewrite::Rewritten;
+use crate::retention;
+
+/// The sources and options of a backup.
+#[derive(Clone, Debug)]
+pub struct BackupRequest {
+    /// The sources, which the zone knows already.
+    pub sources: Vec<SourceId>,
+    pub kind: CheckpointKind,
+    pub dry_run: bool,
+    pub allow_empty: bool,
+    /// This home is the right one, though a target shows that the zone went on without it.
+    pub allow_older_home: bool,
+    pub threads: usize,
+}
+
+/// The result of a backup.
+#[derive(Debug, Default)]
+pub struct BackupReport {
+    /// `None` for a dry run.
+    pub checkpoint: Option<CheckpointId>,
+    pub seq: u64,
+    pub resumed: bool,
+    pub sources: Vec<SourceReport>,
+    /// Sources that were not backed up, and why: they keep what the last checkpoint holds of them.
+    pub refused: Vec<ZoneError>,
+    pub sectors: u64,
+    pub stored_bytes: u64,
+    pub settled: Settled,
+    /// The result of applying the zone's retention rules.
+    pub retention: retention::Applied,
+}
+
+/// Runs a backup, or continues the same one if it was cut.
+pub fn backup(
+    zone: &mut Zone,
+    request: &BackupRequest,
+    progress: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<BackupReport, ZoneError> {
+    if !request.dry_run {
+        // The backup of their source reports a failure.
+        clean_up(Cleaning::of(Here::of(zone), Depth::Servers))
+            .into_iter()
+            .for_each(|e| dropped::<(), _>("clean up", Err(e)));
+    }
+    until_it_fits(|| backup_once(zone, request, progress, tell))
+}
+
+fn backup_once(
+    zone: &mut Zone,
+    request: &BackupRequest,
+    progress: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<BackupReport, ZoneError> {
+    let leftovers = || (!request.dry_run).then(|| at_once::both(|| Leftovers::list(zone), || ask_ahead(zone)).0);
+    let (heads, leftovers) = at_once::both(|| Heads::read(zone), leftovers);
+    // A side backup writes no head, and the zone may well have gone on.
+    if !zone.is_aside() {
+        heads.refuse_older_home(zone, request.allow_older_home)?;
+    }
+    let (mut misshown, mut resumed) = (Vec::new(), None);
+    if let Some(leftovers) = leftovers {
+        misshown = heads.look_behind(zone)?;
+        leftovers.tidy(zone)?;
+        if !zone.is_aside() {
+            foreground::credit_time(zone)?;
+            foreground::renew_secret(zone)?;
+            adoption::without_daemon(zone)?;
+        }
+        resumed = resumable(zone, request)?;
+        // A backup that was killed leaves the catalog parts of its open sector. A private state lacks layers of the zone.
+        zone.home.forget_catalogs(|l| zone.is_aside() || zone.state().layers.contains_key(l));
+    }
+    let (mut surveyed, mut refused) = survey_all(zone, request, resumed, progress, tell)?;
+    let sources: Vec<SourceId> = request.sources.iter().copied().filter(|id| surveyed.contains_key(id)).collect();
+    if request.dry_run {
+        let sources = unpacked(sources.iter().filter_map(|id| surveyed.remove(id)?.ok()).collect());
+        return Ok(BackupReport { sources, refused, ..BackupReport::default() });
+    }
+    let checkpoint = resumed.unwrap_or_else(CheckpointId::random);
+    let work: Vec<Work> = sources.iter().map(|source| Work::Pack { checkpoint, source: *source }).collect();
+    if resumed.is_none() {
+        let (checkpoint_kind, allow_empty) = (request.kind, request.allow_empty);
+        fsx::point("open-checkpoint:before");
+        zone.propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty })?;
+        fsx::point("open-checkpoint:after");
+    }
+    let done = foreground::run(zone, &work, surveyed, request.threads, progress, tell)?;
+    // Work that could not be claimed is still open, so the zone refuses to store the checkpoint.
+    let Packed { sources, refused: more, sectors, stored_bytes } = done.unwrap_or_default().packed;
+    refused.extend(more);
+    tell(Event::Finishing);
+    fsx::point("store-checkpoint:before");
+    zone.propose(Command::StoreCheckpoint { checkpoint })?;
+    fsx::point("store-checkpoint:after");
+    let mut settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
+    settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
+    let retention = zone.chore(retention::apply)?;
+    let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
+    Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })
+}
+
+/// Asks the targets what the first write needs to know. They remember the answers, and ask again after a failure.
+fn ask_ahead(zone: &Zone) {
+    at_once::each(zone.targets().values(), |target| (target.capabilities(), target.protection().is_ok()));
+}
+
+/// Surveys the sources before a checkpoint is opened: a backup of which all are refused changes nothing. Returns the
+/// sources of the checkpoint, and the reasons of those that stay out of it.
+fn survey_all(
+    zone: &Zone,
+    request: &BackupRequest,
+    resumed: Option<CheckpointId>,
+    progress: &Progress,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<(Surveyed, Vec<ZoneError>), ZoneError> {
+    let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
+    let manner = PackOptions { kind, dry_run, allow_empty, threads };
+    let (mut surveyed, mut refused, mut reachable_base) =
+        (Surveyed::new(), Vec::new(), ReachableBase::of(zone, &|_| false));
+    for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
+        match plan_source(zone, source.clone(), &manner, resumed, &mut reachable_base, &progress.stop, tell) {
+            // One source in trouble must not stop the others.
+            Err(e) if e.is_about_the_source() => refused.push((source.id, e)),
+            planned => drop(surveyed.insert(source.id, Ok(planned?))),
+        }
+    }
+    if surveyed.is_empty()
+        && let Some((_, e)) = refused.pop()
+    {
+        return Err(e);
+    }
+    // A resumed checkpoint has a task for each of them already, which the packing step must close. A new one gets a task
+    // for each that was stored before, so that its refusal is recorded and `status` tells of it.
+    let was_stored = |id: &SourceId| !dry_run && zone.state().layers.values().any(|layer| layer.source == *id);
+    surveyed.extend(refused.extract_if(.., |(id, _)| resumed.is_some() || was_stored(id)).map(|(id, e)| (id, Err(e))));
+    Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
+}
+
+/// Finds an interrupted checkpoint that matches the request. Any other one in the way of this device is given up. A
+/// minor one is not in the way of other, important sources.
+fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
+    put_off_others(zone)?;
+    let is_passed = |state: &State, c: &Checkpoint| {
+        state.overtakes(&request.sources, c) && !c.reads().any(|id| request.sources.contains(&id))
+    };
+    let state = zone.state();
+    if !state.is_parallel()
+        && !zone.is_aside()
+        && state.nodes.len() == 1
+        && state.running().is_some_and(|c| is_passed(state, c))
+    {
+        zone.propose(Command::SeparateBackups {})?;
+    }
+    let state = zone.state();
+    let cut: Vec<_> = state
+        .running_on(zone.node())
+        .filter(|c| zone.is_aside() || !(state.is_parallel() && is_passed(state, c)))
+        .map(|c| {
+            let mut mine: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| t.source).collect();
+            let mut asked = request.sources.clone();
+            mine.sort();
+            asked.sort();
+            (c.id, c.kind == request.kind && c.rewrite.is_none() && mine == asked)
+        })
+        .collect();
+    let mut found = None;
+    for (checkpoint, same) in cut {
+        if same && found.is_none() {
+            zone.propose(Command::ResumeCheckpoint { checkpoint })?;
+            found = Some(checkpoint);
+        } else {
+            zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+        }
+        foreground::tidy(zone)?;
+    }
+    Ok(found)
+}
+
+/// Other devices read their part of an interrupted checkpoint when daemons run again.
+fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
+    let (state, me) = (zone.state(), zone.node());
+    let alone = |id: NodeId| if id == me { Fit::Able } else { Fit::Unasked };
+    let commands: Vec<_> = state.running_on(me).flat_map(|c| turns::let_go_of_others(state, c, me, &alone)).collect();
+    for command in commands {
+        zone.propose(command)?;
+    }
+    Ok(())
+}
+
+/// The result of a synthetic checkpoint.
+#[derive(Debug)]
+pub struct Synthetic {
+    pub checkpoint: CheckpointId,
+    pub seq: u64,
+    pub rewritten: Rewritten,
+    pub settled: Settled,
+}
+
+/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it.
+pub fn synthesize(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    max_waste: Option<u8>,
+    owner: Option<OwnerWord>,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Synthetic, ZoneError> {
+    Heads::read(zone).refuse_older_home(zone, false)?;
+    give_up_cut(zone)?;
+    foreground::credit_time(zone)?;
+    adoption::without_daemon(zone)?;
+    fsx::point("open-rewrite:before");
+    zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
+    fsx::point("open-rewrite:after");
+    let tasks = zone.state().checkpoints.get(&checkpoint).into_iter().flat_map(|c| &c.tasks);
+    let work: Vec<Work> = tasks.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
+    let done = foreground::run(zone, &work, Surveyed::new(), threads, progress, &mut |_| {});
+    // If even this cannot be recorded, the next run gives the checkpoint up.
+    let done = done.inspect_err(|_| dropped("give up a backup", give_up_cut(zone)))?;
+    fsx::point("store-rewrite:before");
+    zone.propose(Command::StoreCheckpoint { checkpoint })?;
+    fsx::point("store-rewrite:after");
+    let settled = foreground::settle(zone, threads, progress)?;
+    zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
+    crate::copies::keyless::forget_pieces(&zone.home, zone.state());
+    Ok(Synthetic { checkpoint, seq: seq_of(zone, checkpoint), rewritten: done.unwrap_or_default().rewritten, settled })
+}
+
+fn give_up_cut(zone: &mut Zone) -> Result<(), ZoneError> {
+    while let Some(checkpoint) = zone.cut_checkpoint().map(|c| c.id) {
+        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+    }
+    foreground::tidy(zone)
+}
+
+fn seq_of(zone: &Zone, checkpoint: CheckpointId) -> u64 {
+    zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq)
+}

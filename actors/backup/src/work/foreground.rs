@@ -1,0 +1,366 @@
+//! A command's work where no daemon runs: it takes the place of the actors and the leader until nothing is left to do.
+//! This file only chooses the order. The steps and chores are those of a daemon.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{CopyState, Standing, State, TaskState};
+use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
+use zoneward_consensus::{keyless, limits};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
+use zoneward_sectors::pack::Progress;
+use zoneward_targets::Target;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+use zoneward_zone::{Zone, at_once, credited_time, secrets};
+
+use super::{Context, Done, run_one, under_lease};
+use crate::copies::copy_sector::{CopyProgress, Unfinished};
+use crate::copies::target_capacity::Room;
+use crate::heads::freshness::{Heads, Misshown};
+use crate::packing::Event;
+use crate::packing::plan_source::Surveyed;
+
+/// The work that was done, and the work that failed.
+#[derive(Debug, Default)]
+pub struct Settled {
+    pub copies_made: u64,
+    pub copied_bytes: u64,
+    pub heads_published: u64,
+    /// Messages about work that failed because of a target.
+    pub failed: Vec<String>,
+}
+
+/// The most rounds of planning. Each round does all work that the one before planned.
+const ROUNDS_MAX: usize = 64;
+
+/// Time that the leftovers of one target may take; the rest is left to the next run.
+const TIDY_TIME: Duration = Duration::from_secs(60);
+
+/// Deletes the leftovers of an interrupted run: files of sectors that were given up.
+pub fn tidy(zone: &mut Zone) -> Result<(), ZoneError> {
+    Leftovers::list(zone).tidy(zone)
+}
+
+/// The unfinished sectors on each target.
+pub(super) struct Leftovers(Vec<(Arc<dyn Target>, ZoneAlias, Vec<CopyId>)>);
+
+impl Leftovers {
+    pub fn list(zone: &Zone) -> Self {
+        // Beside a side backup, the zone may be writing them.
+        Self(at_once::each(zone.targets().iter().filter(|_| !zone.is_aside()), |(id, target)| {
+            let alias = zone.keys().alias(*id);
+            // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
+            (target.clone(), alias, target.list_incoming(alias).unwrap_or_default())
+        }))
+    }
+
+    pub fn tidy(self, zone: &mut Zone) -> Result<(), ZoneError> {
+        for (target, alias, copies) in self.0 {
+            // A target that invents leftovers must not hold up this run.
+            let begun = Instant::now();
+            for copy in copies.into_iter().take_while(|_| begun.elapsed() <= TIDY_TIME) {
+                let discarded = target.discard_incoming(alias, copy);
+                zoneward_zone::log::dropped("remove the leftovers of an interrupted copy", discarded);
+            }
+        }
+        give_up_cut_work(zone)?;
+        remove_given_up(zone)
+    }
+}
+
+fn remove_given_up(zone: &mut Zone) -> Result<(), ZoneError> {
+    let removals = plan(zone.state()).into_iter().filter(|w| matches!(w, Work::RemoveCopy { .. })).collect();
+    for work in batches(removals) {
+        match run(zone, &work, Surveyed::new(), 1, &Arc::default(), &mut |_| {}) {
+            // Every run plans it again until its target can be reached.
+            done @ Err(ZoneError::Target(_) | ZoneError::NoTarget(_)) => {
+                zoneward_zone::log::dropped("delete leftovers", done)
+            }
+            done => drop(done?),
+        }
+    }
+    Ok(())
+}
+
+/// Has the executor do work under a lease of this command. `None`: the work is not open any more.
+pub(super) fn run(
+    zone: &mut Zone,
+    work: &[Work],
+    surveyed: Surveyed,
+    threads: usize,
+    pack: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<Option<Done>, ZoneError> {
+    let copy = &CopyProgress { stop: pack.stop.clone(), ..CopyProgress::default() };
+    // Nobody would continue a copy: the next run begins by deleting unfinished files.
+    let cx = Context { threads, pack, copy, tell, surveyed, unfinished: Unfinished::Delete, daemon: None };
+    let member = zone.state().nodes.get(&zone.node()).filter(|n| n.standing == Standing::Member);
+    match member.map(|n| n.incarnation).filter(|_| (1..=limits::CLAIM_MAX).contains(&work.len())) {
+        Some(incarnation) => under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx)),
+        // The zone grants no lease to a node that drains, nor for so many sources at once. A typed command is done
+        // all the same: the home's lock keeps others out.
+        None => run_one(zone, work, cx).map(Some),
+    }
+}
+
+/// Splits a plan into claims. Removals that follow each other are claimed together for each target.
+fn batches(mut plan: Vec<Work>) -> Vec<Vec<Work>> {
+    let removals = |a: &Work, b: &Work| matches!((a, b), (Work::RemoveCopy { .. }, Work::RemoveCopy { .. }));
+    plan.chunk_by_mut(removals).for_each(|run| run.sort_by_key(Work::target));
+    plan.chunk_by(|a, b| removals(a, b) && a.target() == b.target()).map(<[Work]>::to_vec).collect()
+}
+
+/// Reports the time that passed, unless a daemon does: no moment may count twice.
+pub fn credit_time(zone: &mut Zone) -> Result<(), ZoneError> {
+    if zone.has_workers() {
+        return Ok(());
+    }
+    let (home, node) = (zone.home.clone(), zone.node());
+    zone.chore(|authority| credited_time::report(authority, &home, node))
+}
+
+/// Replaces a stale secret in a zone of one node. Several nodes need their daemons to hand it round.
+pub(super) fn renew_secret(zone: &mut Zone) -> Result<(), ZoneError> {
+    if zone.state().nodes.len() > 1 {
+        return Ok(());
+    }
+    let (home, keys, node) = (zone.home.clone(), zone.keys().clone(), zone.node());
+    zone.chore(|authority| secrets::renew(authority, &home, &keys, node, true))
+}
+
+/// Has the zone forget the keys of write-only sectors that are complete, unless a leader does.
+pub fn forget_keys(zone: &mut Zone) -> Result<(), ZoneError> {
+    end_stale_leases(zone)?;
+    loop {
+        let sectors = keyless::due(zone.state());
+        if sectors.is_empty() || zone.has_workers() {
+            return Ok(());
+        }
+        fsx::point("forget-keys:before");
+        zone.propose(Command::ForgetKeys { sectors })?;
+        fsx::point("forget-keys:after");
+    }
+}
+
+/// Ends the leases of a daemon or a command that was killed, unless a leader does.
+pub fn end_stale_leases(zone: &mut Zone) -> Result<(), ZoneError> {
+    let stale: Vec<u64> = zone.state().leases.keys().copied().filter(|_| !zone.has_workers()).collect();
+    stale.into_iter().try_for_each(|epoch| zone.propose(Command::EndLease { epoch }))
+}
+
+/// Nobody else works in this home, so a copy that is still open was cut; so was a system sector.
+fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
+    let state = zone.state();
+    let systems: Vec<SectorId> = state.sectors.values().filter(|s| s.system && !s.is_sealed()).map(|s| s.id).collect();
+    let sealed = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed());
+    let copies: Vec<CopyId> =
+        state.copies.values().filter(|c| c.state == CopyState::Open && sealed(&c.sector)).map(|c| c.id).collect();
+    end_stale_leases(zone)?;
+    for sector in systems.into_iter().filter(|s| zone.state().sectors.contains_key(s)).collect::<Vec<_>>() {
+        zone.propose(Command::AbandonSector { sector })?;
+    }
+    for copy in copies {
+        zone.propose(Command::AbandonCopy { copy })?;
+    }
+    Ok(())
+}
+
+/// Does all the planner asks for until it asks for nothing that can be done now.
+pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
+    let misshown = Heads::read(zone).look_behind(zone)?;
+    settle_with(zone, misshown, threads, progress)
+}
+
+/// Like [`settle`], in a run that has read the targets' heads already.
+pub(super) fn settle_with(
+    zone: &mut Zone,
+    misshown: Vec<Misshown>,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Settled, ZoneError> {
+    let mut settled = Settled::default();
+    name_rolled_back(zone, misshown, &mut settled)?;
+    let mut given_up: Vec<Work> = Vec::new();
+    // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
+    let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
+    let mut room = Room::of(zone);
+    for _ in 0..ROUNDS_MAX {
+        let mut work = plan_without(zone, &away, &room.takes());
+        if room.is_news(&work) {
+            work = plan_without(zone, &away, &room.takes());
+        }
+        work.retain(|w| !given_up.contains(w));
+        let mut did = false;
+        for batch in batches(work) {
+            let Some(&w) = batch.first() else { continue };
+            if progress.stop.load(Ordering::Relaxed) {
+                return Err(ZoneError::Interrupted);
+            }
+            if w.target().is_some_and(|t| away.contains(&t)) || !room.may_take(zone.state(), &w) {
+                continue;
+            }
+            let freed = batch.iter().find_map(|w| room.frees(zone.state(), w));
+            match take_up(zone, &batch, threads, progress, &mut settled) {
+                Ok(true) => {
+                    did = true;
+                    room.freed(freed);
+                }
+                Ok(false) => given_up.extend(batch),
+                // No copy can be read: no fault of the target that was to get one more.
+                Err(e) if e.is_unreadable() && matches!(w, Work::Copy { .. }) => {
+                    settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
+                    if let Work::Copy { sector, .. } = w {
+                        room.unreadable(sector);
+                    }
+                    did = true;
+                    given_up.extend(batch);
+                }
+                // The target still gets short sectors. Other targets may take this one.
+                Err(e) if room.lacked(zone.state(), &w, &e, || format!("{}: {}", describe(zone, &w), chain(&e))) => {
+                    did = true;
+                }
+                Err(e) if is_a_targets(&e) => {
+                    settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
+                    // Another round may find another target for it.
+                    did |= w.target().is_some_and(|t| away.insert(t));
+                    given_up.extend(batch);
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        if !did {
+            break;
+        }
+    }
+    let takes = room.takes();
+    settled.failed.extend(room.told(zone.state()));
+    // The zone makes the other copies of a side backup, and looks after the locks.
+    for u in zone.unreachable().iter().filter(|_| !zone.is_aside()) {
+        let is_swapped = zone.state().targets.get(&u.target).is_some_and(|t| t.is_swapped());
+        if !is_swapped && plan_for(zone.state(), &takes).iter().any(|w| w.target() == Some(u.target)) {
+            settled.failed.push(format!("target {} cannot be reached and waits for its copies", u.name));
+        }
+    }
+    forget_keys(zone)?;
+    if !zone.is_aside() {
+        guard_all(zone, &mut settled);
+    }
+    settled.failed.extend(lost_sectors(zone.state()));
+    Ok(settled)
+}
+
+/// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.
+fn name_rolled_back(zone: &mut Zone, misshown: Vec<Misshown>, settled: &mut Settled) -> Result<(), ZoneError> {
+    for found in misshown {
+        let name = name(zone, found.target);
+        if let Some(what) = zone.chore(|authority| found.record(authority))? {
+            settled.failed.push(format!("target {name} showed {what}: the target was rolled back, or lost data"));
+        }
+    }
+    Ok(())
+}
+
+/// Extends the locks in buckets, and brings back hidden files. It comes last, so that it sees this run's deletions.
+fn guard_all(zone: &Zone, settled: &mut Settled) {
+    for (id, target) in zone.targets() {
+        let name = name(zone, *id);
+        match crate::copies::bucket_locks::guard(zone.state(), *id, &**target, true, None) {
+            Ok(round) => settled.failed.extend(round.guard.alarms().iter().map(|c| format!("target {name}: {c}"))),
+            Err(e) => settled.failed.push(format!("target {name}: {}", chain(&e))),
+        }
+    }
+}
+
+/// The warning about lost sectors that the newest checkpoint builds on.
+pub fn lost_sectors(state: &State) -> Vec<String> {
+    let text = |sector| {
+        format!(
+            "sector {}: no whole copy is left, and the newest backup needs it: the next zoneward backup stores \
+             its files again if their source still has them",
+            short(sector)
+        )
+    };
+    without_a_copy(state).into_iter().map(text).collect()
+}
+
+/// The warnings about absent targets without which the sources that these checkpoints read cannot be restored.
+pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<String> {
+    let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
+    let needed = state.needed_by(tasks.filter(|t| t.state == TaskState::Done).flat_map(|t| &t.layers)).0;
+    let text = |name: &str| format!("a part of this backup lies only on target {name}, which is away");
+    state.targets_with(&(&needed & &state.only_among(absent))).iter().map(|t| text(&t.name)).collect()
+}
+
+/// Sectors that the newest checkpoint builds on and of which no copy is whole, as far as is known.
+fn without_a_copy(state: &State) -> BTreeSet<SectorId> {
+    state.gone_under(state.newest().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers))
+}
+
+/// Whether an error is the fault of one target. Such an error stops no work on the others.
+fn is_a_targets(e: &ZoneError) -> bool {
+    use ZoneError::{Catalogs, NoCopy, NoTarget, Read, Sector, Target, Write};
+    matches!(e, Target(_) | NoTarget(_) | Sector(_) | Read(_) | Write(_))
+        || (matches!(e, Catalogs(_) | NoCopy(_)) && !e.is_damage())
+}
+
+/// Plans as if these targets were paused, so that the others get their copies.
+fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Work> {
+    if away.is_empty() && !zone.is_aside() {
+        return plan_for(zone.state(), takes);
+    }
+    let mut view = if zone.is_aside() { super::side_backup::own_part(zone.state()) } else { zone.state().clone() };
+    view.targets.values_mut().filter(|t| away.contains(&t.id)).for_each(|t| t.paused = true);
+    plan_for(&view, takes)
+}
+
+/// Takes up planned work if it follows the packing, and counts it. `false`: it is left.
+fn take_up(
+    zone: &mut Zone,
+    work: &[Work],
+    threads: usize,
+    progress: &Arc<Progress>,
+    settled: &mut Settled,
+) -> Result<bool, ZoneError> {
+    match work.first() {
+        Some(&Work::FinishCheckpoint { checkpoint }) => zone.propose(Command::FinishCheckpoint { checkpoint })?,
+        Some(w @ (Work::Copy { .. } | Work::WriteSystem { .. } | Work::Publish { .. } | Work::RemoveCopy { .. })) => {
+            let Some(done) = run(zone, work, Surveyed::new(), threads, progress, &mut |_| {})? else {
+                return Ok(false);
+            };
+            settled.copied_bytes += done.copied_bytes;
+            settled.copies_made += u64::from(matches!(w, Work::Copy { .. }));
+            settled.heads_published += u64::from(matches!(w, Work::Publish { .. }));
+        }
+        // A cut checkpoint is left to the next backup, which knows what was asked for. Only daemons stage and audit.
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+fn name(zone: &Zone, target: TargetId) -> String {
+    zone.state().targets.get(&target).map_or_else(|| target.to_string(), |t| t.name.clone())
+}
+
+fn short(sector: SectorId) -> String {
+    sector.to_string().chars().take(8).collect()
+}
+
+fn describe(zone: &Zone, work: &Work) -> String {
+    match *work {
+        Work::Copy { sector, target } => format!("copying sector {} to {}", short(sector), name(zone, target)),
+        Work::Publish { target } => format!("publishing the head on {}", name(zone, target)),
+        Work::RemoveCopy { target, .. } => format!("removing leftovers on {}", name(zone, target)),
+        Work::WriteSystem { .. } => "writing the system data".into(),
+        Work::FinishCheckpoint { .. }
+        | Work::ResumeCheckpoint { .. }
+        | Work::StoreCheckpoint { .. }
+        | Work::Stage { .. }
+        | Work::Audit { .. }
+        | Work::Pack { .. } => "finishing the backup".into(),
+    }
+}

@@ -1,0 +1,50 @@
+//! The end of a side backup: its records. Before that it is [a backup like any other](super::checkpoint::backup), on the
+//! [private state](zoneward_zone::Zone::aside).
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{CheckpointState, State};
+use zoneward_consensus::side::record;
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use crate::heads;
+
+/// The sources that a side backup of this device may read.
+pub fn own_sources(zone: &Zone) -> Vec<SourceId> {
+    zone.state().sources.values().filter(|s| s.is_only_on(zone.node())).map(|s| s.id).collect()
+}
+
+/// Writes a record of each finished backup to every target at hand. Returns the names of the targets that took one.
+pub fn write_records(zone: &mut Zone) -> Result<BTreeSet<String>, ZoneError> {
+    let (state, mut names) = (zone.shared_state(), BTreeSet::new());
+    for checkpoint in state.side_backups().into_iter().filter(|c| c.state == CheckpointState::Stored) {
+        let (record, mut failure, mut is_written) = (record(&state, checkpoint), None, false);
+        for (known, target) in state.usable_targets().filter_map(|t| Some((t, zone.target(t.id)?))) {
+            match heads::record::write(zone, &**target, checkpoint.id, &record) {
+                Ok(()) => {
+                    is_written = true;
+                    names.insert(known.name.clone());
+                }
+                Err(e) => drop(failure.get_or_insert(e)),
+            }
+        }
+        if !is_written {
+            return Err(failure.unwrap_or_else(|| ZoneError::NoTarget("it is not reachable".into())));
+        }
+        zone.propose(Command::FinishCheckpoint { checkpoint: checkpoint.id })?;
+    }
+    Ok(names)
+}
+
+/// The part of a private state for which this device plans copies: the sectors of its side backups.
+pub(super) fn own_part(state: &State) -> State {
+    let own: BTreeSet<_> = state.side_backups().iter().map(|c| c.id).collect();
+    let mut part = state.clone();
+    part.sectors.retain(|_, sector| own.contains(&sector.checkpoint));
+    // So no system data is planned.
+    part.checkpoints.clear();
+    part
+}

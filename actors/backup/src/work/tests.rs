@@ -1,0 +1,204 @@
+//! The executor in a zone without a daemon, on real files.
+
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use zoneward_consensus::limits::CLAIM_MAX;
+use zoneward_consensus::model::{CheckpointKind, CheckpointState, Source, Standing};
+use zoneward_consensus::store::Store;
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::owner::RsaSize;
+use zoneward_targets::Url;
+use zoneward_zone::init::{NewZone, TargetAccess, create_target, init, record_target};
+
+use super::checkpoint::{BackupReport, BackupRequest, backup};
+use super::*;
+use crate::health::check::{CheckProgress, Depth, check};
+
+/// A zone with two targets, and so many sources of one file each.
+fn zone(dir: &Path, sources: usize) -> Zone {
+    let place = |name| TargetAccess { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None };
+    let new = NewZone {
+        name: "home".into(),
+        node_name: "node".into(),
+        targets: vec![place("one"), place("two")],
+        sector_min_log2: 20,
+        zstd_level: 3,
+        rsa: RsaSize::Rsa3072,
+        passphrase_on_targets: false,
+    };
+    let mut zone =
+        init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap();
+    for path in (0..sources).map(|i| folder(dir, i)) {
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join("file"), path.as_os_str().as_bytes()).unwrap();
+        let source = Source {
+            copies: Some(2),
+            ..Source::new(SourceId::random(), path.as_os_str().as_bytes().to_vec(), vec![zone.node()])
+        };
+        zone.propose(Command::PutSource { source }).unwrap();
+    }
+    zone
+}
+
+fn folder(dir: &Path, i: usize) -> PathBuf {
+    dir.join(format!("source-{i}"))
+}
+
+fn back_up(
+    zone: &mut Zone,
+    progress: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<BackupReport, ZoneError> {
+    let request = BackupRequest {
+        sources: zone.state().sources.keys().copied().collect(),
+        kind: CheckpointKind::Incremental,
+        dry_run: false,
+        allow_empty: false,
+        allow_older_home: false,
+        threads: 2,
+    };
+    backup(zone, &request, progress, tell)
+}
+
+/// Backs up, and checks that the checkpoint is published and that no lease stays.
+fn published(zone: &mut Zone, tell: &mut dyn FnMut(Event<'_>)) -> BackupReport {
+    let report = back_up(zone, &Arc::default(), tell).unwrap();
+    assert_eq!(report.settled.failed, Vec::<String>::new());
+    assert_eq!(zone.state().checkpoints[&report.checkpoint.unwrap()].state, CheckpointState::Published);
+    assert!(zone.state().leases.is_empty());
+    report
+}
+
+/// Opens a checkpoint and claims its packing, as a process does before it is killed.
+fn killed_while_packing(zone: &mut Zone) -> Vec<Work> {
+    let (checkpoint, checkpoint_kind) = (CheckpointId::random(), CheckpointKind::Incremental);
+    let sources: Vec<_> = zone.state().sources.keys().copied().collect();
+    let work: Vec<_> = sources.iter().map(|s| Work::Pack { checkpoint, source: *s }).collect();
+    zone.propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false }).unwrap();
+    zone.propose(Command::Claim { incarnation: incarnation(zone), work: work.clone() }).unwrap();
+    work
+}
+
+fn incarnation(zone: &Zone) -> u64 {
+    zone.state().nodes[&zone.node()].incarnation
+}
+
+#[test]
+fn a_backup_without_a_daemon_packs_under_a_lease_and_ends_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    let (file, mut held) = (zone.home.state(), Vec::new());
+    let report = published(&mut zone, &mut |event| {
+        if let Event::Packing { .. } = event {
+            held.extend(Store::read_only(&file).unwrap().leases.into_values().flat_map(|l| l.work));
+        }
+    });
+    assert_eq!(held, [Work::Pack { checkpoint: report.checkpoint.unwrap(), source: report.sources[0].source }]);
+    assert_eq!((report.settled.copies_made, report.settled.heads_published), (2, 2));
+}
+
+#[test]
+fn held_work_is_not_done_twice_and_the_next_backup_takes_it_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    let (work, incarnation) = (killed_while_packing(&mut zone), incarnation(&zone));
+    assert_eq!(under_lease(&mut zone, incarnation, &work, |_, _| Ok("done")).unwrap(), None);
+    assert!(published(&mut zone, &mut |_| {}).resumed);
+}
+
+#[test]
+fn an_interrupted_backup_ends_its_lease() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    let progress = Arc::<Progress>::default();
+    let stop = &mut |event: Event<'_>| {
+        progress.stop.fetch_or(matches!(event, Event::Packing { .. }), Ordering::SeqCst);
+    };
+    assert!(matches!(back_up(&mut zone, &progress, stop), Err(ZoneError::Interrupted)));
+    assert!(zone.state().leases.is_empty());
+    assert_eq!(published(&mut zone, &mut |_| {}).sources[0].stats().files, 1);
+}
+
+#[test]
+fn a_source_that_is_gone_after_a_cut_does_not_stop_the_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 2);
+    let before = published(&mut zone, &mut |_| {}).checkpoint.unwrap();
+    killed_while_packing(&mut zone);
+    fs::remove_dir_all(folder(dir.path(), 0)).unwrap();
+    let report = published(&mut zone, &mut |_| {});
+    assert_eq!((report.resumed, report.sources.len(), report.refused.len()), (true, 1, 1));
+    let kept =
+        |id| &zone.state().checkpoints[&id].tasks.iter().find(|t| t.source != report.sources[0].source).unwrap().layers;
+    assert_eq!(kept(report.checkpoint.unwrap()), kept(before));
+}
+
+#[test]
+fn more_sources_than_a_lease_holds_are_backed_up_together() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), CLAIM_MAX + 1);
+    assert_eq!(published(&mut zone, &mut |_| {}).sources.len(), CLAIM_MAX + 1);
+}
+
+#[test]
+fn a_node_that_drains_still_does_a_typed_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    zone.propose(Command::SetNode { node: zone.node(), name: None, standing: Some(Standing::Draining) }).unwrap();
+    assert_eq!(published(&mut zone, &mut |_| {}).sources.len(), 1);
+}
+
+#[test]
+fn a_command_changes_the_own_store_without_copying_its_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 0);
+    let before = std::ptr::from_ref(zone.state());
+    zone.propose(Command::SetNode { node: zone.node(), name: Some("nas".into()), standing: None }).unwrap();
+    assert_eq!((zone.state().nodes[&zone.node()].name.as_str(), std::ptr::from_ref(zone.state())), ("nas", before));
+}
+
+#[test]
+fn cached_catalog_parts_of_a_failed_backup_do_not_stay() {
+    use zoneward_sectors::ids::LayerId;
+    use zoneward_sectors::pack::{PlacedPart, Sectors};
+
+    use crate::packing::sector_provider::{Group, Provider};
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    let checkpoint = published(&mut zone, &mut |_| {}).checkpoint.unwrap();
+    let (source, layer, catalogs) = (SourceId::random(), LayerId::random(), zone.home.catalogs());
+    let count = || fs::read_dir(&catalogs).unwrap().count();
+    let sealed = count();
+    let part = PlacedPart { source, layer, part: 0, offset: 0, length: 1, entries: 1, refs: Default::default() };
+    let mut provider =
+        Provider::new(&mut zone, checkpoint, Group { copies: 1, write_only: false, targets: <_>::default() }, 0)
+            .unwrap();
+    provider.cache_part(&part, b"x").unwrap();
+    assert_eq!(count(), sealed + 1);
+    provider.abandon();
+    assert_eq!(count(), sealed);
+    // A process that is killed abandons nothing.
+    provider.cache_part(&part, b"x").unwrap();
+    published(&mut zone, &mut |_| {});
+    assert!(!zone.home.catalog_part(layer, 0).exists());
+}
+
+#[test]
+fn a_check_names_a_target_without_the_owners_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 0);
+    // An adding that was cut before the key.
+    let place = TargetAccess { url: Url::from_path(&dir.path().join("three")).unwrap(), credentials: None };
+    let target = create_target(&place, false).unwrap();
+    let keys = zone.keys().clone();
+    record_target(&mut zone, &keys, "three", &place, None, target.clone()).unwrap();
+    let findings = check(&zone, Depth::Metadata, 1, &CheckProgress::default()).unwrap().findings;
+    assert!(
+        findings.iter().any(|f| f.target == Some(target.id()) && f.what.contains("no sealed key of the owner")),
+        "{findings:?}"
+    );
+}

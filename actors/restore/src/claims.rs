@@ -1,0 +1,275 @@
+//! Finds the folders of this machine that a checkpoint holds. A link must not replace any of them.
+//!
+//! Nothing is read until a link leads into a source. Then that source's catalog is read once, and 8 bytes are kept for
+//! each path.
+
+use std::collections::hash_map::RandomState;
+use std::ffi::OsStr;
+use std::hash::BuildHasher;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use zoneward_consensus::model::{Layer, State};
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::extract;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::Catalogs;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, real};
+use zoneward_zone::log::dropped;
+use zoneward_zone::mounts::{Mount, inside, mount_of, mounts};
+use zoneward_zone::paths::absolute;
+
+use super::{Held, planted};
+use crate::history::History;
+use crate::tree::{Branch, Extracted, branches, from_base, rebased};
+
+/// Paths that are remembered of sources that lie in each other: 128 MiB. No link is followed into larger ones.
+const PATHS_MAX: usize = 16 << 20;
+
+/// Sources of a checkpoint, laid out below a directory.
+pub(super) struct Layout {
+    pub dir: PathBuf,
+    /// The place in the tree that `dir` stands for.
+    pub base: Vec<u8>,
+    /// Backups read them there.
+    pub is_live: bool,
+    pub placed: Vec<Extracted>,
+    /// Places of which nobody can tell what is stored there.
+    pub unknown: Vec<Vec<u8>>,
+}
+
+pub(super) struct Claims {
+    home: Arc<Home>,
+    opener: Opener,
+    /// The layers of these sources, and nothing else.
+    state: State,
+    trees: Vec<Tree>,
+    unknown: Vec<PathBuf>,
+    numbers: RandomState,
+    mounts: OnceLock<Vec<Mount>>,
+    checkpoint: CheckpointId,
+    /// For a restore in place.
+    history: Option<History>,
+}
+
+/// Sources that lie in each other.
+struct Tree {
+    top: PathBuf,
+    branch: Branch,
+    sources: Vec<Location>,
+    /// Numbers for all of its paths, in order; `None` if they cannot be had.
+    paths: OnceLock<Option<Vec<u64>>>,
+}
+
+/// Where a source lies.
+struct Location {
+    at: PathBuf,
+    name: Vec<u8>,
+    /// When it was read there.
+    read_ms: u64,
+    /// The same with all links followed.
+    real: OnceLock<PathBuf>,
+}
+
+/// The kind of entry that a number stands for.
+#[derive(Clone, Copy, Hash)]
+enum What<'a> {
+    Folder,
+    /// Anything else.
+    Other,
+    /// A link, and where it leads.
+    Link(&'a [u8]),
+}
+
+fn join(dir: &Path, path: &[u8]) -> PathBuf {
+    // Joining nothing would end it with a slash.
+    if path.is_empty() { dir.to_owned() } else { dir.join(OsStr::from_bytes(path)) }
+}
+
+/// The path relative to `dir`.
+fn below<'p>(path: &'p Path, dir: &Path) -> Option<&'p [u8]> {
+    path.strip_prefix(dir).ok().map(|rest| rest.as_os_str().as_bytes())
+}
+
+/// All paths under which a folder, or something in it, is shown: a file system may be mounted in several places.
+fn shown_at(mounts: &[Mount], path: &Path) -> Vec<PathBuf> {
+    let mut all = vec![path.to_owned()];
+    let in_it = mounts.iter().map(|m| &*m.point).filter(|point| point.starts_with(path) && *point != path);
+    for part in std::iter::once(path).chain(in_it) {
+        let Some(here) = mount_of(mounts, part) else { continue };
+        let lies = inside(&here, part);
+        for m in mounts.iter().filter(|m| m.number == here.number && m.id != here.id) {
+            let root = inside(m, &m.point);
+            let at = match lies.strip_prefix(&root) {
+                Ok(rest) => join(&m.point, rest.as_os_str().as_bytes()),
+                Err(_) if root.starts_with(&lies) => m.point.clone(),
+                Err(_) => continue,
+            };
+            // Something else may be mounted over it.
+            if mount_of(mounts, &at).is_some_and(|seen| seen.id == m.id) {
+                all.push(at);
+            }
+        }
+    }
+    all
+}
+
+impl Claims {
+    pub fn new(zone: &Zone, opener: &Opener, checkpoint: CheckpointId, layouts: Vec<Layout>) -> Self {
+        let state = zone.state();
+        let tasks = state.checkpoints.get(&checkpoint).map(|c| &c.tasks[..]).unwrap_or_default();
+        let as_of_ms = |source| tasks.iter().find(|t| t.source == source).map_or(0, |t| t.as_of_ms);
+        let history = layouts.iter().all(|layout| layout.is_live).then(|| History::new(zone));
+        let (mut trees, mut unknown, mut known) = (Vec::new(), Vec::new(), State::default());
+        for Layout { dir, base, is_live, placed, unknown: others } in layouts {
+            unknown.extend(others.iter().filter_map(|at| from_base(at, &base)).map(|at| join(&dir, &at)));
+            for l in placed.iter().flat_map(|p| &p.held.layers).filter_map(|l| state.layers.get(l)) {
+                let Layer { id, source, checkpoint, full, ref parts, .. } = *l;
+                known.layers.insert(id, Layer { id, source, checkpoint, full, parts: parts.clone(), refs: None });
+            }
+            for branch in rebased(branches(state, checkpoint, placed), &base) {
+                let lying = |(held, at): (&Held, Vec<u8>)| {
+                    let read_ms = if is_live { as_of_ms(held.source) } else { 0 };
+                    let at = join(&dir, &from_base(&at, &base)?);
+                    Some(Location { at, name: held.name.clone(), read_ms, real: OnceLock::new() })
+                };
+                let sources = branch.sources().zip(branch.tops()).filter_map(lying).collect();
+                trees.push(Tree { top: join(&dir, &branch.top), branch, sources, paths: OnceLock::new() });
+            }
+        }
+        let (home, opener, numbers) = (zone.home.clone(), opener.clone(), RandomState::new());
+        Self { home, opener, state: known, trees, unknown, numbers, mounts: OnceLock::new(), checkpoint, history }
+    }
+
+    fn number(&self, path: &[u8], what: What<'_>) -> u64 {
+        self.numbers.hash_one((path, what))
+    }
+
+    fn paths_of(&self, tree: &Tree) -> Result<Option<Vec<u64>>, ZoneError> {
+        let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
+        let mut all = Vec::new();
+        for told in tree.branch.entries(&tree.branch.top, |layers| catalogs.entries(layers))? {
+            let entry = told?.entry;
+            if all.len() >= PATHS_MAX {
+                return Ok(None);
+            }
+            let is_dir = entry.meta.kind == Kind::Dir;
+            all.push(self.number(&entry.path, if is_dir { What::Folder } else { What::Other }));
+            if entry.meta.kind == Kind::Symlink {
+                all.push(self.number(&entry.path, What::Link(&entry.link)));
+            }
+        }
+        all.sort_unstable();
+        Ok(Some(all))
+    }
+
+    /// Whether a tree has nothing at a path, from its top on, and no file above it; or just this link.
+    fn lacks(&self, tree: &Tree, path: &[u8], link: Option<&[u8]>) -> bool {
+        let read = || match self.paths_of(tree) {
+            Ok(paths) => paths,
+            Err(e) => {
+                // If it is restored too, that tells why. Here it is as if everything were stored.
+                dropped::<(), _>("learn what is stored where a link leads", Err(e));
+                None
+            }
+        };
+        let Some(all) = tree.paths.get_or_init(read) else { return false };
+        let has = |path: &[u8], what| all.binary_search(&self.number(path, what)).is_ok();
+        let ends = path.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i).chain([path.len()]);
+        for at in ends.filter_map(|end| path.get(..end)) {
+            if !has(at, What::Folder) {
+                let is_same = || at == path && link.is_some_and(|to| has(at, What::Link(to)));
+                return !has(at, What::Other) || is_same();
+            }
+        }
+        false
+    }
+}
+
+impl extract::Claims for Claims {
+    fn leave_free(&self, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
+        let mounts = self.mounts.get_or_init(|| mounts().unwrap_or_default());
+        shown_at(mounts, path).iter().all(|name| {
+            let link = link.filter(|_| name == path);
+            let is_apart = |top: &PathBuf| !name.starts_with(top) && !top.starts_with(name);
+            self.unknown.iter().all(is_apart) && self.trees.iter().all(|tree| tree.leaves(self, name, link, from))
+        })
+    }
+
+    fn led_there(&self, from: &[PathBuf], links: &[&Path]) -> bool {
+        let made_ms = |link: &&Path| {
+            let m = link.symlink_metadata().ok()?;
+            u64::try_from(m.ctime().checked_mul(1000)? + m.ctime_nsec() / 1_000_000).ok()
+        };
+        let mut sources = self.trees.iter().flat_map(|tree| &tree.sources);
+        sources.any(|s| from.contains(&s.at) && links.iter().all(|l| made_ms(l).is_some_and(|ms| ms <= s.read_ms)))
+    }
+
+    fn is_restored(&self, link: &Path) -> bool {
+        if planted::dated_ms(link).is_none() {
+            return false;
+        }
+        // Elsewhere it may come from any folder, of any zone.
+        let Some(history) = &self.history else { return true };
+        let name = |s: &Location| {
+            let inside = below(link, &s.at).or_else(|| below(link, s.real.get_or_init(|| real(&s.at))))?;
+            Some(absolute(&s.name, inside))
+        };
+        let mut names: Vec<_> = self.trees.iter().flat_map(|tree| &tree.sources).filter_map(name).collect();
+        names.dedup();
+        names.iter().any(|name| planted::is_of_another(history, self.checkpoint, link, name))
+    }
+}
+
+impl Tree {
+    /// Whether nothing of it lies at a path of this machine, in it, or as a file above it.
+    fn leaves(&self, claims: &Claims, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
+        let by_name = |path: &[u8]| claims.lacks(self, path, link);
+        if below(path, &self.top).is_some_and(|rest| rest.is_empty() || !by_name(rest)) {
+            return false;
+        }
+        self.sources.iter().filter(|s| !from.iter().any(|link| s.at.starts_with(link))).all(|s| {
+            let real = s.real.get_or_init(|| real(&s.at));
+            // By its own name a path in it was looked for already.
+            let behind = below(path, real).filter(|_| *real != s.at);
+            let in_tree = |rest: &[u8]| below(&join(&s.at, rest), &self.top).is_none_or(by_name);
+            !s.at.starts_with(path) && !real.starts_with(path) && behind.is_none_or(in_tree)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_is_known_by_all_places_where_it_is_mounted() {
+        let mount = |id, number: &str, root: &str, point: &str| {
+            let (number, root, point, fs_type) = (number.into(), root.into(), point.into(), "ext4".into());
+            Mount { id, parent: 0, number, root, point, fs_type, device: "/dev/x".into() }
+        };
+        let all = [
+            mount(1, "8:1", "/", "/"),
+            mount(2, "8:2", "/", "/disk"),
+            mount(3, "8:2", "/photos", "/home/ann/Pictures"),
+            mount(4, "8:1", "/home/ann/docs", "/srv/docs"),
+        ];
+        for (path, others) in [
+            ("/etc", &[][..]),
+            ("/disk/photos/2020", &["/home/ann/Pictures/2020"][..]),
+            ("/home/ann/Pictures", &["/disk/photos"][..]),
+            ("/home/ann/docs/x", &["/srv/docs/x"][..]),
+            // Where something in it is mounted too, and what is mounted in it.
+            ("/disk", &["/home/ann/Pictures"][..]),
+            ("/srv", &["/home/ann/docs"][..]),
+        ] {
+            let shown = shown_at(&all, Path::new(path));
+            assert_eq!(shown[1..], others.iter().map(PathBuf::from).collect::<Vec<_>>(), "{path}");
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Answers questions about stored files: what a folder held, where a name occurs, which versions a file has.
+//!
+//! The answers come from an index beside each part of a catalog, made by a long backup or the first look (decision
+//! 0069). It is only a cache: all answers are those of [`crate::tree`] over the whole catalogs.
+//!
+//! A *name* is a path as this device shows it, with another device's label where one is needed.
+
+mod ahead;
+mod chain;
+mod content;
+mod folder;
+mod follow;
+mod index;
+mod kept;
+mod parts;
+mod plain;
+mod search;
+#[cfg(test)]
+mod tests;
+mod threads;
+mod versions;
+mod walk;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use parking_lot::Mutex;
+use zoneward_consensus::devices::{labelled, split};
+use zoneward_consensus::model::State;
+use zoneward_consensus::names;
+use zoneward_sectors::entry::{Entry, Kind, Meta, Xattrs, is_at_or_below, path_cmp};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::shown::show_path;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
+
+use self::chain::Chain;
+pub use self::content::{content, each_below};
+pub use self::folder::{Gone, Page};
+pub use self::kept::Kept;
+use self::parts::Parts;
+pub use self::parts::sweep;
+pub use self::search::{Search, Sought};
+pub use self::threads::aside;
+pub use self::versions::{Moment, Past, Version, Versions};
+use self::walk::Walk;
+use crate::tree::{Branch, Extracted, Told, below, branches, tree_of};
+use crate::{Held, held_by};
+
+/// A file, folder or link in a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    pub name: Vec<u8>,
+    pub meta: Meta,
+    pub xattrs: Xattrs,
+    /// The target of a symbolic link. For a hard link, the path of its file inside the outermost source.
+    pub link: Vec<u8>,
+    /// For a hard link, the name of its file.
+    pub holder: Option<Vec<u8>>,
+    /// A hash of a file's fingerprints and holes; 0 for all that has no content.
+    pub content: u64,
+    /// The file changed while it was read.
+    pub unsteady: bool,
+}
+
+impl Item {
+    fn new(name: Vec<u8>, holder: Option<Vec<u8>>, entry: Entry) -> Self {
+        let content = index::mark_in(&entry);
+        Self {
+            name,
+            meta: entry.meta,
+            xattrs: entry.xattrs,
+            link: entry.link,
+            holder,
+            content,
+            unsteady: entry.unsteady,
+        }
+    }
+
+    fn of(branch: &Branch, Told { by, entry }: Told) -> Self {
+        let holder = (entry.meta.kind == Kind::HardLink).then(|| branch.shown(by, &entry.link));
+        Self::new(branch.shown(by, &entry.path), holder, entry)
+    }
+
+    /// Whether both have the same type and content. Owner, mode and times do not count.
+    pub fn has_content_of(&self, other: &Self) -> bool {
+        let facts = |i: &Self| (i.meta.kind, i.meta.size, i.meta.rdev, i.content);
+        // Hard links are compared by name, because another source may hold the same file.
+        facts(self) == facts(other) && self.holder == other.holder && (self.holder.is_some() || self.link == other.link)
+    }
+}
+
+/// The order of sources in a listing. Each source is in path order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    ByPriority,
+    ByPath,
+}
+
+/// Lets another thread follow a question that takes long, and end it.
+#[derive(Debug, Default)]
+pub struct Watch {
+    pub stop: Arc<AtomicBool>,
+    /// Parts of catalogs that a search or the indexing has read, and has to read. Other questions leave both at 0.
+    pub done: AtomicUsize,
+    pub total: AtomicUsize,
+}
+
+/// The checkpoints of a zone, as of the moment when this was made. Threads may share it.
+pub struct History {
+    parts: Arc<Parts>,
+    me: NodeId,
+    last: Mutex<Option<Arc<Sources>>>,
+}
+
+/// The sources of the checkpoint that was asked last. Each row of a page needs them, and a branch of nested sources
+/// costs a pass over all checkpoints.
+struct Sources {
+    checkpoint: CheckpointId,
+    held: Vec<Held>,
+    /// The branches of the sources around a name.
+    around: Mutex<HashMap<Vec<SourceId>, Arc<Vec<Branch>>>>,
+}
+
+impl History {
+    /// Also deletes the indexes that the home must not keep any more. Targets are opened only when one is needed.
+    pub fn new(zone: &Zone) -> Self {
+        sweep(&zone.home, zone.state());
+        Self::watched(zone, Arc::default())
+    }
+
+    /// For a daemon. It deletes old indexes by itself, so a question does not list all local catalogs.
+    pub fn watched(zone: &Zone, watch: Arc<Watch>) -> Self {
+        let (home, table) = (zone.home.clone(), zone.table().clone());
+        let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
+        parts.watch = watch;
+        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default() }
+    }
+
+    /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search
+    /// that begins meanwhile meets it half way. A source that cannot be read is left to that search, which names the fault.
+    pub fn prepare(&self, checkpoint: CheckpointId) {
+        let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
+        for held in open.rev() {
+            let parts = held.layers.iter().flat_map(|layer| (0..self.parts.count(*layer)).map(|part| (*layer, part)));
+            match parts.rev().map(|part| self.parts.prepare(part)).find(|done| !matches!(done, Ok(true))) {
+                Some(Ok(_)) => return,
+                Some(failed) => zoneward_zone::log::dropped("index the newest backup", failed),
+                None => {}
+            }
+        }
+    }
+
+    fn sources(&self, checkpoint: CheckpointId) -> Arc<Sources> {
+        let mut last = self.last.lock();
+        last.take_if(|last| last.checkpoint != checkpoint);
+        let held = || held_by(self.state(), self.me, checkpoint);
+        last.get_or_insert_with(|| Arc::new(Sources { checkpoint, held: held(), around: Mutex::default() })).clone()
+    }
+
+    /// The branches of the sources around a name. Those that are not `open` are left out.
+    fn around(&self, checkpoint: CheckpointId, name: &[u8], open: impl Fn(&Held) -> bool) -> Arc<Vec<Branch>> {
+        let sources = self.sources(checkpoint);
+        let chosen: Vec<&Held> = sources.held.iter().filter(|h| is_within(name, &h.name) && open(h)).collect();
+        let placed = || chosen.iter().map(|held| Extracted::by_name((*held).clone())).collect();
+        let mut known = sources.around.lock();
+        let entry = known.entry(chosen.iter().map(|held| held.source).collect());
+        entry.or_insert_with(|| Arc::new(branches(self.state(), checkpoint, placed()))).clone()
+    }
+
+    /// Whether a source of the checkpoint holds this name, or would by its patterns. If not, a file of that name may be
+    /// on its disk though the checkpoint lacks it.
+    pub fn covers(&self, checkpoint: CheckpointId, name: &[u8], is_dir: bool) -> bool {
+        let at = names::inside(name);
+        self.around(checkpoint, name, |_| true).iter().any(|branch| branch.covers(&at, is_dir))
+    }
+
+    fn state(&self) -> &State {
+        &self.parts.state
+    }
+
+    fn chain(&self, held: &Held) -> Result<Chain, ZoneError> {
+        Ok(Chain::new(&self.parts, &held.layers)?)
+    }
+
+    /// A checkpoint and all before it, the newest first.
+    pub fn back_from(&self, checkpoint: CheckpointId) -> Vec<Moment> {
+        self.state().complete().into_iter().rev().skip_while(|c| c.id != checkpoint).map(Moment::of).collect()
+    }
+
+    /// The sources of a checkpoint whose names only the owner's key opens.
+    pub fn closed(&self, checkpoint: CheckpointId) -> Vec<Held> {
+        held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| !self.parts.are_open(&h.layers)).collect()
+    }
+
+    /// The tree of all other sources.
+    fn open_tree(&self, checkpoint: CheckpointId) -> Vec<Branch> {
+        let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
+        branches(self.state(), checkpoint, open.map(Extracted::by_name).collect())
+    }
+
+    /// Whether the checkpoint surely has nothing at or below a name.
+    pub fn lacks(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<bool, ZoneError> {
+        let may_hide = |held: &Held| is_within(name, &held.name) || is_within(&held.name, name);
+        let is_hidden = self.closed(checkpoint).iter().any(may_hide);
+        Ok(!is_hidden && self.list_open(checkpoint, &[name.to_vec()]).next().transpose()?.is_none())
+    }
+
+    /// The names of a path on all devices that have sources in the checkpoint.
+    pub fn on_each_device(&self, checkpoint: CheckpointId, path: &[u8]) -> Vec<Vec<u8>> {
+        let held = held_by(self.state(), self.me, checkpoint);
+        let mut all: Vec<_> = held.iter().map(|h| labelled(split(&h.name).map(|(label, _)| label), path)).collect();
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    /// Everything at and below these names. `/` means all of the checkpoint.
+    pub fn list(
+        &self,
+        checkpoint: CheckpointId,
+        within: &[Vec<u8>],
+        order: Order,
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
+        self.list_of(tree_of(self.state(), self.me, checkpoint), within, order)
+    }
+
+    /// Like [`Self::list`], without the sources that are [`Self::closed`].
+    pub fn list_open(
+        &self,
+        checkpoint: CheckpointId,
+        within: &[Vec<u8>],
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
+        self.list_of(self.open_tree(checkpoint), within, Order::ByPriority)
+    }
+
+    fn list_of(
+        &self,
+        mut all: Vec<Branch>,
+        within: &[Vec<u8>],
+        order: Order,
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
+        let places: Vec<Vec<u8>> = within.iter().map(|name| names::inside(name)).collect();
+        all.retain(|b| places.iter().any(|at| b.holds(at) || is_at_or_below(&b.top, at)));
+        if order == Order::ByPath {
+            all.sort_by(|a, b| path_cmp(&a.top, &b.top));
+        }
+        all.into_iter().flat_map(move |branch| or_error(Walk::below(self, branch, places.clone())))
+    }
+
+    /// The entry of this name. A hard link gets the type and content of its file.
+    ///
+    /// Fails with [`ZoneError::OwnerOnly`] if nothing is found, but a source that only the owner can read may hold it.
+    pub fn item(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<Item>, ZoneError> {
+        Ok(self.locate(checkpoint, name)?.map(|(_, entry)| Item::new(name.to_vec(), None, entry)))
+    }
+
+    /// Like [`Self::item`], with the extents that say where the content lies. Reads one part of a catalog.
+    pub fn entry(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<Entry>, ZoneError> {
+        let Some((held, _)) = self.locate(checkpoint, name)? else { return Ok(None) };
+        let (chain, at) = (self.chain(&held)?, names::inside(name));
+        Ok(match chain.stored(below(&at, &names::inside(&held.name)))? {
+            Some(link) if link.meta.kind == Kind::HardLink => chain.stored(&link.link)?,
+            entry => entry,
+        })
+    }
+
+    /// The source that speaks for a name, and its entry from the index.
+    fn locate(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<(Held, Entry)>, ZoneError> {
+        let (at, is_open) = (names::inside(name), |h: &Held| self.parts.are_open(&h.layers));
+        for branch in self.around(checkpoint, name, is_open).iter() {
+            if let Some(Told { by, entry }) = walk::one(self, branch, &at)? {
+                return Ok(branch.sources().nth(by).map(|held| (held.clone(), entry)));
+            }
+        }
+        let sources = self.sources(checkpoint);
+        let closed = sources.held.iter().filter(|h| is_within(name, &h.name) && !is_open(h));
+        let closed: Vec<String> = closed.map(|h| show_path(&h.name)).collect();
+        if closed.is_empty() { Ok(None) } else { Err(ZoneError::OwnerOnly(closed)) }
+    }
+}
+
+/// The items of an iterator, up to its first error, or the error that kept it from being made.
+fn or_error<T, E, I: Iterator<Item = Result<T, E>>>(made: Result<I, E>) -> impl Iterator<Item = Result<T, E>> {
+    let (items, error) = match made {
+        Ok(items) => (Some(items), None),
+        Err(e) => (None, Some(Err(e))),
+    };
+    let mut all = Some(items.into_iter().flatten().chain(error));
+    std::iter::from_fn(move || Some(all.as_mut()?.next()?.inspect_err(|_| all = None)))
+}

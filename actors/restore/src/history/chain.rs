@@ -1,0 +1,172 @@
+//! Reads the layers of one source from any path on. Paths are relative to the source.
+
+use std::sync::Arc;
+
+use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, path_cmp};
+use zoneward_sectors::ids::LayerId;
+use zoneward_zone::catalogs::CatalogsError;
+
+use super::index::Rows;
+use super::or_error;
+use super::parts::{PartId, Parts};
+
+/// Lines in path order.
+pub(super) type Run = Box<dyn Iterator<Item = Result<Line, CatalogError>> + Send>;
+
+pub(super) struct Chain {
+    parts: Arc<Parts>,
+    /// Oldest first.
+    pub layers: Vec<LayerId>,
+}
+
+impl Chain {
+    pub fn new(parts: &Arc<Parts>, layers: &[LayerId]) -> Result<Self, CatalogsError> {
+        match layers.iter().find(|l| !parts.state.layers.contains_key(l)) {
+            Some(unknown) => Err(CatalogsError::UnknownLayer(*unknown)),
+            None => Ok(Self { parts: parts.clone(), layers: layers.to_vec() }),
+        }
+    }
+
+    /// A part of a layer, and a block in it, before which all lines come before `path`.
+    fn seek(&self, layer: LayerId, path: &[u8]) -> Result<(usize, usize), CatalogError> {
+        let count = self.parts.count(layer);
+        let (mut low, mut high) = (count.min(1), count);
+        while low < high && !path.is_empty() {
+            let middle = low.midpoint(high);
+            // A part of extents has no path. The entry that they belong to begins a later one.
+            let mut starts = (middle..high).map(|part| self.parts.start((layer, part)));
+            let start = starts.find(|start| !start.as_ref().is_ok_and(|start| start.is_none())).transpose()?;
+            match start.as_deref().and_then(Option::as_deref).is_some_and(|start| path_cmp(start, path).is_le()) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        // The first one is right, unless a damaged copy misled the search.
+        for part in (0..low).rev() {
+            if let Some(block) = self.parts.index((layer, part))?.block_of(path) {
+                return Ok((part, block));
+            }
+        }
+        Ok((0, 0))
+    }
+
+    /// The lines of a layer from `path` on.
+    fn layer_from(&self, layer: LayerId, path: &[u8]) -> Result<LayerCursor, CatalogError> {
+        let (part, block) = self.seek(layer, path)?;
+        let (parts, from) = (self.parts.clone(), path.to_vec());
+        Ok(LayerCursor { parts, part: (layer, part), block, from, rows: Rows::default() })
+    }
+
+    /// The entries from `path` on, as long as they lie in `top`.
+    pub fn range(&self, path: &[u8], top: &[u8]) -> Result<Merge, CatalogError> {
+        let run = |layer: &LayerId| -> Run {
+            let (lines, top) = (or_error(self.layer_from(*layer, path)), top.to_vec());
+            Box::new(lines.take_while(move |line| line.as_ref().map_or(true, |l| is_at_or_below(l.path(), &top))))
+        };
+        Merge::new(self.layers.iter().map(run).collect())
+    }
+
+    /// The entry at a path, and the part that holds it.
+    pub fn get(&self, path: &[u8]) -> Result<Option<(Entry, PartId)>, CatalogError> {
+        for layer in self.layers.iter().rev() {
+            let mut cursor = self.layer_from(*layer, path)?;
+            match cursor.next().transpose()?.filter(|line| line.path() == path) {
+                Some(Line::Entry(entry)) => return Ok(Some((entry, cursor.part))),
+                Some(Line::Gone(_)) => break,
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The lines that one layer has at these paths, each with its path's number. The paths are in path order. Both sides
+    /// skip what the other lacks, so a small layer takes few steps, and so do few paths.
+    pub fn lines_at(&self, layer: LayerId, mut paths: &[(&[u8], usize)]) -> Result<Vec<(usize, Line)>, CatalogError> {
+        let (mut all, mut near) = (Vec::new(), None::<LayerCursor>);
+        while let Some((wanted, _)) = paths.first() {
+            let mut cursor = match near.take() {
+                Some(cursor) => cursor,
+                None => self.layer_from(layer, wanted)?,
+            };
+            let Some(line) = cursor.step()? else { break };
+            if path_cmp(line.path(), wanted).is_lt() {
+                continue;
+            }
+            if line.path() != *wanted {
+                paths = &paths[paths.partition_point(|(path, _)| path_cmp(path, line.path()).is_lt())..];
+            }
+            let same = paths.iter().take_while(|(path, _)| *path == line.path()).count();
+            all.extend(paths[..same].iter().map(|(_, i)| *i).zip(std::iter::repeat_n(line, same)));
+            (paths, near) = (&paths[same..], Some(cursor));
+        }
+        Ok(all)
+    }
+
+    /// The entry at a path as its catalog has it, with its extents.
+    pub fn stored(&self, path: &[u8]) -> Result<Option<Entry>, CatalogError> {
+        let Some((_, part)) = self.get(path)? else { return Ok(None) };
+        for line in self.parts.lines(part)? {
+            match line? {
+                Line::Entry(entry) if entry.path == path => return Ok(Some(entry)),
+                _ => {}
+            }
+        }
+        Err(CatalogError::Other)
+    }
+
+    /// Up to `limit` paths directly in a folder that come after the path `after`.
+    pub fn children(&self, dir: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<Vec<u8>>, CatalogError> {
+        let (mut all, mut ahead) = (Vec::<Vec<u8>>::new(), None);
+        while all.len() < limit {
+            // A zero byte sorts right after the slash, so this skips all that lies below the last child.
+            let from = || all.last().map(Vec::as_slice).or(after).map_or_else(|| dir.to_vec(), |p| [p, b"\0"].concat());
+            let mut entries = ahead.take().map_or_else(|| self.range(&from(), dir), Ok)?;
+            let next = entries.find(|e| !e.as_ref().is_ok_and(|e| e.path == dir)).transpose()?;
+            let Some(Entry { mut path, meta, .. }) = next else { break };
+            // A layer by itself may have a file without the folders above it.
+            let slash = path.iter().skip(dir.len() + 1).position(|b| *b == b'/');
+            path.truncate(slash.map_or(path.len(), |at| dir.len() + 1 + at));
+            // Files follow each other. Only the content of a folder is worth a new search in each layer.
+            ahead = (slash.is_none() && meta.kind != Kind::Dir).then_some(entries);
+            if all.last() != Some(&path) {
+                all.push(path);
+            }
+        }
+        Ok(all)
+    }
+}
+
+struct LayerCursor {
+    parts: Arc<Parts>,
+    /// The part of the last line, and its next block.
+    part: PartId,
+    block: usize,
+    from: Vec<u8>,
+    rows: Rows,
+}
+
+impl LayerCursor {
+    fn step(&mut self) -> Result<Option<Line>, CatalogError> {
+        while self.part.1 < self.parts.count(self.part.0) {
+            if let Some(line) = self.rows.next_from(&self.from)? {
+                return Ok(Some(line));
+            }
+            if self.block == self.parts.index(self.part)?.block_count() {
+                (self.part.1, self.block) = (self.part.1 + 1, 0);
+                continue;
+            }
+            self.rows = Rows::new(self.parts.block(self.part, self.block)?, &self.from);
+            self.block += 1;
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for LayerCursor {
+    type Item = Result<Line, CatalogError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.step().transpose()
+    }
+}

@@ -1,0 +1,147 @@
+//! The entries directly in a folder, page by page, also those that are gone.
+
+use std::borrow::Borrow;
+use std::collections::HashSet;
+
+use zoneward_sectors::entry::path_cmp;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::{absolute, is_within};
+
+use super::{History, Item, Moment};
+use crate::tree::below;
+use crate::{Held, held_by};
+
+/// One page of the entries directly in a folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    pub items: Vec<Item>,
+    /// The names of folders that lead to a source, and are not stored themselves or cannot be read here.
+    pub ways: Vec<Vec<u8>>,
+    /// The name after which the next page begins, if there is one.
+    pub next: Option<Vec<u8>>,
+    /// Entries of earlier checkpoints only. [`History::folder`] has none.
+    pub gone: Vec<Gone>,
+}
+
+/// An entry as the last checkpoint that held it has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gone {
+    pub name: Vec<u8>,
+    /// `None` for a folder that only led to a source.
+    pub item: Option<Item>,
+    pub last: Moment,
+}
+
+/// A folder's name, and the name after which a page of it begins.
+type From<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// The entry of a folder that leads to a source below it. A name with a label or a scheme lies directly in `/`.
+fn way(folder: &[u8], source: &[u8]) -> Option<Vec<u8>> {
+    let step = below(source, folder).split(|b| *b == b'/').next().unwrap_or_default();
+    let way = || if folder.first() == source.first() { absolute(folder, step) } else { source.to_vec() };
+    (source != folder && is_within(source, folder)).then(way)
+}
+
+impl History {
+    /// Up to `limit` entries directly in a folder, in path order. Deeper entries are not read, and neither are sources
+    /// that only the owner's key opens.
+    pub fn folder(
+        &self,
+        checkpoint: CheckpointId,
+        name: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Page, ZoneError> {
+        let names = self.names((name, after), limit, self.sources(checkpoint).held.iter())?;
+        Ok(self.page(checkpoint, name, limit, names)?.0)
+    }
+
+    /// The page of a folder that has one entry at most; `None` if it has more.
+    pub fn lone(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<Page>, ZoneError> {
+        let names = self.names((name, None), 1, self.sources(checkpoint).held.iter())?;
+        (names.len() < 2).then(|| Ok(self.page(checkpoint, name, 1, names)?.0)).transpose()
+    }
+
+    /// Like [`Self::folder`], with the entries that only earlier checkpoints hold.
+    pub fn folder_ever(
+        &self,
+        checkpoint: CheckpointId,
+        name: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Page, ZoneError> {
+        let past = self.back_from(checkpoint);
+        let held = |at: &Moment| held_by(self.state(), self.me, at.checkpoint);
+        // Each entry that ever was has a line in some layer.
+        let mut seen = HashSet::new();
+        let layers = past.iter().flat_map(held).flat_map(|source| {
+            let new: Vec<_> = source.layers.iter().copied().filter(|layer| seen.insert(*layer)).collect();
+            new.into_iter().map(move |layer| Held { layers: vec![layer], ..source.clone() })
+        });
+        let (mut page, others) = self.page(checkpoint, name, limit, self.names((name, after), limit, layers)?)?;
+        let up_to = past.first().map_or(0, |at| at.seq);
+        for (child, told) in others.iter().zip(self.pasts(&others, up_to)?) {
+            let led = |at: &&Moment| held(at).iter().any(|source| way(name, &source.name).as_ref() == Some(child));
+            let last = told.last.map(|(at, item)| (at, Some(item))).or_else(|| Some((*past.iter().find(led)?, None)));
+            page.gone.extend(last.map(|(last, item)| Gone { name: child.clone(), item, last }));
+        }
+        Ok(page)
+    }
+
+    /// The names that these chains have for a page, and one more if there is a next page.
+    fn names(
+        &self,
+        from: From<'_>,
+        limit: usize,
+        chains: impl Iterator<Item = impl Borrow<Held>>,
+    ) -> Result<Vec<Vec<u8>>, ZoneError> {
+        let (mut all, enough) = (Vec::new(), limit.saturating_add(1));
+        for held in chains {
+            all.extend(self.names_in(held.borrow(), from, enough)?);
+            all.sort_by(|a, b| path_cmp(a, b));
+            all.dedup();
+            all.truncate(enough);
+        }
+        Ok(all)
+    }
+
+    /// The page of these names of a folder, and those of them that the checkpoint lacks.
+    fn page(
+        &self,
+        checkpoint: CheckpointId,
+        folder: &[u8],
+        limit: usize,
+        mut all: Vec<Vec<u8>>,
+    ) -> Result<(Page, Vec<Vec<u8>>), ZoneError> {
+        let has_more = all.len() > limit;
+        all.truncate(limit);
+        let (mut page, mut others) =
+            (Page { next: all.last().filter(|_| has_more).cloned(), ..Page::default() }, Vec::new());
+        let ways: Vec<_> = self.sources(checkpoint).held.iter().filter_map(|h| way(folder, &h.name)).collect();
+        for child in all {
+            match self.item(checkpoint, &child) {
+                Ok(Some(item)) => page.items.push(item),
+                Ok(None) | Err(ZoneError::OwnerOnly(_)) if ways.contains(&child) => page.ways.push(child),
+                Ok(None) | Err(ZoneError::OwnerOnly(_)) => others.push(child),
+                Err(e) => return Err(e),
+            }
+        }
+        Ok((page, others))
+    }
+
+    fn names_in(&self, held: &Held, (name, after): From<'_>, limit: usize) -> Result<Vec<Vec<u8>>, ZoneError> {
+        if let Some(way) = way(name, &held.name) {
+            return Ok(after.is_none_or(|after| path_cmp(&way, after).is_gt()).then_some(way).into_iter().collect());
+        }
+        // A name with a label comes after all paths.
+        let is_alike = |other: &[u8]| other.first() == name.first();
+        let holds = is_within(name, &held.name) && is_alike(&held.name) && after.is_none_or(is_alike);
+        if !holds || !self.parts.are_open(&held.layers) {
+            return Ok(Vec::new());
+        }
+        let after = after.map(|after| below(after, &held.name));
+        let children = self.chain(held)?.children(below(name, &held.name), after, limit)?;
+        Ok(children.iter().map(|path| absolute(&held.name, path)).collect())
+    }
+}

@@ -1,0 +1,176 @@
+//! How long a checkpoint is kept, as far as that is known today (decision 0121).
+
+use std::collections::HashMap;
+
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp, Zoned};
+use zoneward_backup::retention::judge;
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::retention_rules::{PINNED_MS, Rules};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::clock::now_ms;
+
+/// The shortest first. All of them suppose that the rules stay, and that nobody forgets a checkpoint by hand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kept {
+    /// It is forgotten, and may be deleted from this time on.
+    Forgotten(u64),
+    /// The rules may forget it as soon as there are newer backups.
+    UntilReplaced,
+    /// The rules do not delete it before this time, however often backups are made.
+    AtLeast(u64),
+    /// It is the newest.
+    WhileNewest,
+    /// No rule will forget it.
+    NoEnd,
+}
+
+impl Kept {
+    /// Its word in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Forgotten(_) => "forgotten",
+            Self::UntilReplaced => "until_replaced",
+            Self::AtLeast(_) => "at_least",
+            Self::WhileNewest => "while_newest",
+            Self::NoEnd => "no_end",
+        }
+    }
+
+    /// The earliest time at which it may be deleted, if that is known.
+    pub fn until_ms(self) -> Option<u64> {
+        if let Self::Forgotten(ms) | Self::AtLeast(ms) = self { Some(ms) } else { None }
+    }
+}
+
+/// The future of all checkpoints.
+pub(super) struct Outlook {
+    grace_ms: u64,
+    /// Empty in a zone without rules.
+    judged: HashMap<CheckpointId, Kept>,
+}
+
+impl Outlook {
+    pub fn of_now(state: &State) -> Self {
+        Self::at(state, now_ms(), &TimeZone::system())
+    }
+
+    fn at(state: &State, now_ms: u64, zone: &TimeZone) -> Self {
+        let grace_ms = u64::from(state.policy.grace_s) * 1000;
+        let Some(rules) = &state.policy.retention else { return Self { grace_ms, judged: HashMap::new() } };
+        let by = |c: &Checkpoint, reason: &str| match reason {
+            "newest" => Kept::WhileNewest,
+            // No newer backup of a removed source will come.
+            "tag" | "removed source" => Kept::NoEnd,
+            _ => match safe_until(c.started_ms, reason, rules, (now_ms, zone)).filter(|ms| *ms > now_ms) {
+                Some(ms) => Kept::AtLeast(ms.saturating_add(grace_ms)),
+                None => Kept::UntilReplaced,
+            },
+        };
+        let judged = judge(state, rules, zone).into_iter().filter_map(|j| {
+            let c = state.checkpoints.get(&j.id)?;
+            Some((j.id, j.reasons.iter().map(|reason| by(c, reason)).max().unwrap_or(Kept::UntilReplaced)))
+        });
+        Self { grace_ms, judged: judged.collect() }
+    }
+
+    pub fn of(&self, c: &Checkpoint) -> Kept {
+        match c.forgotten {
+            Some(f) => Kept::Forgotten(f.at_ms.saturating_add(if f.now { 0 } else { self.grace_ms })),
+            None => self.judged.get(&c.id).copied().unwrap_or(Kept::NoEnd),
+        }
+    }
+}
+
+/// The time before which a reason of [`judge`] cannot end. A rule for N periods needs N newer ones to push one out.
+fn safe_until(started_ms: u64, reason: &str, rules: &Rules, (now_ms, zone): (u64, &TimeZone)) -> Option<u64> {
+    let at = Timestamp::from_millisecond(started_ms.try_into().ok()?).ok()?.to_zoned(zone.clone());
+    let ms = |at: Zoned| u64::try_from(at.timestamp().as_millisecond()).ok();
+    let (day, span) = (at.date(), Span::new());
+    let (first, period, count) = match reason {
+        "within" => return Some(started_ms.saturating_add(rules.within_s.saturating_mul(1000))),
+        "before a sudden change" => return Some(started_ms.saturating_add(PINNED_MS)),
+        "hourly" => (day, span.hours(1), rules.hourly),
+        "daily" => (day, span.days(1), rules.daily),
+        "weekly" => {
+            (day.checked_sub(span.days(day.weekday().to_monday_zero_offset())).ok()?, span.weeks(1), rules.weekly)
+        }
+        "monthly" => (day.first_of_month(), span.months(1), rules.monthly),
+        "yearly" => (day.first_of_year(), span.years(1), rules.yearly),
+        _ => return None,
+    };
+    let start = first.at(if reason == "hourly" { at.hour() } else { 0 }, 0, 0, 0).to_zoned(zone.clone()).ok()?;
+    let after = |n: u32| ms(start.checked_add(period.checked_mul(n.into()).ok()?).ok()?);
+    // Until its period is over, a later backup takes its place. A count that reaches beyond the calendar gives no date.
+    (after(1)? <= now_ms).then(|| after(count))?
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+    use zoneward_sectors::ids::NodeId;
+
+    use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    fn back_up(state: &mut State, seq: u64, ms: u64) {
+        let id = CheckpointId(u128::from(seq).to_be_bytes());
+        let c = json!({
+            "id": id, "seq": seq, "kind": "full", "state": "published", "node": NodeId([1; 16]), "started_ms": ms,
+            "credit_ms": ms, "tasks": [],
+        });
+        state.checkpoints.insert(id, from_value(c).unwrap());
+    }
+
+    /// Backups come evenly, and the rules forget after each. Every date that was promised on the way is compared.
+    #[test]
+    fn no_checkpoint_goes_before_its_date_and_with_steady_backups_it_goes_then() {
+        let (none, zone) = (Rules::default, TimeZone::fixed(jiff::tz::offset(8)));
+        for (rules, hours) in [
+            (Rules { hourly: 5, ..none() }, 1),
+            (Rules { daily: 3, last: 2, ..none() }, 5),
+            (Rules { weekly: 3, ..none() }, 31),
+            (Rules { monthly: 2, ..none() }, 170),
+            (Rules { yearly: 2, ..none() }, 2000),
+            (Rules { within_s: 86_400, ..none() }, 7),
+        ] {
+            let (mut state, mut promised, mut compared) = (State::default(), HashMap::new(), 0);
+            state.policy.retention = Some(rules.clone());
+            for seq in 1..60 {
+                let now_ms = (500_000 + seq * hours) * HOUR_MS + 600_000;
+                back_up(&mut state, seq, now_ms);
+                let outlook = Outlook::at(&state, now_ms, &zone);
+                for j in judge(&state, &rules, &zone) {
+                    let kept = outlook.of(&state.checkpoints[&j.id]);
+                    assert_eq!(kept == Kept::WhileNewest, state.checkpoints[&j.id].seq == seq);
+                    if let Kept::AtLeast(ms) = kept {
+                        assert_eq!(*promised.entry(j.id).or_insert(ms), ms, "{rules:?}");
+                    }
+                    if j.reasons.is_empty() {
+                        state.checkpoints.remove(&j.id);
+                        let Some(ms) = promised.get(&j.id).map(|ms| ms - outlook.grace_ms) else { continue };
+                        assert!((ms..=ms + hours * HOUR_MS).contains(&now_ms), "{rules:?}");
+                        compared += 1;
+                    }
+                }
+            }
+            assert!(compared > 3, "{rules:?}");
+        }
+    }
+
+    #[test]
+    fn tags_and_zones_without_rules_have_no_end_and_a_count_has_no_date() {
+        let mut state = State::default();
+        (1..=3).for_each(|seq| back_up(&mut state, seq, seq * HOUR_MS));
+        let all = |state: &State| {
+            let outlook = Outlook::at(state, 4 * HOUR_MS, &TimeZone::UTC);
+            state.complete().into_iter().map(|c| outlook.of(c)).collect::<Vec<_>>()
+        };
+        assert_eq!(all(&state), [Kept::NoEnd; 3]);
+        state.checkpoints.values_mut().next().unwrap().tags.insert("move".into());
+        state.policy.retention =
+            Some(Rules { last: 2, yearly: u32::MAX, tags: ["move".into()].into(), ..Rules::default() });
+        assert_eq!(all(&state), [Kept::NoEnd, Kept::UntilReplaced, Kept::WhileNewest]);
+    }
+}

@@ -1,0 +1,268 @@
+//! Gets the index of a catalog part: from memory, from the home, or by reading the part.
+//!
+//! An index lies beside the local copy of its part, and its name begins with the layer's id too. So whatever deletes or
+//! wipes those copies takes it along. No lock is needed: all writers write the same bytes, and readers check them.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::Hash;
+use std::io::{self, BufReader};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use zoneward_consensus::model::{Layer, Part, State};
+use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{LayerId, SectorId};
+use zoneward_sectors::limits::CATALOG_PART_MAX;
+use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in};
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::home::{Home, is_being_wiped};
+use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::read_only::LateOpener;
+
+use super::Watch;
+use super::index::{Block, Index};
+
+const EXTENSION: &str = "idx";
+/// Bytes that each cache in memory holds at most.
+const CACHE_MAX: usize = 16 << 20;
+/// A cache is full with these bytes already, once it has room for a value of each layer of a chain. The blocks of a page
+/// of large folders take two thirds of it.
+const CACHE_USUAL: usize = 3 << 20;
+const VALUES_MIN: usize = 20;
+/// No index is saved on a disk with fewer free bytes. The zone's state needs them more.
+const ROOM_MIN: u64 = 64 << 20;
+
+/// A layer, and the position of a part in it.
+pub(super) type PartId = (LayerId, usize);
+
+pub(super) struct Parts {
+    pub state: Arc<State>,
+    pub watch: Arc<Watch>,
+    pub home: Arc<Home>,
+    table: SectorTable,
+    /// The sectors that cannot be opened with the keys at hand.
+    closed: BTreeSet<SectorId>,
+    /// The way to the targets, and their opener once a part had no local copy.
+    targets: Arc<(LateOpener, OnceLock<Result<Opener, String>>)>,
+    starts: Cache<PartId, Option<Vec<u8>>>,
+    indexes: Cache<PartId, Index>,
+    blocks: Cache<(PartId, usize), Block>,
+}
+
+impl Parts {
+    pub fn new(home: Arc<Home>, state: Arc<State>, table: SectorTable, is_owner: bool, connect: LateOpener) -> Self {
+        let closed = if is_owner { BTreeSet::new() } else { state.keyless() };
+        let (starts, indexes, blocks) = (Cache::new(), Cache::new(), Cache::new());
+        Self {
+            state,
+            watch: Arc::default(),
+            home,
+            table,
+            closed,
+            targets: Arc::new((connect, OnceLock::new())),
+            starts,
+            indexes,
+            blocks,
+        }
+    }
+
+    /// Whether the keys at hand, or local copies, open these layers.
+    pub fn are_open(&self, layers: &[LayerId]) -> bool {
+        if self.closed.is_empty() {
+            return true;
+        }
+        let is_open = |l: &Layer, p: &Part| !self.closed.contains(&p.sector) || is_local(&self.home, l, p);
+        layers.iter().filter_map(|l| self.state.layers.get(l)).all(|l| l.parts.iter().all(|p| is_open(l, p)))
+    }
+
+    pub fn count(&self, layer: LayerId) -> usize {
+        self.state.layers.get(&layer).map_or(0, |l| l.parts.len())
+    }
+
+    fn record(&self, (layer, at): PartId) -> Result<(&Layer, &Part), CatalogError> {
+        self.state.layers.get(&layer).and_then(|l| Some((l, l.parts.get(at)?))).ok_or(CatalogError::Other)
+    }
+
+    /// Reads the part itself.
+    pub fn lines(&self, id: PartId) -> Result<impl Iterator<Item = Result<Line, CatalogError>> + use<>, CatalogError> {
+        let (layer, _) = self.record(id)?;
+        let (home, targets) = (self.home.clone(), self.targets.clone());
+        let read = move |part: &Part| match local_part_in(&home.catalog_part(id.0, part.part), part, room_for(part)) {
+            Some(bytes) => Ok(bytes),
+            None => {
+                let opener = targets.1.get_or_init(|| (targets.0)().map_err(|e| chain(&e)));
+                fetch_part(opener.as_ref().map_err(|why| io::Error::other(why.clone()))?, part)
+            }
+        };
+        LayerParts::new(layer, &self.table, read).lines(id.1)
+    }
+
+    /// The first path of a part. It may come from an unchecked local copy, so it only guides a search.
+    pub fn start(&self, id: PartId) -> Result<Arc<Option<Vec<u8>>>, CatalogError> {
+        let (layer, part) = self.record(id)?;
+        if part.entries == 0 {
+            return Ok(Arc::new(None));
+        }
+        let peek = || {
+            let file = fsx::open_read(&self.home.catalog_part(layer.id, part.part)).ok()?;
+            let input = BufReader::new(zstd::Decoder::new(file).ok()?);
+            PartReader::new(input, &self.table, part.sector, layer.source, layer.id, part.part).ok()?.next()?.ok()
+        };
+        self.starts.get(id, || {
+            let path = match peek() {
+                Some(line) => Some(line.path().to_vec()),
+                None => self.index(id)?.first_path().map(<[u8]>::to_vec),
+            };
+            Ok((path.as_ref().map_or(0, Vec::len), path))
+        })
+    }
+
+    pub fn index(&self, id: PartId) -> Result<Arc<Index>, CatalogError> {
+        self.indexes.get(id, || self.load(id).map(|index| (index.bytes().len(), index)))
+    }
+
+    pub fn block(&self, id: PartId, block: usize) -> Result<Arc<Block>, CatalogError> {
+        self.blocks.get((id, block), || self.index(id)?.block(block).map(|block| (block.weight(), block)))
+    }
+
+    /// Like [`Self::index`], for an index that is used once.
+    pub fn load(&self, id: PartId) -> Result<Index, CatalogError> {
+        if self.watch.stop.load(Ordering::Relaxed) {
+            return Err(io::Error::from(io::ErrorKind::Interrupted).into());
+        }
+        let (layer, part) = self.record(id)?;
+        let identity = format!("{} {} {} {} {}\n", layer.id, part.part, part.sector, part.offset, part.length);
+        if !may_keep(&self.home, &self.state, layer, part) {
+            return Index::build(&identity, self.lines(id)?);
+        }
+        let path = self.path_of(layer, part);
+        let saved = fsx::read_limited(&path, CATALOG_PART_MAX).ok();
+        if let Some(index) = saved.and_then(|bytes| Index::open(&identity, bytes)) {
+            return Ok(index);
+        }
+        let index = Index::build(&identity, self.lines(id)?)?;
+        dropped("save the index of a catalog part", self.save(path, &index));
+        Ok(index)
+    }
+
+    /// Saves the index of a part, if that is missing and may be kept. False if the home does not take it.
+    pub fn prepare(&self, id: PartId) -> Result<bool, CatalogError> {
+        let (layer, part) = self.record(id)?;
+        let path = self.path_of(layer, part);
+        if !may_keep(&self.home, &self.state, layer, part) || path.exists() {
+            return Ok(true);
+        }
+        self.load(id).map(|_| path.exists())
+    }
+
+    /// The parts that the home has a copy of but no index, with their lengths.
+    pub fn local_without_index(&self) -> Vec<(PartId, u64)> {
+        let files = std::fs::read_dir(self.home.catalogs()).into_iter().flatten().flatten();
+        let files: HashSet<PathBuf> = files.map(|file| file.path()).collect();
+        let lacks = |layer: &Layer, part: &Part| {
+            files.contains(&self.home.catalog_part(layer.id, part.part)) && !files.contains(&self.path_of(layer, part))
+        };
+        let all = self.state.layers.values().flat_map(|l| l.parts.iter().enumerate().map(move |(at, p)| (l, at, p)));
+        all.filter(|(layer, _, part)| lacks(layer, part))
+            .map(|(layer, at, part)| ((layer.id, at), part.length))
+            .collect()
+    }
+
+    fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {
+        self.home.catalog_part(layer.id, part.part).with_extension(EXTENSION)
+    }
+
+    fn save(&self, path: PathBuf, index: &Index) -> io::Result<()> {
+        let is_wiped = || is_being_wiped(self.home.dir()) || !self.home.state().exists();
+        if is_wiped() {
+            return Ok(());
+        }
+        let disk = rustix::fs::statvfs(self.home.dir())?;
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM_MIN {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        fsx::create_dir_all(&self.home.catalogs(), 0o700)?;
+        let written = fsx::write_plainly(&path, index.bytes(), 0o600);
+        // A wipe may have passed the folder meanwhile.
+        if is_wiped() { fsx::remove_file(&path) } else { written }
+    }
+}
+
+/// Room for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon would grow
+/// with each look. A larger block goes back to the system, and only the pages that are written count meanwhile.
+fn room_for(part: &Part) -> Vec<u8> {
+    let (len, mut room) = (part.length.min(CATALOG_PART_MAX) as usize, Vec::new());
+    if len < 128 << 10 || room.try_reserve_exact(len.max(33 << 20)).is_err() {
+        room.reserve_exact(len);
+    }
+    room
+}
+
+pub(super) fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
+    home.catalog_part(layer.id, part.part).exists()
+}
+
+pub(super) fn is_write_only(state: &State, layer: &Layer, part: &Part) -> bool {
+    state.source_ever(layer.source).is_some_and(|s| s.write_only)
+        || state.sectors.get(&part.sector).is_some_and(|s| s.write_only)
+}
+
+/// Names of a write-only source are saved only in a home that has them anyway.
+fn may_keep(home: &Home, state: &State, layer: &Layer, part: &Part) -> bool {
+    !is_write_only(state, layer, part) || is_local(home, layer, part)
+}
+
+/// Deletes the indexes of layers that have left the zone, and of sources that have become write-only.
+pub fn sweep(home: &Home, state: &State) {
+    let stays = |stem: &str| {
+        let (layer, number) = stem.strip_suffix('.')?.split_once('-')?;
+        let (layer, number) = (state.layers.get(&layer.parse::<LayerId>().ok()?)?, number.parse::<u32>().ok()?);
+        Some(may_keep(home, state, layer, layer.parts.iter().find(|p| p.part == number)?))
+    };
+    for file in std::fs::read_dir(home.catalogs()).into_iter().flatten().flatten() {
+        let name = file.file_name();
+        if name.to_str().and_then(|name| name.strip_suffix(EXTENSION)).is_some_and(|stem| stays(stem) != Some(true)) {
+            dropped("remove the index of a catalog part", fsx::remove_file(&file.path()));
+        }
+    }
+}
+
+/// Bytes that the allocator and a map take for a small value, roughly.
+const OVERHEAD: usize = 96;
+
+/// The memory that these lines take, roughly.
+pub(super) fn weight(lines: &[Line]) -> usize {
+    let rest = |line: &Line| match line {
+        Line::Entry(e) => e.link.len() + e.xattrs.iter().map(|(n, v)| OVERHEAD + n.len() + v.len()).sum::<usize>(),
+        Line::Gone(_) => 0,
+    };
+    lines.iter().map(|line| size_of::<Line>() + OVERHEAD + line.path().len() + rest(line)).sum()
+}
+
+/// A map that is emptied when it is full.
+struct Cache<K, V>(Mutex<(HashMap<K, Arc<V>>, usize)>);
+
+impl<K: Hash + Eq, V> Cache<K, V> {
+    fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// `make` returns the weight of the value too.
+    fn get(&self, key: K, make: impl FnOnce() -> Result<(usize, V), CatalogError>) -> Result<Arc<V>, CatalogError> {
+        if let Some(value) = self.0.lock().0.get(&key) {
+            return Ok(value.clone());
+        }
+        let (weight, value) = make().map(|(weight, value)| (weight + OVERHEAD, Arc::new(value)))?;
+        let (values, total) = &mut *self.0.lock();
+        if *total + weight > if values.len() < VALUES_MIN { CACHE_MAX } else { CACHE_USUAL } {
+            values.clear();
+            *total = 0;
+        }
+        *total += weight;
+        values.insert(key, value.clone());
+        Ok(value)
+    }
+}

@@ -1,0 +1,310 @@
+//! Finds entries by a pattern. The file names of a part are searched once, however many checkpoints share it.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::channel;
+
+use parking_lot::Mutex;
+use zoneward_consensus::devices::bare;
+use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::glob::{Excludes, PatternError};
+use zoneward_sectors::ids::{CheckpointId, LayerId};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
+use zoneward_zone::paths::absolute;
+
+use super::chain::Run;
+use super::parts::{PartId, Parts, weight};
+use super::plain::plain;
+use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
+use super::{History, Item, Moment, aside, or_error};
+use crate::tree::{Branch, join, tree_of};
+use crate::{Held, held_by};
+
+/// Bytes of candidates that are remembered. Further parts are searched again for each checkpoint.
+const REMEMBERED_MAX: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+/// Candidates of a part that are decoded at once. A page of hits needs no more.
+const AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
+/// Folders of context at most. With more of them it is quicker to read all entries.
+const CONTEXT_MAX: usize = if cfg!(test) { 8 } else { 4096 };
+/// Threads at most. Each may hold one part of a catalog.
+pub(super) const THREADS_MAX: usize = 8;
+
+/// The entries that a search looks for.
+#[derive(Debug)]
+pub enum Sought {
+    Patterns(Excludes),
+    /// A [`plain`] pattern, for names in any case and with any accents.
+    AnyCase(Excludes),
+    /// The file name has each of these words. They are [`plain`].
+    Words(Vec<String>),
+}
+
+impl From<Excludes> for Sought {
+    fn from(patterns: Excludes) -> Self {
+        Self::Patterns(patterns)
+    }
+}
+
+impl Sought {
+    /// File names that contain each word of a text. Case and accents do not matter.
+    pub fn words(text: &str) -> Self {
+        // A word of nothing but accents stays, or it would fit every name.
+        let word =
+            |typed: &str| Some(plain(typed.as_bytes())).filter(|w| !w.is_empty()).unwrap_or_else(|| typed.into());
+        Self::Words(text.split_whitespace().map(word).collect())
+    }
+
+    /// Paths that match a pattern. Case and accents do not matter.
+    pub fn any_case(pattern: &str) -> Result<Self, PatternError> {
+        Excludes::new(&[plain(pattern.as_bytes())], false).map(Self::AnyCase)
+    }
+
+    /// The positions of the names that may match. A zero byte follows each name.
+    fn candidates(&self, names: &[u8]) -> Vec<usize> {
+        let words = match self {
+            Self::Patterns(patterns) => return patterns.candidates(names),
+            Self::AnyCase(pattern) => return pattern.candidates(plain(names).as_bytes()),
+            Self::Words(words) => words,
+        };
+        let (text, has_all) = (plain(names), |text: &str| words.iter().all(|word| text.contains(word)));
+        if !has_all(&text) {
+            return Vec::new();
+        }
+        text.split_terminator('\0').enumerate().filter(|(_, name)| has_all(name)).map(|(i, _)| i).collect()
+    }
+
+    fn fits(&self, name: &[u8], kind: Kind) -> bool {
+        match self {
+            Self::Patterns(patterns) => matches(patterns, name, kind),
+            Self::AnyCase(pattern) => matches(pattern, plain(name).as_bytes(), kind),
+            Self::Words(words) => {
+                let name = plain(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
+                words.iter().all(|word| name.contains(word))
+            }
+        }
+    }
+}
+
+/// A search that can be put to one checkpoint after another. It is quickest in the order of their numbers.
+pub struct Search<'a> {
+    history: &'a History,
+    threads: usize,
+    /// No part is scanned ahead once so many candidates are known.
+    enough: usize,
+    scanner: Arc<Scanner>,
+}
+
+/// Finds candidates: the lines whose file name fits the pattern, and the root, whose name no catalog has.
+struct Scanner {
+    parts: Arc<Parts>,
+    sought: Sought,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    found: HashMap<PartId, Arc<Found>>,
+    weight: usize,
+}
+
+/// The candidates of a part: the first ones, and the positions of the others.
+struct Found {
+    lines: Vec<Line>,
+    rest: Vec<usize>,
+    weight: usize,
+}
+
+impl History {
+    pub fn search(&self, sought: impl Into<Sought>, threads: usize) -> Search<'_> {
+        let scanner = Arc::new(Scanner { parts: self.parts.clone(), sought: sought.into(), known: Mutex::default() });
+        Search { history: self, threads: threads.clamp(1, THREADS_MAX), enough: usize::MAX, scanner }
+    }
+}
+
+/// Whether a pattern matches a name, with or without its device.
+pub(super) fn matches(patterns: &Excludes, name: &[u8], kind: Kind) -> bool {
+    let fits = |path: &[u8]| patterns.matches(path.get(1..).unwrap_or_default(), path, kind == Kind::Dir);
+    fits(name) || (bare(name) != name && fits(bare(name)))
+}
+
+impl Search<'_> {
+    /// The matches in a checkpoint, those of the most important source first.
+    pub fn within(&self, checkpoint: CheckpointId) -> impl Iterator<Item = Result<Item, ZoneError>> {
+        self.among(tree_of(self.history.state(), self.history.me, checkpoint))
+    }
+
+    /// The first `limit` names that match in these checkpoints, each with the first of them that holds it. Sources that
+    /// only the owner's key opens are left out.
+    pub fn first(mut self, checkpoints: &[Moment], limit: usize) -> Result<Vec<(Moment, Item)>, ZoneError> {
+        self.enough = limit;
+        let (parts, held) =
+            (&self.history.parts, |at: &Moment| held_by(self.history.state(), self.history.me, at.checkpoint));
+        let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
+        parts.watch.total.store(layers.iter().map(|layer| parts.count(*layer)).sum(), Ordering::Relaxed);
+        let (mut all, mut seen, mut spent) = (Vec::new(), HashSet::new(), HashSet::new());
+        for (i, at) in checkpoints.iter().enumerate() {
+            if i > 0 && !self.has_news(&held(at), &seen, &mut spent)? {
+                continue;
+            }
+            for item in self.among(self.history.open_tree(at.checkpoint)) {
+                let item = item?;
+                all.extend(seen.insert(item.name.clone()).then_some((*at, item)));
+                if all.len() >= limit {
+                    return Ok(all);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether these sources may have a match that was not `seen`. Most checkpoints have none, and need no merge then.
+    /// `spent` gets the layers that have none.
+    fn has_news(&self, all: &[Held], seen: &HashSet<Vec<u8>>, spent: &mut HashSet<LayerId>) -> Result<bool, ZoneError> {
+        let (scanner, parts) = (&self.scanner, &self.history.parts);
+        let open = all.iter().filter(|held| parts.are_open(&held.layers));
+        let layers = open.flat_map(|held| held.layers.iter().map(move |layer| (held, *layer)));
+        let new: Vec<_> = layers.filter(|(_, layer)| !spent.contains(layer)).collect();
+        if !new.is_empty() {
+            scanner.keep_only(all.iter());
+            scanner.scan_ahead(new.iter().map(|(_, layer)| *layer), self.threads, self.enough)?;
+        }
+        for (held, layer) in new {
+            for line in scanner.candidates(layer) {
+                let Line::Entry(entry) = line? else { continue };
+                let name = absolute(&held.name, &entry.path);
+                if !seen.contains(&name) && scanner.sought.fits(&name, entry.meta.kind) {
+                    return Ok(true);
+                }
+            }
+            spent.insert(layer);
+        }
+        Ok(false)
+    }
+
+    fn among(&self, branches: Vec<Branch>) -> impl Iterator<Item = Result<Item, ZoneError>> {
+        self.scanner.keep_only(branches.iter().flat_map(Branch::sources));
+        branches.into_iter().flat_map(|branch| or_error(self.walk(branch)))
+    }
+
+    fn walk(&self, branch: Branch) -> Result<Walk<'_>, ZoneError> {
+        let sides = sides(self.history, &branch)?;
+        let layers = sides.iter().flat_map(|side| side.chain.layers.iter().copied());
+        self.scanner.scan_ahead(layers, self.threads, self.enough)?;
+        let entries = match self.context(&sides)? {
+            Some(context) => merge((&branch, &sides), &branch.top, &context, |side| Ok(self.candidates(side)))?,
+            None => everything(&branch, &sides)?,
+        };
+        Ok(Walk::new(branch, sides, entries, Box::new(|_, item| self.scanner.sought.fits(&item.name, item.meta.kind))))
+    }
+
+    /// One run for each layer.
+    fn candidates(&self, side: &Side) -> Vec<Run> {
+        side.chain.layers.iter().map(|layer| self.scanner.candidates(*layer)).collect()
+    }
+
+    /// The context of the candidates that lie in several sources; `None` if it is too large.
+    fn context(&self, sides: &[Side]) -> Result<Option<Context>, ZoneError> {
+        let mut context = Context::default();
+        for side in sides.iter().filter(|_| sides.len() > 1) {
+            for entry in Merge::new(self.candidates(side))? {
+                let place = join(&side.at, &entry?.path);
+                if overlap(sides, &place) {
+                    context.add_above(&place);
+                }
+                if context.0.len() > CONTEXT_MAX {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(context))
+    }
+}
+
+impl Found {
+    fn all(self: Arc<Self>, parts: Arc<Parts>, part: PartId) -> impl Iterator<Item = Result<Line, CatalogError>> {
+        let (first, chunks) = (self.clone(), (0..self.rest.len()).step_by(AT_ONCE));
+        let decode = move |from: usize| {
+            let lines = parts.index(part)?.lines_at(&self.rest[from..self.rest.len().min(from + AT_ONCE)])?;
+            Ok(lines.into_iter().map(Ok))
+        };
+        let rest = chunks.flat_map(move |from| or_error(decode(from)));
+        (0..first.lines.len()).map(move |i| Ok(first.lines[i].clone())).chain(rest)
+    }
+}
+
+impl Scanner {
+    fn candidates(self: &Arc<Self>, layer: LayerId) -> Run {
+        let scanner = self.clone();
+        let of = move |part: PartId| scanner.scan(part).map(|found| found.all(scanner.parts.clone(), part));
+        Box::new((0..self.parts.count(layer)).flat_map(move |part| or_error(of((layer, part)))))
+    }
+
+    /// Forgets the candidates of all other layers.
+    fn keep_only<'a>(&self, sources: impl Iterator<Item = &'a Held>) {
+        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<Vec<_>>(), &mut *self.known.lock());
+        known.found.retain(|(layer, _), _| layers.contains(&layer));
+        known.weight = known.found.values().map(|found| found.weight).sum();
+    }
+
+    fn has_room(&self) -> bool {
+        self.known.lock().weight < REMEMBERED_MAX
+    }
+
+    fn scan(&self, part: PartId) -> Result<Arc<Found>, CatalogError> {
+        if let Some(found) = self.known.lock().found.get(&part) {
+            return Ok(found.clone());
+        }
+        let index = self.parts.load(part)?;
+        let mut positions = self.sought.candidates(&index.names()?);
+        self.parts.watch.done.fetch_add(1, Ordering::Relaxed);
+        if index.first_path().is_some_and(<[u8]>::is_empty) && positions.first() != Some(&0) {
+            positions.insert(0, 0);
+        }
+        let rest = positions.split_off(positions.len().min(AT_ONCE));
+        let lines = index.lines_at(&positions)?;
+        let found = Arc::new(Found { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest });
+        if self.has_room() {
+            let mut known = self.known.lock();
+            known.weight += found.weight;
+            known.found.insert(part, found.clone());
+        }
+        Ok(found)
+    }
+
+    /// Scans new parts side by side, as long as their candidates can be remembered.
+    fn scan_ahead(
+        self: &Arc<Self>,
+        layers: impl Iterator<Item = LayerId>,
+        threads: usize,
+        enough: usize,
+    ) -> Result<(), CatalogError> {
+        let parts = layers.flat_map(|layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
+        let todo: Vec<PartId> = parts.filter(|part| !self.known.lock().found.contains_key(part)).collect();
+        let (helpers, (tell, told)) = (threads.min(todo.len()).saturating_sub(1), channel());
+        let shared = Arc::new((todo, AtomicUsize::new(0)));
+        for _ in 0..helpers {
+            let (scanner, shared, tell) = (self.clone(), shared.clone(), tell.clone());
+            let help = move || drop(tell.send(scanner.scan_some(&shared, enough)));
+            // Without it the others do its share.
+            dropped("start a thread for a search", aside(help));
+        }
+        drop(tell);
+        let own = self.scan_some(&shared, enough);
+        let others: Vec<_> = told.into_iter().collect();
+        own.and(others.into_iter().collect())
+    }
+
+    /// Takes parts from a list that other threads take from too. A failure ends the list for all.
+    fn scan_some(&self, (todo, next): &(Vec<PartId>, AtomicUsize), enough: usize) -> Result<(), CatalogError> {
+        let wants_more = || self.known.lock().found.values().map(|found| found.lines.len()).sum::<usize>() < enough;
+        while let Some(part) =
+            todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
+        {
+            self.scan(*part).inspect_err(|_| next.store(todo.len(), Ordering::Relaxed))?;
+        }
+        Ok(())
+    }
+}

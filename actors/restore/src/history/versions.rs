@@ -1,0 +1,101 @@
+//! The versions of one path over all checkpoints.
+
+use zoneward_consensus::model::Checkpoint;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::errors::ZoneError;
+
+use super::follow::Seen;
+use super::kept::{Kept, Outlook};
+use super::{History, Item};
+
+/// A checkpoint, as a list of versions names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    pub checkpoint: CheckpointId,
+    pub seq: u64,
+    pub time_ms: u64,
+}
+
+/// Checkpoints in a row that hold the same content at a path, or that all lack it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// The entry in the last of them. `None`: the path was gone.
+    pub item: Option<Item>,
+    pub first: Moment,
+    pub last: Moment,
+    /// As long as the one of them that is kept longest.
+    pub kept: Kept,
+}
+
+/// The history of a path.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// Oldest first, from the first checkpoint that holds the path.
+    pub all: Vec<Version>,
+    /// The checkpoints in which only the owner's key could tell.
+    pub closed: Vec<Moment>,
+}
+
+/// The history of a path in short.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Past {
+    /// Its versions in all checkpoints. One in which it was gone is not counted.
+    pub versions: usize,
+    /// The last checkpoint, up to the one that was asked about, that holds it.
+    pub last: Option<(Moment, Item)>,
+}
+
+impl Moment {
+    pub fn of(c: &Checkpoint) -> Self {
+        Self { checkpoint: c.id, seq: c.seq, time_ms: c.started_ms }
+    }
+}
+
+impl Versions {
+    /// Adds checkpoints in a row that say the same.
+    fn add(&mut self, run: &[&Checkpoint], seen: Seen, kept: Kept) {
+        let Seen::Open(item) = seen else { return self.closed.extend(run.iter().map(|c| Moment::of(c))) };
+        let [Some(first), Some(last)] = [run.first(), run.last()].map(|c| c.map(|c| Moment::of(c))) else { return };
+        let is_unbroken = |v: &Version| self.closed.last().is_none_or(|closed| closed.seq < v.last.seq);
+        match self.all.last_mut() {
+            None if item.is_none() => {}
+            Some(v) if is_same(v.item.as_ref(), item.as_ref()) && is_unbroken(v) => {
+                (v.item, v.last, v.kept) = (item, last, v.kept.max(kept));
+            }
+            _ => self.all.push(Version { item, first, last, kept }),
+        }
+    }
+}
+
+impl History {
+    /// The versions of the entry of this name. A change of owner, mode or time alone makes no new one.
+    pub fn versions(&self, name: &[u8]) -> Result<Versions, ZoneError> {
+        let (mut out, outlook) = (Versions::default(), Outlook::of_now(self.state()));
+        self.follow(&[name.to_vec()], |_, run, seen| {
+            out.add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(Kept::NoEnd));
+        })?;
+        Ok(out)
+    }
+
+    /// The histories of many names, in one pass over the checkpoints. `up_to` is a checkpoint's number.
+    pub fn pasts(&self, names: &[Vec<u8>], up_to: u64) -> Result<Vec<Past>, ZoneError> {
+        let mut all = vec![(Past::default(), Versions::default()); names.len()];
+        self.follow(names, |i, run, seen| {
+            let (past, newest) = &mut all[i];
+            if let (Seen::Open(Some(item)), Some(c)) = (&seen, run[..run.partition_point(|c| c.seq <= up_to)].last()) {
+                past.last = Some((Moment::of(c), item.clone()));
+            }
+            let before = newest.all.len();
+            newest.add(run, seen, Kept::NoEnd);
+            past.versions += newest.all[before..].iter().filter(|v| v.item.is_some()).count();
+            // The next run is compared with the last one only.
+            newest.all.drain(..newest.all.len().saturating_sub(1));
+            newest.closed.drain(..newest.closed.len().saturating_sub(1));
+        })?;
+        Ok(all.into_iter().map(|(past, _)| past).collect())
+    }
+}
+
+fn is_same(a: Option<&Item>, b: Option<&Item>) -> bool {
+    a.zip(b).map_or(a.is_none() && b.is_none(), |(a, b)| a.has_content_of(b))
+}

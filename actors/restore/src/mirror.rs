@@ -1,0 +1,372 @@
+//! Keeps a folder equal to one checkpoint of a source, and brings it forward (decision 0150).
+//!
+//! An update builds the next version beside the folder, and the two change places in one step. The old tree is then
+//! compared with its checkpoint. What no checkpoint holds is put aside, and only the rest is ever deleted.
+//!
+//! Crash rule: the intent log is durable before an exchange and before a deletion. The tree that is being built holds only
+//! stored content, and each of its files is checked again before it counts.
+
+mod build;
+mod compare;
+pub mod moving;
+mod place;
+mod tree;
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::limits::MIRROR_LIST_MAX;
+use zoneward_consensus::mirrors::{Report, Version};
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::fsx::{self, Locked};
+use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::kernel::Status;
+use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_sectors::shown::show_path;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::HomeError;
+use zoneward_zone::home::mirrors::{Content, Exchange, IntentLog, Lock, Older, Records, Stage};
+use zoneward_zone::log::chain;
+
+pub use self::compare::{Divergence, Names};
+use self::compare::{Sorting, Stored};
+use self::place::{NEXT, Place};
+pub use self::place::{WORK_SUFFIX, work_path};
+
+#[derive(Debug, thiserror::Error)]
+pub enum MirrorError {
+    #[error(transparent)]
+    Zone(#[from] ZoneError),
+    #[error("cannot {what} {path}")]
+    Io { what: &'static str, path: PathBuf, source: io::Error },
+    /// The folder cannot be a mirror as it is.
+    #[error("{0}")]
+    Unfit(String),
+    #[error("not all files could be fetched: {}", .0.failed.first().map_or_else(String::new, |(at, why)| format!("{}: {why}", show_path(at))))]
+    Incomplete(Box<RestoreReport>),
+}
+
+impl MirrorError {
+    fn is_no_room(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => {
+                matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            }
+            Self::Incomplete(report) => report.no_room,
+            _ => false,
+        }
+    }
+}
+
+impl From<HomeError> for MirrorError {
+    fn from(e: HomeError) -> Self {
+        Self::Zone(e.into())
+    }
+}
+
+impl From<CatalogError> for MirrorError {
+    fn from(e: CatalogError) -> Self {
+        Self::Zone(e.into())
+    }
+}
+
+fn failed<E: Into<io::Error>>(what: &'static str, path: &Path) -> impl FnOnce(E) -> MirrorError + use<E> {
+    let path = path.to_owned();
+    move |e| MirrorError::Io { what, path, source: e.into() }
+}
+
+/// Which older versions stay.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Keep {
+    pub newest: usize,
+    /// Those of checkpoints before this one stay too.
+    pub before_seq: u64,
+}
+
+#[derive(Debug)]
+pub struct UpdateRequest {
+    pub version: Version,
+    pub keep: Keep,
+    pub as_stored: bool,
+    pub threads: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct Updated {
+    /// `None` if the folder was right already.
+    pub written: Option<RestoreReport>,
+    /// The files that were in no checkpoint, by their new paths.
+    pub put_aside: Names,
+    /// Why older trees could not be sorted or deleted. The next update tries again.
+    pub untidy: Option<String>,
+}
+
+/// The trees of one source on this device, locked.
+#[derive(Debug)]
+pub struct Trees {
+    source: SourceId,
+    records: Records,
+    intent_log: IntentLog,
+    _lock: Locked,
+}
+
+impl Trees {
+    /// `None` while another works on them.
+    pub fn try_lock(home: &Path, source: SourceId) -> Result<Option<Self>, HomeError> {
+        let records = Records::of(home, source);
+        let Some(lock) = records.try_lock(Lock::Files)? else { return Ok(None) };
+        Ok(Some(Self { source, intent_log: records.intent_log()?, records, _lock: lock }))
+    }
+
+    fn path(&self) -> &Path {
+        Path::new(OsStr::from_bytes(&self.intent_log.path))
+    }
+
+    fn save(&self) -> Result<(), HomeError> {
+        self.records.set_intent_log(&self.intent_log)
+    }
+
+    /// Makes a folder and its work folder, where they are missing. Fails if no update could replace that folder.
+    pub fn prepare(path: &Path) -> Result<(), MirrorError> {
+        Place::make(path)?.current().map(drop)
+    }
+
+    /// Fails if a mount keeps a folder from being replaced. Changes nothing.
+    pub fn check_place(path: &Path) -> Result<(), MirrorError> {
+        place::split(path).map(drop)
+    }
+
+    /// Lets updates write a folder. It holds about `holds`, but none of its files is trusted.
+    pub fn follow(&mut self, path: &Path, holds: Option<Version>) -> Result<(), MirrorError> {
+        let place = Place::make(path)?;
+        if self.path() == path {
+            self.settle(&place)?;
+        } else {
+            self.intent_log = IntentLog { path: path.as_os_str().as_bytes().to_vec(), ..IntentLog::default() };
+        }
+        (self.intent_log.follows, self.intent_log.current) =
+            (true, holds.map(|version| Content { version, is_built: false }));
+        Ok(self.save()?)
+    }
+
+    /// Ends the updates, before a program writes the folder. Older versions share files with it, so they must go.
+    pub fn go_live(&mut self) -> Result<(), MirrorError> {
+        if !self.intent_log.follows {
+            return Ok(());
+        }
+        self.settle(&Place::open(self.path())?)?;
+        self.intent_log.follows = false;
+        for older in &mut self.intent_log.older {
+            older.content.is_built &= older.stage != Stage::Unsorted;
+            older.stage = Stage::Leaving;
+        }
+        Ok(self.save()?)
+    }
+
+    /// Fails unless the folder is a mirror, and its files are there.
+    pub fn require_present(&self) -> Result<(), MirrorError> {
+        let empty = || MirrorError::Unfit(format!("the mirror {} is empty", self.path().display()));
+        self.followed()?.current()?.things()?.next().map(drop).ok_or_else(empty)
+    }
+
+    /// Fails unless the folder still has each file of its backup, by size and time. It needs no target.
+    pub fn require_whole(&self, zone: &Zone, stop: &AtomicBool) -> Result<(), MirrorError> {
+        let opener = zone.opener();
+        let stored = Stored { zone, opener: &opener, source: self.source, stop };
+        let tree = self.followed()?.current()?;
+        let differs = || MirrorError::Unfit(format!("the mirror {} differs from its backup", self.path().display()));
+        let held = self.intent_log.current.ok_or_else(differs)?;
+        for entry in stored.entries(held.version)?.ok_or_else(differs)? {
+            stored.not_stopped()?;
+            let entry = entry?;
+            let is_as_stored = |now: Status| {
+                now.size == entry.meta.size
+                    && (!held.is_built || now.mtime == (entry.meta.mtime.secs, entry.meta.mtime.nanos))
+            };
+            if entry.meta.kind == Kind::File && !tree.status(&entry.path).is_some_and(is_as_stored) {
+                return Err(differs());
+            }
+        }
+        Ok(())
+    }
+
+    fn followed(&self) -> Result<Place, MirrorError> {
+        if !self.intent_log.follows {
+            return Err(MirrorError::Unfit("nobody on this device has made this folder a mirror".into()));
+        }
+        Place::open(self.path())
+    }
+
+    /// Forgets all trees. Their files stay.
+    pub fn forget(&mut self) -> Result<(), HomeError> {
+        self.intent_log = IntentLog::default();
+        self.save()
+    }
+
+    /// The state's record of the trees, without the outcome of an update.
+    pub fn report(&self) -> Report {
+        let work = work_path(self.path());
+        let shown = |name: &str| show_path(work.join(name).as_os_str().as_bytes());
+        let kept = self.intent_log.older.iter().filter(|older| older.stage == Stage::Kept).take(MIRROR_LIST_MAX);
+        let aside = if self.intent_log.path.is_empty() { Vec::new() } else { place::aside_names(&work) };
+        Report {
+            holds: self.intent_log.current.map(|content| content.version),
+            kept: kept.map(|older| (older.content.version, shown(&older.name))).collect(),
+            put_aside: aside.iter().rev().take(MIRROR_LIST_MAX).map(|name| shown(name)).collect(),
+            ..Report::default()
+        }
+    }
+
+    /// Brings the folder to a version. Until the last moment it stays as it is.
+    pub fn update(
+        &mut self,
+        zone: &Zone,
+        request: &UpdateRequest,
+        progress: &Progress,
+    ) -> Result<Updated, MirrorError> {
+        let place = self.followed()?;
+        self.settle(&place)?;
+        let (opener, version) = (zone.opener(), request.version);
+        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
+        let held = self.intent_log.current.unwrap_or(Content { version, is_built: false });
+        // Each update reads the catalogs several times, and the next version shares most of their layers.
+        let (catalogs, layers) = (zone.catalogs(&opener), self.layers(&stored));
+        catalogs.keep(stored.layers(version).unwrap_or_default())?;
+        let mut put_aside = Names::default();
+        self.sort_spare(&stored, &place, &mut put_aside)?;
+        let written = match build::build(&stored, &place, held, request, progress) {
+            // The newest files count more than older versions. Those from before a sudden change stay.
+            Err(e) if e.is_no_room() && !self.intent_log.older.is_empty() => {
+                self.tidy(&stored, &place, Keep { newest: 0, ..request.keep }, &mut put_aside)?;
+                self.sort_spare(&stored, &place, &mut put_aside)?;
+                build::build(&stored, &place, held, request, progress)?
+            }
+            built => built?,
+        };
+        if written.is_some() {
+            let old =
+                Older { name: place.free_name(&held.version.seq.to_string()), content: held, stage: Stage::Unsorted };
+            self.intent_log.exchange = Some(Exchange { new: version, inode: place.next()?.inode()?, old });
+            self.save()?;
+            fsx::point("mirror-before-exchange");
+            let exchanged = self.intent_log.exchange.iter().try_for_each(|exchange| place.exchange(&exchange.old.name));
+            fsx::point("mirror-after-exchange");
+            self.settle(&place).and(exchanged)?;
+        } else {
+            let content = Some(Content { version, is_built: true });
+            self.intent_log.current = if held.version == version { self.intent_log.current } else { content };
+            self.intent_log.spare = content;
+            self.save()?;
+        }
+        let untidy = self.tidy(&stored, &place, request.keep, &mut put_aside).err().map(|e| chain(&e));
+        layers.difference(&self.layers(&stored)).for_each(|layer| catalogs.release(*layer));
+        Ok(Updated { written, put_aside, untidy })
+    }
+
+    /// The layers that the trees are judged by.
+    fn layers(&self, stored: &Stored<'_>) -> BTreeSet<LayerId> {
+        let older = self.intent_log.older.iter().map(|older| older.content);
+        let all = older.chain(self.intent_log.current).chain(self.intent_log.spare);
+        all.filter_map(|content| stored.layers(content.version)).flatten().copied().collect()
+    }
+
+    /// Deletes the older trees of a folder that has become live.
+    pub fn clear(&mut self, zone: &Zone, progress: &Progress) -> Result<(), MirrorError> {
+        if self.intent_log.follows || self.intent_log.current.is_none() {
+            return Ok(());
+        }
+        let (place, opener) = (Place::open(self.path())?, zone.opener());
+        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
+        self.sort_spare(&stored, &place, &mut Names::default())?;
+        place.remove(NEXT)?;
+        self.tidy(&stored, &place, Keep::default(), &mut Names::default())?;
+        self.intent_log.current = None;
+        Ok(self.save()?)
+    }
+
+    /// Finishes an exchange that has happened, and forgets one that has not.
+    fn settle(&mut self, place: &Place) -> Result<(), MirrorError> {
+        let Some(Exchange { new, inode, old }) = self.intent_log.exchange.clone() else { return Ok(()) };
+        if place.finish_exchange(inode, &old.name)? {
+            self.intent_log.current = Some(Content { version: new, is_built: true });
+            self.intent_log.older.insert(0, old);
+        }
+        self.intent_log.exchange = None;
+        Ok(self.save()?)
+    }
+
+    /// Puts aside what somebody has saved into the tree to build in.
+    fn sort_spare(&mut self, stored: &Stored<'_>, place: &Place, aside: &mut Names) -> Result<(), MirrorError> {
+        let Some(content) = self.intent_log.spare else { return Ok(()) };
+        let mut keeper = place.keeper(aside);
+        compare::sort_out(stored, (&place.next()?, content), &place.current()?, Sorting::Unshared, &mut keeper)?;
+        keeper.sync()?;
+        self.intent_log.spare = None;
+        Ok(self.save()?)
+    }
+
+    /// Puts aside what older trees have of no checkpoint, and deletes the trees that are not kept.
+    fn tidy(&mut self, stored: &Stored<'_>, place: &Place, keep: Keep, aside: &mut Names) -> Result<(), MirrorError> {
+        let (current, mut kept) = (place.current()?, 0);
+        for Older { name, content, stage } in self.intent_log.older.clone() {
+            let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq;
+            let tree = place.older(&name)?;
+            let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
+            kept += usize::from(stays);
+            if stays && stage == Stage::Kept {
+                continue;
+            }
+            if !stays {
+                self.set_stage(&name, Some(Stage::Leaving))?;
+            }
+            if let Some(tree) = tree {
+                let (mut keeper, is_spare) =
+                    (place.keeper(aside), !stays && content.is_built && self.intent_log.follows);
+                let sorting = match (stays, is_spare) {
+                    (true, _) => Sorting::Stays,
+                    (_, true) => Sorting::Trims,
+                    _ => Sorting::Leaves,
+                };
+                compare::sort_out(stored, (&tree, content), &current, sorting, &mut keeper)?;
+                keeper.sync()?;
+                fsx::point("mirror-after-sorting");
+                let is_reused = is_spare && place.make_next(&name)?;
+                if is_reused {
+                    self.intent_log.spare = Some(content);
+                } else if !stays {
+                    place.remove(&name)?;
+                }
+            }
+            self.set_stage(&name, stays.then_some(Stage::Kept))?;
+        }
+        Ok(())
+    }
+
+    /// `None` forgets the tree.
+    fn set_stage(&mut self, name: &str, stage: Option<Stage>) -> Result<(), HomeError> {
+        self.intent_log.older.retain_mut(|older| {
+            older.stage = stage.filter(|_| older.name == name).unwrap_or(older.stage);
+            older.name != name || stage.is_some()
+        });
+        self.save()
+    }
+}
+
+/// Compares a folder that was live with its last backup, and that with the newest one. Changes nothing.
+pub fn divergence(
+    zone: &Zone,
+    source: SourceId,
+    path: &Path,
+    (last, newest): (Version, Version),
+    progress: &Progress,
+) -> Result<Divergence, MirrorError> {
+    let opener = zone.opener();
+    let stored = Stored { zone, opener: &opener, source, stop: &progress.stop };
+    compare::divergence(&stored, &place::look(path)?, last, newest)
+}

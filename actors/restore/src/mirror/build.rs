@@ -1,0 +1,178 @@
+//! Builds the next version of a mirror. Unchanged files are hard links to the current ones. All others are restored,
+//! and take from the current ones what those have.
+
+use std::collections::HashSet;
+
+use zoneward_sectors::attrs::read_xattrs;
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
+use zoneward_sectors::extract::ExtractRoot;
+use zoneward_sectors::restore::{Progress, RestoreReport, Settings, WithoutRights, restore};
+use zoneward_sectors::walk::Seen;
+use zoneward_zone::catalogs::Entries;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::mirrors::Content;
+
+use super::compare::{Lookup, Stored, has_stamp, is_same, is_untouched};
+use super::place::Place;
+use super::tree::{Things, Tree, TreeItem};
+use super::{MirrorError, UpdateRequest};
+
+/// Makes the next tree whole and durable. `None`, with a tree that may not be whole, if the folder is right as it is.
+pub(super) fn build(
+    stored: &Stored<'_>,
+    place: &Place,
+    held: Content,
+    request: &UpdateRequest,
+    progress: &Progress,
+) -> Result<Option<RestoreReport>, MirrorError> {
+    let gone = || MirrorError::Unfit(format!("backup {} is gone", request.version.seq));
+    let wanted = || stored.entries(request.version)?.ok_or_else(gone);
+    let (current, next) = (place.current()?, place.next()?);
+    let before = if held.is_built { stored.entries(held.version)? } else { None };
+    let mut linking = Linking {
+        stored,
+        before: Lookup::new(before),
+        in_current: current.things()?,
+        in_next: next.things()?,
+        current: &current,
+        next: &next,
+        as_stored: request.as_stored,
+        taken: HashSet::new(),
+        differs: false,
+    };
+    for entry in without_rights(wanted()?, request.as_stored, &mut WithoutRights::default()) {
+        stored.not_stopped()?;
+        linking.entry(&entry?)?;
+    }
+    linking.seek(None)?;
+    if !linking.differs {
+        return Ok(None);
+    }
+
+    let mut filter = WithoutRights::default();
+    let is_open = |e: &Entry| matches!(e.meta.kind, Kind::Dir | Kind::HardLink) || next.status(&e.path).is_none();
+    let entries = without_rights(wanted()?, request.as_stored, &mut filter);
+    let entries = entries.filter(|entry| entry.as_ref().map_or(true, is_open));
+    let root = ExtractRoot::at(next.root()?).with_older(current.root()?);
+    let fingerprint_key = *stored.zone.keys().fingerprint_key();
+    let settings = Settings { threads: request.threads, verify: false, fresh: true, fingerprint_key };
+    let mut report = restore(entries, b"", &root, stored.opener, &settings, progress).map_err(ZoneError::from)?;
+    report.limits.add(&filter.taken);
+    report.bad_copies = stored.opener.take_told();
+    if report.failed_count > 0 { Err(MirrorError::Incomplete(report.into())) } else { Ok(Some(report)) }
+}
+
+fn without_rights<'a>(
+    entries: Entries<'static>,
+    as_stored: bool,
+    filter: &'a mut WithoutRights,
+) -> impl Iterator<Item = Result<Entry, CatalogError>> + 'a {
+    entries.filter_map(move |entry| entry.map(|mut e| (as_stored || filter.pass(b"", &mut e)).then_some(e)).transpose())
+}
+
+/// Goes through the wanted entries. Afterwards the next tree has all folders, and no file that is wrong.
+struct Linking<'a> {
+    stored: &'a Stored<'a>,
+    /// The catalog that the current tree was built from.
+    before: Lookup,
+    current: &'a Tree,
+    in_current: Things,
+    next: &'a Tree,
+    in_next: Things,
+    as_stored: bool,
+    /// The files with several names that were found right by their content. Each can stand for one entry only.
+    taken: HashSet<(u64, u64)>,
+    /// The current tree is not the wanted one.
+    differs: bool,
+}
+
+/// The thing at a path. `extra` gets those before it, but not their content. Without a path, all that are left are extra.
+fn seek(
+    things: &mut Things,
+    path: Option<&[u8]>,
+    mut extra: impl FnMut(&[u8]) -> Result<(), MirrorError>,
+) -> Result<Option<Box<Seen>>, MirrorError> {
+    while things.upcoming().is_some_and(|at| path.is_none_or(|path| path_cmp(at, path).is_le())) {
+        match things.next() {
+            Some((at, TreeItem::Entry(seen))) if Some(&at[..]) == path => return Ok(Some(seen)),
+            Some((at, _)) => {
+                things.pass(&at);
+                extra(&at)?;
+            }
+            None => break,
+        }
+    }
+    Ok(None)
+}
+
+fn has_attributes(now: &Meta, wanted: &Meta) -> bool {
+    let has_owner = || (now.uid, now.gid) == (wanted.uid, wanted.gid) || !rustix::process::geteuid().is_root();
+    has_stamp(now, wanted) && (now.mode == wanted.mode || now.kind == Kind::Symlink) && has_owner()
+}
+
+impl Linking<'_> {
+    /// What the current and the next tree have at a path.
+    fn seek(&mut self, path: Option<&[u8]>) -> Result<[Option<Box<Seen>>; 2], MirrorError> {
+        let differs = |_: &[u8]| {
+            self.differs = true;
+            Ok(())
+        };
+        let current = seek(&mut self.in_current, path, differs)?;
+        Ok([current, seek(&mut self.in_next, path, |at| self.next.remove(at))?])
+    }
+
+    fn entry(&mut self, entry: &Entry) -> Result<(), MirrorError> {
+        let (path, kind) = (&entry.path[..], entry.meta.kind);
+        let mut before = self.before.find(Some(path), drop)?;
+        let passes = |before: &mut Entry| self.as_stored || WithoutRights::default().pass(b"", before);
+        let is_unchanged = before.as_mut().is_some_and(|before| passes(before) && is_same(before, entry));
+        if path.is_empty() {
+            self.differs |= !is_unchanged;
+            let is_file = || MirrorError::Unfit("the source is a single file, and only folders have mirrors".into());
+            return if kind == Kind::Dir { Ok(()) } else { Err(is_file()) };
+        }
+        let [current, there] = self.seek(Some(path))?;
+        let current = current.filter(|seen| self.is_right(self.current, seen, entry, is_unchanged));
+        // Names of one file may have become files of their own, with the same content.
+        let was_link = before.is_some_and(|before| before.meta.kind == Kind::HardLink);
+        let current = current.filter(|seen| {
+            let may_be_shared = !matches!(kind, Kind::Dir | Kind::HardLink) && !is_unchanged && seen.meta.nlink > 1;
+            !may_be_shared || (!was_link && self.taken.insert(seen.file_key()))
+        });
+        self.differs |= current.is_none();
+        let stays = there.as_ref().is_some_and(|there| match (kind, &current) {
+            (Kind::Dir, _) => there.meta.kind == Kind::Dir,
+            // The restore makes sure that it is a name of the right file.
+            (Kind::HardLink, _) => there.meta.kind != Kind::Dir,
+            (_, Some(current)) if current.file_key() == there.file_key() => true,
+            // A cut update may have fetched it.
+            _ => there.meta.nlink == 1 && self.is_right(self.next, there, entry, false),
+        });
+        if stays {
+            return Ok(());
+        }
+        if there.is_some() {
+            self.in_next.pass(path);
+            self.next.remove(path)?;
+        }
+        match (kind, current) {
+            (Kind::Dir, _) => self.next.make_dir(path),
+            (Kind::HardLink, _) | (_, None) => Ok(()),
+            (_, Some(current)) => self.next.link(self.current, &current).map(drop),
+        }
+    }
+
+    /// Whether something is the entry in all respects. `is_built`: an update made it from an equal entry.
+    fn is_right(&self, tree: &Tree, seen: &Seen, entry: &Entry, is_built: bool) -> bool {
+        let has_xattrs = || tree.open(seen).is_some_and(|file| read_xattrs(file).is_ok_and(|all| all == entry.xattrs));
+        let is_file = entry.meta.kind == Kind::File && seen.meta.kind == Kind::File;
+        let is_known = || is_built || (is_file && (is_untouched(&seen.meta, entry) || has_xattrs()));
+        let looks_so = match entry.meta.kind {
+            // A file that came and went has changed its time.
+            Kind::Dir => has_attributes(&Meta { mtime: entry.meta.mtime, ..seen.meta }, &entry.meta),
+            _ => has_attributes(&seen.meta, &entry.meta),
+        };
+        looks_so && is_known() && self.stored.holds(tree, seen, entry, is_built)
+    }
+}

@@ -1,0 +1,85 @@
+//! The needs of a source on the device that it moves to, and the things that stay behind.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::restore::WithoutRights;
+use zoneward_sources::allowed;
+use zoneward_sources::folder::prepare::own_kind;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::HomeError;
+use zoneward_zone::home::mirrors::Records;
+
+use super::Names;
+
+/// The top of each btrfs subvolume has this inode.
+const SUBVOLUME_INODE: u64 = 256;
+
+/// How far a device is prepared for its mirror to become live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    pub allows_commands: bool,
+    /// Its file system makes the kind of snapshot that the source demands.
+    pub has_snapshots: bool,
+    pub starts: bool,
+    pub as_stored: bool,
+}
+
+impl Readiness {
+    pub fn of(home: &Path, source: &Source, folder: &Path) -> Result<Self, HomeError> {
+        let settings = Records::of(home, source.id).settings()?;
+        let demanded =
+            Some(source.reading.snapshot).filter(|kind| matches!(kind, SnapshotKind::Btrfs | SnapshotKind::Zfs));
+        let allows_commands = allowed::first_not_allowed(home, source.id, &source.reading)?.is_none();
+        Ok(Self {
+            allows_commands,
+            has_snapshots: demanded.is_none() || demanded == own_kind(folder),
+            starts: settings.start.is_some(),
+            as_stored: settings.as_stored,
+        })
+    }
+}
+
+/// The things in a source's newest backup that a mirror may not get.
+#[derive(Debug, Default)]
+pub struct Extras {
+    /// Entries with special rights, and devices.
+    pub with_rights: Names,
+    /// These mean subvolumes only if the source lies on btrfs.
+    pub subvolumes: Names,
+}
+
+impl Extras {
+    pub fn of(zone: &Zone, source: &Source) -> Result<Self, ZoneError> {
+        let mut extras = Self::default();
+        let mut filter = WithoutRights::default();
+        let opener = zone.opener();
+        for entry in zone.catalogs(&opener).entries(&zone.state().base_chain(source.id, CheckpointKind::Incremental))? {
+            let mut entry = entry?;
+            let name = if entry.path.is_empty() { b".".to_vec() } else { entry.path.clone() };
+            // SELinux gives each file a label, and the new device has its own.
+            entry.xattrs.retain(|(name, _)| name != b"security.selinux");
+            let before = (entry.meta.mode, entry.xattrs.len());
+            if !filter.pass(b"", &mut entry) || before != (entry.meta.mode, entry.xattrs.len()) {
+                extras.with_rights.add(&name);
+            }
+            if entry.meta.kind == Kind::Dir && entry.meta.ino == SUBVOLUME_INODE {
+                extras.subvolumes.add(&name);
+            }
+        }
+        Ok(extras)
+    }
+}
+
+/// Whether a folder is the top of a btrfs subvolume. A fresh one has no inode in a catalog.
+pub fn is_subvolume(folder: &Path) -> bool {
+    is_on_btrfs(folder) && rustix::fs::stat(folder).is_ok_and(|found| found.st_ino == SUBVOLUME_INODE)
+}
+
+pub fn is_on_btrfs(folder: &Path) -> bool {
+    own_kind(folder) == Some(SnapshotKind::Btrfs)
+}

@@ -1,0 +1,225 @@
+//! A tree of files behind an open folder. No link in it is ever followed.
+
+use std::cell::RefCell;
+use std::ffi::{CString, OsStr};
+use std::fs::File;
+use std::io;
+use std::iter::Peekable;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use rustix::fs::{AtFlags, Mode, OFlags, chmod, fstat, linkat, mkdirat, readlinkat};
+use rustix::io::Errno;
+use zoneward_sectors::beneath::{open_beneath, split};
+use zoneward_sectors::entry::is_below;
+use zoneward_sectors::fsx::{Call, gate};
+use zoneward_sectors::kernel::{Status, rename_free, status};
+use zoneward_sectors::walk::{Found, Seen, Walk, WalkOptions, Why};
+
+use super::{MirrorError, failed};
+use crate::rollback::{RollbackError, remove};
+
+pub(super) const LIST: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+
+pub(super) struct Tree {
+    root: OwnedFd,
+    /// For messages only.
+    pub path: PathBuf,
+    /// The folder that was used last: most entries lie beside the one before.
+    last: RefCell<Option<(Vec<u8>, Rc<OwnedFd>)>>,
+}
+
+/// One name in a tree.
+pub(super) enum TreeItem {
+    Entry(Box<Seen>),
+    Socket,
+    /// It cannot be looked into, or is the home of a zone.
+    Closed,
+}
+
+impl Tree {
+    pub fn new(root: OwnedFd, path: PathBuf) -> Self {
+        Self { root, path, last: RefCell::default() }
+    }
+
+    pub fn root(&self) -> Result<OwnedFd, MirrorError> {
+        self.root.try_clone().map_err(failed("open", &self.path))
+    }
+
+    pub fn inode(&self) -> Result<u64, MirrorError> {
+        Ok(fstat(&self.root).map_err(failed("look at", &self.path))?.st_ino)
+    }
+
+    pub fn path_of(&self, at: &[u8]) -> PathBuf {
+        self.path.join(OsStr::from_bytes(at))
+    }
+
+    fn parent<'p>(&self, at: &'p [u8]) -> io::Result<(Rc<OwnedFd>, &'p [u8])> {
+        let ((dir, name), mut last) = (split(at), self.last.borrow_mut());
+        if let Some((_, fd)) = last.as_ref().filter(|(path, _)| path == dir) {
+            return Ok((fd.clone(), name));
+        }
+        let fd = Rc::new(open_beneath(self.root.as_fd(), dir, OFlags::PATH | OFlags::DIRECTORY, Mode::empty())?);
+        *last = Some((dir.to_vec(), fd.clone()));
+        Ok((fd, name))
+    }
+
+    /// The folder of a name that is about to change. It is opened to its owner, if it has to be.
+    fn parent_to_change<'p>(&self, at: &'p [u8], call: Call) -> io::Result<(Rc<OwnedFd>, &'p [u8])> {
+        gate(call)?;
+        let (dir, name) = self.parent(at)?;
+        if !rustix::process::geteuid().is_root() {
+            let mode = fstat(&*dir)?.st_mode;
+            if mode & 0o700 != 0o700 {
+                chmod(held(&dir), Mode::from_raw_mode(mode | 0o700))?;
+            }
+        }
+        Ok((dir, name))
+    }
+
+    /// `None` also if it cannot be looked at.
+    pub fn status(&self, at: &[u8]) -> Option<Status> {
+        let (dir, name) = self.parent(at).ok()?;
+        status(&*dir, name, AtFlags::SYMLINK_NOFOLLOW).ok()
+    }
+
+    /// Whether this tree has the very same file at its path.
+    pub fn shares(&self, seen: &Seen) -> bool {
+        self.status(&seen.path).is_some_and(|own| (own.dev, own.ino) == seen.file_key())
+    }
+
+    /// Opens a file that was seen, unless another has taken its place.
+    pub fn open(&self, seen: &Seen) -> Option<File> {
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let file = open_beneath(self.root.as_fd(), &seen.path, flags, Mode::empty()).ok()?;
+        fstat(&file).is_ok_and(|now| now.st_ino == seen.meta.ino).then(|| file.into())
+    }
+
+    pub fn link_at(&self, at: &[u8]) -> Option<Vec<u8>> {
+        let (dir, name) = self.parent(at).ok()?;
+        readlinkat(&*dir, name, Vec::new()).ok().map(CString::into_bytes)
+    }
+
+    /// Makes a folder, unless something has its name.
+    pub fn make_dir(&self, at: &[u8]) -> Result<(), MirrorError> {
+        let make = |(dir, name): (Rc<OwnedFd>, &[u8])| match mkdirat(&*dir, name, Mode::RWXU) {
+            Err(Errno::EXIST) => Ok(()),
+            made => Ok(made?),
+        };
+        self.parent_to_change(at, Call::Mkdir).and_then(make).map_err(failed("make", &self.path_of(at)))
+    }
+
+    /// Gives a file of another tree the same path here. `false`: this disk or this user can make no such link.
+    pub fn link(&self, from: &Self, seen: &Seen) -> Result<bool, MirrorError> {
+        let link = || {
+            let ((to, name), (from, _)) = (self.parent_to_change(&seen.path, Call::Create)?, from.parent(&seen.path)?);
+            match linkat(&*from, name, &*to, name, AtFlags::empty()) {
+                Err(Errno::XDEV | Errno::PERM | Errno::NOTSUP | Errno::NOSYS | Errno::MLINK | Errno::NOENT) => {
+                    Ok(false)
+                }
+                linked => io::Result::Ok(linked.map(|()| true)?),
+            }
+        };
+        let is_linked = link().map_err(failed("make", &self.path_of(&seen.path)))?;
+        // Somebody may have put another file there since it was seen.
+        if is_linked && !self.shares(seen) {
+            return self.remove(&seen.path).map(|()| false);
+        }
+        Ok(is_linked)
+    }
+
+    /// Moves a name of this tree to a free one in another.
+    pub fn rename(&self, at: &[u8], to: &Self, new: &[u8]) -> Result<(), MirrorError> {
+        let rename = || {
+            let ((from, name), (to, new)) = (self.parent_to_change(at, Call::Rename)?, to.parent(new)?);
+            io::Result::Ok(rename_free(&*from, name, &*to, new)?)
+        };
+        rename().map_err(failed("move", &self.path_of(at)))
+    }
+
+    /// Deletes a name and all below it, if it is there.
+    pub fn remove(&self, at: &[u8]) -> Result<(), MirrorError> {
+        let Some(device) = self.status(at).map(|own| own.dev) else { return Ok(()) };
+        let path = self.path_of(at);
+        let (dir, name) = self.parent_to_change(at, Call::Open).map_err(failed("delete", &path))?;
+        let name = CString::new(name).map_err(failed("delete", &path))?;
+        remove::tree(dir.as_fd(), &name, device, &path).map_err(|e| match e {
+            RollbackError::Move { what, path, source } => MirrorError::Io { what, path, source },
+            e => failed("delete", &path)(io::Error::other(e.to_string())),
+        })
+    }
+
+    /// All that lies below the top, in path order.
+    pub fn things(&self) -> Result<Things, MirrorError> {
+        let options = WalkOptions {
+            threads: 0,
+            one_file_system: false,
+            excludes: None,
+            skip_caches: false,
+            silent: Default::default(),
+            databases: false,
+        };
+        let walk =
+            Walk::start(Path::new(&held(&self.root)), options).map_err(|e| failed("list", &self.path)(e.source))?;
+        let mut things = Things { walk: walk.peekable(), passed: None };
+        match things.next() {
+            Some((_, TreeItem::Entry(_))) => Ok(things),
+            _ => Err(failed("list", &self.path)(Errno::ACCESS)),
+        }
+    }
+}
+
+/// A path to an open folder.
+fn held(fd: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", fd.as_raw_fd())
+}
+
+pub(super) struct Things {
+    walk: Peekable<Walk>,
+    /// Nothing below this path is told any more.
+    passed: Option<Vec<u8>>,
+}
+
+fn path_of(found: &Found) -> &[u8] {
+    let (Found::Entry(Seen { path, .. }) | Found::Problem { path, .. } | Found::Skipped { path, .. }) = found;
+    path
+}
+
+impl Things {
+    /// Leaves out the content of the folder that was told last.
+    pub fn pass(&mut self, dir: &[u8]) {
+        self.passed = Some(dir.to_vec());
+    }
+
+    /// The path of the next thing.
+    pub fn upcoming(&mut self) -> Option<&[u8]> {
+        let passed = self.passed.as_deref();
+        let is_left_out = |found: &Found| {
+            matches!(found, Found::Problem { vanished: true, .. })
+                || passed.is_some_and(|p| is_below(path_of(found), p))
+        };
+        while self.walk.next_if(is_left_out).is_some() {}
+        self.walk.peek().map(path_of)
+    }
+}
+
+impl Iterator for Things {
+    type Item = (Vec<u8>, TreeItem);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let path = self.upcoming()?.to_vec();
+        let item = match self.walk.next()? {
+            Found::Entry(seen) if self.walk.next_if(|about| path_of(about) == path).is_none() => {
+                TreeItem::Entry(seen.into())
+            }
+            Found::Skipped { why: Why::Socket, .. } => TreeItem::Socket,
+            _ => {
+                self.pass(&path);
+                TreeItem::Closed
+            }
+        };
+        Some((path, item))
+    }
+}

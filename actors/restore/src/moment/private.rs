@@ -1,0 +1,138 @@
+//! Packs the changes up to a moment into temporary sectors, which only a private state knows.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_backup::copies::new_copy::mint_header;
+use zoneward_backup::journal::changes::{Changes, of_catalog};
+use zoneward_backup::journal::files::temporary;
+use zoneward_consensus::model::{Checkpoint, Copy, CopyState, Layer, Part, RawSector, State, Task};
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId};
+use zoneward_sectors::index::ChunkIndex;
+use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_sectors::pack::{self, OpenedSector, PackError, Packer, PlacedPart, Progress, Sectors, Settings};
+use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriteError, Spare};
+use zoneward_sectors::stream::RecordKeys;
+use zoneward_sources::shared::workload;
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::accounts_of;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::Staged;
+use zoneward_zone::errors::ZoneError;
+
+pub(super) struct Private<'a> {
+    zone: &'a Zone,
+    checkpoint: CheckpointId,
+    state: State,
+    files: HashMap<CopyId, Arc<Staged>>,
+    open: Option<Copy>,
+}
+
+impl<'a> Private<'a> {
+    pub fn new(zone: &'a Zone, checkpoint: CheckpointId) -> Self {
+        Self { zone, checkpoint, state: zone.state().clone(), files: HashMap::new(), open: None }
+    }
+
+    /// Lays these lines over a task's catalog.
+    pub fn add_layer(
+        &mut self,
+        task: &mut Task,
+        changes: &Changes,
+        lines: Vec<Line>,
+        stop: &Arc<AtomicBool>,
+    ) -> Result<(), ZoneError> {
+        let (zone, id) = (self.zone, LayerId::random());
+        let Some(source) = zone.state().source_ever(task.source).filter(|_| !lines.is_empty()) else { return Ok(()) };
+        let accounts = accounts_of(zone.state(), &zone.opener(), &task.layers).map_err(of_catalog)?;
+        let (checkpoint, parts, refs) = (self.checkpoint, Vec::new(), Some(BTreeSet::new()));
+        self.state.layers.insert(id, Layer { id, source: source.id, checkpoint, full: false, parts, refs });
+        task.layers.push(id);
+        let (settings, keys) = (Settings::of_stored(1, 1), zone.keys());
+        let index = ChunkIndex::temporary(&zone.home.index(), zone.table());
+        let mut packer = Packer::new(&settings, &index, zone.table(), keys.gear(), *keys.fingerprint_key(), self)?;
+        let (task, progress) = (
+            pack::Task { accounts, ..workload::task(source, id, 0) },
+            Progress { stop: stop.clone(), ..Progress::default() },
+        );
+        match packer.run_moving(&task, lines.into_iter().map(Ok), changes.moving(), 0, &progress)?.unmoved_why {
+            Some(why) => Err(ZoneError::Sector(why)),
+            None => Ok(packer.finish()?),
+        }
+    }
+
+    /// A handle in which this checkpoint replaces the one of its id.
+    pub fn finish(mut self, checkpoint: Checkpoint) -> Result<Zone, ZoneError> {
+        self.state.checkpoints.insert(checkpoint.id, checkpoint);
+        self.zone.with_private(self.state, Arc::new(self.files))
+    }
+}
+
+impl Sectors for Private<'_> {
+    fn open(&mut self, _: u64, _: u64) -> Result<OpenedSector, PackError> {
+        let (zone, keys) = (self.zone, self.zone.keys());
+        let (id, sector, dek) = (CopyId::random(), SectorId::random(), Secret32::random());
+        // Readers ask whether a copy's target is at hand. They never read this copy there.
+        let target = zone.targets().keys().min().copied().unwrap_or_default();
+        let header = mint_header(zone, (target, id), CLASS_LOG2_MAX, &dek);
+        let copy = Copy::new(id, sector, (target, keys.alias(target)), (STANDARD.encode(header.used()), header.hash()));
+        self.open =
+            Some(Copy { state: CopyState::Stored, sealed_dek: STANDARD.encode(keys.seal_dek(id, &dek)), ..copy });
+        let out = Arc::new(Staged(temporary(zone.home.dir()).map_err(SectorWriteError::Io)?));
+        self.files.insert(id, out.clone());
+        let (checkpoint, packer, epoch) = (self.checkpoint, zone.node(), keys.epoch());
+        let facts =
+            SectorFacts { zone: keys.zone(), sector, checkpoint, packer, epoch, system: false, created_ms: now_ms() };
+        Ok(OpenedSector {
+            facts,
+            keys: RecordKeys::derive(&dek, &header),
+            header,
+            out,
+            spare: Spare { leaves: false, pieces: true },
+        })
+    }
+
+    fn is_due(&self, _: u64) -> bool {
+        false
+    }
+
+    fn cache_part(&mut self, _: &PlacedPart, _: &[u8]) -> Result<(), PackError> {
+        Ok(())
+    }
+
+    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
+        let copy = self.open.take().ok_or(PackError::Threads)?;
+        self.state.copies.insert(copy.id, Copy { stored_len: done.file_len, ..copy });
+        let record = RawSector {
+            id: sector,
+            checkpoint: self.checkpoint,
+            class_log2: CLASS_LOG2_MAX,
+            system: false,
+            state: zoneward_consensus::model::SectorState::Sealed,
+            raw_id: Some(done.raw_id),
+            raw_len: done.raw_len,
+            tar_len: done.tar_len,
+            index: done.index,
+            seek_table: done.seek_table,
+            entries: parts.iter().map(|part| part.entries).sum(),
+            min_priority: 0,
+            copies_wanted: 1,
+            targets: Default::default(),
+            created_ms: now_ms(),
+            staged: Default::default(),
+            lease: None,
+            write_only: false,
+        };
+        self.state.sectors.insert(sector, record);
+        for PlacedPart { layer, part, offset, length, entries, refs, .. } in parts {
+            let layer = self.state.layers.get_mut(&layer).ok_or(PackError::Threads)?;
+            layer.parts.push(Part { sector, part, offset, length, entries });
+            layer.refs.get_or_insert_default().extend(refs);
+        }
+        Ok(())
+    }
+}

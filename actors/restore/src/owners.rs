@@ -1,0 +1,94 @@
+//! Compares the owners of restored entries with the names that their backup knew.
+//!
+//! The names lie in a sector. It is read only when an entry belongs to somebody other than root, and only if this user
+//! can give files away or asks for names.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::model::State;
+use zoneward_sectors::above::Above;
+use zoneward_sectors::accounts::{Accounts, Renumbering};
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::{Entry, Xattrs, is_at_or_below};
+use zoneward_sectors::restore::Wish;
+use zoneward_sectors::shown::show_path;
+use zoneward_zone::catalogs::accounts_of;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::log::chain;
+
+use super::Held;
+
+/// A filter over the entries of sources that lie in each other.
+pub(super) struct Owners<'a> {
+    state: &'a State,
+    opener: &'a Opener,
+    by_name: bool,
+    /// The deepest first, each with its place among the entries.
+    sources: Vec<(Vec<u8>, &'a Held, Option<Renumbering>)>,
+    warnings: BTreeSet<String>,
+}
+
+impl<'a> Owners<'a> {
+    pub fn new(
+        state: &'a State,
+        opener: &'a Opener,
+        by_name: bool,
+        sources: impl Iterator<Item = (Vec<u8>, &'a Held)>,
+    ) -> Self {
+        let matters = by_name || rustix::process::geteuid().is_root();
+        let mut sources: Vec<_> = sources.filter(|_| matters).map(|(at, held)| (at, held, None)).collect();
+        sources.sort_by_key(|(at, ..)| std::cmp::Reverse(at.len()));
+        Self { state, opener, by_name, sources, warnings: BTreeSet::new() }
+    }
+
+    /// Fails if names are asked for and cannot be read.
+    pub fn pass(&mut self, entry: &mut Entry) -> Result<(), CatalogError> {
+        if Renumbering::concerns(entry)
+            && let Some(names) = self.names_at(&entry.path)?
+        {
+            names.pass(&mut entry.meta.uid, &mut entry.meta.gid, &mut entry.xattrs);
+        }
+        Ok(())
+    }
+
+    pub fn pass_wish(&mut self, mut wish: Wish) -> Result<Wish, CatalogError> {
+        self.pass(&mut wish.entry).map(|()| wish)
+    }
+
+    /// The same for a folder above the outermost source.
+    pub fn pass_above(&mut self, folder: &mut Above) -> Result<(), CatalogError> {
+        if let Some(names) = self.names_at(b"")? {
+            names.pass(&mut folder.uid, &mut folder.gid, &mut Xattrs::new());
+        }
+        Ok(())
+    }
+
+    fn names_at(&mut self, path: &[u8]) -> Result<Option<&mut Renumbering>, CatalogError> {
+        let Some((_, held, names)) = self.sources.iter_mut().find(|(at, ..)| is_at_or_below(path, at)) else {
+            return Ok(None);
+        };
+        if names.is_none() {
+            let source = show_path(&held.name);
+            let stored = match accounts_of(self.state, self.opener, &held.layers) {
+                Ok(stored) => stored,
+                Err(e) if self.by_name => return Err(e),
+                Err(e) => {
+                    self.warnings.insert(format!("the names of the owners in {source} cannot be read: {}", chain(&e)));
+                    Accounts::default()
+                }
+            };
+            if self.by_name && stored.is_empty() {
+                self.warnings
+                    .insert(format!("this backup of {source} has no names of owners: its files keep their numbers"));
+            }
+            *names = Some(Renumbering::new(stored, Accounts::here(), self.by_name));
+        }
+        Ok(names.as_mut())
+    }
+
+    /// Warnings about the owners of the entries that have passed.
+    pub fn warnings(self) -> BTreeSet<String> {
+        let of_names = self.sources.into_iter().filter_map(|(.., names)| names).flat_map(Renumbering::warnings);
+        self.warnings.into_iter().chain(of_names).collect()
+    }
+}

@@ -1,0 +1,100 @@
+//! Tells the links that a restore made from those that a person made. Only the latter say where files are to go.
+//!
+//! A link cannot carry a mark, but a restore gives it its stored time. A new link has the time at which it was made.
+//! Copies and installed packages have older times too, so in a source a checkpoint must also hold the link.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, FileType};
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::kernel::{Time, birth, status};
+use zoneward_sectors::shown::show_path;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
+
+use super::Held;
+use crate::history::{History, Item};
+
+/// The longest tick of the kernel's clock, in nanoseconds. One may pass while `ln -sf` renames its new link.
+const TICK: i128 = 10_000_000;
+
+/// Whether a time of modification is not the one that the link got when it was made. Without a time of birth, a link that
+/// was moved or got another owner looks the same.
+fn was_set(modified: Time, changed: Time, born: Option<Time>) -> bool {
+    let nanos = |(secs, nanos): Time| i128::from(secs) * 1_000_000_000 + i128::from(nanos);
+    match born {
+        Some(born) => modified != born && modified != changed,
+        None => !(0..=TICK).contains(&(nanos(changed) - nanos(modified))),
+    }
+}
+
+/// When a link was changed last, in milliseconds, if it has a time that somebody gave it.
+pub(super) fn dated_ms(link: &Path) -> Option<u64> {
+    let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;
+    let s = status(CWD, link, flags).ok().filter(|s| s.file_type() == FileType::Symlink)?;
+    let ms = u64::try_from(s.ctime.0).unwrap_or(0).saturating_mul(1000) + u64::from(s.ctime.1 / 1_000_000);
+    was_set(s.mtime, s.ctime, birth(link, flags)).then_some(ms)
+}
+
+/// Whether other checkpoints hold a link under this name, and this one does not. An unreadable one may hold it.
+pub(super) fn is_of_another(history: &History, checkpoint: CheckpointId, link: &Path, name: &[u8]) -> bool {
+    let Ok(to) = link.read_link() else { return true };
+    let is_same = |item: &Item| item.meta.kind == Kind::Symlink && item.link == to.as_os_str().as_bytes();
+    let look = || -> Result<bool, ZoneError> {
+        if history.item(checkpoint, name)?.is_some_and(|item| is_same(&item)) {
+            return Ok(false);
+        }
+        let found = history.versions(name)?;
+        Ok(!found.closed.is_empty() || found.all.iter().filter_map(|v| v.item.as_ref()).any(is_same))
+    };
+    look().unwrap_or_else(|e| {
+        dropped::<(), _>("learn whether a checkpoint holds a link", Err(e));
+        true
+    })
+}
+
+/// The link at `to` or above it that an earlier restore made there, when `stored` or a folder above it was that link.
+pub fn restored_link(zone: &Zone, checkpoint: CheckpointId, stored: &[u8], to: &Path) -> Option<PathBuf> {
+    let mut pairs = to.ancestors().zip(Path::new(OsStr::from_bytes(stored)).ancestors());
+    let is_planted = |(link, name): &(&Path, &Path)| {
+        dated_ms(link).is_some() && is_of_another(&History::new(zone), checkpoint, link, name.as_os_str().as_bytes())
+    };
+    pairs.find(is_planted).map(|(link, _)| link.components().collect())
+}
+
+impl Held {
+    /// Why it does not go to `place`, if a restore has put a link on the way there since it was read.
+    pub(crate) fn led_by_restore(&self, zone: &Zone, checkpoint: CheckpointId, place: &Path) -> Option<String> {
+        let is_planted = |link: &&Path| {
+            self.is_led_since(zone, checkpoint, dated_ms(link))
+                && is_of_another(&History::new(zone), checkpoint, link, link.as_os_str().as_bytes())
+        };
+        let link: PathBuf = place.ancestors().find(is_planted)?.into();
+        let link = show_path(link.as_os_str().as_bytes());
+        Some(format!(
+            "a restore made the link {link}, and nothing is written through it: restore it with --to, or put a folder in \
+             the link's place"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_that_was_moved_is_a_persons_and_one_with_another_time_is_not() {
+        let (stored, made, later) = ((5, 0), (9, 0), (20, 0));
+        for born in [Some(made), None] {
+            assert!(!was_set(made, made, born) && !was_set(made, (9, 4_000_000), born));
+            assert!(was_set(stored, made, born) && was_set(later, made, born));
+            // A second restore has found it right, and given it a newer time.
+            assert!(was_set((15, 0), later, born));
+        }
+        assert!(!was_set(made, later, Some(made)) && was_set(made, later, None));
+    }
+}

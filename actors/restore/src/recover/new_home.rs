@@ -1,0 +1,194 @@
+//! Makes the home of a recovered zone, and notes that its files are not back yet.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use zoneward_backup::heads::alone::{self, Start};
+use zoneward_backup::heads::headchain::HeadPayload;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Head, State, Zone};
+use zoneward_consensus::store::{Store, taken_over};
+use zoneward_consensus::{quorum, roster};
+use zoneward_sectors::crypto::{Signer, sha256};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sources::{Here, guard};
+use zoneward_transport::identity::NodeIdentity;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
+use zoneward_zone::init::{TargetAccess, clear_unfinished};
+use zoneward_zone::seal_credentials;
+
+use super::{Doubt, Found, RecoverError};
+
+/// A home's record of an unfinished recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pending {
+    pub format: u32,
+    /// Number of the checkpoint that is brought back.
+    pub checkpoint: Option<u64>,
+    pub begun_ms: u64,
+    /// Why the state may not be the newest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
+}
+
+/// Whether a home was brought back and its owner has not said yet that its files are.
+pub fn pending(home: &Path) -> Result<Option<Pending>, ZoneError> {
+    if !files::STATE.path(home).exists() {
+        // Cut before the state got its name: nothing was brought back.
+        return Ok(None);
+    }
+    HomeFile::of(&files::RECOVERY, home).load().map_err(|e| match e {
+        LoadError::Read(e) => e.into(),
+        LoadError::Damaged(_) => ZoneError::State { what: "the note on its recovery" },
+    })
+}
+
+/// The files are back: the zone works as any other from now on.
+pub fn finish(home: &Path) -> Result<(), ZoneError> {
+    let path = files::RECOVERY.path(home);
+    fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home)).map_err(io_at("remove", &path))?;
+    Ok(())
+}
+
+/// Makes a home of what was found: one new node, certified by the owner, in place of all that are lost. If it
+/// `replaces` one of them, the sources of the others wait for new devices. A key file that `is_shown` by the target may be
+/// newer than the state, and counts from now on.
+pub fn take_over(
+    dir: &Path,
+    found: Found,
+    owner: &OwnerKeys,
+    (keyfile, is_shown): (&OwnerKeyFile, bool),
+    from: (TargetId, &TargetAccess),
+    node_name: &str,
+    replaces: Option<NodeId>,
+) -> Result<(), RecoverError> {
+    let home = Home::create(dir).map_err(ZoneError::from)?;
+    clear_unfinished(&home)?;
+    let node = NodeId::random();
+    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
+    let keys = ZoneKeys::derive(zone.id, found.secret.clone(), zone.secret_epoch);
+    let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(h, text)| head_record(h, text));
+    let newest = found.state.complete().last().map(|c| c.seq);
+    let doubt = found.doubt();
+    // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
+    let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
+    let inherited = guard::inherited(&found.state, replaces);
+    let mut state = taken_over(found.state, node, replaces, head);
+    if let Some(t) = state.targets.get_mut(&from.0) {
+        // It may lie elsewhere by now.
+        t.url = from.1.url.to_string();
+        t.credentials = from.1.credentials.as_ref().map(|c| seal_credentials(&keys, from.0, c));
+    }
+    if is_shown {
+        record_key_file(&mut state, keyfile);
+    }
+    let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
+    files::ZONE_SECRET.write(home.dir(), &found.secret.to_json()).map_err(ZoneError::from)?;
+    files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
+    found.notices.iter().try_for_each(|bytes| files::NOTICES.write(dir, bytes)).map_err(ZoneError::from)?;
+    let identity =
+        NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
+    let generation = zone.generation.saturating_add(1);
+    let signature = owner.signing_key().sign(&quorum::message(zone.id, generation, node));
+    let add = Command::AddNode {
+        node,
+        name: node_name.to_owned(),
+        public_key: STANDARD.encode(identity.certificate().public_key),
+        certificate: STANDARD.encode(identity.certificate().to_bytes()),
+    };
+    for command in [add].into_iter().chain(own_key(&zone, owner, is_shown)) {
+        let command = match zone.roster {
+            Some(_) => roster::by_owner(store.state(), owner.signing_key(), node, Some(command)),
+            None => Ok(command),
+        };
+        let command = command.map_err(|e| RecoverError::State(e.to_string()))?;
+        store.propose(now_ms(), node, command).map_err(ZoneError::from)?;
+    }
+    let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
+    store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
+    guard::adopt(Here { home: dir, state: store.state(), node }, &inherited)?;
+    let start = may_be_behind.then(|| Start::of(store.state(), generation));
+    drop(store);
+    alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
+    let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
+    HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;
+    fsx::point("recover:before");
+    let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(dir));
+    done.map_err(io_at("finish", &home.state())).map_err(ZoneError::from)?;
+    fsx::point("recover:after");
+    Ok(())
+}
+
+/// Expects this file on all targets, if the keys were changed after the last backup. Where another file may be newer still,
+/// that one is kept beside it.
+fn record_key_file(state: &mut State, file: &OwnerKeyFile) {
+    let forms = [file.to_bytes(), file.without_passphrase().to_bytes()].map(|bytes| sha256(&[&bytes]));
+    if !state.targets.values().any(|t| t.owner_key_hash.is_some_and(|hash| forms.contains(&hash))) {
+        state.targets.values_mut().for_each(|t| t.owner_key_hash = t.owner_key_hash.and(Some(forms[0])));
+    }
+}
+
+/// Puts the owner's key back, if the state has one that the owner neither holds nor signed. Otherwise a node that
+/// sealed a false state could read all later backups. So could whoever has a key that was retired since.
+fn own_key(zone: &Zone, owner: &OwnerKeys, is_newest: bool) -> Option<Command> {
+    let (fingerprint, public) = (owner.public().fingerprint(), STANDARD.encode(owner.public().rsa_spki_der()));
+    let is_held = owner.previous().chain([fingerprint]).any(|key| key == zone.owner_fingerprint);
+    let is_owners = zone.roster.is_some() || (is_held && zone.has_named_key());
+    let is_retired = is_newest && owner.previous().any(|key| key == zone.owner_fingerprint);
+    (!is_owners || is_retired).then_some(Command::SetOwnerKey { fingerprint, public })
+}
+
+pub(super) fn head_record(h: &HeadPayload, text: &str) -> Head {
+    let payload_hash: Digest = sha256(&[text.as_bytes()]);
+    Head {
+        n: h.n,
+        payload: text.to_owned(),
+        payload_hash,
+        sector: h.sector,
+        checkpoint: h.checkpoint,
+        time_ms: h.time_ms,
+        handovers: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_sectors::owner::RsaSize;
+
+    use super::*;
+
+    #[test]
+    fn a_recovered_zone_seals_for_no_key_that_the_owner_lacks() {
+        let owner = OwnerKeys::generate(RsaSize::Rsa3072).unwrap();
+        let (fingerprint, public) = (owner.public().fingerprint(), STANDARD.encode(owner.public().rsa_spki_der()));
+        let with_key = |owner_fingerprint, owner_public: &str| {
+            let create = Command::CreateZone {
+                zone: Default::default(),
+                name: "home".into(),
+                owner_fingerprint,
+                owner_public: owner_public.into(),
+                owner_sign_public: STANDARD.encode(owner.public().sign_public()),
+                sector_min_log2: 20,
+                sector_max_log2: 36,
+                zstd_level: 3,
+                secret_epoch: 1,
+            };
+            let mut state = State::default();
+            zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
+            own_key(&state.zone.unwrap(), &owner, true)
+        };
+        let put_back = Some(Command::SetOwnerKey { fingerprint, public: public.clone() });
+        assert_eq!(with_key(fingerprint, &public), None);
+        assert_eq!(with_key(sha256(&[b"thief"]), &STANDARD.encode("thief")), put_back);
+        assert_eq!(with_key(fingerprint, &STANDARD.encode("thief")), put_back, "under the owner's fingerprint");
+    }
+}

@@ -1,0 +1,250 @@
+//! Opens sectors with the owner's keys, and reads the system data in them.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_backup::heads::headchain::HeadPayload;
+use zoneward_consensus::export::import_state;
+use zoneward_consensus::limits::EXPORT_LEN_MAX;
+use zoneward_consensus::model::State;
+use zoneward_consensus::roster;
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::header::Header;
+use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
+use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
+use zoneward_targets::Target;
+use zoneward_zone::copy_reader::{OnTarget, to_io};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::files;
+use zoneward_zone::log::chain;
+
+use super::RecoverError;
+
+/// Bytes of a zone secret at most.
+const SECRET_LEN_MAX: u64 = 1 << 16;
+
+/// Time that a target may cost with sectors which it lists and which are none of this zone's: a list can be made up, and
+/// each sector in it can take as long as a request may.
+pub(super) const WASTE_MAX: Duration = Duration::from_secs(60);
+
+/// A target that is open, with the zone's alias there.
+pub(super) struct Open {
+    pub name: String,
+    pub alias: ZoneAlias,
+    pub target: Arc<dyn Target>,
+    /// Time spent on sectors that were none.
+    pub wasted: Cell<Duration>,
+}
+
+impl Open {
+    pub fn new(name: String, alias: ZoneAlias, target: Arc<dyn Target>) -> Self {
+        Self { name, alias, target, wasted: Cell::default() }
+    }
+}
+
+pub(super) type Opened = BTreeMap<TargetId, Open>;
+
+/// The content of a system sector.
+pub(super) struct System {
+    pub state: State,
+    pub secret: ZoneSecrets,
+    pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
+    pub time_ms: u64,
+    /// The node that signed the sector's header.
+    pub sealer: NodeId,
+}
+
+/// Opens a sector with the owner's key: its header must be signed by a node that the owner certified, and, if it is to be
+/// `exact`, name this copy: it may repeat another one's bytes otherwise.
+fn open_sector(
+    o: &Open,
+    copy: CopyId,
+    owner: &OwnerKeys,
+    expected: &Expected,
+    exact: bool,
+) -> Result<(Header, Secret32, SectorReader), SectorReadError> {
+    let input: Arc<dyn SectorIn> = Arc::new(OnTarget::new(o.target.reader(o.alias, copy).map_err(to_io)?));
+    let header = read_header(&*input)?;
+    let core = header.core();
+    if exact && (core.copy != copy || core.alias != o.alias) {
+        return Err(SectorReadError::Other("its header names another copy"));
+    }
+    header.verify(owner.public().sign_public())?;
+    let dek = owner
+        .unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0)
+        .map_err(|_| SectorReadError::Other("its key is not wrapped for this owner"))?;
+    let reader = SectorReader::open(input, &header, owner.public().sign_public(), &dek, expected)?;
+    Ok((header, dek, reader))
+}
+
+/// Any sector that a target lists, if it is this owner's and whole enough to be opened.
+pub(super) fn any_sector(
+    o: &Open,
+    copy: CopyId,
+    owner: &OwnerKeys,
+    exact: bool,
+) -> Option<(Header, Secret32, SectorReader)> {
+    if o.wasted.get() > WASTE_MAX {
+        return None;
+    }
+    let begun = Instant::now();
+    let opened = open_sector(o, copy, owner, &Expected::default(), exact).ok();
+    if opened.is_none() {
+        o.wasted.set(o.wasted.get() + begun.elapsed());
+    }
+    opened
+}
+
+/// Reads the system data that a head names, from any of its copies that can be reached.
+pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys) -> Result<System, RecoverError> {
+    let mut why = "it lies on other targets".to_owned();
+    for c in &head.copies {
+        let Some(o) = opened.get(&c.target) else { continue };
+        let expected =
+            Expected { sector: Some(head.sector), raw_id: Some(head.raw_id), header_hash: Some(c.header_hash) };
+        let opened = open_sector(o, c.copy, owner, &expected, true).map_err(RecoverError::from);
+        match opened.and_then(|(header, _, r)| system_in(&header, &r, o, owner)) {
+            done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
+            Err(e) => why = format!("{}: {}", o.name, chain(&e)),
+        }
+    }
+    // A copy that was made anew since the head was written has another name: it is known by what it holds.
+    for o in opened.values() {
+        for (copy, _) in o.target.list(o.alias).map(|l| l.sectors).unwrap_or_default() {
+            let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { continue };
+            let it = reader.trailer();
+            if (it.sector, it.raw_id) == (head.sector, head.raw_id) {
+                match system_in(&header, &reader, o, owner) {
+                    done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
+                    Err(e) => why = format!("{}: {}", o.name, chain(&e)),
+                }
+            }
+        }
+    }
+    Err(RecoverError::Unreadable { n: head.n, why })
+}
+
+/// The system data of the highest rank among all sectors of a target, where no head tells of it.
+pub(super) fn search(o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
+    search_beside(o, owner, &State::default(), Duration::ZERO)?.0.ok_or(RecoverError::NothingFound)
+}
+
+/// Like [`search`], but with little `time` for the sectors that a state knows as content. Also returns whether all
+/// sectors were opened.
+pub(super) fn search_beside(
+    o: &Open,
+    owner: &OwnerKeys,
+    state: &State,
+    time: Duration,
+) -> Result<(Option<System>, bool), RecoverError> {
+    let mut best: Option<System> = None;
+    let is_whole = each_candidate(o.target.list(o.alias)?.sectors, state, time, |copy| {
+        let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { return Ok(()) };
+        match reader.trailer().system.then(|| system_in(&header, &reader, o, owner)) {
+            Some(Ok(system)) if system.is_by_member() && best.as_ref().is_none_or(|b| system.rank() > b.rank()) => {
+                best = Some(system);
+            }
+            Some(Err(e @ RecoverError::WrongMarker { .. })) => return Err(e),
+            // Most sectors hold content.
+            Some(_) | None => {}
+        }
+        Ok(())
+    })?;
+    Ok((best, is_whole))
+}
+
+/// Visits each listed copy that the state does not know as content, and then the others while the `time` lasts. The
+/// small ones come first, because system data is small. `false` if some were left out.
+fn each_candidate(
+    listed: Vec<(CopyId, u64)>,
+    state: &State,
+    time: Duration,
+    mut visit: impl FnMut(CopyId) -> Result<(), RecoverError>,
+) -> Result<bool, RecoverError> {
+    let sector_of = |copy| state.copies.get(&copy).and_then(|c| state.sectors.get(&c.sector));
+    let (mut content, others): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|(copy, _)| sector_of(*copy).is_some_and(|s| !s.system));
+    others.into_iter().try_for_each(|(copy, _)| visit(copy))?;
+    content.sort_by_key(|(_, len)| *len);
+    let begun = Instant::now();
+    for (copy, _) in content {
+        if begun.elapsed() >= time {
+            return Ok(false);
+        }
+        visit(copy)?;
+    }
+    Ok(true)
+}
+
+/// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
+fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
+    let (target, alias) = (o.target.id(), o.alias);
+    let sealer = header.verify(owner.public().sign_public()).map_err(SectorReadError::from)?.node;
+    let bad = |what: &str| RecoverError::State(what.to_owned());
+    // Whoever has this copy's key can make right tags. Only the leaves tie its bytes to the head.
+    let reader = &reader.comparing_plain()?;
+    let index: IndexJson =
+        serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
+    let at = index.system.filter(|_| reader.trailer().system).ok_or_else(|| bad("it is no system sector"))?;
+    let state = reader.read_tar(at.state.0, at.state.1, EXPORT_LEN_MAX)?;
+    let state = import_state(&state).map_err(|e| RecoverError::State(e.to_string()))?;
+    let secret = zeroize::Zeroizing::new(reader.read_tar(at.secret.0, at.secret.1, SECRET_LEN_MAX)?);
+    let secret = ZoneSecrets::from_json(&secret).map_err(ZoneError::from)?;
+    let zone = state.zone.as_ref().ok_or_else(|| bad("it tells of no zone"))?;
+    if STANDARD.decode(&zone.owner_sign_public).ok().as_deref() != Some(&owner.public().sign_public()[..]) {
+        return Err(bad("it is another owner's"));
+    }
+    roster::check(&state, false).map_err(|e| RecoverError::State(e.to_string()))?;
+    let keys = ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch);
+    if keys.alias(target) != alias {
+        return Err(match state.targets.keys().find(|id| keys.alias(**id) == alias) {
+            Some(right) => RecoverError::WrongMarker { found: target, right: *right },
+            None => bad("it belongs to another place"),
+        });
+    }
+    // A recovery does not fail over its channels. No bytes tell the caller that they are lost.
+    let read = |(offset, len)| reader.read_tar(offset, len, files::NOTICES.len_max).unwrap_or_default().into();
+    Ok(System { state, secret, notices: at.notices.map(read), time_ms: reader.trailer().created_ms, sealer })
+}
+
+pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {
+    let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
+    Ok(ZoneKeys::derive(zone.id, system.secret.clone(), zone.secret_epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn without_time_only_sectors_that_may_hold_a_state_are_opened() {
+        let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/releases/0.1.0/zone.redb");
+        let copy = tempfile::NamedTempFile::new().unwrap();
+        std::fs::copy(kept, copy.path()).unwrap();
+        let state = zoneward_consensus::store::Store::read_only(copy.path()).unwrap();
+        let is_system = |copy: &CopyId| state.sectors[&state.copies[copy].sector].system;
+        let (unknown, stored) = (CopyId([7; 16]), state.copies.values().filter(|c| c.is_stored()));
+        let listed: Vec<(CopyId, u64)> = stored.map(|c| (c.id, c.stored_len)).chain([(unknown, 1 << 40)]).collect();
+        let visited = |time| {
+            let mut all = Vec::new();
+            let visit = |copy| {
+                all.push(copy);
+                Ok(())
+            };
+            (each_candidate(listed.clone(), &state, time, visit).unwrap(), all)
+        };
+        let first: Vec<CopyId> = listed.iter().map(|l| l.0).filter(|c| *c == unknown || is_system(c)).collect();
+        assert_eq!(visited(Duration::ZERO), (false, first));
+        let (is_whole, all) = visited(Duration::MAX);
+        assert_eq!((is_whole, all.len()), (true, listed.len()));
+    }
+}

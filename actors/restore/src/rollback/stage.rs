@@ -1,0 +1,87 @@
+//! Restores a checkpoint beside the current files and reads it back. The current files are not touched.
+
+use std::os::fd::AsFd;
+
+use rustix::fs::{Mode, open, openat};
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::Entry;
+use zoneward_sectors::extract::ExtractRoot;
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, WithoutRights, restore};
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::CatalogsError;
+use zoneward_zone::errors::ZoneError;
+
+use super::intent_log::{IntentLog, Swap};
+use super::locations::Locations;
+use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
+use super::{RollbackError, plan};
+use crate::owners::Owners;
+use crate::{Filter, Held, sources_of};
+
+/// Brings all sources of a rollback beside what is there. What an earlier run brought already is compared, not brought again.
+pub(super) fn stage(
+    zone: &Zone,
+    intent_log: &IntentLog,
+    threads: usize,
+    progress: &Progress,
+) -> Result<RestoreReport, RollbackError> {
+    let held = sources_of(zone, intent_log.checkpoint);
+    let places = Locations::new(zone, intent_log.checkpoint)?;
+    let mut total = RestoreReport::default();
+    for swap in &intent_log.swaps {
+        let held = held.iter().find(|h| h.source == swap.source);
+        let held = held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?;
+        total.add(&one(&places, swap, held, threads, progress)?);
+        if total.failed_count > 0 {
+            return Err(RollbackError::Incomplete(Box::new(total)));
+        }
+    }
+    Ok(total)
+}
+
+fn one(
+    places: &Locations<'_>,
+    swap: &Swap,
+    held: &Held,
+    threads: usize,
+    progress: &Progress,
+) -> Result<RestoreReport, RollbackError> {
+    let (dir, kept) = (swap.dir.path(), swap.kept());
+    let place = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
+    make_dir(place.as_fd(), &swap.folder).map_err(failed("make", &kept))?;
+    let folder = openat(&place, swap.folder.as_str(), LIST, Mode::empty()).map_err(failed("open", &kept))?;
+    for name in [OLD, NEW] {
+        make_dir(folder.as_fd(), name).map_err(failed("make", &kept))?;
+    }
+    let new = openat(&folder, NEW, LIST, Mode::empty()).map_err(failed("open", &kept))?;
+    let fresh = names(new.as_fd()).map_err(failed("list", &kept))?.is_empty();
+    let fingerprint_key = *places.zone.keys().fingerprint_key();
+    let settings = Settings { threads, verify: true, fresh, fingerprint_key };
+    let opener = places.zone.opener();
+    let wanted = |path: &[u8], _: bool| plan::goes_along(swap, plan::inside(&held.path, path));
+    let entries = places.region(&opener, held)?.map(|told| told.map(|t| t.entry));
+    // Ancestors do not exist yet, and are restored as they were.
+    let entries = Filter::new(entries, &held.path, &wanted).map(|wish| wish.map(|wish| wish.entry));
+    // The directory itself stays: it gets its attributes when all is in its place.
+    let entries = entries
+        .filter(|e: &Result<Entry, CatalogError>| swap.only.is_some() || !e.as_ref().is_ok_and(|e| e.path.is_empty()));
+    let top: &[u8] = swap.only.as_ref().map_or(b"", |n| &n.0);
+    let (mut filter, is_foreign) = (WithoutRights::default(), places.is_foreign(held.source)?);
+    let mut passes = |entry: &mut Entry| !is_foreign || filter.pass(&held.path, entry);
+    let entries = entries.filter_map(|e| e.map(|mut e| passes(&mut e).then_some(e)).transpose());
+    let mut owners = Owners::new(places.zone.state(), &opener, false, [(Vec::new(), held)].into_iter());
+    let entries = entries.map(|e| e.and_then(|mut e| owners.pass(&mut e).map(|()| e)));
+    let root = ExtractRoot::at(new).with_older(place);
+    let mut report = restore(entries, top, &root, &opener, &settings, progress).map_err(of_restore)?;
+    report.limits.add(&filter.taken);
+    report.owners = owners.warnings();
+    report.bad_copies = opener.take_told();
+    Ok(report)
+}
+
+fn of_restore(e: RestoreError) -> RollbackError {
+    match e {
+        RestoreError::Catalog(e) => ZoneError::Catalogs(CatalogsError::from(e)).into(),
+        e => ZoneError::from(e).into(),
+    }
+}

@@ -1,0 +1,33 @@
+//! Counts the files and bytes of a restore before it begins.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use zoneward_sectors::entry::Kind;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use super::plan::Plan;
+use super::{Filter, RestoreRequest, by_name, entries_of};
+
+/// The size of a restore into an empty folder.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// Entries that are no folders.
+    pub files: u64,
+    /// Holes and further names of a file take none.
+    pub bytes: u64,
+}
+
+pub fn wanted_size(zone: &Zone, request: &RestoreRequest<'_>, stop: &AtomicBool) -> Result<Size, ZoneError> {
+    let (opener, mut size) = (zone.opener(), Size::default());
+    for branch in &Plan::to_look(zone, &opener, request)?.branches {
+        let wanted = by_name(branch, request.wanted);
+        let entries = entries_of(zone.catalogs(&opener), branch)?.take_while(|_| !stop.load(Ordering::Relaxed));
+        for wish in Filter::new(entries, &branch.top, &wanted) {
+            let entry = wish?.entry;
+            size.files += u64::from(entry.meta.kind != Kind::Dir);
+            size.bytes += entry.extents.sums().data_len;
+        }
+    }
+    if stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(size) }
+}

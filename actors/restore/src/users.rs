@@ -1,0 +1,96 @@
+//! Moves a user's data and settings from one zone to another.
+//!
+//! An export is a small zone: one target, one checkpoint, and the user's key as owner key. So everything that opens a
+//! zone opens an export. [`key`] makes that key. [`export`] writes stored data under fresh secrets. [`plan`] compares
+//! the user's rights with those that another zone grants. [`import`] brings the data there.
+
+pub mod export;
+pub mod import;
+pub mod key;
+pub mod plan;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use zoneward_sectors::fsx;
+use zoneward_sectors::pack::PackError;
+use zoneward_sectors::restore::RestoreReport;
+use zoneward_targets::Url;
+use zoneward_zone::errors::ZoneError;
+
+use crate::recover::RecoverError;
+
+/// Why a user's data is not taken along.
+#[derive(Debug, thiserror::Error)]
+pub enum UserError {
+    #[error(transparent)]
+    Zone(#[from] ZoneError),
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
+    #[error("the user {0} has no key of their own yet")]
+    NoKey(String),
+    #[error("the user {0} is locked")]
+    Locked(String),
+    #[error("backup {seq} holds nothing of the user {name}")]
+    Nothing { name: String, seq: u64 },
+    #[error("an export to {0} was cut, and it was of another backup or of other sources")]
+    OtherExport(String),
+    #[error("the export is whole but could not be published: {0}")]
+    Unpublished(String),
+    #[error("this is not an export of a user: {0}")]
+    NotAnExport(&'static str),
+    #[error("the note on this import, {0}, cannot be used")]
+    Note(PathBuf),
+    #[error("not all could be brought back: {} failed", .0.failed_count)]
+    Incomplete(Box<RestoreReport>),
+    #[error("{what} {path}")]
+    Place { what: &'static str, path: PathBuf, source: std::io::Error },
+    #[error("something was created at {0} since the import began")]
+    Taken(PathBuf),
+    #[error("there is not enough room where {place} lies: about {needs} bytes are needed and {free} are free")]
+    Room { place: PathBuf, needs: u64, free: u64 },
+}
+
+impl UserError {
+    /// Whether somebody asked it to stop.
+    pub fn is_interrupt(&self) -> bool {
+        use zoneward_sectors::restore::RestoreError;
+        matches!(
+            self,
+            Self::Zone(
+                ZoneError::Interrupted
+                    | ZoneError::Pack(PackError::Interrupted)
+                    | ZoneError::Restore(RestoreError::Interrupted)
+            )
+        )
+    }
+}
+
+/// A short hash of a URL, for the name of a folder.
+fn of_url(url: &Url) -> String {
+    let hash = zoneward_sectors::crypto::sha256(&[url.to_string().as_bytes()]).to_string();
+    hash.chars().take(16).collect()
+}
+
+/// Removes a folder and all that is in it: all at once for whoever comes after a crash.
+fn remove_all(dir: &Path) -> Result<(), UserError> {
+    let mut gone = dir.as_os_str().to_owned();
+    gone.push(".gone");
+    let gone = PathBuf::from(gone);
+    remove_slowly(&gone)?;
+    match fsx::rename(dir, &gone) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        r => r.map_err(|e| UserError::Place { what: "cannot remove", path: dir.to_owned(), source: e })?,
+    }
+    remove_slowly(&gone)
+}
+
+/// Removes a folder. Leftovers of an interrupted removal do no harm.
+fn remove_slowly(dir: &Path) -> Result<(), UserError> {
+    match std::fs::remove_dir_all(dir) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => {
+            Err(UserError::Place { what: "cannot remove", path: dir.to_owned(), source: e })
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,271 @@
+//! The commands that this node may run. The right to change the zone's state is not the right to run programs here, so
+//! each node keeps its own list.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::reading::ReadOptions;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_zone::home::{HomeError, files, io_at};
+
+/// Commands in it; the oldest are not known, so a full list is an error.
+const COMMANDS_MAX: usize = 4096;
+
+fn list(home: &Path) -> PathBuf {
+    files::ALLOWED_COMMANDS.path(home)
+}
+
+fn read(home: &Path) -> Result<BTreeSet<String>, HomeError> {
+    let path = list(home);
+    match files::ALLOWED_COMMANDS.read(home) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        read => {
+            let text = String::from_utf8_lossy(&read.map_err(io_at("read", &path))?).into_owned();
+            Ok(text.lines().map(str::to_owned).collect())
+        }
+    }
+}
+
+/// A command of one source, for one purpose, as a line of the list.
+fn line(source: SourceId, what: &str, command: &str) -> String {
+    sha256(&[&source.0, what.as_bytes(), b"\0", command.as_bytes()]).to_string()
+}
+
+/// Lets this node run the commands of a source as they are now.
+pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(), HomeError> {
+    add(home, reading.commands().map(|(what, c)| line(source, what, c)))
+}
+
+/// Lets this node run commands that a person has typed here. Those of another device's source wait for [`take_over`].
+pub fn allow_typed(home: &Path, me: NodeId, source: &Source, typed: &ReadOptions) -> Result<(), HomeError> {
+    let lines = typed.commands().map(|(what, c)| line(source.id, what, c));
+    add(home, lines.map(|line| if source.is_on(me) { line } else { for_another(&line) }))
+}
+
+/// A line that was typed here for another device. It allows nothing.
+fn for_another(line: &str) -> String {
+    sha256(&[b"for-another\0", line.as_bytes()]).to_string()
+}
+
+/// Allows all that was typed here for a source, when a person here moves it to this device.
+pub fn take_over(home: &Path, source: &Source) -> Result<(), HomeError> {
+    let all = read(home)?;
+    let commands = source.reading.commands().map(|(what, c)| line(source.id, what, c));
+    add(home, commands.chain(workload_lines(source)).filter(|line| all.contains(&for_another(line))))
+}
+
+/// The purposes for which a workload is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Use {
+    /// Reading it on this device, and loading into its server.
+    Read,
+    /// Running the code in its backups.
+    Drill,
+}
+
+/// A workload and the way to its server, as a line of the list. A password file is allowed for one address only.
+fn workload_line(source: &Source, purpose: Use) -> String {
+    let access: String = source.reading.access().flat_map(|(what, text)| ["\0", what, "\0", text]).collect();
+    let kind: &[u8] = if purpose == Use::Read { b"workload\0" } else { b"drill\0" };
+    sha256(&[kind, &source.id.0, &source.path, access.as_bytes()]).to_string()
+}
+
+fn workload_lines(source: &Source) -> [String; 2] {
+    [Use::Read, Use::Drill].map(|purpose| workload_line(source, purpose))
+}
+
+/// Lets this node drill a workload, and read it if it is this device's. That holds while the way to its server stays the same.
+pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
+    let reading = source.is_on(me).then(|| workload_line(source, Use::Read));
+    add(home, reading.into_iter().chain([workload_line(source, Use::Drill)]))
+}
+
+/// Allows a workload whose settings a person has typed here. That of another device waits for [`take_over`].
+pub fn allow_typed_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
+    add(home, workload_lines(source).map(|line| if source.is_on(me) { line } else { for_another(&line) }))
+}
+
+pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), HomeError> {
+    let mut all = read(home)?;
+    for line in workload_lines(source) {
+        all.remove(&for_another(&line));
+        all.remove(&line);
+    }
+    write(home, all)
+}
+
+/// Leave to read a workload is also leave to drill it.
+pub fn has_workload(home: &Path, source: &Source, purpose: Use) -> Result<bool, HomeError> {
+    let all = read(home)?;
+    Ok([purpose, Use::Read].iter().any(|purpose| all.contains(&workload_line(source, *purpose))))
+}
+
+/// Release 0.3 had one line for both purposes. For the workloads of other devices it now allows only drills.
+pub fn narrow_older_lines(home: &Path, me: NodeId, state: &State) -> Result<(), HomeError> {
+    let before = read(home)?;
+    let mut all = before.clone();
+    for source in state.sources.values().filter(|s| s.workload().is_some() && !s.is_on(me)) {
+        let [reading, drill] = workload_lines(source);
+        if !all.contains(&drill) && all.remove(&reading) {
+            all.extend([for_another(&reading), drill]);
+        }
+    }
+    if all == before { Ok(()) } else { write(home, all) }
+}
+
+/// A command that takes notices, as a line of the list.
+fn notice_line(words: &[String]) -> String {
+    sha256(&[b"notices\0", words.join("\0").as_bytes()]).to_string()
+}
+
+/// Lets this node hand notices to a program with these arguments.
+pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), HomeError> {
+    add(home, [notice_line(words)])
+}
+
+pub fn is_allowed_for_notices(home: &Path, words: &[String]) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&notice_line(words)))
+}
+
+/// An API token, by its hash, as a line of the list.
+fn setup_line(token: Digest) -> String {
+    sha256(&[b"setup\0", &token.0]).to_string()
+}
+
+/// Lets an API token list this device's folders and name new targets, for which this node calls servers and starts `ssh`.
+pub fn allow_for_setup(home: &Path, token: Digest) -> Result<(), HomeError> {
+    add(home, [setup_line(token)])
+}
+
+pub fn is_allowed_for_setup(home: &Path, token: Digest) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&setup_line(token)))
+}
+
+fn put_back_line() -> String {
+    sha256(&[b"put-back\0"]).to_string()
+}
+
+/// Lets other devices have files put back in this node's sources, or ends that.
+pub fn let_others_put_back(home: &Path, may: bool) -> Result<(), HomeError> {
+    if may {
+        return add(home, [put_back_line()]);
+    }
+    let mut all = read(home)?;
+    all.remove(&put_back_line());
+    write(home, all)
+}
+
+pub fn others_may_put_back(home: &Path) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&put_back_line()))
+}
+
+fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeError> {
+    let mut all = read(home)?;
+    let before = all.len();
+    all.extend(lines);
+    if all.len() == before {
+        return Ok(());
+    }
+    let path = list(home);
+    if all.len() > COMMANDS_MAX {
+        let why = io::Error::other(format!("it names {COMMANDS_MAX} commands already: remove it and allow them again"));
+        return Err(io_at("write", &path)(why));
+    }
+    write(home, all)
+}
+
+fn write(home: &Path, all: BTreeSet<String>) -> Result<(), HomeError> {
+    let text: String = all.into_iter().map(|l| l + "\n").collect();
+    files::ALLOWED_COMMANDS.write(home, text.as_bytes())
+}
+
+/// The first command of a source that this node may not run.
+pub fn first_not_allowed(
+    home: &Path,
+    source: SourceId,
+    reading: &ReadOptions,
+) -> Result<Option<&'static str>, HomeError> {
+    if reading.commands().next().is_none() {
+        return Ok(None);
+    }
+    let all = read(home)?;
+    Ok(reading.commands().find(|(what, c)| !all.contains(&line(source, what, c))).map(|(what, _)| what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: NodeId = NodeId([1; 16]);
+
+    /// A database of another device, and the same after a move to this one.
+    fn theirs_and_mine() -> [Source; 2] {
+        let reading =
+            ReadOptions { from: Some("/run/db".into()), before: Some("start db".into()), ..Default::default() };
+        let on = |node| Source::new(SourceId([3; 16]), "postgres://main".into(), vec![node]);
+        [NodeId([2; 16]), ME].map(|node| Source { reading: reading.clone(), ..on(node) })
+    }
+
+    /// Whether it may be read, be drilled, and run its commands.
+    fn leave(home: &Path, source: &Source) -> [bool; 3] {
+        let has = |purpose| has_workload(home, source, purpose).unwrap();
+        [has(Use::Read), has(Use::Drill), first_not_allowed(home, source.id, &source.reading).unwrap().is_none()]
+    }
+
+    #[test]
+    fn what_was_typed_for_another_device_counts_here_only_after_a_typed_move() {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        let [theirs, mine] = theirs_and_mine();
+        allow_typed_workload(home, ME, &theirs).unwrap();
+        allow_typed(home, ME, &theirs, &theirs.reading).unwrap();
+        assert_eq!(leave(home, &mine), [false; 3]);
+        allow_workload(home, ME, &theirs).unwrap();
+        assert_eq!(leave(home, &mine), [false, true, false]);
+        let mut changed = mine.clone();
+        changed.reading.from = Some("/run/other".into());
+        changed.reading.before = Some("rm -r /".into());
+        take_over(home, &changed).unwrap();
+        assert_eq!(leave(home, &changed), [false; 3]);
+        take_over(home, &mine).unwrap();
+        assert_eq!(leave(home, &mine), [true; 3]);
+    }
+
+    #[test]
+    fn a_line_of_an_older_release_keeps_only_what_it_was_used_for() {
+        let [theirs, mine] = theirs_and_mine();
+        for (source, may_read) in [(&theirs, false), (&mine, true)] {
+            let home = tempfile::tempdir().unwrap();
+            add(home.path(), [workload_line(source, Use::Read)]).unwrap();
+            let mut state = State::default();
+            state.sources.insert(source.id, source.clone());
+            narrow_older_lines(home.path(), ME, &state).unwrap();
+            assert_eq!(leave(home.path(), &mine)[..2], [may_read, true]);
+        }
+    }
+
+    #[test]
+    fn a_permission_covers_one_exact_command_of_one_source() {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        let (one, two) = (SourceId([1; 16]), SourceId([2; 16]));
+        let set = ReadOptions { before: Some("stop db".into()), ..ReadOptions::default() };
+        assert_eq!(first_not_allowed(home, one, &ReadOptions::default()).unwrap(), None);
+        assert_eq!(first_not_allowed(home, one, &set).unwrap(), Some("before"));
+        allow(home, one, &set).unwrap();
+        assert_eq!(first_not_allowed(home, one, &set).unwrap(), None);
+        assert_eq!(first_not_allowed(home, two, &set).unwrap(), Some("before"));
+        let more = ReadOptions { after: Some("stop db".into()), ..set.clone() };
+        assert_eq!(first_not_allowed(home, one, &more).unwrap(), Some("after"));
+        let other = ReadOptions { before: Some("stop db; rm -r /".into()), ..ReadOptions::default() };
+        assert_eq!(first_not_allowed(home, one, &other).unwrap(), Some("before"));
+        use std::os::unix::fs::PermissionsExt;
+        assert_eq!(std::fs::metadata(list(home)).unwrap().permissions().mode() & 0o777, 0o600);
+        std::fs::remove_file(list(home)).unwrap();
+        std::fs::create_dir(list(home)).unwrap();
+        assert!(first_not_allowed(home, one, &set).is_err(), "what cannot be read allows nothing");
+    }
+}

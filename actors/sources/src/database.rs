@@ -1,0 +1,277 @@
+//! The kind of source that is a database server. Each family of servers has an [`Engine`], which calls its own tools.
+
+pub mod address;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
+pub mod load;
+pub mod log_archive;
+mod mariadb;
+mod mongodb;
+mod postgres;
+pub mod private_copy;
+mod redis;
+mod revival;
+mod server;
+mod site;
+pub mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Cursor;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::workloads::{Family, Workload};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::log::chain;
+
+use self::load::Load;
+use self::private_copy::Folder;
+use self::server::Server;
+use self::site::{Call, Site};
+use super::folder::rules::left_out;
+use super::ready::{Ready, Shape};
+use super::{Cleaning, Depth, Leaving, Pass, SourceKind};
+use crate::database::log_archive::slots;
+use crate::shared::dump::{Dump, Member};
+use crate::shared::tool::Patience;
+use crate::shared::workload::{self, ABOUT, GUIDE};
+
+/// Lists the tables that a drill must find. A server without any has no such file.
+const TABLES: &str = "tables.json";
+/// The server's settings, for a person to read. They name its paths and ports, so they are never applied.
+const SETTINGS: &str = "settings.txt";
+/// The pause between two calls of a server that is starting.
+const RETRY: Duration = Duration::from_millis(500);
+const EMPTIED: &str = "the server held data and has none now";
+
+type Result<T, E = WorkloadError> = std::result::Result<T, E>;
+/// The names of tables, by database.
+type Tables = BTreeMap<String, BTreeSet<String>>;
+
+/// The content of `about.json`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct About {
+    version: String,
+    /// The version of the program that made the dump.
+    tool: String,
+    time: String,
+    /// The id and the name of the image, if the server ran in a container.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    image: Vec<String>,
+    databases: BTreeMap<String, Database>,
+    /// Facts that only the engine reads.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    facts: BTreeMap<String, String>,
+    /// What the backup lacks or cannot promise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Database {
+    /// The clauses that follow its name in `CREATE DATABASE`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    options: String,
+    /// Statements for its settings and rights.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    statements: Vec<String>,
+    /// The users that own something in it, or have rights in it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    users: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    extensions: Vec<String>,
+    /// The schemas in which its functions may expect each other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search_path: Option<String>,
+    /// The time zone of its sessions, by which views and checks turn times into dates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
+}
+
+/// The conventions of a family of servers.
+struct ServerDefaults {
+    /// The accounts of the system that such a server runs as.
+    accounts: &'static [&'static str],
+    /// The server's first user, if it has one.
+    user: Option<&'static str>,
+    sockets: &'static [&'static str],
+    port: u16,
+    /// The variables in which the official images take that user and their password.
+    user_variables: &'static [&'static str],
+    password_variables: &'static [&'static str],
+    /// The name of a private copy's socket, and the signal that stops the copy cleanly.
+    socket_name: &'static str,
+    stop_signal: &'static str,
+    guide: &'static str,
+}
+
+trait Engine: Sync {
+    fn defaults(&self) -> &'static ServerDefaults;
+
+    /// The names of the server's databases. It fails until the server is ready.
+    fn databases(&self, server: &Server) -> Result<BTreeSet<String>>;
+
+    /// Describes a server with these of its databases. It fails if a tool for the dump is missing.
+    fn about(&self, server: &Server, databases: &BTreeSet<String>) -> Result<About>;
+
+    fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables>;
+
+    /// The files of a dump.
+    fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>>;
+
+    /// Makes an empty data folder, and returns the call that serves it on the folder's socket alone.
+    fn set_up(&self, site: &Site, folder: &Folder, stored: &stored::Stored) -> Result<Call>;
+
+    /// Loads stored databases under names that the server does not have.
+    fn load(&self, load: &mut Load<'_>) -> Result<()>;
+
+    /// `None` if its log cannot be followed.
+    fn log(&self) -> Option<&'static dyn log_archive::Log> {
+        None
+    }
+
+    /// Whether `set_up` has put the data in place, so that a private copy needs no loading.
+    fn starts_loaded(&self) -> bool {
+        false
+    }
+
+    /// The database that every server has. It counts as missing while it has no tables.
+    fn built_in(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Removes a database that a failed load has made. Without `CREATE DATABASE`, nothing says that all its content is
+    /// ours. Then this succeeds only if there is nothing to remove.
+    fn remove(&self, server: &Server, database: &str) -> Result<()> {
+        if self.databases(server)?.contains(database) { Err(WorkloadError::Exists(database.into())) } else { Ok(()) }
+    }
+
+    /// Removes the users that a failed load has made, if they can go only after their databases.
+    fn remove_users(&self, _: &Server, _: &[String]) -> Result<()> {
+        Ok(())
+    }
+}
+
+fn engine_of(source: &Source) -> Result<&'static dyn Engine> {
+    let Some(Workload::Database(family)) = source.workload() else {
+        return Err(WorkloadError::Unfit("it is no database server".into()));
+    };
+    Ok(match family {
+        Family::Postgres => &postgres::Postgres,
+        Family::Mariadb => &mariadb::Mariadb,
+        Family::Mongodb => &mongodb::Mongodb,
+        Family::Redis => &redis::Redis,
+    })
+}
+
+/// The address at which a source's server is called from this device.
+pub(super) fn address_of(source: &Source) -> Result<address::Address> {
+    Ok(server::login_of(source, engine_of(source)?.defaults())?.address)
+}
+
+pub(super) struct DatabaseServer;
+
+impl SourceKind for DatabaseServer {
+    fn probe(&self, _: &Path, source: &Source, patience: &Patience) -> Result<Vec<String>> {
+        let described =
+            if source.continuous { log_archive::describe(source, "", patience) } else { describe(source, patience) };
+        let warnings = described?.1.warnings;
+        match warnings.iter().any(|warning| warning == log_archive::NEEDS_ROWS) {
+            true => Err(WorkloadError::Failed(log_archive::NEEDS_ROWS.into())),
+            false => Ok(warnings),
+        }
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let prepared = workload::begin(pass, source)?;
+        if source.continuous {
+            return log_archive::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
+        }
+        let (members, warnings) = members(source, &Patience::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
+        let mut dump = Dump::new(pass, source, prepared, members);
+        if !pass.allow_empty && dump.gone().any(|path| path == TABLES) {
+            return Err(WorkloadError::Empty(EMPTIED).of(&source.path));
+        }
+        warnings.iter().for_each(|warning| dump.note(warning));
+        Ok(Box::new(dump))
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        let here = cleaning.here.filter(|_| cleaning.depth >= Depth::Servers);
+        Vec::from_iter(here.and_then(|here| slots::release_left(here).err()))
+    }
+
+    fn release(&self, leaving: Leaving<'_>) -> Vec<ZoneError> {
+        let released = match leaving {
+            Leaving::Source(here, before) => slots::release_former(here, before),
+            Leaving::Device(home, _) => slots::release_all(home),
+        };
+        Vec::from_iter(released.err())
+    }
+}
+
+/// Gives a server time to start, if it may lie in a container that this very backup has stopped.
+fn await_start(engine: &dyn Engine, server: &Server) -> Result<()> {
+    while super::docker::pause::is_settling() {
+        match engine.databases(server) {
+            Err(WorkloadError::Failed(_)) => std::thread::sleep(RETRY),
+            answer => return answer.map(drop),
+        }
+    }
+    Ok(())
+}
+
+fn describe(source: &Source, patience: &Patience) -> Result<(Server, About)> {
+    let (engine, is_left_out) = (engine_of(source)?, left_out(source).map_err(|e| WorkloadError::Unfit(chain(&e)))?);
+    let server = Server::of(source, engine.defaults(), patience)?;
+    await_start(engine, &server)?;
+    let mut databases = engine.databases(&server)?;
+    databases.retain(|name| !is_left_out(name.as_bytes(), false));
+    let (time, image) = (format!("{:.0}", jiff::Timestamp::now()), server.image.clone());
+    let about = About { time, image, ..engine.about(&server, &databases)? };
+    Ok((server, about))
+}
+
+/// All files of a backup, and its warnings.
+fn members(source: &Source, patience: &Patience) -> Result<(Vec<Member>, Vec<String>)> {
+    let (engine, (server, about)) = (engine_of(source)?, describe(source, patience)?);
+    let once_started = |member: Member| {
+        let server = server.clone();
+        member.after(move || await_start(engine, &server))
+    };
+    let mut all = Vec::from_iter(engine.members(&server, &about)?.into_iter().map(once_started));
+    all.extend([
+        Member::folder(""),
+        Member::text(GUIDE, engine.defaults().guide.into()),
+        Member::text(ABOUT, workload::json(&about)),
+    ]);
+    all.extend(tables_member(engine, &server, &about)?);
+    Ok((all, about.warnings))
+}
+
+/// The list of tables, if there are any. Its path comes after those of the data. Only a table that was there before and
+/// after is surely in the backup.
+fn tables_member(engine: &'static dyn Engine, server: &Server, about: &About) -> Result<Option<Member>> {
+    let (server, databases) = (server.clone(), about.databases.keys().cloned().collect());
+    let mut tables = engine.tables(&server, &databases)?;
+    if tables.values().all(BTreeSet::is_empty) {
+        return Ok(None);
+    }
+    Ok(Some(Member::file(TABLES, move || {
+        await_start(engine, &server)?;
+        let after = engine.tables(&server, &(&databases & &engine.databases(&server)?))?;
+        for (database, names) in &mut tables {
+            names.retain(|name| after.get(database).is_some_and(|now| now.contains(name)));
+        }
+        Ok(Cursor::new(workload::json(&tables)))
+    })))
+}
+
+/// A name between quotation marks of SQL.
+fn quoted(name: &str, mark: &str) -> String {
+    [mark, &name.replace(mark, &mark.repeat(2)), mark].concat()
+}

@@ -1,0 +1,165 @@
+//! Loads a stored server, database or table into a running server. Nothing that exists there is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_zone::errors::WorkloadError;
+
+use super::Result;
+use super::log_archive::replay::Flaw;
+use super::private_copy::PrivateCopy;
+use super::server::Server;
+use super::site::Call;
+use super::stored::Stored;
+use crate::Admitted;
+use crate::shared::scratch::Scratch;
+use crate::shared::tool::Patience;
+
+/// One database of a backup.
+#[derive(Clone, Copy, Debug)]
+pub struct Part<'a> {
+    pub database: &'a str,
+    pub new_name: &'a str,
+    pub table: Option<&'a str>,
+}
+
+/// The result of a load.
+#[derive(Debug, Default)]
+pub struct Loaded {
+    /// The new databases or volumes.
+    pub made: Vec<String>,
+    /// The users that the server lacked.
+    pub users: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// The way of a load with statements that the server refuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Errors {
+    Fail,
+    /// It fails too, unless the engine knows a stand-in for what cannot be had. A warning names that.
+    Adapt,
+    Skip,
+}
+
+/// A load under way. The engine lists each database in `done` as soon as it has made it.
+pub(super) struct Load<'a> {
+    pub stored: &'a Stored,
+    pub server: &'a Server,
+    /// The new name of each stored database that is loaded.
+    pub names: BTreeMap<&'a str, &'a str>,
+    pub is_whole: bool,
+    /// The only table that is wanted, by its name in the list of tables.
+    pub table: Option<String>,
+    pub errors: Errors,
+    pub done: Loaded,
+}
+
+impl Load<'_> {
+    /// Gives a dump to the tool that loads it.
+    pub fn feed(&self, tool: Call, dump: impl std::io::Read + Send) -> Result<()> {
+        match tool.feed(dump) {
+            Err(WorkloadError::Failed(_)) if self.errors == Errors::Skip => Ok(()),
+            done => done.map(drop),
+        }
+    }
+
+    /// Whether a user comes along. One database must not bring back a removed user who had no part in it.
+    pub fn needs_user(&self, user: &str) -> bool {
+        self.is_whole || self.names.keys().any(|name| self.stored.about.databases[*name].users.contains(user))
+    }
+}
+
+/// Loads one part, or else everything, into the server of a source of the same family.
+pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Admitted, stop: &Arc<AtomicBool>) -> Result<Loaded> {
+    let server = Server::of(to, stored.engine.defaults(), &Patience::of(to, stop))?;
+    if stored.layout.bases.is_empty() {
+        return into_server(stored, part, &server, Errors::Fail);
+    }
+    // Only a server of its own can replay a history. That may take hours, so the live one is asked first.
+    let there = stored.engine.databases(&server)?;
+    if let Some(part) = part.filter(|part| there.contains(part.new_name)) {
+        return Err(WorkloadError::Exists(part.new_name.into()));
+    }
+    let scratch = Scratch::new(stored.node)?;
+    let copy = PrivateCopy::temporary(stored, &scratch, Errors::Skip, stop)?;
+    let is_wanted = |name: &String| part.is_none_or(|part| part.database == name);
+    let matters = |flaw: &&Flaw| flaw.databases.is_empty() || flaw.databases.iter().any(is_wanted);
+    if let Some(flaw) = copy.replayed.flaws.iter().find(matters) {
+        return Err(WorkloadError::Failed(flaw.why.clone()));
+    }
+    let mut databases = stored.engine.databases(&copy.server)?;
+    if let Some(wanted) = part.and_then(|part| databases.take(part.database)) {
+        databases = [wanted].into();
+    }
+    let mut loaded = into_server(&stored.dump_of(&copy.server, &databases)?, part, &server, Errors::Fail)?;
+    loaded.warnings.extend(copy.replayed.doubts.iter().cloned());
+    Ok(loaded)
+}
+
+pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server, errors: Errors) -> Result<Loaded> {
+    let (engine, tables, all) = (stored.engine, stored.tables()?, &stored.about.databases);
+    let mut names: BTreeMap<&str, &str> = match part {
+        Some(part) if all.contains_key(part.database) => [(part.database, part.new_name)].into(),
+        Some(Part { database, .. }) => {
+            return Err(WorkloadError::Unfit(format!(
+                "the backup has no database {database}, only: {}",
+                some(all.keys())
+            )));
+        }
+        None => all.keys().map(|name| (&**name, &**name)).collect(),
+    };
+    let table = part.and_then(|part| Some(table_meant(part.table?, tables.get(part.database)))).transpose()?;
+    let mut there = engine.databases(server)?;
+    if let Some(built_in) = engine.built_in().filter(|name| part.is_none() && there.contains(*name)) {
+        if server.is_private || engine.tables(server, &[built_in.to_owned()].into())?.values().all(BTreeSet::is_empty) {
+            there.remove(built_in);
+        } else if tables.get(built_in).is_none_or(BTreeSet::is_empty) {
+            names.remove(built_in);
+        }
+    }
+    if let Some(taken) = names.values().find(|name| there.contains(**name)) {
+        return Err(WorkloadError::Exists((*taken).into()));
+    }
+    let server = &server.with_patience(Patience::long(&server.site.patience.stop));
+    let mut load = Load { stored, server, names, is_whole: part.is_none(), table, errors, done: Loaded::default() };
+    let Err(e) = engine.load(&mut load) else { return Ok(load.done) };
+    let server = server.to_clean_up();
+    let left: Vec<_> = load.done.made.iter().filter(|name| engine.remove(&server, name).is_err()).collect();
+    if !load.done.users.is_empty() {
+        zoneward_zone::log::dropped(
+            "remove the users of a failed load",
+            engine.remove_users(&server, &load.done.users),
+        );
+    }
+    if left.is_empty() {
+        return Err(e);
+    }
+    Err(WorkloadError::Failed(format!(
+        "{e}; these databases are half loaded, so drop them: {}",
+        some(left.into_iter())
+    )))
+}
+
+/// Finds a table by its name, or by the part of that after its schema.
+fn table_meant(typed: &str, all: Option<&BTreeSet<String>>) -> Result<String> {
+    let all = || all.into_iter().flatten();
+    let short: Vec<_> = all().filter(|name| name.split_once('.').is_some_and(|(_, rest)| rest == typed)).collect();
+    match (all().find(|name| *name == typed), &short[..]) {
+        (Some(name), _) | (None, &[name]) => Ok(name.clone()),
+        (None, []) => Err(WorkloadError::Unfit(format!("the backup has no table {typed}, only: {}", some(all())))),
+        (None, _) => Err(WorkloadError::Unfit(format!("name one of these tables: {}", some(short.into_iter())))),
+    }
+}
+
+/// The first names of a list, for a message.
+pub(super) fn some(mut names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut first: Vec<String> = names.by_ref().take(8).map(|name| name.as_ref().to_owned()).collect();
+    first.extend(names.next().map(|_| "…".into()));
+    first.join(", ")
+}
+
+pub(super) fn bad_name(name: &str) -> WorkloadError {
+    WorkloadError::Unfit(format!("a database of this kind cannot be called {name:?}"))
+}

@@ -1,0 +1,195 @@
+//! Continuous databases (decision 0182). A *history* is a base and the server's unbroken log after it.
+//!
+//! A [`receiver`] brings the log into a [`log_buffer`] in the home. Backups and the follower both store it from there, in the
+//! same [`layout`].
+
+pub(super) mod backup;
+pub mod layout;
+pub mod log_buffer;
+pub mod mark;
+pub mod receiver;
+pub(super) mod replay;
+pub mod slots;
+
+use std::io::{BufRead, BufReader, Read};
+use std::ops::Range;
+use std::path::Path;
+
+use zoneward_consensus::model::Source;
+use zoneward_zone::errors::WorkloadError;
+
+use self::mark::Position;
+use self::replay::{Replay, Replayed};
+use super::address::Address;
+use super::private_copy::Folder;
+use super::server::Server;
+use super::site::{Call, Site};
+use super::{About, Result, address_of, engine_of};
+use crate::database::log_archive::log_buffer::LogBuffer;
+use crate::shared::tool::{ANSWER_LEN_MAX, Patience, Tool, unexpected};
+use crate::shared::workload::Content;
+
+/// The receiver's folder, as the receiver names it. It may run as an account that cannot enter the home.
+pub(super) const INBOX: &str = "/proc/self/fd/0/";
+/// The fact that names the user of a private copy, if the base brings its own users.
+pub(super) const ADMIN: &str = "admin";
+
+/// The warning about a server whose log has statements. It refuses a new source, and is a trouble of an older one.
+pub const NEEDS_ROWS: &str = "the server logs statements, which may replay to other rows. Put binlog_format=ROW under [mysqld], and restart the server";
+
+/// A server's word on its log.
+pub(super) struct Status {
+    /// Differs if the log cannot continue an earlier one.
+    pub identity: String,
+    pub end: Position,
+    pub clock_ms: u64,
+    /// Commits of so many last milliseconds may still lie beyond the end.
+    pub lag_ms: u64,
+}
+
+/// The part of an engine that knows its log.
+pub(super) trait Log: Sync {
+    /// The name of a base's data, and the text of `RESTORE.txt`.
+    fn base_file(&self) -> &'static str;
+    fn guide(&self) -> &'static str;
+
+    /// Adds the facts that a replay needs. Fails if a tool or a right is missing.
+    fn complete(&self, server: &Server, about: &mut About) -> Result<()>;
+
+    fn settings(&self, server: &Server) -> Result<String>;
+
+    fn session(&self, server: &Server) -> Result<Session>;
+
+    /// Fails if the server's settings do not allow a history. A slot that has lost its limit is dropped.
+    fn status(&self, session: &mut Session, slot: &str) -> Result<Status>;
+
+    fn has_file(&self, session: &mut Session, file: &str) -> Result<bool>;
+
+    /// Has the server keep its log from this file on, if it can.
+    fn hold(&self, _: &mut Session, _slot: &str, _file: &str) -> Result<()> {
+        Ok(())
+    }
+
+    fn release(&self, _: &Server, _slot: &str) -> Result<()> {
+        Ok(())
+    }
+
+    /// The program that writes the log into [`INBOX`], from the start of a file on.
+    fn receiver(&self, server: &Server, session: &mut Session, order: &Order<'_>) -> Result<Call>;
+
+    /// How far the receiver of this name has written.
+    fn received(&self, session: &mut Session, name: &str, inbox: &Path) -> Result<Option<Position>>;
+
+    /// The file after one that ends here.
+    fn next_file(&self, end: &Position) -> Option<String>;
+
+    /// Begins a new file, if the present one may hold much that a new base does not need.
+    fn rotate(&self, _: &Server) -> Result<()> {
+        Ok(())
+    }
+
+    fn base(&self, server: &Server, about: &About, warn: &dyn Fn(String)) -> Result<Content>;
+
+    /// Fails if the log that was written during a base cannot be replayed on it.
+    fn check_base(&self, _: &About, _: &LogBuffer, _during: Range<&Position>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Whether a stretch of the log may replay to other rows than the server had. Then only a new base has them.
+    fn may_replay_otherwise(&self, _: &LogBuffer, _stretch: Range<&Position>) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Like [`Engine::set_up`](super::Engine::set_up). Either this or `replay_into` replays the log.
+    fn set_up(&self, site: &Site, folder: &Folder, replay: &Replay<'_>) -> Result<Call>;
+
+    /// Ends a replay in the copy that runs by now.
+    fn replay_into(&self, copy: &Server, folder: &Folder, replay: &Replay<'_>) -> Result<Replayed>;
+}
+
+/// The instructions of a receiver.
+pub(super) struct Order<'a> {
+    /// The name of this one process, and the name that all receivers of its source share.
+    pub name: &'a str,
+    pub slot: &'a str,
+    pub inbox: &'a Path,
+    pub file: &'a str,
+}
+
+/// A client that stays connected, so that a look costs no process and no login.
+pub(super) struct Session {
+    name: &'static str,
+    client: BufReader<Tool>,
+}
+
+impl Session {
+    pub fn new(name: &'static str, client: Call, server: &Server) -> Result<Self> {
+        Ok(Self { name, client: BufReader::new(client.start(&server.site.patience)?) })
+    }
+
+    /// The rows that some statements give.
+    pub fn ask(&mut self, statements: &str) -> Result<Vec<String>> {
+        self.send(statements)?;
+        let mut rows = Vec::new();
+        let mut left = ANSWER_LEN_MAX;
+        while let Some(row) = self.row(left)? {
+            left -= row.len() as u64 + 1;
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
+    /// Sends statements whose rows are then fetched one by one.
+    pub fn send(&mut self, statements: &str) -> Result<()> {
+        let sent = self.client.get_mut().send([statements, r"; select '.';", "\n"].concat());
+        // A client that has ended says why when it is read.
+        Ok(sent.or_else(|e| std::io::copy(&mut self.client, &mut std::io::sink()).and(Err(e)))?)
+    }
+
+    /// `None` after the last row.
+    pub fn row(&mut self, len_max: u64) -> Result<Option<String>> {
+        let mut row = String::new();
+        (&mut self.client).take(len_max).read_line(&mut row)?;
+        row.pop().filter(|end| *end == '\n').ok_or_else(|| unexpected(self.name))?;
+        Ok(Some(row).filter(|row| row != "."))
+    }
+
+    /// The JSON value in the last row.
+    pub fn value<T: serde::de::DeserializeOwned>(&mut self, statements: &str) -> Result<T> {
+        self.ask(statements)?.last().and_then(|row| serde_json::from_str(row).ok()).ok_or_else(|| unexpected(self.name))
+    }
+}
+
+fn log_of(source: &Source) -> Result<&'static dyn Log> {
+    engine_of(source)?.log().ok_or_else(no_log)
+}
+
+pub(super) fn no_log() -> WorkloadError {
+    unfit("only the logs of PostgreSQL and MariaDB can be followed. Use --continuous=no")
+}
+
+pub(super) fn unfit(why: &str) -> WorkloadError {
+    WorkloadError::Failed(why.into())
+}
+
+/// Refuses the settings of a source that no history can keep.
+fn check(source: &Source) -> Result<()> {
+    if !source.excludes.is_empty() {
+        return Err(unfit("a server has one log for all its databases, so --continuous takes no --exclude"));
+    }
+    match address_of(source)? {
+        Address::Container(_) => Err(unfit(
+            "the log's receiver cannot run in a container. Publish the server's port, and use --from USER@127.0.0.1:PORT --password-file FILE",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Describes a server, and fails if it cannot have a history.
+pub(super) fn describe(source: &Source, slot: &str, patience: &Patience) -> Result<(Server, About)> {
+    check(source)?;
+    let (log, (server, mut about)) = (log_of(source)?, super::describe(source, patience)?);
+    log.status(&mut log.session(&server)?, slot)?;
+    log.complete(&server, &mut about)?;
+    Ok((server, about))
+}

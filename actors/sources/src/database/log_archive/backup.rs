@@ -1,0 +1,282 @@
+//! The backup of a continuous database. It adds the new log to the last backup's files, and at times a new base.
+
+use std::iter::once_with;
+use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
+use zoneward_consensus::continuous::Span;
+use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_sectors::diff::{Change, Counts};
+use zoneward_sectors::entry::{Entry, Kind, path_cmp};
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::pack::Task;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::following::LOOK_EVERY;
+
+use super::layout::{BASE, BaseName, LOG, Layout, MARKS, WHOLE, belongs_to};
+use super::log_buffer::{Joint, LogBuffer};
+use super::mark::{Mark, Position};
+use super::receiver::{Access, FULL, IfFull, LogReceiver};
+use super::{About, Result, describe, engine_of, unfit};
+use crate::database::{EMPTIED, Engine, SETTINGS, await_start, tables_member};
+use crate::folder::prepare::Prepared;
+use crate::ready::{Changes, Ready, Shape, Verdict};
+use crate::shared::dump::{Member, Tally};
+use crate::shared::tool::Patience;
+use crate::shared::workload::{self, ABOUT, GUIDE};
+use crate::survey::{Base, Compare, Scanned, Survey};
+use crate::{Here, Pass, Purpose, source_path};
+
+/// A new base is due at this age, or once the log outweighs both the base and so many bytes.
+const BASE_AGE_MS: u64 = 7 * 24 * 3600 * 1000;
+const LOG_LEN_MIN: u64 = 4 << 20;
+
+type Members = Box<dyn Iterator<Item = Result<Member>> + Send>;
+
+struct Backup {
+    source: Source,
+    prepared: Prepared,
+    /// `None` once it is read, and in a dry run.
+    reading: Option<Reading>,
+    /// The last backup's entries, and the base among them that stays.
+    old: Vec<Entry>,
+    kept: Option<BaseName>,
+    /// The bytes of the last base.
+    base_len: u64,
+    counts: Arc<Mutex<Counts>>,
+    tally: Arc<Mutex<Tally>>,
+    span: Arc<OnceLock<Span>>,
+    /// Those that arise while a base is read.
+    warnings: Arc<Mutex<Vec<String>>>,
+}
+
+struct Reading {
+    engine: &'static dyn Engine,
+    access: Access,
+    about: About,
+    buffer: LogBuffer,
+    /// The end of the log to store.
+    mark: Mark,
+    joint: Option<Joint>,
+    needs_base: bool,
+    /// The time of the last drill, if that failed.
+    disproven_ms: Option<u64>,
+    /// The files whose paths follow those of the log.
+    last: Vec<Member>,
+    span: Arc<OnceLock<Span>>,
+    /// Those that arise while a base is read.
+    warnings: Arc<Mutex<Vec<String>>>,
+}
+
+pub(in crate::database) fn prepare(pass: Pass<'_>, source: &Source, prepared: Prepared) -> Result<Ready> {
+    let (zone, patience) = (pass.zone, Patience::of(source, pass.stop));
+    let access = Access::of(Here::of(zone), source, &patience)?;
+    let (server, about) = describe(source, &access.slot.name, &patience)?;
+    // Without a readable catalog, this backup counts as the first.
+    let stored =
+        Layout::read(zone, &zone.state().base_chain(source.id, CheckpointKind::Incremental)).unwrap_or_default();
+    let tables = tables_member(engine_of(source)?, &server, &about)?;
+    if stored.has_tables && tables.is_none() && !pass.allow_empty {
+        return Err(WorkloadError::Empty(EMPTIED));
+    }
+    let (reading, old, kept, counts, tally, span, warnings) = Default::default();
+    let base_len = stored.bases.last_key_value().map_or(0, |(_, len)| *len);
+    let mut backup =
+        Backup { source: source.clone(), prepared, reading, old, kept, base_len, counts, tally, span, warnings };
+    about.warnings.iter().for_each(|warning| backup.note(warning));
+    if pass.purpose == Purpose::Backup {
+        // The follower builds on the zone's last backup, not on a side backup.
+        if !zone.is_aside() {
+            LogBuffer::trim_to(zone.home.dir(), source, &stored);
+        }
+        let (buffer, mark) = access.open()?.catch_up(now_ms(), IfFull::BeginAnew)?.ok_or_else(|| unfit(FULL))?;
+        if !stored.bases.is_empty() && buffer.joint(&stored).is_none() {
+            let why = buffer.why_apart();
+            backup.note(&format!("a new history begins after a gap: {why}"));
+        }
+        let last = [Member::text(SETTINGS, access.log.settings(&server)?)].into_iter().chain(tables).collect();
+        let span = backup.span.clone();
+        let warnings = backup.warnings.clone();
+        let disproven_ms = source.drill.as_ref().filter(|drill| drill.failure.is_some()).map(|drill| drill.at_ms);
+        backup.reading = Some(Reading {
+            engine: engine_of(source)?,
+            access,
+            about,
+            buffer,
+            mark,
+            joint: None,
+            needs_base: true,
+            disproven_ms,
+            last,
+            span,
+            warnings,
+        });
+    }
+    Ok(Box::new(backup))
+}
+
+impl Reading {
+    /// Decides whether a stored history goes on, and whether it gets a new base. Returns the bytes of its new log.
+    fn build_on(&mut self, stored: &Layout) -> Result<u64> {
+        self.joint = self.buffer.joint(stored).filter(|joint| joint.whole.seen_ms <= self.mark.sure_ms);
+        let Some(Joint { base, whole, end }) = &self.joint else { return Ok(0) };
+        let new_len: u64 = self.buffer.pieces(end..&self.mark.end)?.iter().map(|piece| piece.len).sum();
+        let log_len = new_len + stored.pieces.range(&whole.end..).map(|(_, piece)| piece.len).sum::<u64>();
+        self.needs_base = log_len > stored.bases[base].max(LOG_LEN_MIN)
+            || self.mark.sure_ms - whole.seen_ms >= BASE_AGE_MS
+            || self.disproven_ms.is_some_and(|at_ms| at_ms > whole.seen_ms)
+            // A log that cannot be judged is no reason to stop the backup.
+            || self.access.log.may_replay_otherwise(&self.buffer, end..&self.mark.end).unwrap_or(true);
+        Ok(new_len)
+    }
+
+    /// All new files. Those after a base are known only when it has been read.
+    fn members(self) -> Members {
+        let guide = Member::text(GUIDE, self.access.log.guide().into());
+        let first =
+            vec![Member::folder(""), guide, Member::text(ABOUT, workload::json(&self.about)), Member::folder(BASE)];
+        followed_by(first, move || match self.joint.as_ref().filter(|_| !self.needs_base) {
+            Some(joint) => {
+                let (start, from_ms) = (joint.end.clone(), joint.whole.seen_ms);
+                self.log(&start, from_ms)
+            }
+            None => self.base(),
+        })
+    }
+
+    fn base(mut self) -> Result<Members> {
+        await_start(self.engine, &self.access.server)?;
+        let (Access { log, server, .. }, mut log_receiver) = (self.access.clone(), self.access.open()?);
+        log.rotate(&server)?;
+        let (before, _) = log_receiver.mark()?;
+        let (name, pump, about) = (before.end.file.at(before.seen_ms), Pump::start(log_receiver)?, self.about.clone());
+        let folder = format!("{BASE}/{name}");
+        let warnings = self.warnings.clone();
+        let read = move || log.base(&server, &about, &|warning| warnings.lock().push(warning));
+        let data = Member::file(&format!("{folder}/{}", log.base_file()), read);
+        Ok(followed_by(vec![Member::folder(&folder), data], move || {
+            let mut log_receiver = pump.end()?;
+            let (whole, _) = log_receiver.mark()?;
+            let (buffer, mark) = log_receiver.catch_up(whole.seen_ms, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
+            if buffer != self.buffer {
+                return Err(unfit(&format!(
+                    "its log broke during the backup: {}",
+                    buffer.label.why.unwrap_or_default()
+                )));
+            }
+            log.check_base(&self.about, &buffer, &before.end..&whole.end)?;
+            buffer.note_base(&name, &whole)?;
+            self.mark = mark;
+            // The base before it stays for this one backup, which so covers the time between the two.
+            let (start, from_ms) =
+                self.joint.take().map_or((name.file.at(0), whole.seen_ms), |old| (old.end, old.whole.seen_ms));
+            Ok(followed_by(vec![Member::text(&format!("{folder}/{WHOLE}"), whole.line())], move || {
+                self.log(&start, from_ms)
+            }))
+        }))
+    }
+
+    fn log(self, start: &Position, from_ms: u64) -> Result<Members> {
+        let mut all =
+            self.buffer.members(&self.buffer.pieces(start..&self.mark.end)?, &self.buffer.marks(start, &self.mark)?);
+        all.extend([LOG, MARKS].map(Member::folder).into_iter().chain(self.last));
+        all.sort_by(|a, b| path_cmp(a.path.as_bytes(), b.path.as_bytes()));
+        self.span.get_or_init(|| Span { from_ms, until_ms: self.mark.sure_ms });
+        Ok(Box::new(all.into_iter().map(Ok)))
+    }
+}
+
+fn followed_by(first: Vec<Member>, later: impl FnOnce() -> Result<Members> + Send + 'static) -> Members {
+    let later = once_with(later).flat_map(|members| members.unwrap_or_else(|e| Box::new([Err(e)].into_iter())));
+    Box::new(first.into_iter().map(Ok).chain(later))
+}
+
+/// Keeps a log receiver flowing while a base is read, so that the server need not keep that time's log.
+struct Pump(Sender<()>, JoinHandle<Result<LogReceiver>>);
+
+impl Pump {
+    fn start(mut log_receiver: LogReceiver) -> Result<Self> {
+        let (running, ended) = channel();
+        let run = move || {
+            loop {
+                log_receiver.catch_up(0, IfFull::Stop)?.ok_or_else(|| unfit(FULL))?;
+                if ended.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout) {
+                    return Ok(log_receiver);
+                }
+            }
+        };
+        Ok(Self(running, std::thread::Builder::new().name("log".into()).spawn(run)?))
+    }
+
+    fn end(self) -> Result<LogReceiver> {
+        drop(self.0);
+        self.1.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+}
+
+impl Shape for Backup {
+    fn note(&mut self, note: &str) {
+        self.prepared.notes.push(note.to_owned());
+    }
+
+    fn survey(&mut self, base: Base, _: usize, _: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
+        self.old = base.entries.collect::<Result<_, _>>()?;
+        let (mut stored, mut len) = (Layout::default(), self.base_len);
+        self.old.iter().for_each(|entry| stored.see(entry));
+        let newest = stored.bases.last_key_value().map(|(name, _)| name);
+        let needed = self.old.iter().filter(|entry| newest.is_some_and(|name| belongs_to(&entry.path, name)));
+        let mut relies_on = needed.flat_map(|entry| entry.extents.sectors()).collect();
+        let is_sound =
+            base.compare != Compare::All && base.gone.is_disjoint(&relies_on) && stored.check(&self.source).is_ok();
+        if let Some(reading) = self.reading.as_mut().filter(|_| is_sound) {
+            let log_len = reading.build_on(&stored).map_err(|e| e.of(&self.source.path))?;
+            len = log_len + if reading.needs_base { len } else { 0 };
+            self.kept = reading.joint.as_ref().map(|joint| joint.base.clone());
+        }
+        relies_on.retain(|_| self.kept.is_some());
+        let counts = Counts { changed: 1, changed_bytes: len, changed_data: len, ..Counts::default() };
+        let scanned = Scanned { counts, ..Scanned::default() };
+        Ok(Survey { scanned, any_change: true, live: source_path(&self.source), relies_on, ..Survey::default() })
+    }
+
+    fn scan_again(&mut self, base: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
+        let mut new = self.reading.take().into_iter().flat_map(Reading::members).peekable();
+        let (mut old, is_whole) =
+            (std::mem::take(&mut self.old).into_iter().peekable(), base.compare != Compare::Changes);
+        let (kept, counts, tally) = (self.kept.take(), self.counts.clone(), self.tally.clone());
+        let next = move || {
+            tally.lock().failure.is_none().then_some(())?;
+            let (path, mut counts) =
+                (new.peek().map(|next| next.as_ref().map_or(&b""[..], |m| m.path.as_bytes())), counts.lock());
+            if let Some(entry) = old.next_if(|entry| path.is_none_or(|path| path_cmp(&entry.path, path).is_lt())) {
+                if !kept.as_ref().is_some_and(|base| belongs_to(&entry.path, base)) {
+                    counts.gone += 1;
+                    return Some((!is_whole).then_some(Change::Gone(entry.path)));
+                }
+                *(if entry.meta.kind == Kind::Dir { &mut counts.dirs } else { &mut counts.files }) += 1;
+                counts.bytes += entry.meta.size;
+                return Some(is_whole.then_some(Change::Keep(entry)));
+            }
+            let member = new.next()?.map_err(|e| tally.lock().failure = Some(e)).ok()?;
+            member.count(old.next_if(|entry| entry.path == member.path.as_bytes()).is_some(), &mut counts);
+            member.change(&tally).map(Some)
+        };
+        Ok((Box::new(std::iter::from_fn(next).flatten().map(Ok)), Arc::default()))
+    }
+
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
+        workload::task(source, layer, estimate)
+    }
+
+    fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict {
+        let (Tally { bytes, failure }, seen) = (std::mem::take(&mut *self.tally.lock()), self.counts.lock().clone());
+        *counts = Counts { bytes: seen.bytes + bytes, changed_bytes: bytes, ..seen };
+        self.prepared.notes.append(&mut self.warnings.lock());
+        let verdict = workload::end(&mut self.prepared, has_failed, failure.map(|e| e.of(&self.source.path)));
+        Verdict { log: self.span.get().copied(), ..verdict }
+    }
+}

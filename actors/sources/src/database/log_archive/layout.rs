@@ -1,0 +1,139 @@
+//! The stored files of a history. Their names say where each belongs, so the catalog alone shows a hole.
+//!
+//! | path | holds |
+//! | --- | --- |
+//! | `base/FILE+TIME/` | a base that needs the log from that file on; `whole` in it has the mark of its end |
+//! | `log/FILE+OFFSET` | a piece of a file; the last one is `log/FILE+OFFSET+end` |
+//! | `marks/FILE+OFFSET+TIME` | marks up to that position, one in a line |
+
+use std::collections::BTreeMap;
+
+use zoneward_consensus::model::Source;
+use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::ids::LayerId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+
+use super::mark::{FileName, Mark, Position};
+use super::{Log, Result, log_of};
+use crate::database::TABLES;
+
+pub(super) const BASE: &str = "base";
+pub(super) const LOG: &str = "log";
+pub(super) const MARKS: &str = "marks";
+pub(super) const WHOLE: &str = "whole";
+const LAST: &str = "+end";
+
+/// The name of a base: its first file, and the time of its start in the place of an offset.
+pub(crate) type BaseName = Position;
+
+#[derive(Clone, Debug)]
+pub struct Piece {
+    pub start: Position,
+    pub len: u64,
+    pub is_last: bool,
+}
+
+impl Piece {
+    pub fn path(&self) -> String {
+        format!("{LOG}/{}{}", self.start, if self.is_last { LAST } else { "" })
+    }
+
+    fn end(&self) -> Position {
+        self.start.file.at(self.start.offset.saturating_add(self.len))
+    }
+}
+
+pub(super) fn marks_path(last: &Mark) -> String {
+    format!("{MARKS}/{}+{}", last.end, last.seen_ms)
+}
+
+/// The folder of a path, and the position in the next name.
+fn place_of(path: &[u8]) -> Option<(&str, Position)> {
+    let mut names = str::from_utf8(path).ok()?.split('/');
+    Some((names.next()?, Position::parse(names.next()?)?))
+}
+
+/// Whether a path is a part of this base, or of the log after it.
+pub(super) fn belongs_to(path: &[u8], base: &BaseName) -> bool {
+    place_of(path).is_some_and(|(folder, at)| if folder == BASE { at == *base } else { at.file >= base.file })
+}
+
+#[derive(Clone, Default)]
+pub struct Layout {
+    /// With their bytes.
+    pub bases: BTreeMap<BaseName, u64>,
+    pub pieces: BTreeMap<Position, Piece>,
+    /// The position of the last mark.
+    pub end: Option<Position>,
+    pub has_tables: bool,
+}
+
+impl Layout {
+    pub fn read(zone: &Zone, layers: &[LayerId]) -> Result<Self, ZoneError> {
+        let (opener, mut layout) = (zone.opener(), Self::default());
+        for entry in zone.catalogs(&opener).entries(layers)? {
+            layout.see(&entry?);
+        }
+        Ok(layout)
+    }
+
+    pub fn see(&mut self, entry: &Entry) {
+        self.has_tables |= entry.path == TABLES.as_bytes();
+        match place_of(&entry.path).filter(|_| entry.meta.kind == Kind::File) {
+            Some((BASE, name)) => *self.bases.entry(name).or_default() += entry.meta.size,
+            Some((LOG, start)) => {
+                let is_last = entry.path.ends_with(LAST.as_bytes());
+                self.pieces.insert(start.clone(), Piece { start, len: entry.meta.size, is_last });
+            }
+            Some((MARKS, end)) => self.end = self.end.take().max(Some(end)),
+            _ => {}
+        }
+    }
+
+    /// Fails unless the log is unbroken from the first base to the last mark.
+    pub fn check(&self, source: &Source) -> Result<()> {
+        let Some((base, _)) = self.bases.first_key_value() else { return Ok(()) };
+        self.check_between(log_of(source)?, &base.file, self.end.as_ref().unwrap_or(base))
+    }
+
+    pub(super) fn check_between(&self, log: &dyn Log, first: &FileName, end: &Position) -> Result<()> {
+        let mut at = first.at(0);
+        while at < *end {
+            let next = self.pieces.get(&at).and_then(|piece| match piece.is_last {
+                true => Some(FileName::new(&log.next_file(&piece.end())?)?.at(0)),
+                false => Some(piece.end()),
+            });
+            at = next.filter(|next| *next > at).ok_or_else(|| hole(&at))?;
+        }
+        Ok(())
+    }
+}
+
+pub(in crate::database) fn hole(at: &Position) -> WorkloadError {
+    WorkloadError::Failed(format!("its log has a hole at {at}, and cannot be replayed beyond that"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::mariadb::Mariadb;
+    use crate::database::postgres::Postgres;
+
+    #[test]
+    fn each_missing_piece_is_a_hole() {
+        let segments = ["0000000200000000000000FF", "000000020000000100000000", "000000020000000100000001"];
+        for (log, files) in [(&Postgres as &dyn Log, segments), (&Mariadb, ["b.999998", "b.999999", "b.1000000"])] {
+            let (files, len) = (files.map(|name| FileName::new(name).unwrap()), 8 << 20);
+            let starts = files.iter().flat_map(|file| [file.at(0), file.at(len)]).take(5);
+            let pieces = starts.map(|start| (start.clone(), Piece { is_last: start.offset > 0, start, len })).collect();
+            let (whole, end) = (Layout { pieces, ..Layout::default() }, files[2].at(len));
+            whole.check_between(log, &files[0], &end).unwrap();
+            for start in whole.pieces.keys() {
+                let mut torn = whole.clone();
+                torn.pieces.remove(start);
+                assert_eq!(torn.check_between(log, &files[0], &end).unwrap_err().to_string(), hole(start).to_string());
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Chooses the base and the stretch of the log that give a time.
+//!
+//! The marks around that time bound the stop. Only between those do the server's own times of commits decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufRead, BufReader, Read};
+
+use super::layout::{BASE, BaseName, MARKS, WHOLE};
+use super::mark::{FileName, Mark, Position};
+use super::{Log, Result, Site, no_log, unfit};
+use crate::database::stored::Stored;
+use crate::shared::workload::Content;
+
+pub(in crate::database) struct Replay<'a> {
+    pub stored: &'a Stored,
+    pub log: &'static dyn Log,
+    base: BaseName,
+    /// The base is of no use without the log up to here.
+    pub whole: Position,
+    pub stop: Stop,
+}
+
+/// The result of a replay that has reached its stop.
+#[derive(Default)]
+pub(in crate::database) struct Replayed {
+    pub flaws: Vec<Flaw>,
+    /// Warnings about rows that may differ, though nothing failed.
+    pub doubts: Vec<String>,
+}
+
+/// The reason why some databases are not whole.
+pub(in crate::database) struct Flaw {
+    /// Empty if it may be any.
+    pub databases: BTreeSet<String>,
+    pub why: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::database) struct Stop {
+    /// All commits before `least` are wanted, and none after `most`.
+    pub least: Position,
+    pub most: Position,
+    /// The wanted time by the server's clock.
+    pub clock_ms: u64,
+}
+
+impl Stop {
+    /// `later` are the marks after the base's end, in order.
+    fn at(at_ms: u64, whole: &Mark, later: &[Mark]) -> Self {
+        let last = later.last().unwrap_or(whole);
+        // The time of the last mark stands for the end of the log.
+        let is_past = |mark: &Mark| mark.seen_ms <= at_ms || last.sure_ms == at_ms;
+        let (past, rest) = later.split_at(later.iter().rposition(is_past).map_or(0, |i| i + 1));
+        let (least, most) =
+            (past.last().unwrap_or(whole), rest.iter().find(|mark| mark.sure_ms >= at_ms).unwrap_or(last));
+        let nearest = if least.seen_ms.abs_diff(at_ms) < most.seen_ms.abs_diff(at_ms) { least } else { most };
+        Self {
+            least: least.end.clone(),
+            most: most.end.clone(),
+            clock_ms: at_ms.saturating_add_signed(nearest.ahead_ms),
+        }
+    }
+}
+
+impl<'a> Replay<'a> {
+    /// `None` if the backup is a dump.
+    pub fn of(stored: &'a Stored) -> Result<Option<Self>> {
+        let parse = |line: &str| Mark::parse(line).ok_or_else(|| unfit("a mark of its log has an unknown form"));
+        let (at_ms, mut chosen) = (stored.until_ms.unwrap_or(u64::MAX), None);
+        for base in stored.layout.bases.keys() {
+            let whole = parse(&stored.text(&format!("{BASE}/{base}/{WHOLE}"))?)?;
+            if chosen.is_none() || whole.seen_ms <= at_ms {
+                chosen = Some((base.clone(), whole));
+            }
+        }
+        let Some((base, whole)) = chosen else { return Ok(None) };
+        let lines = BufReader::new(stored.read_all(stored.paths_in(MARKS))?).lines();
+        let mut marks = lines.map(|line| parse(&line?)).collect::<Result<Vec<_>>>()?;
+        marks.retain(|mark| mark.end >= whole.end);
+        marks.sort();
+        let (log, stop) = (stored.engine.log().ok_or_else(no_log)?, Stop::at(at_ms, &whole, &marks));
+        stored.layout.check_between(log, &base.file, &stop.most)?;
+        Ok(Some(Self { stored, log, base, whole: whole.end, stop }))
+    }
+
+    pub fn base(&self) -> Result<Content> {
+        self.stored.read(&format!("{BASE}/{}/{}", self.base, self.log.base_file()))
+    }
+
+    /// Writes the needed files into a folder, as the server's user. Zeros fill each up to `len_min`. Returns their ends.
+    pub fn write_log(&self, site: &Site, dir: &str, len_min: u64) -> Result<Vec<Position>> {
+        let mut files: BTreeMap<&FileName, (Vec<String>, u64)> = BTreeMap::new();
+        for (start, piece) in
+            self.stored.layout.pieces.range(self.base.file.at(0)..).take_while(|(at, _)| **at < self.stop.most)
+        {
+            let (paths, len) = files.entry(&start.file).or_default();
+            paths.push(piece.path());
+            *len += piece.len;
+        }
+        let write = |(file, (paths, len)): (&FileName, (Vec<String>, u64))| {
+            let end = file.at(len).min(self.stop.most.clone());
+            let zeros = io::repeat(0).take(len_min.saturating_sub(end.offset));
+            let cat = site.call("cat").through(r#"umask 77; exec "$@" >"$0""#, &format!("{dir}/{}", file.as_str()));
+            cat.feed(self.stored.read_all(paths)?.take(end.offset).chain(zeros)).map(|_| end)
+        };
+        files.into_iter().map(write).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_marks_bound_the_stop_and_correct_the_clock() {
+        let lines = ["f+10 1001 1000 0", "f+20 3001 2400 -500", "f+20 7001 7000 0", "f+30 9001 9000 60000"];
+        let [whole, later @ ..] = lines.map(|line| Mark::parse(line).unwrap());
+        for (at_ms, wanted) in [
+            (1500, (10, 20, 1500)),
+            (2300, (10, 20, 1800)),
+            (6000, (20, 20, 6000)),
+            (8999, (20, 30, 68999)),
+            (9000, (30, 30, 69000)),
+        ] {
+            let Stop { least, most, clock_ms } = Stop::at(at_ms, &whole, &later);
+            assert_eq!((least.offset, most.offset, clock_ms), wanted, "{at_ms}");
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! MariaDB and MySQL: all databases in one dump, which is one transaction.
+
+mod failures;
+mod filter;
+mod floats;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
+mod limits;
+mod log;
+mod rename;
+mod time_zone;
+mod users;
+
+use std::collections::BTreeSet;
+use std::io::BufReader;
+
+use serde::de::DeserializeOwned;
+use zoneward_zone::errors::WorkloadError;
+
+use self::filter::Filter;
+use self::limits::Limits;
+use self::rename::Rename;
+use super::address::Address;
+use super::load::{Errors, Load, bad_name, some};
+use super::private_copy::Folder;
+use super::server::Server;
+use super::site::{Call, Site};
+use super::stored::Stored;
+use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables, quoted};
+use crate::shared::dump::{Judged, Member};
+use crate::shared::tool::unexpected;
+
+const DUMP: &str = "databases.sql";
+const USERS: &str = "users.sql";
+const OF_THE_SYSTEM: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The fact that is set if the users could be read.
+const HAS_USERS: &str = "users";
+/// The setting that says whether the names of tables have case.
+const CASE: &str = "lower-case-table-names";
+const LONG_ROWS: &str = "--max-allowed-packet=1G";
+/// A wide table may have been made without the check, and an index may take longer than the server lets a statement.
+const LAX: &str = r"--init-command=set @a = 0 /*M! , innodb_strict_mode = 0, max_statement_time = 0 */";
+const DUMP_RIGHTS: [&str; 4] = [r"SELECT", r"SHOW VIEW", r"TRIGGER", r"EVENT"];
+
+pub(super) struct Mariadb;
+
+fn is_mariadb(version: &str) -> bool {
+    version.contains("MariaDB")
+}
+
+/// Leads a tool to a server. Files of options are not read: they could name another server, or hide errors.
+fn led_to(call: Call, server: &Server) -> Call {
+    let place = match &server.address {
+        Address::Socket(path) => vec!["--protocol=socket".into(), format!("--socket={path}")],
+        Address::Tcp(host, port) => vec!["--protocol=tcp".into(), format!("--host={host}"), format!("--port={port}")],
+        Address::Container(_) => Vec::new(),
+    };
+    // Only a container's own options know its socket.
+    call.args((!place.is_empty()).then_some("--no-defaults"))
+        .args(place)
+        .args(server.user.iter().map(|user| format!("--user={user}")))
+        .password("MYSQL_PWD", server.password.as_ref())
+}
+
+fn connected(call: Call, server: &Server) -> Call {
+    led_to(call, server).args(["--default-character-set=utf8mb4", "--skip-force", LONG_ROWS])
+}
+
+/// The client. In binary mode it runs no local commands that a dump might hold.
+fn client(server: &Server) -> Result<Call> {
+    let options = ["--batch", "--raw", "--skip-column-names", "--binary-mode", "--comments", "--local-infile=0"];
+    Ok(connected(server.site.find(&["mariadb", "mysql"])?, server).args(options))
+}
+
+fn sql(server: &Server, script: &str) -> Result<String> {
+    client(server)?.feed(script.as_bytes())
+}
+
+/// The answer to a query that gives one JSON value in each row.
+fn rows<T: DeserializeOwned>(server: &Server, query: &str) -> Result<Vec<T>> {
+    sql(server, query)?.lines().map(|row| serde_json::from_str(row).map_err(|_| unexpected("mariadb"))).collect()
+}
+
+fn dump_program(site: &Site, version: &str) -> Result<Call> {
+    site.find(if is_mariadb(version) { &["mariadb-dump", "mysqldump"] } else { &["mysqldump"] })
+}
+
+fn dump_call(server: &Server, about: &About) -> Result<Call> {
+    Ok(connected(dump_program(&server.site, &about.version)?, server)
+        .args(["--single-transaction", "--routines", "--events", "--hex-blob", "--no-tablespaces", "--comments"])
+        // A locked table could not reach its sequence.
+        .arg("--skip-add-locks")
+        .args((!is_mariadb(&about.version)).then_some("--set-gtid-purged=OFF")))
+}
+
+fn is_whole(tail: &[u8]) -> Result<()> {
+    match String::from_utf8_lossy(tail).lines().next_back() {
+        Some(last) if last.starts_with(r"-- Dump completed") => Ok(()),
+        _ => Err(unexpected("mariadb-dump")),
+    }
+}
+
+/// Each table and view of these databases: its database, name and type, and whether it has transactions.
+fn all_tables(server: &Server, databases: &BTreeSet<String>) -> Result<Vec<[String; 4]>> {
+    let query = r"select json_array(table_schema, table_name, table_type, coalesce(transactions, 'YES'))
+        from information_schema.tables left join information_schema.engines using (engine)";
+    Ok(rows::<[String; 4]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0])).collect())
+}
+
+/// The needed rights that these grants do not give on all databases. One on a single database says nothing of the others.
+fn lacking(needed: &[&'static str], grants: &str) -> Vec<&'static str> {
+    let on_all = grants.lines().filter_map(|line| line.strip_prefix(r"GRANT ")?.split_once(r" ON *.* TO "));
+    let given = BTreeSet::from_iter(on_all.flat_map(|(rights, _)| rights.split(',')).map(str::trim));
+    needed.iter().copied().filter(|right| !given.contains(right) && !given.contains(r"ALL PRIVILEGES")).collect()
+}
+
+impl Engine for Mariadb {
+    fn defaults(&self) -> &'static ServerDefaults {
+        &ServerDefaults {
+            accounts: &["mysql"],
+            user: Some("root"),
+            sockets: &["/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock"],
+            port: 3306,
+            user_variables: &[],
+            password_variables: &["MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"],
+            socket_name: "mysqld.sock",
+            stop_signal: "TERM",
+            guide: include_str!("mariadb/RESTORE.txt"),
+        }
+    }
+
+    fn databases(&self, server: &Server) -> Result<BTreeSet<String>> {
+        let all: Vec<[String; 1]> = rows(server, r"select json_array(schema_name) from information_schema.schemata")?;
+        // The server takes each folder for a database, also `lost+found`.
+        Ok(all
+            .into_iter()
+            .flatten()
+            .filter(|name| !OF_THE_SYSTEM.contains(&&**name) && !name.starts_with("#mysql50#"))
+            .collect())
+    }
+
+    fn about(&self, server: &Server, databases: &BTreeSet<String>) -> Result<About> {
+        let facts: Vec<(String, u8)> = rows(server, r"select json_array(version(), @@lower_case_table_names)")?;
+        let (version, case) = facts.into_iter().next().ok_or_else(|| unexpected("mariadb"))?;
+        let tool = dump_program(&server.site, &version)?.version()?;
+        if is_mariadb(&tool) != is_mariadb(&version) {
+            return Err(WorkloadError::Missing(format!(
+                "the tools of MariaDB and MySQL do not fit each other: install those of {version}"
+            )));
+        }
+        let mut about = About { version, tool, facts: [(CASE.into(), case.to_string())].into(), ..About::default() };
+        let query = r"select json_array(schema_name, default_collation_name) from information_schema.schemata";
+        for [name, collation] in
+            rows::<[String; 2]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0]))
+        {
+            about.databases.insert(name, Database { options: format!(r"collate {collation}"), ..Database::default() });
+        }
+        let mut own_users = rows::<[String; 2]>(server, include_str!("mariadb/users_of.sql"))?;
+        if users::are_readable(server)? {
+            let query = r"select json_array(db, concat(user, '@', host)) from mysql.procs_priv";
+            own_users.extend(rows::<[String; 2]>(server, query)?);
+            about.facts.insert(HAS_USERS.into(), USERS.into());
+        } else {
+            about.warnings.push(
+                "this user may not read mysql.user, so no users are stored, and only the databases that they can see"
+                    .into(),
+            );
+        }
+        for [database, user] in own_users {
+            about.databases.entry(database).and_modify(|database| database.users.extend([user]));
+        }
+        let tables = all_tables(server, databases)?;
+        let named = |column: usize, value: &str| {
+            let names = tables.iter().filter(|row| row[column] == value).map(|row| format!("{}.{}", row[0], row[1]));
+            Some(some(names)).filter(|names| !names.is_empty())
+        };
+        about.warnings.extend(
+            named(3, "NO")
+                .map(|names| format!("these tables have no transactions, and may be of different moments: {names}")),
+        );
+        about.warnings.extend(
+            named(2, "SYSTEM VERSIONED").map(|names| format!("these tables are stored without their history: {names}")),
+        );
+        about.warnings.extend(floats::warning(&floats::tables(server, &about)?));
+        let lacking = lacking(&DUMP_RIGHTS, &sql(server, r"show grants")?).join(", ");
+        if !lacking.is_empty() {
+            about.warnings.push(format!(
+                "the server may hide databases, tables or triggers from this user, who lacks these rights on *.*: {lacking}"
+            ));
+        }
+        Ok(about)
+    }
+
+    fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables> {
+        let mut tables = Tables::new();
+        for [database, name, ..] in all_tables(server, databases)?.into_iter().filter(|row| row[2] != "VIEW") {
+            tables.entry(database).or_default().insert(name);
+        }
+        Ok(tables)
+    }
+
+    fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {
+        let mut all = vec![Member::text(SETTINGS, sql(server, r"show global variables")?)];
+        if about.facts.contains_key(HAS_USERS) {
+            all.push(Member::text(USERS, users::script(server, is_mariadb(&about.version))?));
+        }
+        let dump =
+            dump_call(server, about)?.args(["--skip-add-drop-table", "--databases", "--"]).args(about.databases.keys());
+        all.push(match about.databases.is_empty() {
+            true => Member::text(DUMP, String::new()),
+            false => Member::file(DUMP, move || Ok(Judged::new(dump.output()?, is_whole))),
+        });
+        Ok(all)
+    }
+
+    fn set_up(&self, site: &Site, folder: &Folder, stored: &Stored) -> Result<Call> {
+        let case = stored.about.facts.get(CASE).map(|value| format!("--{CASE}={value}"));
+        let own = |call: Call| {
+            call.args(["--no-defaults", &format!("--datadir={}", folder.data), &format!("--tmpdir={}", folder.top)])
+                .args(&case)
+        };
+        let server = if is_mariadb(&stored.about.version) {
+            let install = own(site.find(&["mariadb-install-db", "mysql_install_db"])?);
+            install
+                .args(["--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve"])
+                .text()?;
+            // A logged statement may name a folder of the live server.
+            let inside = ["--skip-symbolic-links".into(), format!("--secure-file-priv={}", folder.top)];
+            own(site.find(&["mariadbd", "mysqld"])?).args(inside)
+        } else {
+            let program = site.find(&["mysqld"])?;
+            if is_mariadb(&program.clone().version()?) {
+                return Err(crate::shared::tool::not_installed("mysqld (MySQL)"));
+            }
+            own(program.clone()).arg("--initialize-insecure").text()?;
+            own(program).args(["--loose-mysqlx=OFF", "--skip-log-bin", "--secure-file-priv=NULL"])
+        };
+        Ok(server.args([
+            "--skip-networking",
+            "--event-scheduler=OFF",
+            LONG_ROWS,
+            &format!("--socket={}", folder.socket),
+        ]))
+    }
+
+    fn load(&self, load: &mut Load<'_>) -> Result<()> {
+        let (server, stored) = (load.server, load.stored);
+        // The parts of the dump are found by their lines.
+        if let Some(name) =
+            load.names.iter().flat_map(|(old, new)| [old, new]).find(|name| !load.is_whole && name.contains('\n'))
+        {
+            return Err(bad_name(name));
+        }
+        for (old, new) in &load.names {
+            sql(server, &format!(r"create database {} {}", quoted(new, "`"), stored.about.databases[*old].options))?;
+            load.done.made.push((*new).into());
+        }
+        let script = if stored.has(USERS) { stored.text(USERS)? } else { String::new() };
+        users::around(load, &script, |load| {
+            let dump = BufReader::new(stored.read(DUMP)?);
+            let limits = Limits::of(server)?;
+            let Some((old, new)) = load.names.first_key_value().filter(|_| !load.is_whole) else {
+                let force = (load.errors == Errors::Skip).then_some("--force");
+                return limits.lifted_for(dump, |client, dump| load.feed(client.args(force), dump));
+            };
+            let tables = stored.tables()?.remove(*old).unwrap_or_default();
+            let rename = Rename { old, new, tables, with_views: load.table.is_none() };
+            let all = Vec::from_iter(stored.about.databases.keys());
+            limits.lifted_for(BufReader::new(rename.apply(dump, &all)), |client, dump| load.feed(client, dump))?;
+            load.table.as_ref().map_or(Ok(()), |table| keep_one(server, new, table))
+        })
+    }
+
+    fn log(&self) -> Option<&'static dyn super::log_archive::Log> {
+        Some(&Self)
+    }
+
+    fn remove(&self, server: &Server, database: &str) -> Result<()> {
+        sql(server, &format!(r"drop database {}", quoted(database, "`"))).map(drop)
+    }
+}
+
+/// Drops all views of a new database, and all tables but one.
+fn keep_one(server: &Server, database: &str, table: &str) -> Result<()> {
+    let mut script = String::from(r"set foreign_key_checks = 0;");
+    for [_, name, kind, _] in all_tables(server, &[database.to_owned()].into())? {
+        if name != table && kind != "SEQUENCE" {
+            let kind = if kind == "VIEW" { "view" } else { "table" };
+            script += &format!(r"drop {kind} {}.{};", quoted(database, "`"), quoted(&name, "`"));
+        }
+    }
+    sql(server, &script).map(drop)
+}

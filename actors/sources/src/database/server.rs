@@ -1,0 +1,93 @@
+//! The way to a running server: where its tools run, and how they log in.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use zeroize::Zeroizing;
+use zoneward_consensus::model::Source;
+use zoneward_sectors::text;
+use zoneward_zone::errors::WorkloadError;
+
+use super::address::{Address, Login};
+use super::site::{Account, Site};
+use super::{Result, ServerDefaults};
+use crate::docker::client;
+use crate::shared::on_behalf;
+use crate::shared::tool::Patience;
+
+const PASSWORD_FILE_LEN_MAX: u64 = 64 << 10;
+
+#[derive(Clone)]
+pub(super) struct Server {
+    pub site: Site,
+    /// In a container, the tools find the server by their defaults.
+    pub address: Address,
+    pub user: Option<String>,
+    pub password: Option<Zeroizing<String>>,
+    /// The id and the name of its container's image.
+    pub image: Vec<String>,
+    /// It is a private copy, which has nothing to lose.
+    pub is_private: bool,
+}
+
+pub(super) fn login_of(source: &Source, defaults: &ServerDefaults) -> Result<Login> {
+    if let Some(from) = &source.reading.from {
+        return Login::parse(from).map_err(|why| WorkloadError::Unfit(why.into()));
+    }
+    let socket =
+        defaults.sockets.iter().find(|path| Path::new(path).exists()).map(|path| Address::Socket((*path).into()));
+    Ok(Login { user: None, address: socket.unwrap_or(Address::Tcp("127.0.0.1".into(), defaults.port)) })
+}
+
+impl Server {
+    pub fn of(source: &Source, defaults: &ServerDefaults, patience: &Patience) -> Result<Self> {
+        let Login { mut user, address } = login_of(source, defaults)?;
+        let mut password = source.reading.password_file.as_deref().map(Path::new).map(read_password).transpose()?;
+        let mut site = Site { container: None, account: None, passwd: None, patience: patience.clone() };
+        let mut image = Vec::new();
+        if let Address::Container(name) = &address {
+            let container = client::container(name, patience)?;
+            let variable = |names: &[&str]| names.iter().find_map(|name| container.variable(name));
+            let first_user = variable(defaults.user_variables).or(defaults.user);
+            if user.is_none() || user.as_deref() == first_user {
+                user = first_user.map(str::to_owned);
+                password = password.or_else(|| Some(variable(defaults.password_variables)?.to_owned().into()));
+            }
+            (site.container, image) = (Some(name.clone()), vec![container.image, container.config.image]);
+        }
+        let user = user.or(defaults.user.map(str::to_owned));
+        if let (Address::Socket(socket), Some(user), None) = (&address, &user, &password) {
+            site.account = peer(socket, user, defaults);
+        }
+        Ok(Self { site, address, user, password, image, is_private: false })
+    }
+
+    /// The way for removing what a failed or interrupted load has made.
+    pub fn to_clean_up(&self) -> Self {
+        self.with_patience(Patience::unstoppable(600))
+    }
+
+    pub fn with_patience(&self, patience: Patience) -> Self {
+        Self { site: Site { patience, ..self.site.clone() }, ..self.clone() }
+    }
+}
+
+/// A server of this system lets a user in without a password if the account of that name calls. Root can be any account.
+fn peer(socket: &str, user: &str, defaults: &ServerDefaults) -> Option<Account> {
+    let owner = Path::new(socket).metadata().ok()?.uid();
+    let is_of_system = defaults.accounts.iter().any(|name| Account::called(name).is_some_and(|a| a.uid == owner));
+    Account::called(user).filter(|_| is_of_system && rustix::process::geteuid().is_root())
+}
+
+fn read_password(path: &Path) -> Result<Zeroizing<String>> {
+    let unusable =
+        |why: &str| WorkloadError::Failed(format!("the password file {} cannot be used: {why}", path.display()));
+    let status = path.metadata().map_err(|e| unusable(&e.to_string()))?;
+    if !status.is_file() || status.mode() & 0o004 != 0 {
+        return Err(unusable("it must be a file that others cannot read (chmod 600)"));
+    }
+    let bytes = Zeroizing::new(on_behalf::read(path, PASSWORD_FILE_LEN_MAX).map_err(|e| unusable(&e.to_string()))?);
+    let all = text::decode(&bytes).map_err(|e| unusable(&e.to_string()))?;
+    let first = all.split(['\r', '\n']).next().filter(|line| !line.is_empty() && !line.contains('\0'));
+    first.map(|line| line.to_owned().into()).ok_or_else(|| unusable("its first line has no password"))
+}

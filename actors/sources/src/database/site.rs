@@ -1,0 +1,174 @@
+//! The place where an engine's tools run: this device, or a container.
+
+use std::io::Read;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use zeroize::Zeroizing;
+use zoneward_sectors::accounts::Accounts;
+use zoneward_zone::errors::WorkloadError;
+
+use super::Result;
+use crate::docker::client;
+use crate::shared::sandbox::apart;
+use crate::shared::tool::{Patience, Tool, not_installed, which};
+
+/// Runs a program until standard input ends, and then sends it the signal `$0`. Docker ends no program whose client has
+/// gone. Both children are waited for, because PostgreSQL as a container's first process takes an orphan for a crash.
+pub(super) const TETHER: &str = r#"exec 3<&0; "$@" </dev/null 3<&- & tool=$!
+(read _ <&3; kill -s "$0" $tool) >/dev/null 2>&1 & watch=$!
+wait $tool; code=$?; kill $watch 2>/dev/null; wait $watch 2>/dev/null; exit $code"#;
+/// Prints the path of the first of these programs that a container has.
+const FIND: &str = r#"for name; do command -v "$name" && break; done; exit 0"#;
+/// Puts the file `$0` in the place of the system's accounts, with the program `mount` in `$1`.
+const OWN_ACCOUNTS: &str = r#""$1" -n --bind "$0" /etc/passwd"#;
+/// The beginnings of the variables that tools inherit. Others could lead them to another server.
+const INHERITED: [&str; 4] = ["PATH", "LD_LIBRARY_PATH", "PGSSL", "SSL_CERT_"];
+
+/// A user and a group of the system.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Account {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+impl Account {
+    pub const NOBODY: Self = Self { uid: 65534, gid: 65534 };
+
+    pub fn called(name: &str) -> Option<Self> {
+        let Accounts { users, groups } = Accounts::here();
+        Some(Self { uid: *users.get(name)?, gid: groups.get(name).copied().unwrap_or(Self::NOBODY.gid) })
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Site {
+    pub container: Option<String>,
+    /// The account that runs the tools on this device, if it is not ours.
+    pub account: Option<Account>,
+    /// Set if the system does not know that account. The tools then see this file as `/etc/passwd`, and have no network.
+    pub passwd: Option<PathBuf>,
+    pub patience: Patience,
+}
+
+impl Site {
+    /// A call of the first of these programs that is installed.
+    pub fn find(&self, names: &[&str]) -> Result<Call> {
+        let Some(container) = &self.container else {
+            let path = names.iter().find_map(|name| which(name)).ok_or_else(|| not_installed(names[0]))?;
+            return Ok(self.call(&path.to_string_lossy()));
+        };
+        match self.call("sh").args(["-c", FIND, "sh"]).args(names).feed(std::io::empty())?.trim() {
+            "" => Err(WorkloadError::Missing(format!("the container {container} has no program {}", names[0]))),
+            path => Ok(self.call(path)),
+        }
+    }
+
+    /// Runs a program on this device, as the site's account.
+    fn command(&self, program: &str) -> Result<Command> {
+        let mut command = Command::new(program);
+        match (self.account, &self.passwd) {
+            (Some(Account { uid, .. }), Some(passwd)) => {
+                command = apart(OWN_ACCOUNTS, passwd, uid)?;
+                command.arg(program);
+            }
+            (Some(Account { uid, gid }), None) => _ = command.uid(uid).gid(gid),
+            (None, _) => {}
+        }
+        Ok(command)
+    }
+
+    pub fn call(&self, program: &str) -> Call {
+        let name = program.rsplit('/').next().unwrap_or(program).to_owned();
+        Call { site: self.clone(), name, words: vec![program.into()], variables: Vec::new(), secret: None }
+    }
+}
+
+/// A program with its arguments. No shell reads them.
+#[derive(Clone)]
+pub(super) struct Call {
+    site: Site,
+    name: String,
+    words: Vec<String>,
+    variables: Vec<(&'static str, Zeroizing<String>)>,
+    secret: Option<Zeroizing<String>>,
+}
+
+impl Call {
+    pub fn arg(self, word: impl AsRef<str>) -> Self {
+        self.args([word])
+    }
+
+    pub fn args(mut self, words: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.words.extend(words.into_iter().map(|word| word.as_ref().to_owned()));
+        self
+    }
+
+    pub fn env(mut self, name: &'static str, value: &str) -> Self {
+        self.variables.push((name, value.to_owned().into()));
+        self
+    }
+
+    /// Passes a password in a variable, and keeps it out of errors.
+    pub fn password(mut self, variable: &'static str, password: Option<&Zeroizing<String>>) -> Self {
+        self.secret = password.cloned();
+        password.into_iter().fold(self, |call, password| call.env(variable, password))
+    }
+
+    /// Has a script of ours run the call, which it gets as `"$@"`. `first` is its `$0`.
+    pub fn through(mut self, script: &str, first: &str) -> Self {
+        self.words.splice(..0, ["/bin/sh", "-c", script, first].map(String::from));
+        self
+    }
+
+    /// Starts the program, with its input open.
+    pub fn start(self, patience: &Patience) -> Result<Tool> {
+        self.start_on(Stdio::piped(), patience)
+    }
+
+    pub fn start_on(self, input: Stdio, patience: &Patience) -> Result<Tool> {
+        let mut command = match &self.site.container {
+            Some(container) => {
+                let mut docker = client::command()?;
+                // Without a value, Docker takes a variable from its own environment.
+                docker.args(["exec", "-i"]).args(self.variables.iter().flat_map(|(name, _)| ["-e", name]));
+                docker.arg(container).arg(&self.words[0]);
+                docker
+            }
+            None => {
+                let mut own = self.site.command(&self.words[0])?;
+                let inherited = std::env::vars_os()
+                    .filter(|(name, _)| INHERITED.iter().any(|i| name.as_encoded_bytes().starts_with(i.as_bytes())));
+                own.env_clear().envs(inherited);
+                own
+            }
+        };
+        command.args(&self.words[1..]).envs(self.variables.iter().map(|(name, value)| (name, value.as_str())));
+        let is_launched = self.site.passwd.is_some() && self.site.container.is_none();
+        Ok(Tool::start_on(&self.name, &mut command, input, patience)?.hiding(self.secret).launched(is_launched))
+    }
+
+    /// The output of a program that has no input.
+    pub fn output(self) -> Result<Tool> {
+        let patience = self.site.patience.clone();
+        match self.site.container {
+            Some(_) => self.through(TETHER, "TERM").start(&patience),
+            None => Ok(self.start(&patience)?.close_input()),
+        }
+    }
+
+    pub fn text(self) -> Result<String> {
+        self.output()?.text()
+    }
+
+    pub fn feed(self, input: impl Read + Send) -> Result<String> {
+        let patience = self.site.patience.clone();
+        self.start(&patience)?.feed(input)
+    }
+
+    /// The first line of the program's `--version`.
+    pub fn version(self) -> Result<String> {
+        Ok(self.arg("--version").text()?.lines().next().unwrap_or_default().to_owned())
+    }
+}

@@ -1,0 +1,179 @@
+//! The files of a database server in one checkpoint.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde::de::DeserializeOwned;
+use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_sectors::extents::{Builder, Extents};
+use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::restore::InOrder;
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+
+use super::log_archive::layout::Layout;
+use super::server::Server;
+use super::{About, Engine, Result, TABLES, Tables, engine_of};
+use crate::shared::dump::Member;
+use crate::shared::tool::ANSWER_LEN_MAX;
+use crate::shared::workload::{ABOUT, Content};
+
+/// Bytes that are fetched before a tool asks for them.
+const AHEAD_LEN: u64 = 16 << 20;
+
+pub struct Stored {
+    pub(super) engine: &'static dyn Engine,
+    pub(super) about: About,
+    /// The device that reads it.
+    pub(super) node: NodeId,
+    /// The files of a history, and the time up to which it is replayed.
+    pub(super) layout: Layout,
+    pub(super) until_ms: Option<u64>,
+    files: BTreeMap<Vec<u8>, Extents>,
+    /// In the place of files: a private copy, which is dumped for each read.
+    of_copy: Option<OfCopy>,
+    opener: Arc<Opener>,
+    key: [u8; 32],
+    /// Counts the bytes that were read, for a display of progress.
+    read: Arc<AtomicU64>,
+}
+
+struct OfCopy {
+    server: Server,
+    tables: Tables,
+    paths: BTreeSet<String>,
+}
+
+impl Stored {
+    pub fn open(
+        zone: &Zone,
+        checkpoint: &Checkpoint,
+        source: &Source,
+        read: Arc<AtomicU64>,
+    ) -> Result<Self, ZoneError> {
+        let of_source = |e: WorkloadError| e.of(&source.path);
+        let (engine, opener) = (engine_of(source).map_err(of_source)?, Arc::new(zone.opener()));
+        let task = checkpoint.tasks.iter().find(|task| task.source == source.id);
+        let (mut files, mut layout) = (BTreeMap::new(), Layout::default());
+        for entry in zone.catalogs(&opener).entries(task.map_or(&[][..], |task| &task.layers))? {
+            let entry = entry?;
+            layout.see(&entry);
+            files.insert(entry.path, entry.extents);
+        }
+        let until_ms = task.and_then(|task| Some(task.base.as_ref()?.log?.until_ms));
+        let key = *zone.keys().fingerprint_key();
+        let stored = Self {
+            engine,
+            about: About::default(),
+            node: zone.node(),
+            layout,
+            until_ms,
+            files,
+            of_copy: None,
+            opener,
+            key,
+            read,
+        };
+        Ok(Self { about: stored.json(ABOUT).map_err(of_source)?, ..stored })
+    }
+
+    /// A dump of some databases of a private copy, as if it were stored.
+    pub(super) fn dump_of(&self, copy: &Server, databases: &BTreeSet<String>) -> Result<Self> {
+        let about = self.engine.about(copy, databases)?;
+        let paths = self.engine.members(copy, &about)?.into_iter().map(|member| member.path).collect();
+        let of_copy = Some(OfCopy { server: copy.clone(), tables: self.engine.tables(copy, databases)?, paths });
+        let (layout, files, read) = Default::default();
+        Ok(Self { about, layout, files, of_copy, opener: self.opener.clone(), read, ..*self })
+    }
+
+    pub(super) fn is_of_copy(&self) -> bool {
+        self.of_copy.is_some()
+    }
+
+    pub(super) fn has(&self, path: &str) -> bool {
+        self.files.contains_key(path.as_bytes()) || self.of_copy.as_ref().is_some_and(|copy| copy.paths.contains(path))
+    }
+
+    pub(super) fn paths_in(&self, folder: &str) -> impl Iterator<Item = &str> {
+        let paths = self.files.keys().filter_map(|path| str::from_utf8(path).ok());
+        paths.filter(move |path| path.split_once('/').is_some_and(|(top, _)| top == folder))
+    }
+
+    fn extents(&self, path: &str) -> Result<&Extents> {
+        self.files.get(path.as_bytes()).ok_or_else(|| WorkloadError::Failed(format!("its backup has no file {path}")))
+    }
+
+    pub(super) fn read(&self, path: &str) -> Result<Content> {
+        let members = self.of_copy.as_ref().map(|copy| self.engine.members(&copy.server, &self.about)).transpose()?;
+        let member = members.into_iter().flatten().find(|member| member.path == path);
+        match member.map(Member::content).transpose()?.flatten() {
+            Some(content) => Ok(content),
+            None => Ok(self.content(self.extents(path)?.clone())),
+        }
+    }
+
+    /// Several stored files as one. Thousands of short ones then share their requests.
+    pub(super) fn read_all(&self, paths: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Content> {
+        let mut all = Builder::default();
+        for path in paths {
+            self.extents(path.as_ref())?.iter().try_for_each(|extent| extent.map(|extent| all.push(extent)))?;
+        }
+        Ok(self.content(all.finish()))
+    }
+
+    fn content(&self, extents: Extents) -> Content {
+        let (pieces, read) = (InOrder::new(self.opener.clone(), self.key, extents, AHEAD_LEN), self.read.clone());
+        Box::new(Joined::new(pieces.map(move |piece| {
+            let piece = piece?;
+            read.fetch_add(piece.len() as u64, Ordering::Relaxed);
+            Ok(Cursor::new(piece))
+        })))
+    }
+
+    pub(super) fn text(&self, path: &str) -> Result<String> {
+        Ok(io::read_to_string(self.read(path)?.take(ANSWER_LEN_MAX))?)
+    }
+
+    fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        serde_json::from_str(&self.text(path)?).map_err(|e| WorkloadError::Failed(format!("{path}: {e}")))
+    }
+
+    pub(super) fn tables(&self) -> Result<Tables> {
+        match &self.of_copy {
+            Some(copy) => Ok(copy.tables.clone()),
+            None if self.has(TABLES) => self.json(TABLES),
+            None => Ok(Tables::new()),
+        }
+    }
+}
+
+/// Several readers as one. Each is made when the one before has ended.
+pub(crate) struct Joined<I, R> {
+    later: std::iter::Fuse<I>,
+    current: Option<R>,
+}
+
+impl<I: Iterator<Item = Result<R>>, R: Read> Joined<I, R> {
+    pub fn new(readers: I) -> Self {
+        Self { later: readers.fuse(), current: None }
+    }
+}
+
+impl<I: Iterator<Item = Result<R>>, R: Read> Read for Joined<I, R> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let mut len = 0;
+        while len < buf.len() {
+            match self.current.as_mut().map_or(Ok(0), |reader| reader.read(&mut buf[len..]))? {
+                0 => self.current = self.later.next().transpose()?,
+                more => len += more,
+            }
+            if self.current.is_none() {
+                break;
+            }
+        }
+        Ok(len)
+    }
+}

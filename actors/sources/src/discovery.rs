@@ -1,0 +1,260 @@
+//! Finds the database servers, Compose projects and machines that run on this device, and that no source covers. It calls
+//! none of them: it reads `/proc`, and asks Docker.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_consensus::workloads::Workload;
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::mounts::probe::is_read;
+
+use super::database::address::Address;
+use super::database::{address_of, private_copy};
+use super::docker::client::{self, Container, PROJECT};
+use super::docker::project::name_of;
+use super::folder::rules::left_out;
+use crate::shared::tool::Patience;
+
+/// The name of each server's process, and its scheme.
+const PROGRAMS: [(&str, &str); 7] = [
+    ("postgres", "postgres"),
+    ("postmaster", "postgres"),
+    ("mariadbd", "mariadb"),
+    ("mysqld", "mysql"),
+    ("mongod", "mongodb"),
+    ("redis-server", "redis"),
+    ("valkey-server", "valkey"),
+];
+/// How long a list of servers is used.
+const FRESH: Duration = Duration::from_secs(300);
+/// Seconds that Docker gets to answer.
+const DOCKER_S: u64 = 5;
+
+/// A running database server.
+#[derive(Clone, Debug)]
+pub struct Running {
+    scheme: &'static str,
+    /// The ways to it, the best first. There is at least one.
+    addresses: Vec<Address>,
+    /// Its data folder on this device.
+    pub folder: Option<PathBuf>,
+    /// The Compose project and the volume that hold this folder.
+    holders: Vec<String>,
+}
+
+/// The servers whose processes this user may look into.
+pub fn servers() -> Arc<[Running]> {
+    static LAST: Mutex<Option<(Instant, Arc<[Running]>)>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    last.take_if(|(at, _)| at.elapsed() > FRESH);
+    let look =
+        || fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect();
+    last.get_or_insert_with(|| (Instant::now(), look())).1.clone()
+}
+
+fn server_in(process: &Path) -> Option<Running> {
+    let text = |name: &str| {
+        fs::read(process.join(name)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    };
+    let program = text("comm");
+    let (_, scheme) = PROGRAMS.into_iter().find(|(name, _)| *name == program.trim())?;
+    let open: BTreeSet<PathBuf> =
+        fs::read_dir(process.join("fd")).ok()?.flatten().filter_map(|fd| fd.path().read_link().ok()).collect();
+    let is_own = |inode: &str| open.contains(Path::new(&format!("socket:[{inode}]")));
+    // The helpers of a server listen nowhere.
+    let mut addresses = listeners(&text("net/unix"), &(text("net/tcp") + &text("net/tcp6")), is_own);
+    if addresses.is_empty() || open.iter().any(|file| file.ends_with(private_copy::LOG)) {
+        return None;
+    }
+    let mut folder = match scheme {
+        "mongodb" => {
+            open.iter().find(|file| file.ends_with("mongod.lock")).and_then(|file| file.parent()).map(Path::to_owned)
+        }
+        _ => process.join("cwd").read_link().ok(),
+    };
+    let (groups, mut holders) = (text("cgroup"), Vec::new());
+    let id = groups.split(|c: char| !c.is_ascii_hexdigit()).rfind(|word| word.len() == 64);
+    let root = |path: &Path| path.metadata().ok().map(|m| (m.dev(), m.ino()));
+    if root(&process.join("root")) != root(Path::new("/")) {
+        let container = client::container(id?, &Patience::unstoppable(DOCKER_S)).ok()?;
+        addresses = vec![Address::Container(container.name().into())];
+        (folder, holders) = folder
+            .and_then(|inside| on_host(&container, &inside))
+            .map(|(path, names)| (Some(path), names))
+            .unwrap_or_default();
+    }
+    Some(Running { scheme, addresses, folder, holders })
+}
+
+/// The listening sockets of a process, from the kernel's lists.
+fn listeners(unix: &str, tcp: &str, is_own: impl Fn(&str) -> bool) -> Vec<Address> {
+    let socket = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [_, _, _, "00010000", _, _, inode, path, ..] if is_own(inode) && path.starts_with('/') => {
+            line.find('/').map(|at| line[at..].to_owned())
+        }
+        _ => None,
+    };
+    let port = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [_, local, _, "0A", _, _, _, _, _, inode, ..] if is_own(inode) => {
+            let (ip, port) = local.split_once(':')?;
+            let ip = ip_of(ip)?;
+            Some((u16::from_str_radix(port, 16).ok()?, !ip.is_loopback() && !ip.is_unspecified(), ip))
+        }
+        _ => None,
+    };
+    // Sorted, MySQL's socket and port for its X protocol come after the usual ones.
+    let (sockets, ports) =
+        (BTreeSet::from_iter(unix.lines().filter_map(socket)), BTreeSet::from_iter(tcp.lines().filter_map(port)));
+    sockets
+        .into_iter()
+        .map(Address::Socket)
+        .chain(ports.into_iter().map(|(port, _, ip)| Address::Tcp(ip.to_string(), port)))
+        .collect()
+}
+
+/// The kernel prints an address as one or four numbers, in this machine's order of bytes.
+fn ip_of(hex: &str) -> Option<IpAddr> {
+    let word = |n: usize| Some(u32::from_str_radix(hex.get(n * 8..n * 8 + 8)?, 16).ok()?.to_ne_bytes());
+    if hex.len() == 8 {
+        return Some(IpAddr::from(word(0)?));
+    }
+    let bytes: [u8; 16] = [word(0)?, word(1)?, word(2)?, word(3)?].concat().try_into().ok()?;
+    Some(IpAddr::from(bytes).to_canonical())
+}
+
+/// The path on this device of a container's folder, and the names of Docker sources that would store it.
+fn on_host(container: &Container, inside: &Path) -> Option<(PathBuf, Vec<String>)> {
+    let mount =
+        container.mounts.iter().filter(|m| inside.starts_with(&m.destination)).max_by_key(|m| &m.destination)?;
+    let is_in_project =
+        container.label(&format!("{PROJECT}.working_dir")).is_some_and(|dir| mount.source.starts_with(dir));
+    let project = container.label(PROJECT).filter(|_| mount.name.is_some() || is_in_project);
+    let path = mount.source.iter().chain(inside.strip_prefix(&mount.destination).ok()?).collect();
+    Some((path, project.map(str::to_owned).into_iter().chain(mount.name.clone()).collect()))
+}
+
+impl Running {
+    /// The text for `--from`.
+    pub fn from(&self) -> String {
+        match &self.addresses[0] {
+            Address::Tcp(host, port) if host == "0.0.0.0" => Address::Tcp("127.0.0.1".into(), *port).to_string(),
+            Address::Tcp(host, port) if host == "::" => Address::Tcp("::1".into(), *port).to_string(),
+            address => address.to_string(),
+        }
+    }
+
+    /// A name for its source that the zone does not have. It differs from those of this device's other servers.
+    pub fn free_name(&self, state: &State, me: NodeId, all: &[Self]) -> String {
+        let base =
+            if let Address::Container(name) = &self.addresses[0] { format!("{name:.50}") } else { "main".into() };
+        let name = |n: usize| format!("{}://{base}{}", self.scheme, if n > 1 { n.to_string() } else { String::new() });
+        let rivals = all
+            .iter()
+            .take_while(|other| other.addresses != self.addresses)
+            .filter(|other| base == "main" && other.scheme == self.scheme && !other.is_covered(state, me));
+        (1..)
+            .map(name)
+            .filter(|name| state.sources_at(name.as_bytes()).is_empty())
+            .nth(rivals.count())
+            .unwrap_or_default()
+    }
+
+    /// Whether a source of this device stores it in a form that is sure to start.
+    pub fn is_covered(&self, state: &State, me: NodeId) -> bool {
+        let own_kind = SourceName::parse(format!("{}://", self.scheme).as_bytes()).workload();
+        state.sources.values().filter(|s| s.is_on(me)).any(|s| match s.workload() {
+            None => self.lies_in(state, me, s) && (s.reading.before.is_some() || is_of_one_moment(s.reading.snapshot)),
+            Some(Workload::Docker) => self.holders.contains(&name_of(s)) && s.reading.snapshot != SnapshotKind::Off,
+            kind => {
+                kind == own_kind
+                    && address_of(s).is_ok_and(|address| self.addresses.iter().any(|own| leads_to(&address, own)))
+            }
+        })
+    }
+
+    /// Whether a folder source reads its data folder.
+    pub fn lies_in(&self, state: &State, me: NodeId, source: &Source) -> bool {
+        let (Some(folder), Some(top)) = (&self.folder, state.folder_read_by(me, source)) else { return false };
+        folder.starts_with(&top) && left_out(source).is_ok_and(|out| is_read(&top, folder, &|inside| out(inside, true)))
+    }
+}
+
+fn is_of_one_moment(snapshot: SnapshotKind) -> bool {
+    !matches!(snapshot, SnapshotKind::Auto | SnapshotKind::Off | SnapshotKind::Reflink)
+}
+
+fn leads_to(typed: &Address, own: &Address) -> bool {
+    match (typed, own) {
+        (Address::Socket(typed), Address::Socket(own)) => {
+            let [typed, own] = [typed, own].map(|path| zoneward_zone::home::real(path.as_ref()));
+            own == typed || own == typed.join(".s.PGSQL.5432")
+        }
+        (Address::Tcp(host, port), Address::Tcp(bound, own)) => {
+            // No other name is looked up, because that may wait for the network.
+            let meant: Vec<IpAddr> = match &**host {
+                "localhost" => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+                _ => host.parse::<IpAddr>().into_iter().collect(),
+            };
+            let is_of_device = |ip: &IpAddr| ip.is_loopback() || UdpSocket::bind((*ip, 0)).is_ok();
+            let answers_at =
+                |bound: IpAddr| meant.iter().any(|ip| *ip == bound || (bound.is_unspecified() && is_of_device(ip)));
+            port == own && bound.parse::<IpAddr>().is_ok_and(answers_at)
+        }
+        _ => typed == own,
+    }
+}
+
+/// The running Compose projects that are no source of this device. There are none if this user cannot ask Docker.
+pub fn uncovered_projects(state: &State, me: NodeId) -> BTreeSet<String> {
+    let all = client::containers(&Patience::unstoppable(DOCKER_S)).unwrap_or_default();
+    let names =
+        all.iter().filter(|c| c.state.running).filter_map(|c| c.label(PROJECT)).map(|name| format!("docker://{name}"));
+    names.filter(|name| state.source_on(me, name.as_bytes()).is_none()).collect()
+}
+
+/// The running machines of the system's libvirt that are no source of this device.
+pub fn uncovered_machines(state: &State, me: NodeId) -> BTreeSet<String> {
+    let files = fs::read_dir("/run/libvirt/qemu").into_iter().flatten().flatten().map(|entry| entry.path());
+    // libvirt keeps the status of each running machine there.
+    let uncovered = |status: PathBuf| {
+        let name = status.file_name()?.to_str()?.strip_suffix(".xml")?;
+        let text = fs::read_to_string(&status).ok()?;
+        let names = [name, text.split_once("<uuid>")?.1.split_once('<')?.0].map(|name| format!("vm://{name}"));
+        let is_covered = names.iter().any(|name| state.source_on(me, name.as_bytes()).is_some());
+        names.into_iter().find(|name| !is_covered && SourceName::parse(name.as_bytes()).is_valid())
+    };
+    files.filter_map(uncovered).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn a_server_is_advised_and_covered_at_the_address_that_it_is_bound_to() {
+        let (any, one) = ("0".repeat(32), format!("{}01000000", "0".repeat(24)));
+        for (bound, advised, covering, other) in [
+            (vec!["0200007F"], "127.0.0.2:6379", "127.0.0.2", "localhost"),
+            (vec!["0500000A", "0100007F"], "127.0.0.1:6379", "10.0.0.5", "10.0.0.6"),
+            (vec![&*any, "00000000"], "127.0.0.1:6379", "localhost", "db.example"),
+            (vec![&*one], "[::1]:6379", "localhost", "127.0.0.1"),
+        ] {
+            let list = String::from_iter(bound.iter().map(|ip| format!("0: {ip}:18EB 0:0 0A 0:0 0:0 0 0 0 7\n")));
+            let addresses = listeners("", &list, |inode| inode == "7");
+            let server = Running { scheme: "redis", addresses, folder: None, holders: Vec::new() };
+            let covers =
+                |host: &str| server.addresses.iter().any(|own| leads_to(&Address::Tcp(host.into(), 6379), own));
+            assert_eq!((&*server.from(), covers(covering), covers(other)), (advised, true, false));
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The kind of source that is a disk, a partition, a logical volume or an image file.
+
+mod free;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
+pub mod onto;
+mod revival;
+pub mod salvage;
+mod table;
+
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::Source;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::log::chain;
+
+use self::free::{Examined, FreeSpace, Used};
+use self::salvage::{Lost, Salvage};
+use super::folder::snapshot::{self, Taken};
+use super::ready::Ready;
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind};
+use crate::shared::image::Result;
+use crate::shared::image::device::{Device, is_logical_volume, unreadable};
+use crate::shared::image::partitions::Layout;
+use crate::shared::image::shape::{Hold, Image, Images, Opened};
+use crate::shared::image::window::{Window, served};
+use crate::shared::sandbox::Sandbox;
+use crate::shared::scratch::Scratch;
+use crate::shared::tool::{Patience, program};
+use crate::shared::workload::{self, ABOUT, GUIDE};
+
+pub const IMAGE: &str = "disk.raw";
+/// Lists the holes of the image that are free space. All other holes are zeros.
+const FREE: &str = "free.txt";
+/// The end of a file's name, its format in QEMU's terms, and its first bytes. The content never chooses the format: a
+/// guest could make its raw disk look like one that names a file of the host.
+const FORMATS: [(&str, &str, &[u8]); 5] = [
+    ("qcow2", "qcow2", b"QFI\xfb"),
+    ("vmdk", "vmdk", b"KDMV"),
+    ("vhdx", "vhdx", b"vhdxfile"),
+    ("vhd", "vpc", b"conectix"),
+    ("vdi", "vdi", b"<<<"),
+];
+
+/// The content of `about.json`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct About {
+    time: String,
+    from: PathBuf,
+    size: u64,
+    pub sector_size: Option<u32>,
+    #[serde(flatten)]
+    layout: Layout,
+}
+
+pub(super) struct Disk;
+
+impl SourceKind for Disk {
+    fn probe(&self, _: &Path, source: &Source, _: &Patience) -> Result<Vec<String>> {
+        let (path, mut warnings, mut head) = (path_of(source), Vec::new(), [0; 8]);
+        match open_unused(path)? {
+            Some(_) if format_of(path) != "raw" => drop(program("qemu-nbd")?),
+            Some(_) if may_lose(source) => {}
+            Some(device) => {
+                fsx::read_full_at(&device.file, &mut head, 0).map_err(|e| salvage::refused(&unreadable(0, e)))?;
+            }
+            None => drop(program("lvcreate")?),
+        }
+        if let Some((end, ..)) = FORMATS.iter().find(|(.., magic)| head.starts_with(magic)) {
+            warnings.push(format!(
+                "it is stored byte for byte. To store the disk in it, name it through a link that ends with .{end}"
+            ));
+        }
+        if ["/dev/sd", "/dev/nvme"].iter().any(|start| path.to_string_lossy().starts_with(start)) {
+            warnings.push("this name may mean another disk after a restart: prefer one in /dev/disk/by-id".into());
+        }
+        Ok(warnings)
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let prepared = workload::begin(pass, source)?;
+        let (home, node, purpose) = (pass.zone.home.dir().to_owned(), pass.zone.node(), pass.purpose);
+        let (path, patience) = (path_of(source).to_owned(), Patience::of(source, pass.stop));
+        let may_lose = may_lose(source);
+        Ok(Images::ready(
+            source,
+            prepared,
+            pass.allow_empty,
+            Box::new(move |_| open(&home, node, &path, purpose, may_lose.then(Lost::default), &patience)),
+        ))
+    }
+
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+}
+
+fn path_of(source: &Source) -> &Path {
+    Path::new(source.reading.from.as_deref().unwrap_or_default())
+}
+
+fn may_lose(source: &Source) -> bool {
+    source.excludes.iter().any(|pattern| pattern == salvage::PATTERN)
+}
+
+fn format_of(path: &Path) -> &'static str {
+    let is_device = path.metadata().is_ok_and(|m| !m.is_file());
+    let end = path.extension().filter(|_| !is_device).unwrap_or_default();
+    FORMATS.iter().find(|(known, ..)| end.eq_ignore_ascii_case(known)).map_or("raw", |(_, format, _)| format)
+}
+
+fn in_use(path: &Path) -> WorkloadError {
+    WorkloadError::Failed(format!(
+        "{} is mounted or in use, so its image would be torn: unmount it, back up its files, or add its machine as vm://NAME",
+        path.display()
+    ))
+}
+
+/// `None` for a logical volume in use, which needs a snapshot.
+fn open_unused(path: &Path) -> Result<Option<Device>> {
+    match Device::open(path, OFlags::RDONLY)? {
+        None if !is_logical_volume(path) => Err(in_use(path)),
+        Some(device) if device.len == 0 => Err(WorkloadError::Failed(format!("{} has no bytes", path.display()))),
+        device => Ok(device),
+    }
+}
+
+/// A disk that is being read. The device closes before its snapshot goes.
+struct Reading {
+    device: Device,
+    _snapshot: Option<Taken>,
+    _scratch: Scratch,
+    lost: Option<Lost>,
+    layout: Layout,
+}
+
+impl Hold for Reading {
+    fn check(&mut self) -> Result<()> {
+        self.device.check()
+    }
+
+    fn lack(&self) -> Option<String> {
+        self.lost.as_ref()?.warning(&self.layout.partitions)
+    }
+}
+
+fn open(
+    home: &Path,
+    node: NodeId,
+    path: &Path,
+    purpose: Purpose,
+    lost: Option<Lost>,
+    patience: &Patience,
+) -> Result<Opened> {
+    let (snapshot, mut device) = match open_unused(path)? {
+        Some(device) => (None, device),
+        None if purpose != Purpose::Backup => {
+            let size = std::io::Seek::seek(&mut std::fs::File::open(path)?, std::io::SeekFrom::End(0))?;
+            let (images, files) =
+                (vec![Image::new(IMAGE.into(), size, None)], files(&About::default(), &FreeSpace::default()));
+            return Ok(Opened { images, files, ..Opened::default() });
+        }
+        None => {
+            let taken = snapshot::take_volume(home, path).map_err(|e| WorkloadError::Failed(chain(&e)))?;
+            let device = Device::open(&taken.read, OFlags::RDONLY)?.ok_or_else(|| in_use(&taken.read))?;
+            (Some(taken), device)
+        }
+    };
+    let is_base = device.has_users(true);
+    let (scratch, format) = (Scratch::new(node)?, format_of(path));
+    let folder = scratch.private_folder()?;
+    let socket = folder.join("nbd.sock");
+    let (size, blocks) = device.blocks(format, &socket, patience)?;
+    let time = format!("{:.0}", jiff::Timestamp::now());
+    let mut about = About { time, from: path.to_owned(), size, sector_size: device.sector_len(), ..About::default() };
+    let (mut free, mut notes) = (FreeSpace::default(), Vec::new());
+    notes.extend(
+        is_base.then(|| {
+            "a QEMU reads this image: if its machine writes to an overlay, those writes are not stored".into()
+        }),
+    );
+    let mut look = || -> Result<()> {
+        let window = || Window::open(served(&socket, ""), 0..size, false, socket.with_file_name(IMAGE), patience);
+        let window = (format != "raw").then(window).transpose()?;
+        let raw = window.as_ref().map_or(&device.path, |window| &window.path);
+        let sandbox = Sandbox::of_disk(raw, size, &folder)?;
+        about.layout = Layout::of(raw, &sandbox, size, about.sector_size, patience)?;
+        let disk = Examined { path: raw, sandbox: &sandbox, folder: &folder, patience };
+        for partition in about.layout.partitions.iter().filter(|partition| about.layout.is_apart(partition)) {
+            if let Err(e) = free.add(disk, partition) {
+                notes.push(format!("the free space of partition {} is stored too: {e}", partition.number));
+            }
+        }
+        Ok(())
+    };
+    if let Err(e) = look() {
+        notes.push(format!("its free space is stored too: {e}"));
+    }
+    let files = files(&about, &free);
+    let blocks = Box::new(Salvage { blocks, lost: lost.clone() });
+    let images = vec![Image::new(IMAGE.into(), size, Some(Box::new(Used { blocks, free })))];
+    let report = lost.clone().map(|lost| (salvage::LIST.into(), lost.list()));
+    let hold = Reading { device, _snapshot: snapshot, _scratch: scratch, lost, layout: about.layout };
+    Ok(Opened { images, files, report, notes, hold: Some(Box::new(hold)) })
+}
+
+fn files(about: &About, free: &FreeSpace) -> Vec<(String, Vec<u8>)> {
+    let all = [(GUIDE, include_str!("disk/RESTORE.txt").into()), (ABOUT, workload::json(about)), (FREE, free.text())];
+    all.map(|(name, text)| (name.into(), text.into())).into()
+}

@@ -1,0 +1,227 @@
+//! Writes a stored image onto a disk, or into a file.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+
+use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use zoneward_sectors::entry::Extent;
+use zoneward_sectors::fsx;
+use zoneward_sectors::pack::is_zero;
+use zoneward_sectors::restore::Progress;
+use zoneward_zone::errors::WorkloadError;
+use zoneward_zone::log::dropped;
+
+use super::free::FreeSpace;
+use super::table::Table;
+use super::{About, FREE, format_of, salvage};
+use crate::shared::image::Result;
+use crate::shared::image::device::Device;
+use crate::shared::image::stored::StoredImages;
+use crate::shared::tool::{Patience, Tool, program, unexpected};
+
+/// The bytes with the partition table. They are written last, so that a half-written disk does not boot.
+const HEAD_LEN: u64 = 1 << 20;
+/// Extents that are in memory at once.
+const BATCH: usize = 32 << 10;
+/// Bytes that are zeroed between two looks at the stop flag, and the unit in which a disk does that itself.
+const ZEROED_MAX: u64 = 256 << 20;
+const BLOCK_LEN: u64 = 4096;
+
+/// Writes the image of this name. A path that does not exist becomes a sparse file. Returns warnings.
+pub fn restore(
+    stored: &StoredImages,
+    name: &str,
+    to: &Path,
+    may_overwrite: bool,
+    progress: &Progress,
+) -> Result<Vec<String>> {
+    if format_of(to) != "raw" {
+        return Err(WorkloadError::Unfit(format!(
+            "only raw images are written: restore into a file that ends with .raw, and then use qemu-img convert -O {}",
+            format_of(to)
+        )));
+    }
+    stored.check_reach(name)?;
+    let has_lost = stored.has(salvage::LIST) && stored.extents(salvage::LIST)?.sums().len > 0;
+    let mut warnings = Vec::from_iter(has_lost.then(|| {
+        format!(
+            "the image has zeros where its disk could not be read: see {}, and check its file systems",
+            salvage::LIST
+        )
+    }));
+    // A mistyped device must not become a file in memory.
+    if to.symlink_metadata().is_ok() || zoneward_zone::home::real(to).starts_with("/dev") {
+        warnings.extend(onto_existing(stored, name, to, may_overwrite, progress)?);
+        return Ok(warnings);
+    }
+    let file = File::options().write(true).create_new(true).mode(0o600).open(to).map_err(WorkloadError::at(to))?;
+    let sized = file.set_len(stored.extents(name)?.sums().len).map_err(WorkloadError::at(to));
+    let written =
+        sized.and_then(|()| Writer { file: &file, path: to, free: None, smaller: None, progress }.all(stored, name));
+    written.map(|()| warnings).inspect_err(|_| dropped("remove a private copy", std::fs::remove_file(to)))
+}
+
+fn onto_existing(
+    stored: &StoredImages,
+    name: &str,
+    to: &Path,
+    may_overwrite: bool,
+    progress: &Progress,
+) -> Result<Vec<String>> {
+    let (shown, patience) = (to.display(), &Patience::long(&progress.stop));
+    let refused = |why: String| WorkloadError::Unfit(format!("{why}; nothing was written"));
+    let device = Device::open(to, OFlags::RDWR)?.ok_or_else(|| refused(format!("{shown} is mounted or in use")))?;
+    let (image, about) = (stored.image(name)?, stored.about::<About>()?);
+    let head = image.read(0, HEAD_LEN).map_err(|e| stored.cause_of(e.into()))?;
+    let has = |at: u32, magic: &[u8]| head.get(at as usize..).is_some_and(|rest| rest.starts_with(magic));
+    let gpt_at = [512, 4096].into_iter().find(|at| has(*at, br"EFI PART"));
+    let old = gpt_at.or(stored.sector_len(name)?).unwrap_or(512);
+    if let Some(new) = device.sector_len().filter(|new| *new != old && has(510, b"\x55\xaa")) {
+        return Err(refused(format!("{shown} has sectors of {new} bytes, and the stored disk needs {old}")));
+    }
+    let mut smaller = None;
+    if device.len < image.len {
+        // A signature beside the table, as that of RAID, may need the disk's end.
+        let is_parted = about.layout.partitions.iter().all(|partition| partition.number > 0);
+        let table = Table::of(&head, old.into()).filter(|_| is_parted && device.len >= 2 * HEAD_LEN);
+        let listed = about.layout.partitions.iter().map(|partition| partition.range().end).max().unwrap_or(0);
+        let needed = table.as_ref().map_or(image.len, Table::needed_len).max(listed).min(image.len);
+        if device.len < needed {
+            return Err(refused(format!("{shown} has {} bytes, and the stored disk needs {needed}", device.len)));
+        }
+        smaller = table.map(|table| (table, device.len));
+    }
+    let cut =
+        smaller.is_some().then(|| "the disk is smaller, so the room after the last partition was left out".into());
+    let relocate = (gpt_at == Some(device.sector_len().unwrap_or(512)) && device.len > image.len)
+        .then(|| program("sfdisk"))
+        .transpose()?;
+    if !may_overwrite && is_used(&device, patience)? {
+        return Err(refused(format!("{shown} holds data, which only --overwrite always replaces")));
+    }
+    let free = if stored.has(FREE) { stored.bytes(FREE)? } else { Vec::new() };
+    let free = FreeSpace::parse(&String::from_utf8_lossy(&free)).ok_or_else(|| unexpected(FREE))?;
+    // Signatures of RAID and ZFS lie at a disk's end, which the image may not reach.
+    Tool::run(program("wipefs")?.args(["--all", "--force"]).arg(to), patience)?.text()?;
+    Writer { file: &device.file, path: to, free: Some(free), smaller, progress }.all(stored, name)?;
+    let is_disk = !device.is_file();
+    drop(device);
+    let moved =
+        relocate.map(|mut sfdisk| Tool::run(sfdisk.args(["--relocate", "gpt-bak-std"]).arg(to), patience)?.text());
+    if is_disk {
+        // Partitions and logical volumes have no table for the kernel to read.
+        let _ = program("blockdev").and_then(|mut call| Tool::run(call.arg("--rereadpt").arg(to), patience)?.text());
+    }
+    let failure = moved.and_then(Result::err);
+    Ok(failure
+        .map(|e| format!("the second partition table is not at the disk's end: {e}"))
+        .into_iter()
+        .chain(cut)
+        .collect())
+}
+
+/// An encrypted disk may have no signature, so any byte at the beginning counts too.
+fn is_used(device: &Device, patience: &Patience) -> Result<bool> {
+    let mut head = vec![0; HEAD_LEN as usize];
+    fsx::read_full_at(&device.file, &mut head, 0).map_err(WorkloadError::at(&device.path))?;
+    Ok(!is_zero(&head)
+        || !Tool::run(program("wipefs")?.arg("--no-act").arg(&device.path), patience)?.text()?.is_empty())
+}
+
+struct Writer<'a> {
+    file: &'a File,
+    path: &'a Path,
+    /// The holes that may keep their old bytes. `None` for a new file, which has only zeros.
+    free: Option<FreeSpace>,
+    /// The image's table, and the length of a disk that is shorter than the image.
+    smaller: Option<(Table, u64)>,
+    progress: &'a Progress,
+}
+
+impl Writer<'_> {
+    fn all(&self, stored: &StoredImages, name: &str) -> Result<()> {
+        let (extents, failed) = (stored.extents(name)?, WorkloadError::at(self.path));
+        let (mut head, mut at) = (vec![0; HEAD_LEN.min(extents.sums().len) as usize], 0);
+        fsx::write_all_at(self.file, &head, 0).map_err(&failed)?;
+        for batch in extents.batches(BATCH) {
+            let batch = batch?;
+            let mut pieces =
+                stored.in_order(batch.iter().copied().filter(|x| matches!(x, Extent::Data { .. })).collect());
+            let (mut piece, mut used) = (pieces.next().transpose()?, 0);
+            for extent in batch {
+                let end = at + extent.len();
+                if let Extent::Hole(_) = extent {
+                    self.hole(at..end)?;
+                    at = end;
+                }
+                while at < end {
+                    let rest = &piece.as_deref().ok_or_else(|| unexpected(name))?[used..];
+                    let len = rest.len().min((if at < HEAD_LEN { end.min(HEAD_LEN) } else { end } - at) as usize);
+                    match at < HEAD_LEN {
+                        true => head[at as usize..][..len].copy_from_slice(&rest[..len]),
+                        false => {
+                            let inside = self.end().saturating_sub(at).min(len as u64) as usize;
+                            fsx::write_all_at(self.file, &rest[..inside], at).map_err(&failed)?;
+                        }
+                    }
+                    self.advance(len as u64)?;
+                    (at, used) = (at + len as u64, used + len);
+                    if len == rest.len() {
+                        (piece, used) = (pieces.next().transpose()?, 0);
+                    }
+                }
+            }
+        }
+        if let Some((table, len)) = &self.smaller {
+            let (at, tail) = table.fit(&mut head, *len);
+            fsx::write_all_at(self.file, &tail, at).map_err(&failed)?;
+        }
+        self.file
+            .sync_all()
+            .and_then(|()| fsx::write_all_at(self.file, &head, 0))
+            .and_then(|()| self.file.sync_all())
+            .map_err(failed)
+    }
+
+    /// Nothing is written from here on.
+    fn end(&self) -> u64 {
+        self.smaller.as_ref().map_or(u64::MAX, |(_, len)| *len)
+    }
+
+    fn advance(&self, len: u64) -> Result<()> {
+        self.progress.bytes.fetch_add(len, Relaxed);
+        if self.progress.stop.load(Relaxed) { Err(WorkloadError::Stopped) } else { Ok(()) }
+    }
+
+    fn hole(&self, Range { start: mut at, end }: Range<u64>) -> Result<()> {
+        while at < end {
+            let (is_free, until) = self.free.as_ref().map_or((true, end), |free| free.run_at(at));
+            let until = until.min(end).min((at + 1).next_multiple_of(ZEROED_MAX));
+            if !is_free && at < self.end() {
+                self.zero(at..until.min(self.end())).map_err(WorkloadError::at(self.path))?;
+            }
+            self.advance(until - at)?;
+            at = until;
+        }
+        Ok(())
+    }
+
+    fn zero(&self, Range { start, end }: Range<u64>) -> io::Result<()> {
+        static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+        let write = |from: u64, to: u64| {
+            let some = |at: u64| fsx::write_all_at(self.file, &ZEROS[..ZEROS.len().min((to - at) as usize)], at);
+            (from..to).step_by(ZEROS.len()).try_for_each(some)
+        };
+        let (first, last) = (start.next_multiple_of(BLOCK_LEN), end - end % BLOCK_LEN);
+        // A device accepts this only if the range reads as zeros afterwards.
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        if first < last && fallocate(self.file, flags, first, last - first).is_ok() {
+            return write(start, first).and_then(|()| write(last, end));
+        }
+        write(start, end)
+    }
+}

@@ -1,0 +1,53 @@
+//! The kind of source that is a Compose project, or else a volume of Docker.
+
+pub(crate) mod client;
+mod disks;
+mod managers;
+mod order;
+mod passes;
+pub(crate) mod pause;
+pub(crate) mod project;
+mod revival;
+
+use std::path::Path;
+
+use zoneward_consensus::model::Source;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+
+use self::passes::Passes;
+use self::project::Project;
+use super::ready::Ready;
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind};
+use crate::shared::tool::Patience;
+use crate::shared::workload;
+
+pub(super) struct Docker;
+
+impl SourceKind for Docker {
+    fn probe(&self, _: &Path, source: &Source, patience: &Patience) -> Result<Vec<String>, WorkloadError> {
+        Ok(Project::of(source, patience)?.warnings(|_| false))
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let mut prepared = workload::begin(pass, source)?;
+        if pass.purpose == Purpose::Backup
+            && let Err(e) = pause::resume_left(pass.zone.home.dir())
+        {
+            prepared.failed += 1;
+            prepared.notes.push(zoneward_zone::log::chain(&e));
+        }
+        let project = Project::of(source, &Patience::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
+        let (state, me) = (pass.zone.state(), pass.zone.node());
+        let folders: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
+        prepared.notes.extend(project.warnings(|path| folders.iter().any(|folder| path.starts_with(folder))));
+        Ok(Box::new(Passes::new(pass, source, prepared, project)?))
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::from_iter(pause::has_records(cleaning.home).then(|| pause::resume_left(cleaning.home).err()).flatten())
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,40 @@
+//! The disks that a project's folders lie on. One that is not mounted leaves an empty folder, which containers go on
+//! using. A backup would record its files as deleted.
+
+use std::path::Path;
+
+use zoneward_consensus::model::{Source, SourceMounts};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::mounts::probe::is_read;
+
+use super::project::Root;
+use crate::folder::mounts::lasting_points;
+use crate::folder::root_mount::RootMount;
+use crate::folder::rules::left_out;
+use crate::{Pass, source_path};
+
+/// The mount points above the roots and inside them. Refuses the source if one of its last backup is none now.
+pub(super) fn checked_ground(pass: Pass<'_>, source: &Source, roots: &[Root]) -> Result<SourceMounts, ZoneError> {
+    let left_out = left_out(source)?;
+    let is_used_by = |point: &Path, root: &Root| match point.strip_prefix(&root.live) {
+        _ if root.live.starts_with(point) => true,
+        Ok(rest) if !source.one_file_system => {
+            is_read(Path::new(""), &Path::new(&root.at).join(rest), &|at| left_out(at, true))
+        }
+        _ => false,
+    };
+    let is_used = |point: &String| point != "/" && roots.iter().any(|root| is_used_by(Path::new(point), root));
+    let was = source.grounds.get(&pass.zone.node()).into_iter().flat_map(|ground| &ground.below);
+    let was = Vec::from_iter(was.filter(|point| is_used(point)));
+    // A disk that is mounted on demand comes when its folder is opened.
+    let _opened = Vec::from_iter(was.iter().map(std::fs::read_dir));
+    let below = Vec::from_iter(lasting_points().into_iter().filter(|point| is_used(point)));
+    match was.into_iter().find(|point| !pass.allow_empty && !below.contains(point)) {
+        Some(point) => {
+            let [was, now] =
+                [true, false].map(|is_mount_point| RootMount { is_mount_point, identity: None }.to_string());
+            Err(ZoneError::DiskChanged { path: source_path(source), at: point.into(), was, now })
+        }
+        None => Ok(SourceMounts { below, ..SourceMounts::default() }),
+    }
+}

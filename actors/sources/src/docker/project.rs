@@ -1,0 +1,228 @@
+//! Finds the folders and containers that belong to a source `docker://NAME`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_sectors::entry::path_cmp;
+use zoneward_zone::errors::WorkloadError;
+
+use super::client::{self, Container, PROJECT, Volume};
+use super::managers::{Managers, is_own};
+use super::order::{self, Wave};
+use crate::folder::rules::left_out;
+use crate::shared::tool::Patience;
+
+/// The folders of a backup: one for volumes, one for the project's own folder, and one for Compose files outside that.
+pub const VOLUMES: &str = "volumes";
+pub(super) const FOLDER: &str = "project";
+const ELSEWHERE: &str = "compose";
+
+/// A folder or file that is stored.
+#[derive(Clone)]
+pub(super) struct Root {
+    /// Its path in the source.
+    pub at: String,
+    /// Its path on this device, with links followed.
+    pub live: PathBuf,
+    /// Whether containers have it. If not, it describes them.
+    pub is_data: bool,
+}
+
+pub(super) struct Project {
+    name: String,
+    /// In path order. None lies in another.
+    pub roots: Vec<Root>,
+    /// The project's containers, and others that may write to its data.
+    pub writers: Vec<Container>,
+    /// The plan that holds them still. It is empty if they are to keep running.
+    pub waves: Vec<Wave>,
+    /// Writable mounts and Compose files that are not stored.
+    omitted: BTreeSet<PathBuf>,
+    pub about: Value,
+}
+
+/// The `NAME` of a source.
+pub fn name_of(source: &Source) -> String {
+    String::from_utf8_lossy(&source.path).rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+impl Project {
+    pub fn of(source: &Source, patience: &Patience) -> Result<Self, WorkloadError> {
+        let (name, containers, all) = (name_of(source), client::containers(patience)?, client::volumes(patience)?);
+        let own: Vec<&Container> = containers.iter().filter(|c| c.label(PROJECT) == Some(&name)).collect();
+        let mounts = || own.iter().flat_map(|c| &c.mounts);
+        let belongs = |v: &&Volume| {
+            v.labels.as_ref().is_some_and(|l| l.get(PROJECT) == Some(&name))
+                || mounts().any(|m| m.name.as_ref() == Some(&v.name))
+        };
+        let mut volumes: Vec<&Volume> = all.iter().filter(belongs).collect();
+        if own.is_empty() && volumes.is_empty() {
+            let none = || WorkloadError::Failed("Docker has no Compose project and no volume of this name".into());
+            volumes.push(all.iter().find(|v| v.name == name).ok_or_else(none)?);
+        }
+        let patterns = left_out(source).map_err(|e| WorkloadError::Unfit(zoneward_zone::log::chain(&e)))?;
+        let is_left_out = |at: &str| {
+            Path::new(at).ancestors().filter_map(Path::to_str).any(|p| !p.is_empty() && patterns(p.as_bytes(), true))
+        };
+        let (mut wanted, mut omitted) = (Vec::new(), BTreeSet::new());
+        for volume in &volumes {
+            let at = format!("{VOLUMES}/{}", volume.name);
+            if !is_left_out(&at) {
+                wanted.extend(place_of(volume)?.map(|live| Root { at, live, is_data: true }));
+            }
+        }
+        let label = |key: &'static str| own.iter().filter_map(move |c| c.label(&format!("{PROJECT}.{key}")));
+        let dir = label("working_dir").next().map(Path::new).filter(|dir| dir.is_absolute());
+        let inside = |path: &Path| {
+            let rest = path.strip_prefix(dir?).ok().filter(|rest| !rest.iter().any(|part| part == ".."))?;
+            Some(Path::new(FOLDER).iter().chain(rest).collect::<PathBuf>().to_str()?.to_owned())
+        };
+        for mount in mounts().filter(|m| m.kind == "bind") {
+            let is_special = mount.source.metadata().is_ok_and(|m| !m.is_dir() && !m.is_file());
+            match inside(&mount.source).filter(|_| !is_special) {
+                Some(at) => wanted.push(Root { at, live: mount.source.clone(), is_data: true }),
+                None => omitted.extend((mount.is_writable && !is_special).then(|| mount.source.clone())),
+            }
+        }
+        let named = label("config_files").chain(label("environment_file")).flat_map(|list| list.split(','));
+        let files: BTreeSet<PathBuf> = named
+            .filter_map(|file| Some(place_in(dir?, Path::new(file))))
+            .chain(dir.into_iter().flat_map(env_files))
+            .collect();
+        for live in files.iter().zip(dir.iter().cycle()).flat_map(|(file, dir)| mentioned(file, dir)) {
+            wanted.extend(inside(&live).map(|at| Root { at, live, is_data: false }));
+        }
+        for (n, live) in files.into_iter().enumerate() {
+            let elsewhere = || format!("{ELSEWHERE}/{n}-{}", live.file_name().unwrap_or_default().display());
+            match live.is_file() {
+                true => wanted.push(Root { at: inside(&live).unwrap_or_else(elsewhere), live, is_data: false }),
+                false => drop(omitted.insert(live)),
+            }
+        }
+        wanted.retain(|root| !is_left_out(&root.at));
+        let roots = outermost(wanted, &mut omitted)?;
+        let about = about(dir, &own, &volumes, patience);
+        let mut project = Self { name, roots, writers: Vec::new(), waves: Vec::new(), omitted, about };
+        if source.reading.snapshot != SnapshotKind::Off {
+            project.plan(&containers);
+        }
+        Ok(project)
+    }
+
+    pub fn plan(&mut self, all: &[Container]) {
+        self.writers = self.writers_among(all.to_vec());
+        self.waves = order::waves(&self.writers, all, &Managers::here());
+    }
+
+    pub fn pauses(&self, container: &Container) -> bool {
+        self.waves.iter().any(|wave| wave.paused.contains(&container.id))
+    }
+
+    pub fn writers_among(&self, mut all: Vec<Container>) -> Vec<Container> {
+        let is_stored = |m: &client::Mount| {
+            let volume = m.name.as_ref().map(|name| format!("{VOLUMES}/{name}"));
+            self.roots.iter().any(|root| Some(&root.at) == volume.as_ref() || m.source.starts_with(&root.live))
+        };
+        all.retain(|c| c.label(PROJECT) == Some(&self.name) || c.mounts.iter().any(|m| m.is_writable && is_stored(m)));
+        all
+    }
+
+    /// `is_covered` tells whether another source holds a path.
+    pub fn warnings(&self, is_covered: impl Fn(&Path) -> bool) -> Vec<String> {
+        let omitted = self.omitted.iter().filter(|path| !is_covered(path));
+        let omitted = omitted.map(|path| {
+            format!(
+                "the project uses {}, which this source does not store: make it a source of its own",
+                path.display()
+            )
+        });
+        let own = self.writers.iter().filter(|c| is_own(c)).map(goes_on);
+        let paused = self.writers.iter().filter(|c| self.pauses(c)).map(|c| {
+            format!(
+                "the container {} would not survive a stop, so it is only paused: its files are as after a power cut",
+                c.name()
+            )
+        });
+        omitted.chain(own).chain(paused).collect()
+    }
+}
+
+/// The warning about a container that is not held still.
+pub(super) fn goes_on(container: &Container) -> String {
+    format!("the container {} would not survive a stop, so it may write while its files are read", container.name())
+}
+
+/// The folder that has a volume's files also while no container runs; `None` if it keeps none.
+fn place_of(volume: &Volume) -> Result<Option<PathBuf>, WorkloadError> {
+    let option = |name: &str| volume.options.as_ref().and_then(|all| all.get(name)).map_or("", String::as_str);
+    match (&*volume.driver, option("device")) {
+        ("local", "") => Ok(Some(volume.mountpoint.clone())),
+        ("local", _) if option("type") == "tmpfs" => Ok(None),
+        ("local", device) if option("o").split(',').any(|o| o == "bind" || o == "rbind") => Ok(Some(device.into())),
+        _ => Err(WorkloadError::Failed(format!(
+            "a volume that is mounted only while a container runs cannot be stored: add --exclude {}",
+            volume.name
+        ))),
+    }
+}
+
+/// The place of a file that a label names. Compose 1 notes the path as it was typed, in a folder that it does not note.
+pub(super) fn place_in(dir: &Path, typed: &Path) -> PathBuf {
+    let parts = Vec::from_iter(typed);
+    let mut tails = (0..parts.len()).map(|first| dir.join(PathBuf::from_iter(&parts[first..])));
+    tails.find(|path| typed.is_relative() && path.is_file()).unwrap_or_else(|| dir.join(typed))
+}
+
+fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let all = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_env = |name: &str| name.starts_with(".env") || name.ends_with(".env");
+    all.filter(move |entry| entry.file_name().to_str().is_some_and(is_env))
+        .map(|entry| entry.path())
+        .filter(|path| path.is_file())
+}
+
+/// The files and folders in `dir` that a word of a Compose file names: variables, secrets, the context of a build.
+/// Docker does not know them, and Compose may not be installed. A word that only looks like one stores a little more.
+fn mentioned(file: &Path, dir: &Path) -> Vec<PathBuf> {
+    // The backup reports a file that cannot be read.
+    let text = file.is_file().then(|| std::fs::read(file).ok()).flatten().unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let lines = text.lines().filter_map(|line| line.split('#').next());
+    let words = lines
+        .flat_map(|line| line.split(|c| "\"'[]{},:=".contains(c)))
+        .map(|word| word.trim().trim_start_matches("- "));
+    let paths = words.filter(|word| !word.is_empty() && !word.starts_with('/')).map(|word| dir.join(word));
+    paths.filter(|path| path.symlink_metadata().is_ok_and(|m| m.is_dir()) || path.is_file()).collect()
+}
+
+/// Follows links, and drops the roots that lie in others. A link that leads out of the outer one is stored as a link.
+fn outermost(mut all: Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<Vec<Root>, WorkloadError> {
+    all.sort_by(|a, b| path_cmp(a.at.as_bytes(), b.at.as_bytes()));
+    let mut kept: Vec<Root> = Vec::new();
+    for root in all {
+        let live = root.live.canonicalize().map_err(WorkloadError::at(&root.live))?;
+        match kept.last_mut().filter(|outer| Path::new(&root.at).starts_with(&outer.at)) {
+            Some(outer) if live.starts_with(&outer.live) => outer.is_data |= root.is_data,
+            Some(_) => drop(omitted.insert(live)),
+            None => kept.push(Root { live, ..root }),
+        }
+    }
+    Ok(kept)
+}
+
+fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&Volume], patience: &Patience) -> Value {
+    let container = |c: &&Container| {
+        // An image may have been removed by force. Its id and name are still known.
+        let image = client::inspect::<Value>("image", &[&c.image], patience).ok().and_then(|mut all| all.pop());
+        let mounts: BTreeMap<_, _> =
+            c.mounts.iter().map(|m| (&m.destination, m.name.as_ref().map_or(&*m.source, Path::new))).collect();
+        let digests = image.as_ref().map(|image| &image["RepoDigests"]);
+        let facts = json!({"image": c.config.image, "image_id": c.image, "digests": digests, "running": c.state.running, "mounts": mounts});
+        (c.name().to_owned(), facts)
+    };
+    let volume = |v: &&Volume| (v.name.clone(), json!({"driver": v.driver, "labels": v.labels, "options": v.options}));
+    json!({"folder": dir, "containers": Value::from_iter(containers.iter().map(container)), "volumes": Value::from_iter(volumes.iter().map(volume))})
+}

@@ -1,0 +1,114 @@
+//! The kind of source that is a folder or a file, named by its path or by a dfs name.
+
+pub mod fit;
+pub mod link;
+pub mod look;
+mod lost;
+pub mod mounts;
+pub mod own;
+pub mod permitted;
+pub mod prepare;
+pub mod root_mount;
+pub mod rules;
+mod sanity_check;
+pub mod scan;
+pub(crate) mod snapshot;
+pub(super) mod sqlite;
+pub(super) mod tree;
+pub mod watch;
+mod weigh;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+
+pub use self::sanity_check::require_present;
+use self::tree::Tree;
+use super::ready::Ready;
+use super::survey::Survey;
+use super::{Cleaning, Depth, Here, Leaving, Pass, Reviver, SourceKind, live_path, source_path};
+
+pub(super) struct Folder;
+
+impl SourceKind for Folder {
+    fn check_allowed(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+        permitted::require(here, source)
+    }
+
+    /// A missing path passes, because the command before the source may make it.
+    fn check(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+        let place = located(here.state, here.node, source)?;
+        refuse_mirror(here, source, &place)?;
+        rules::refuse_own(here.home, source, &place)
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let here = Here::of(pass.zone);
+        // A link may lead elsewhere since the source was admitted.
+        permitted::require(here, source)?;
+        Tree::open(pass, source, located(here.state, here.node, source)?).map(|tree| Box::new(tree) as Ready)
+    }
+
+    fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+        sanity_check::check(zone, source, scan)
+    }
+
+    fn live_path(&self, state: &State, node: NodeId, name: &[u8]) -> Option<PathBuf> {
+        state.place_on(node, name).map(|path| OsString::from_vec(path).into())
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        // These records also have the snapshots of disks, the frozen guests and the commands of all kinds.
+        let failed = if cleaning.depth == Depth::Whole { snapshot::sweep(cleaning.home) } else { Vec::new() };
+        failed
+            .into_iter()
+            .map(|why| WorkloadError::Failed(why).of(cleaning.home.as_os_str().as_encoded_bytes()))
+            .collect()
+    }
+
+    fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+}
+
+impl Reviver for Folder {}
+
+/// Refuses a source in or around a mirror of this device. One around a folder that is apart goes on as before.
+fn refuse_mirror(here: Here<'_>, source: &Source, place: &Path) -> Result<(), ZoneError> {
+    let others = here.state.sources.values().filter(|s| !s.is_live_on(here.node));
+    for folder in others.filter_map(|s| s.mirrors.folders.get(&here.node)) {
+        let mirror = PathBuf::from(OsString::from_vec(folder.path.clone()));
+        if place.starts_with(&mirror) || (!folder.is_apart && mirror.starts_with(place)) {
+            return Err(ZoneError::InMirror { path: source_path(source), mirror });
+        }
+    }
+    Ok(())
+}
+
+/// Why a source that lies here would be stored as a name without content.
+pub fn not_storable(place: &Path) -> Option<&'static str> {
+    let kind = place.metadata().ok()?.file_type();
+    if kind.is_block_device() {
+        return Some(
+            "it is a disk, and only files and folders are stored: mount it and name its folder, or add it whole with zoneward source add disk://NAME --from DEVICE",
+        );
+    }
+    (!kind.is_dir() && !kind.is_file())
+        .then_some("it is a device, pipe or socket, and only files and folders are stored: write its content to a file")
+}
+
+/// The path of a source on a node, with links not followed.
+fn place_of(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
+    live_path(state, node, &source.path).ok_or_else(|| ZoneError::Unmapped { path: source_path(source) })
+}
+
+/// The current path of a source on a node: all links are followed, its own too.
+pub fn located(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
+    Ok(link::follow(&place_of(state, node, source)?)?.path)
+}

@@ -1,0 +1,69 @@
+//! Decides whether this node may read a source: its path, with links followed, must lie in an allowed one.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Source, SourceMounts, State};
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::consent::Consent;
+use zoneward_zone::log::dropped;
+
+use crate::folder::link::follow;
+use crate::folder::mounts::{is_on_share, share_of};
+use crate::{Here, allowed, live_path, source_path};
+
+/// Whether a place is an allowed path, or leads into one. A link that was allowed itself may lead anywhere.
+pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
+    let inside = |live: PathBuf| {
+        allowed.iter().any(|path| live.starts_with(path))
+            || allowed.iter().any(|path| follow(path).is_ok_and(|led| live.starts_with(led.path)))
+    };
+    allowed.contains(place) || follow(place).is_ok_and(|led| inside(led.path))
+}
+
+/// Whether a place lies on a network share on which another device has this source too.
+fn is_common(me: NodeId, source: &Source, place: &Path) -> bool {
+    let others: Vec<&SourceMounts> = source.grounds.iter().filter(|(node, _)| **node != me).map(|(_, g)| g).collect();
+    let share = (!others.is_empty()).then(|| share_at(place)).flatten();
+    share.is_some_and(|share| others.iter().any(|ground| is_on_share(ground, &share)))
+}
+
+fn share_at(place: &Path) -> Option<String> {
+    share_of(&follow(place).ok()?.path)
+}
+
+/// Records in a new source for other devices the network share on which this one finds it.
+pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
+    let is_for_others = source.nodes != [me] && !state.sources.contains_key(&source.id);
+    let share = live_path(state, me, &source.path).filter(|_| is_for_others).and_then(|place| share_at(&place));
+    source.grounds.extend(share.map(|mount| (me, SourceMounts { mount, below: Vec::new() })));
+}
+
+/// Whether this node may read a source; `None` if it is not one of its readers.
+pub fn is_permitted(consent: Consent<'_>, source: &Source) -> Result<Option<bool>, ZoneError> {
+    if source.workload().is_some() && source.is_on(consent.me) {
+        return Ok(Some(allowed::has_workload(consent.home, source, allowed::Use::Read)?));
+    }
+    let Some(place) = consent.state.folder_read_by(consent.me, source) else {
+        return Ok(None);
+    };
+    Ok(Some(is_listed(&consent.paths()?, &place) || is_common(consent.me, source, &place)))
+}
+
+/// Fails unless this node may read a source. The refusal reveals nothing about the path to the zone.
+pub(super) fn require(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+    let Here { home, state, node: me } = here;
+    let consent = Consent { home, state, me };
+    consent.begin();
+    if let Some(place) = live_path(state, me, &source.path)
+        && !is_listed(&consent.paths()?, &place)
+    {
+        if !is_common(me, source, &place) {
+            return Err(ZoneError::PathNotAllowed { path: source_path(source), device: state.label(me) });
+        }
+        // The path stays allowed when the other device leaves the zone.
+        dropped("allow a source on a common share", consent.allow(&place));
+    }
+    Ok(())
+}

@@ -1,0 +1,278 @@
+//! Prepares a source on the node that packs it: the command before, a snapshot, the command after.
+//!
+//! If `before` fails, the source keeps its last backup and the others continue. `after` runs whenever `before` was
+//! started, or would have been, as soon as the live tree is no longer needed. Files are read at [`Prepared::root`] and
+//! stored under the source's own path.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+
+use super::snapshot::{self, SnapshotError, Taken};
+use super::sqlite;
+use crate::allowed;
+use crate::shared::run::{RunError, run};
+
+/// The outcome that is passed to the command after a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// A snapshot of it was made and is read from now on.
+    Snapshot,
+    /// It was read.
+    Read,
+    Failed,
+}
+
+impl Outcome {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Snapshot => "snapshot",
+            Self::Read => "read",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// A folder after its `before` command and its snapshot. Dropping it counts as a failure: `after` runs, and the snapshot goes.
+#[derive(Debug)]
+pub struct Prepared {
+    /// The folder to read.
+    pub root: PathBuf,
+    /// Each file is read through a clone that shares its blocks.
+    pub clones: bool,
+    /// Notes for the summary.
+    pub notes: Vec<String>,
+    /// How many of the notes are of commands that failed, and of snapshots that are still there.
+    pub failed: u64,
+    after: Option<After>,
+    taken: Option<Taken>,
+}
+
+impl Prepared {
+    /// The live tree, without commands.
+    pub fn live(root: PathBuf) -> Self {
+        Self { root, clones: false, notes: Vec::new(), failed: 0, after: None, taken: None }
+    }
+
+    /// The source is no longer needed: `after` runs, unless it has, and the snapshot goes.
+    pub fn end(&mut self, outcome: Outcome) {
+        if let Some(after) = self.after.take()
+            && let Err(e) = after.run(outcome)
+        {
+            self.failed += 1;
+            self.notes.push(format!("the command after it failed: {}", chain(&e)));
+        }
+        if let Some(taken) = self.taken.take()
+            && let Err(e) = taken.remove()
+        {
+            self.failed += 1;
+            self.notes.push(format!("its snapshot is still there, and the next start tries again: {}", chain(&e)));
+        }
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        self.end(Outcome::Failed);
+    }
+}
+
+/// The node that runs the commands.
+#[derive(Clone, Copy, Debug)]
+pub struct HookHost<'a> {
+    pub home: &'a Path,
+    /// The node's name.
+    pub node: &'a str,
+}
+
+/// The command after a source.
+#[derive(Debug)]
+struct After {
+    command: Hook,
+    _record: Option<Taken>,
+}
+
+impl After {
+    fn run(self, outcome: Outcome) -> Result<(), RunError> {
+        self.command.run_after(outcome)
+    }
+}
+
+/// A command of a person's, with its environment and its limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Hook {
+    what: String,
+    text: String,
+    source: SourceId,
+    pub live: OsString,
+    node: String,
+    limit_s: u32,
+}
+
+impl Hook {
+    fn new(host: HookHost<'_>, source: &Source, live: &Path, what: &str, text: &str) -> Self {
+        let limit_s = source.reading.limit_s;
+        Self {
+            what: what.into(),
+            text: text.into(),
+            source: source.id,
+            live: live.into(),
+            node: host.node.into(),
+            limit_s,
+        }
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &self.text]);
+        command.env("ZONEWARD_HOOK", &self.what).env("ZONEWARD_SOURCE", &self.live);
+        command.env("ZONEWARD_SOURCE_ID", self.source.to_string()).env("ZONEWARD_NODE", &self.node);
+        command
+    }
+
+    fn limit(&self) -> Duration {
+        Duration::from_secs(self.limit_s.into())
+    }
+
+    fn run(&self, stop: Option<&AtomicBool>) -> Result<Vec<u8>, RunError> {
+        run(&mut self.command(), self.limit(), stop)
+    }
+
+    /// It runs to its end even if the backup is interrupted: a service that `before` stopped must start again.
+    fn run_after(&self, outcome: Outcome) -> Result<(), RunError> {
+        run(self.command().env("ZONEWARD_OUTCOME", outcome.name()), self.limit(), None).map(drop)
+    }
+
+    /// Runs the command after a backup that was killed, if this device still allows it.
+    pub(super) fn run_late(&self, home: &Path) -> Result<(), RunError> {
+        let reading = ReadOptions { after: Some(self.text.clone()), ..ReadOptions::default() };
+        match allowed::first_not_allowed(home, self.source, &reading) {
+            Ok(None) => self.run_after(Outcome::Failed),
+            Ok(Some(_)) => Ok(()),
+            Err(e) => Err(RunError::Failed(chain(&e))),
+        }
+    }
+}
+
+/// Makes a source ready to be read: `live` is where it lies on this node.
+pub fn make_ready(
+    host: HookHost<'_>,
+    source: &Source,
+    live: PathBuf,
+    stop: &AtomicBool,
+) -> Result<Prepared, ZoneError> {
+    let reading = &source.reading;
+    let mut ready = Prepared::live(live.clone());
+    if let Some(what) = allowed::first_not_allowed(host.home, source.id, reading)? {
+        return Err(ZoneError::NotAllowed { path: live, what });
+    }
+    let shell = |what: &str, text: &str| Hook::new(host, source, &live, what, text);
+    sqlite::sweep(host.home);
+    ready.notes = snapshot::sweep(host.home);
+    ready.failed = ready.notes.len() as u64;
+    if let Some(command) = reading.after.as_deref().map(|text| shell("after", text)) {
+        let record = snapshot::record_after(host.home, command.clone());
+        let unsafe_from_kill =
+            |e: &SnapshotError| format!("the command after it would not run after a kill: {}", chain(e));
+        ready.notes.extend(record.as_ref().err().map(unsafe_from_kill));
+        ready.after = Some(After { command, _record: record.ok() });
+    }
+    if let Some(text) = &reading.before
+        && let Err(e) = shell("before", text).run(Some(stop))
+    {
+        return Err(of_command(&live, "before", &e));
+    }
+    if reading.snapshot == SnapshotKind::Command {
+        let text = reading.snapshot_command.as_deref().unwrap_or_default();
+        let said =
+            shell("snapshot", text).run(Some(stop)).map_err(|e| of_command(&live, "that makes a snapshot of", &e))?;
+        ready.root = printed_path(said).ok_or_else(|| ZoneError::Hook {
+            path: live.clone(),
+            what: "that makes a snapshot of",
+            why: "the last line that it prints is not an absolute path".into(),
+        })?;
+        return Ok(ready);
+    }
+    let done = take(host, source, reading, &live, &mut ready);
+    match done {
+        Ok(()) => Ok(ready),
+        Err(e) if reading.snapshot == SnapshotKind::Auto => {
+            ready.notes.push(format!("no snapshot could be made, so the live tree was read: {}", chain(&e)));
+            Ok(ready)
+        }
+        Err(e) => Err(ZoneError::Snapshot { path: live.clone(), why: chain(&e) }),
+    }
+}
+
+fn take(
+    host: HookHost<'_>,
+    source: &Source,
+    reading: &ReadOptions,
+    live: &Path,
+    ready: &mut Prepared,
+) -> Result<(), SnapshotError> {
+    let kind = match reading.snapshot {
+        SnapshotKind::Auto => match own_kind(live) {
+            Some(kind) => kind,
+            None => return Ok(()),
+        },
+        SnapshotKind::Off | SnapshotKind::Command => return Ok(()),
+        SnapshotKind::Reflink => {
+            zoneward_sectors::clone::probe(live).map_err(|e| {
+                SnapshotError::Unfit(format!("its file system makes no clones of files, or may not be written: {e}"))
+            })?;
+            ready.clones = true;
+            return Ok(());
+        }
+        kind => kind,
+    };
+    let taken = snapshot::take(host.home, kind, live, source.one_file_system)?;
+    ready.root.clone_from(&taken.read);
+    ready.taken = Some(taken);
+    if let Some(after) = ready.after.take()
+        && let Err(e) = after.run(Outcome::Snapshot)
+    {
+        ready.failed += 1;
+        ready.notes.push(format!("the command after it failed: {}", chain(&e)));
+    }
+    Ok(())
+}
+
+/// The kind of snapshot that costs nothing where a path lies.
+pub fn own_kind(path: &Path) -> Option<SnapshotKind> {
+    const BTRFS: i64 = 0x9123_683e;
+    const ZFS: i64 = 0x2fc1_2fc1;
+    // The survey reports a path that cannot be examined.
+    match rustix::fs::statfs(path).map(|s| s.f_type) {
+        Ok(BTRFS) => Some(SnapshotKind::Btrfs),
+        Ok(ZFS) => Some(SnapshotKind::Zfs),
+        _ => None,
+    }
+}
+
+fn of_command(path: &Path, what: &'static str, e: &RunError) -> ZoneError {
+    match e {
+        RunError::Stopped => ZoneError::Interrupted,
+        e => ZoneError::Hook { path: path.to_owned(), what, why: chain(e) },
+    }
+}
+
+/// The last line that is not empty, if it is an absolute path.
+fn printed_path(said: Vec<u8>) -> Option<PathBuf> {
+    let line = said.split(|b| *b == b'\n').rev().find(|l| !l.is_empty())?;
+    let path = PathBuf::from(OsString::from_vec(line.to_vec()));
+    path.is_absolute().then_some(path)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,272 @@
+//! The rules that exclude paths from a source: its patterns, and Zoneward's own files.
+
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use zoneward_consensus::model::{Source, SourceMounts, State};
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::diff::Counts;
+use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};
+use zoneward_sectors::homes;
+use zoneward_sectors::walk::{Filter, Found, Selection, Spill, Walk, WalkOptions, Why};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{files, kits, real};
+use zoneward_zone::mounts::Mount;
+use zoneward_zone::mounts::probe::{is_read, silent_in};
+
+use super::lost::Lost;
+use super::own::{self, is_own, only_looks_so};
+use super::weigh::Scales;
+use crate::folder::mounts::is_mounted;
+use crate::source_path;
+use crate::survey::LeftOut;
+
+/// Sees each result of a scan.
+pub(super) type Witness = Arc<dyn Fn(&Found) + Send + Sync>;
+
+/// The rules by which one source is read.
+#[derive(Clone)]
+pub struct Rules {
+    patterns: Arc<Excludes>,
+    /// The source's own path: patterns are written for it.
+    top: Vec<u8>,
+    /// The path of the scanned folder in its source, if the source has several.
+    within: Vec<u8>,
+    /// Recovery kits in it.
+    kits: Arc<BTreeSet<Vec<u8>>>,
+    /// The names of the folders that hold the zone's backups.
+    stores: Arc<BTreeSet<Vec<u8>>>,
+    /// The source's file systems at this node's last backup of it.
+    ground: Option<SourceMounts>,
+    /// The node's home, where it lies in the source.
+    home: Option<Vec<u8>>,
+    /// Places whose last version stays.
+    lost: Arc<Vec<Lost>>,
+    one_file_system: bool,
+    caches: bool,
+    spill: Spill,
+    scales: Option<Arc<Mutex<Scales>>>,
+    /// The paths to scan, if not all.
+    only: Option<Arc<Selection>>,
+    witness: Option<Witness>,
+}
+
+impl std::fmt::Debug for Rules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Rules({:?})", self.patterns)
+    }
+}
+
+fn patterns_of(source: &Source) -> Result<Excludes, ZoneError> {
+    Excludes::new(&source.excludes, false).map_err(|e| ZoneError::Pattern { path: source_path(source), source: e })
+}
+
+/// The filter of a source: its patterns, and Zoneward's own files.
+pub fn left_out(source: &Source) -> Result<Filter, ZoneError> {
+    let patterns = patterns_of(source)?;
+    let top = source.path.clone();
+    Ok(Arc::new(move |path: &[u8], is_dir| is_own(path, is_dir) || fits(&patterns, &top, path, is_dir)))
+}
+
+/// Whether the backups of `outer` read the folder of `inner` too.
+pub fn reads_too(state: &State, outer: &Source, inner: &Source) -> bool {
+    let folders = |node| state.folder_read_by(node, outer).zip(state.folder_read_by(node, inner));
+    state.nodes.keys().copied().filter_map(folders).any(|(top, folder)| {
+        folder.starts_with(&top) && left_out(outer).is_ok_and(|out| is_read(&top, &folder, &|at| out(at, true)))
+    })
+}
+
+fn fits(patterns: &Excludes, top: &[u8], path: &[u8], is_dir: bool) -> bool {
+    !patterns.is_empty() && patterns.matches(path, &[top, b"/", path].concat(), is_dir)
+}
+
+/// Refuses a source at `live` that lies in the home of any zone, or is a recovery kit. `home` is that of this node.
+pub(super) fn refuse_own(home: &Path, source: &Source, live: &Path) -> Result<(), ZoneError> {
+    let place = real(live);
+    let why = match homes::keys_around(&place) {
+        Some(home) => format!("{} is the home of a zone", home.display()),
+        None if kits::among(home, |kit| kit == place)?.is_empty() => return Ok(()),
+        None => "it is a recovery kit".to_owned(),
+    };
+    Err(ZoneError::OwnSource { path: source_path(source), why })
+}
+
+/// The error that names the pattern which excludes `path`, and with it all files of a source.
+pub(super) fn all_left_out(source: &Source, path: &[u8]) -> ZoneError {
+    let is_cause = |pattern: &&String| {
+        let one = Excludes::new(std::slice::from_ref(*pattern), false);
+        one.is_ok_and(|one| [true, false].iter().any(|is_dir| fits(&one, &source.path, path, *is_dir)))
+    };
+    let pattern = source.excludes.iter().find(is_cause).cloned().unwrap_or_default();
+    let error = PatternError { line: None, pattern, problem: PatternProblem::Everything };
+    ZoneError::Pattern { path: source_path(source), source: error }
+}
+
+impl Rules {
+    /// The rules of a source that lies at `live`, for the node with this home. A home is no source, nor is anything in it.
+    pub fn new(source: &Source, home: &Path, live: &Path) -> Result<Self, ZoneError> {
+        refuse_own(home, source, live)?;
+        let place = real(live);
+        // In a folder that is left out nothing is touched: it may be a share that does not answer.
+        let left_out = left_out(source)?;
+        let is_seen = |folder: &Path| is_read(&place, folder, &|inside| left_out(inside, true));
+        let kits = kits::among(home, |kit| kit.parent().is_some_and(is_seen))?;
+        let inside = kits.iter().filter_map(|kit| kit.strip_prefix(&place).ok());
+        let spill = Spill::to(files::INDEX.path(home));
+        let home = real(home).strip_prefix(&place).ok().map(|home| home.as_os_str().as_bytes().to_vec());
+        Ok(Self {
+            patterns: Arc::new(patterns_of(source)?),
+            top: source.path.clone(),
+            within: Vec::new(),
+            kits: Arc::new(inside.map(|kit| kit.as_os_str().as_bytes().to_vec()).collect()),
+            stores: Arc::default(),
+            ground: None,
+            home,
+            lost: Arc::default(),
+            one_file_system: source.one_file_system,
+            caches: source.exclude_caches,
+            spill,
+            scales: None,
+            only: None,
+            witness: None,
+        })
+    }
+
+    /// Like [`Self::new`], and leaves out the zone's backups: each one would store the earlier ones again.
+    pub fn of(zone: &Zone, source: &Source, live: &Path) -> Result<Self, ZoneError> {
+        let stores = own::stores(zone);
+        if real(live).iter().any(|name| stores.contains(name.as_bytes())) {
+            let why = "it holds the backups of this zone".to_owned();
+            return Err(ZoneError::OwnSource { path: source_path(source), why });
+        }
+        let ground = source.grounds.get(&zone.node()).cloned();
+        Ok(Self { stores: Arc::new(stores), ground, ..Self::new(source, zone.home.dir(), live)? })
+    }
+
+    pub(super) fn narrowed(&self, only: Option<Arc<Selection>>, witness: Witness) -> Self {
+        Self { only, witness: Some(witness), ..self.clone() }
+    }
+
+    /// Also keeps the last version of these paths.
+    pub(super) fn keeping(self, lost: Vec<Lost>) -> Self {
+        Self { lost: Arc::new(lost), ..self }
+    }
+
+    /// The folders in a source at `live` that something was mounted on since its last backup.
+    pub(super) fn covered(&self, live: &Path, mounts: &[Mount]) -> Vec<Vec<u8>> {
+        let Some(was) = &self.ground else { return Vec::new() };
+        let inside = mounts.iter().filter(|m| m.point != live).filter_map(|m| m.point.strip_prefix(live).ok());
+        inside
+            .filter(|at| !is_mounted(was, &at.to_string_lossy()))
+            .map(|at| at.as_os_str().as_bytes().to_vec())
+            .collect()
+    }
+
+    pub(super) fn lost(&self) -> &[Lost] {
+        &self.lost
+    }
+
+    /// The line that names the files that a scan excluded as Zoneward's own. This node's home is no news.
+    pub fn own_line(&self, counts: &Counts) -> Option<String> {
+        let others: Vec<_> = counts.own_paths.iter().filter(|p| self.home.as_ref() != Some(*p)).cloned().collect();
+        own::line(counts.own - (counts.own_paths.len() - others.len()) as u64, &others)
+    }
+
+    /// Also measures how much each pattern excludes.
+    pub fn weighed(self, source: &Source, root: &Path) -> Self {
+        let scales = Scales::new(&source.excludes, root, &self.top);
+        Self { scales: Some(Arc::new(Mutex::new(scales))), ..self }
+    }
+
+    /// The measured amount for each pattern.
+    pub(super) fn weights(&self) -> Vec<LeftOut> {
+        let scales = self.scales.as_ref().map(|s| s.lock());
+        scales.map_or_else(Vec::new, |mut s| s.take())
+    }
+
+    pub(super) fn one_file_system(&self) -> bool {
+        self.one_file_system
+    }
+
+    /// Begins to scan `root`, which is no snapshot if it is `live`.
+    pub(crate) fn walk(&self, root: &Path, live: bool, threads: usize) -> Result<Watched, ZoneError> {
+        let (rules, top) = (self.clone(), root.to_owned());
+        let out: Filter = Arc::new(move |path: &[u8], is_dir| {
+            let is_ours = rules.is_ours(path, is_dir) && !(is_dir && only_looks_so(&top, path));
+            is_ours || rules.is_lost(path) || rules.excludes(path, is_dir)
+        });
+        let (one_file_system, skip_caches) = (self.one_file_system, self.caches);
+        let silent = Arc::new(silent_in(root));
+        let excludes = Some(out);
+        let databases = copies_databases(root, live);
+        let options = WalkOptions { threads, one_file_system, excludes, skip_caches, silent, databases };
+        let walk = Walk::start_in(root, options, Some(self.spill.clone()), self.only.clone())
+            .map_err(|e| ZoneError::Source { path: root.to_owned(), source: std::io::Error::other(e) })?;
+        Ok(Watched { walk, rules: self.clone() })
+    }
+
+    /// The rules for a folder that is stored at this path of its source.
+    pub(crate) fn within(self, path: &[u8]) -> Self {
+        Self { within: path.to_vec(), ..self }
+    }
+
+    fn excludes(&self, path: &[u8], is_dir: bool) -> bool {
+        match self.within.is_empty() {
+            true => fits(&self.patterns, &self.top, path, is_dir),
+            false => fits(&self.patterns, &self.top, &zoneward_zone::paths::absolute(&self.within, path), is_dir),
+        }
+    }
+
+    fn is_lost(&self, path: &[u8]) -> bool {
+        self.lost.iter().any(|l| l.path == path)
+    }
+
+    fn is_ours(&self, path: &[u8], is_dir: bool) -> bool {
+        is_own(path, is_dir) || if is_dir { self.stores.contains(split(path).1) } else { self.kits.contains(path) }
+    }
+}
+
+/// Whether databases in use at `root` are stored as whole copies. A snapshot of a folder has them with their logs, of one
+/// moment. A source that is the database alone has no log.
+pub(super) fn copies_databases(root: &Path, live: bool) -> bool {
+    live || !root.is_dir()
+}
+
+/// A walk that separates Zoneward's own files from those that patterns exclude.
+#[derive(Debug)]
+pub struct Watched {
+    walk: Walk,
+    rules: Rules,
+}
+
+impl Iterator for Watched {
+    type Item = Found;
+
+    fn next(&mut self) -> Option<Found> {
+        self.sort_next().inspect(|found| self.rules.witness.iter().for_each(|witness| witness(found)))
+    }
+}
+
+impl Watched {
+    fn sort_next(&mut self) -> Option<Found> {
+        let path = loop {
+            match self.walk.next()? {
+                // The comparison keeps what it holds there.
+                Found::Skipped { path, why: Why::Excluded } if self.rules.is_lost(&path) => {}
+                Found::Skipped { path, why: Why::Excluded } => break path,
+                found => return Some(found),
+            }
+        };
+        if self.rules.is_ours(&path, true) || self.rules.is_ours(&path, false) {
+            return Some(Found::Skipped { path, why: Why::Own });
+        }
+        if let Some(scales) = &self.rules.scales {
+            scales.lock().put(&path);
+        }
+        Some(Found::Skipped { path, why: Why::Excluded })
+    }
+}

@@ -1,0 +1,123 @@
+//! Detects a source that has changed suspiciously. A person decides whether its files are gone or only their disk.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Source, SourceMounts};
+use zoneward_sectors::diff::Counts;
+use zoneward_sectors::walk::Filter;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::mounts::probe::is_read;
+
+use super::link::as_led;
+use super::lost::stored_in;
+use super::rules::{all_left_out, left_out};
+use crate::folder::mounts::{away, emptied, ground_of, holds, with_mounts};
+use crate::survey::Survey;
+use crate::{files_of, source_path};
+
+/// Refuses a folder whose scan shows that it was emptied, exchanged or wholly excluded.
+pub(super) fn check(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+    let (live, counts) = (&scan.live, &scan.scanned.counts);
+    if let Some(path) = scan.newly_out.as_ref().filter(|_| counts.files == 0 && files_of(zone.state(), source.id) > 0) {
+        return Err(all_left_out(source, path));
+    }
+    refuse_unrestored(zone, source, live, counts)?;
+    let known = as_led(zone.state(), zone.node(), source);
+    LastBackup::of(zone, &known, live, &scan.ground, &left_out(source)?).refuse_suspicious(live, &scan.ground, counts)
+}
+
+/// Fails if a folder lacks the files of its last backup as a disk that is not mounted does. A program must not start there.
+pub fn require_present(zone: &Zone, source: &Source, live: &Path) -> Result<(), ZoneError> {
+    let now = ground_of(live, source.one_file_system)?;
+    let last = LastBackup::of(zone, &as_led(zone.state(), zone.node(), source), live, &now, &left_out(source)?);
+    let files = u64::from(last.files == 0 || holds(live, 1));
+    last.refuse_suspicious(live, &now, &Counts { files, ..Counts::default() })
+}
+
+/// A source as it was at its last backup.
+#[derive(Debug)]
+struct LastBackup {
+    path: PathBuf,
+    /// The disk that it lay on, if this node read it.
+    ground: Option<SourceMounts>,
+    /// Files and entries that it held.
+    files: u64,
+    entries: u64,
+}
+
+impl LastBackup {
+    /// A mount inside counts if it is read now and held something. All others may come and go.
+    fn of(zone: &Zone, source: &Source, live: &Path, now: &SourceMounts, left_out: &Filter) -> Self {
+        let ground = source.grounds.get(&zone.node()).map(|was| {
+            let was = with_mounts(was, |b| is_read(live, &live.join(b), &|inside| left_out(inside, true)));
+            let lost: BTreeSet<String> = emptied(live, &was, now).cloned().collect();
+            let bare = &lost - &stored_in(zone, source, lost.clone());
+            with_mounts(&was, |b| !bare.contains(b))
+        });
+        let files = files_of(zone.state(), source.id);
+        Self { path: source_path(source), ground, files, entries: source.last_entries }
+    }
+
+    /// Refuses a source that held files and is empty now, or lies elsewhere.
+    fn refuse_suspicious(self, live: &Path, now: &SourceMounts, c: &Counts) -> Result<(), ZoneError> {
+        if let Some((at, was, now)) = self.ground.and_then(|was| away(live, &was, now, self.files)) {
+            return Err(ZoneError::DiskChanged { path: self.path, at, was, now });
+        }
+        let nothing = c.files + c.dirs + c.others <= 1 && self.entries > 1;
+        // Directories and links alone are what is left of a mount, or of a deletion.
+        if c.files == 0 && c.unread == 0 && (nothing || self.files > 0) {
+            return Err(ZoneError::SourceEmpty { path: self.path, held: self.entries });
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a device's first backup of a source that it took over, if most of the stored files are missing there.
+fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &Counts) -> Result<(), ZoneError> {
+    if source.nodes.is_empty() || source.grounds.contains_key(&zone.node()) {
+        return Ok(());
+    }
+    let files = files_of(zone.state(), source.id);
+    // A backup without a base finds nothing gone, so the files are counted too.
+    if files > 0 && (c.gone > source.last_entries.max(files) / 2 || !holds(live, files.div_ceil(2))) {
+        return Err(ZoneError::SourceUnrestored { path: source_path(source) });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ground(mount: &str) -> SourceMounts {
+        SourceMounts { mount: mount.into(), below: Vec::new() }
+    }
+
+    #[test]
+    fn a_part_of_a_disk_that_is_not_mounted_is_told_from_another_view_of_it() {
+        let subvolume = "a plain directory (btrfs e76e41ada3dbce29)";
+        let around = "a plain directory (btrfs e76e40a8a3dbce29)";
+        let (bound, bare) = ("a mounted file system (xfs 1)", "a plain directory (xfs 1)");
+        // Files before and now, and whether a person is asked.
+        for (was, now, files, left, asked) in [
+            (subvolume, around, 10, 4, true),
+            (subvolume, around, 10, 5, false),
+            (subvolume, subvolume, 10, 1, false),
+            (bound, bare, 3, 1, true),
+            (bound, bare, 3, 2, false),
+            (bare, bound, 1, 1, false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            (0..left).for_each(|i| std::fs::write(dir.path().join(i.to_string()), "f").unwrap());
+            let (path, ground, now) = (PathBuf::from("/s"), Some(ground(was)), ground(now));
+            let before = LastBackup { path, ground, files, entries: files + 1 };
+            // Files that a new pattern excludes still exist.
+            let counts = Counts { files: 1, dirs: 1, ..Counts::default() };
+            let refused = before.refuse_suspicious(dir.path(), &now, &counts);
+            let is_asked = matches!(refused, Err(ZoneError::DiskChanged { .. }));
+            assert_eq!((is_asked, refused.is_err()), (asked, asked), "{was} → {}: {files} → {left}", now.mount);
+        }
+    }
+}

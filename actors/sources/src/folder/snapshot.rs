@@ -1,0 +1,267 @@
+//! Snapshots of sources: made before a source is read, removed after. Each is recorded in the home first, so the next
+//! start can remove the snapshot of a killed run. The same records thaw a guest, and run the command after a source.
+
+mod btrfs;
+mod lvm;
+mod zfs;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::home::{HomeFile, files};
+use zoneward_zone::mounts::{first_below, mounts};
+
+use super::prepare::Hook;
+use crate::shared::run::{RunError, run};
+use crate::vm::Leftover;
+
+/// The time limit for one call of a file system's tool.
+const TOOL: Duration = Duration::from_secs(120);
+/// Directories of this name are snapshots of btrfs sources: they are a part of no source.
+pub const BTRFS_PREFIX: &str = ".zoneward-snapshot-";
+
+/// Why there is no snapshot.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    #[error("{0}")]
+    Unfit(String),
+    #[error("{what}")]
+    Tool { what: String, source: RunError },
+    #[error("{what} {path}", path = path.display())]
+    Io { what: &'static str, path: PathBuf, source: io::Error },
+}
+
+fn io_at<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> SnapshotError + 'a {
+    move |source| SnapshotError::Io { what, path: path.to_owned(), source }
+}
+
+/// A snapshot, as it is written down: what has to be removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+enum Made {
+    Btrfs { path: PathBuf },
+    Zfs { snapshot: String },
+    Lvm { volume: String, mount: PathBuf },
+    Volume { volume: String },
+    Machine { left: Leftover },
+    After { command: Hook },
+}
+
+impl Made {
+    fn remove(&self) -> Result<(), SnapshotError> {
+        match self {
+            Self::After { .. } => Ok(()),
+            Self::Btrfs { path } => btrfs::remove(path),
+            Self::Zfs { snapshot } => zfs::remove(snapshot),
+            Self::Lvm { volume, mount } => lvm::remove(volume, mount),
+            Self::Volume { volume } => lvm::remove_volume(volume),
+            Self::Machine { left } => left.undo().map_err(|e| SnapshotError::Unfit(e.to_string())),
+        }
+    }
+}
+
+/// A planned snapshot, and the source's path in it.
+struct Planned {
+    made: Made,
+    read: PathBuf,
+    make: Vec<Command>,
+}
+
+/// A snapshot that is there. Dropping it removes it.
+#[derive(Debug)]
+pub struct Taken {
+    /// The source as it was.
+    pub read: PathBuf,
+    made: Option<Made>,
+    record: PathBuf,
+}
+
+impl Taken {
+    /// Removes it. What fails is tried again by the next start.
+    pub fn remove(mut self) -> Result<(), SnapshotError> {
+        self.give_back()
+    }
+
+    fn give_back(&mut self) -> Result<(), SnapshotError> {
+        let Some(made) = self.made.take() else { return Ok(()) };
+        let done = made.remove().and_then(|()| forget(&self.record));
+        live().remove(&self.record);
+        done
+    }
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        // Its record stays, and so it is tried again.
+        zoneward_zone::log::dropped("remove a snapshot of a source", self.give_back());
+    }
+}
+
+/// Records of snapshots that this process uses.
+static LIVE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+fn live() -> MutexGuard<'static, BTreeSet<PathBuf>> {
+    LIVE.lock()
+}
+
+fn records(home: &Path) -> PathBuf {
+    files::SOURCE_SNAPSHOTS.path(home)
+}
+
+fn record_at(path: &Path) -> HomeFile<Made> {
+    HomeFile::at(&files::SOURCE_SNAPSHOTS, path.to_owned())
+}
+
+fn forget(record: &Path) -> Result<(), SnapshotError> {
+    fsx::remove_file(record).map_err(io_at("cannot remove", record))
+}
+
+/// Makes a snapshot of the tree at `path`. `apart`: what lies on other file systems is not wanted anyway.
+pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result<Taken, SnapshotError> {
+    let path = &path.canonicalize().map_err(io_at("cannot find", path))?;
+    if !apart {
+        refuse_mounts_below(path)?;
+    }
+    let dir = records(home);
+    // Random, so that it meets nothing of an earlier run, whose snapshot may still be there.
+    let name = SourceId::random().to_string();
+    let planned = match kind {
+        SnapshotKind::Btrfs => btrfs::plan(path, &name, apart)?,
+        SnapshotKind::Zfs => zfs::plan(path, &name)?,
+        SnapshotKind::Lvm => lvm::plan(path, &name, &dir.join(&name))?,
+        _ => return Err(SnapshotError::Unfit("this kind makes no snapshot".into())),
+    };
+    make(home, &name, planned)
+}
+
+/// Makes a snapshot of a logical volume, to be read as a disk.
+pub(crate) fn take_volume(home: &Path, device: &Path) -> Result<Taken, SnapshotError> {
+    let name = SourceId::random().to_string();
+    let (volume, create) = lvm::plan_volume(device, &name)?;
+    make(
+        home,
+        &name,
+        Planned { read: Path::new("/dev").join(&volume), made: Made::Volume { volume }, make: vec![create] },
+    )
+}
+
+/// Records a change that the caller is about to make in a running machine.
+pub(crate) fn record_machine(home: &Path, left: Leftover) -> Result<Taken, SnapshotError> {
+    record(home, Made::Machine { left })
+}
+
+/// Records the command after a source. If this process dies before it drops the record, [`sweep`] runs the command.
+pub(super) fn record_after(home: &Path, command: Hook) -> Result<Taken, SnapshotError> {
+    record(home, Made::After { command })
+}
+
+fn record(home: &Path, made: Made) -> Result<Taken, SnapshotError> {
+    make(home, &SourceId::random().to_string(), Planned { made, read: PathBuf::new(), make: Vec::new() })
+}
+
+fn make(home: &Path, name: &str, planned: Planned) -> Result<Taken, SnapshotError> {
+    let dir = records(home);
+    fsx::create_dir_all(&dir, 0o700).map_err(io_at("cannot make", &dir))?;
+    let record = dir.join(format!("{name}.json"));
+    let (file, made) = (record_at(&record), planned.made.clone());
+    live().insert(record.clone());
+    // From here on, whatever happens, the value below removes what there is.
+    let taken = Taken { read: planned.read, made: Some(planned.made), record };
+    file.store(&made).map_err(io::Error::from).map_err(io_at("cannot write", &taken.record))?;
+    fsx::point("source-snapshot:before");
+    for mut command in planned.make {
+        tool(&mut command)?;
+    }
+    fsx::point("source-snapshot:after");
+    Ok(taken)
+}
+
+/// A snapshot holds what one file system holds: what is mounted below would be left out without a word.
+fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
+    let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
+    match first_below(&all, path) {
+        Some(p) => Err(SnapshotError::Unfit(format!(
+            "{} is mounted inside it, and a snapshot would leave it out: --one-file-system leaves it out, or make it a \
+             source of its own",
+            p.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Removes the snapshots that earlier runs left; answers what could not be removed, in words.
+pub fn sweep(home: &Path) -> Vec<String> {
+    let dir = records(home);
+    let all = match fsx::list(&dir) {
+        Err(e) => return vec![format!("{} cannot be listed: {e}", dir.display())],
+        Ok(all) => all,
+    };
+    let mut failed = Vec::new();
+    for record in all.into_iter().map(|name| dir.join(name)).filter(|p| p.extension().is_some_and(|x| x == "json")) {
+        if live().contains(&record) {
+            continue;
+        }
+        let made = record_at(&record).load().map_err(io::Error::from).map_err(io_at("cannot read", &record));
+        // It gets one try: a command that fails must not run before each later backup.
+        if let Ok(Some(Made::After { command })) = &made
+            && let Err(e) = command.run_late(home)
+        {
+            failed.push(format!(
+                "the command after a backup of {} that was killed has failed, and is not tried again: {}",
+                command.live.display(),
+                zoneward_zone::log::chain(&e)
+            ));
+        }
+        let done = made.and_then(|made| made.map_or(Ok(()), |m| m.remove())).and_then(|()| forget(&record));
+        if let Err(e) = done {
+            failed.push(format!("a snapshot of an earlier run is still there: {}", zoneward_zone::log::chain(&e)));
+        }
+    }
+    failed
+}
+
+/// Runs a file system's tool; its answer as text.
+fn tool(command: &mut Command) -> Result<String, SnapshotError> {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let what = words.map(|w| w.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ");
+    let out = run(command, TOOL, None).map_err(|source| SnapshotError::Tool { what, source })?;
+    Ok(String::from_utf8_lossy(&out).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_never_omits_inner_mounts_silently() {
+        let e = refuse_mounts_below(Path::new("/")).unwrap_err();
+        assert!(e.to_string().contains("is mounted inside it"), "{e}");
+        let dir = tempfile::tempdir().unwrap();
+        assert!(refuse_mounts_below(dir.path()).is_ok());
+        let home = tempfile::tempdir().unwrap();
+        let gone = take(home.path(), SnapshotKind::Btrfs, Path::new("/no/such"), false);
+        assert!(matches!(gone, Err(SnapshotError::Io { .. })));
+        assert!(sweep(home.path()).is_empty());
+    }
+
+    #[test]
+    fn an_unreadable_snapshot_record_is_kept_and_reported() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = records(home.path());
+        std::fs::create_dir(&dir).unwrap();
+        std::fs::write(dir.join("a.json"), r#"{"kind":"btrfs","path":"/etc"}"#).unwrap();
+        std::fs::write(dir.join("b.json"), "{").unwrap();
+        let failed = sweep(home.path());
+        assert_eq!(failed.len(), 2, "{failed:?}");
+        assert!(failed[0].contains("/etc is not a snapshot that Zoneward made"), "{failed:?}");
+        assert!(Path::new("/etc").is_dir() && dir.join("a.json").exists() && dir.join("b.json").exists());
+    }
+}

@@ -1,0 +1,157 @@
+//! A folder that is ready to be read: the live tree or a snapshot of it, with the rules that exclude paths.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use zoneward_consensus::model::Source;
+use zoneward_consensus::names;
+use zoneward_sectors::above;
+use zoneward_sectors::accounts::Accounts;
+use zoneward_sectors::database::Databases;
+use zoneward_sectors::diff::Counts;
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::pack::Task;
+use zoneward_sectors::walk::Selection;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::mounts::probe::refuse_silent;
+use zoneward_zone::path_warnings::told;
+
+use super::lost::lost_in;
+use super::not_storable;
+use super::prepare::{HookHost, Outcome, Prepared, make_ready};
+use super::rules::{Rules, Witness, copies_databases, left_out};
+use super::scan::{scan, survey, with_findings};
+use super::sqlite::Copies;
+use crate::ready::{Changes, Shape, Verdict};
+use crate::survey::{Base, Scanned, Survey};
+use crate::{Pass, Purpose, source_path};
+
+/// The note for a file that marks the folder of a database server.
+const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
+     the server needs a source of its own, or this one --before or a snapshot";
+
+#[derive(Debug)]
+pub struct Tree {
+    home: PathBuf,
+    /// The source's path on this node, with links followed.
+    live: PathBuf,
+    prepared: Prepared,
+    rules: Rules,
+    /// Whether a command ran before, which may have stopped a database server.
+    has_before: bool,
+    /// Copies the databases that are in use while the tree is packed.
+    databases: Option<Arc<Copies>>,
+}
+
+impl Tree {
+    /// Prepares the source that lies at `live`.
+    pub(super) fn open(pass: Pass<'_>, source: &Source, live: PathBuf) -> Result<Self, ZoneError> {
+        let (zone, left_out) = (pass.zone, left_out(source)?);
+        refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, pass.stop)?;
+        let rules = Rules::of(zone, source, &live)?;
+        let rules = if pass.purpose == Purpose::DryRun { rules.weighed(source, &live) } else { rules };
+        let rules = if pass.allow_empty { rules } else { rules.keeping(lost_in(zone, source, &live, &left_out)?) };
+        let home = zone.home.dir().to_owned();
+        let prepared = match pass.purpose {
+            Purpose::Backup => {
+                let node = zone.state().nodes.get(&zone.node()).map_or("", |n| n.name.as_str());
+                make_ready(HookHost { home: &home, node }, source, live.clone(), pass.stop)?
+            }
+            Purpose::DryRun | Purpose::Backlog => Prepared::live(live.clone()),
+        };
+        // Checked last, because a snapshot command may turn a disk into a folder. A backlog runs no such command.
+        if let Some(why) = not_storable(&prepared.root).filter(|_| pass.purpose != Purpose::Backlog) {
+            return Err(ZoneError::Source { path: source_path(source), source: std::io::Error::other(why) });
+        }
+        Ok(Self { home, live, prepared, rules, has_before: source.reading.before.is_some(), databases: None })
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.prepared.root == self.live
+    }
+
+    /// Whether the last version of some place stays, whatever lies there now.
+    pub(super) fn keeps_lost(&self) -> bool {
+        !self.rules.lost().is_empty()
+    }
+
+    pub(super) fn inode_at(&self, path: &[u8]) -> Option<u64> {
+        self.prepared.root.join(OsStr::from_bytes(path)).symlink_metadata().ok().map(|meta| meta.ino())
+    }
+
+    /// Surveys all paths or the selected ones, and adds no note. `base` must hold no others.
+    pub(super) fn survey_with(
+        &self,
+        only: Option<Arc<Selection>>,
+        witness: Witness,
+        base: Base,
+        threads: usize,
+        stop: &Arc<AtomicBool>,
+    ) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
+        survey(&self.rules.narrowed(only, witness), &self.live, &self.prepared.root, base, threads, stop)
+    }
+
+    /// Warns of a file that marks the folder of a database server.
+    pub(super) fn note_server(&mut self, path: Option<Vec<u8>>) {
+        if let Some(path) = path.filter(|_| self.is_live() && !self.has_before) {
+            self.note(&told(&path, OF_A_SERVER));
+        }
+    }
+}
+
+impl Shape for Tree {
+    fn note(&mut self, note: &str) {
+        self.prepared.notes.push(note.to_owned());
+    }
+
+    fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
+        let (survey, server) = survey(&self.rules, &self.live, &self.prepared.root, base, threads, stop)?;
+        self.note_server(server);
+        Ok(survey)
+    }
+
+    fn as_tree(&mut self) -> Option<&mut Tree> {
+        Some(self)
+    }
+
+    fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
+        let Base { entries, gone, compare } = base;
+        scan(&self.rules, &self.live, &self.prepared.root, entries, &gone, compare, threads).map(with_findings)
+    }
+
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
+        let root = self.prepared.root.clone();
+        self.databases = copies_databases(&root, self.is_live()).then(|| Arc::new(Copies::new(&self.home)));
+        Task {
+            source: source.id,
+            layer,
+            prefix: names::inside(&source.path),
+            root,
+            // A dfs name has other folders above it on each device.
+            above: if source.name().has_scheme() { Vec::new() } else { above::read(&source_path(source)) },
+            accounts: Accounts::to_keep(),
+            clones: self.prepared.clones,
+            still: !self.is_live(),
+            databases: self.databases.clone().map(|copies| copies as Arc<dyn Databases>),
+            estimate,
+        }
+    }
+
+    fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict {
+        self.prepared.notes.extend(self.databases.iter().flat_map(|copies| copies.lock_notes()));
+        let doubtful = self.databases.take().map(|copies| copies.take_failed()).unwrap_or_default();
+        self.prepared.end(if has_failed { Outcome::Failed } else { Outcome::Read });
+        let notes = std::mem::take(&mut self.prepared.notes);
+        Verdict {
+            notes,
+            failures: self.prepared.failed,
+            own_files: self.rules.own_line(counts),
+            doubtful,
+            ..Verdict::default()
+        }
+    }
+}

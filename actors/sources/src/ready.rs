@@ -1,0 +1,65 @@
+//! A prepared source: its members in one of the shapes that the packer reads. Several kinds may share a shape.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use zoneward_consensus::model::Source;
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::diff::{Change, Counts};
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::pack::Task;
+use zoneward_zone::errors::ZoneError;
+
+use super::folder::tree::Tree;
+use super::survey::{Base, Scanned, Survey};
+
+/// The changed members of a source, in path order.
+pub type Changes = Box<dyn Iterator<Item = Result<Change, CatalogError>> + Send>;
+
+/// A source that is ready to be read. Dropping it counts as a failure, and cleans up.
+pub type Ready = Box<dyn Shape>;
+
+/// A kind's report on a source that is no longer read.
+#[derive(Debug, Default)]
+pub struct Verdict {
+    /// Why the packed members do not count. The source keeps its last backup.
+    pub refusal: Option<ZoneError>,
+    pub notes: Vec<String>,
+    /// The number of notes that report a failed command or a snapshot that is left.
+    pub failures: u64,
+    /// The note that names the files that were excluded as Zoneward's own.
+    pub own_files: Option<String>,
+    /// Members that may not be consistent: their path in the source, and the reason.
+    pub doubtful: BTreeMap<Vec<u8>, String>,
+    /// The times that the stored log of a continuous database covers.
+    pub log: Option<zoneward_consensus::continuous::Span>,
+}
+
+/// A folder, the output of programs, or the folders of containers.
+pub trait Shape: Send {
+    /// Adds a note to the verdict.
+    fn note(&mut self, note: &str);
+
+    /// Compares the members with the base.
+    fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError>;
+
+    /// The one folder that holds the members. File events can spare its scan.
+    fn as_tree(&mut self) -> Option<&mut Tree> {
+        None
+    }
+
+    /// Compares them again, if the survey's changes cannot be used. The findings are set after the last change.
+    fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError>;
+
+    /// The packer's instructions for reading the changed members, which have about `estimate` bytes.
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task;
+
+    /// Whether the last survey was only a first pass. Then another one follows, with the packed result as its base.
+    fn needs_second_pass(&self) -> bool {
+        false
+    }
+
+    /// Cleans up. `counts` are those of the last scan, and get the figures that only the reading could tell.
+    fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict;
+}

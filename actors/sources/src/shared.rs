@@ -1,0 +1,10 @@
+//! Code that several kinds share: other programs and their sandbox, dumps, images, and temporary folders.
+
+pub(crate) mod dump;
+pub mod image;
+pub(crate) mod on_behalf;
+pub mod run;
+pub(crate) mod sandbox;
+pub mod scratch;
+pub mod tool;
+pub mod workload;

@@ -1,0 +1,22 @@
+//! Images of disks, which `disk://` and `vm://` share: their way into a backup, and the ways to use a stored one.
+
+pub(crate) mod device;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
+pub mod inside;
+pub(crate) mod nbd;
+pub(crate) mod overlay;
+pub(crate) mod partitions;
+mod server;
+pub(crate) mod shape;
+pub(super) mod slice;
+pub mod started;
+pub mod stored;
+pub(crate) mod window;
+
+use zoneward_zone::errors::WorkloadError;
+
+pub(crate) type Result<T, E = WorkloadError> = std::result::Result<T, E>;
+
+/// The end of each image's name.
+pub(crate) const RAW: &str = ".raw";

@@ -1,0 +1,214 @@
+//! The shape of disks and machines: images of one moment, and a few small files. If one fails, none counts.
+
+use std::collections::BTreeMap;
+use std::io::{self, Cursor};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+
+use zoneward_consensus::model::Source;
+use zoneward_sectors::diff::{Change, Counts};
+use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Xattrs, path_cmp};
+use zoneward_sectors::extents::Extents;
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::pack::{Blocks, Disk, DiskTally, Task};
+use zoneward_sectors::walk::Former;
+use zoneward_zone::catalogs::CatalogsError;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+
+use super::{RAW, Result};
+use crate::folder::prepare::Prepared;
+use crate::ready::{Changes, Ready, Shape, Verdict};
+use crate::shared::workload;
+use crate::source_path;
+use crate::survey::{Base, Compare, Scanned, Survey};
+
+const MISSED: &str = "QEMU's bitmap had missed changes. This backup is right, but those since the last one that read all may lack them: does another program write to the disks?";
+
+/// The entries of the last backup, by name.
+pub type Before = BTreeMap<String, Entry>;
+
+pub struct Image {
+    pub name: String,
+    pub len: u64,
+    /// A dry run has none.
+    pub blocks: Option<Box<dyn Blocks>>,
+    pub xattrs: Xattrs,
+    pub is_audited: bool,
+}
+
+impl Image {
+    pub fn new(name: String, len: u64, blocks: Option<Box<dyn Blocks>>) -> Self {
+        Self { name, len, blocks, xattrs: Xattrs::new(), is_audited: false }
+    }
+}
+
+/// The members of one backup.
+#[derive(Default)]
+pub struct Opened {
+    pub images: Vec<Image>,
+    pub files: Vec<(String, Vec<u8>)>,
+    /// A file that is known only once the images are read. Its name comes after theirs.
+    pub report: Option<(String, workload::Content)>,
+    pub notes: Vec<String>,
+    pub hold: Option<Box<dyn Hold>>,
+}
+
+/// Keeps images still while they are read. Dropping it cleans up.
+pub trait Hold: Send {
+    /// Fails unless the images have shown one moment all the time.
+    fn check(&mut self) -> Result<()>;
+
+    /// Names what the images lack, once they are read.
+    fn lack(&self) -> Option<String> {
+        None
+    }
+}
+
+type Open = Box<dyn FnMut(&Before) -> Result<Opened> + Send>;
+
+pub struct Images {
+    source: Source,
+    open: Open,
+    opened: Opened,
+    prepared: Prepared,
+    before: Before,
+    /// Images without data are refused. It stays set only if the last backup has data.
+    needs_data: bool,
+    tally: Arc<DiskTally>,
+}
+
+impl Images {
+    pub fn ready(source: &Source, prepared: Prepared, allow_empty: bool, open: Open) -> Ready {
+        let (opened, before, tally) = Default::default();
+        Box::new(Self { source: source.clone(), open, opened, prepared, before, needs_data: !allow_empty, tally })
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let images = self.opened.images.iter().map(|image| &*image.name);
+        let report = self.opened.report.iter().map(|(name, _)| &**name);
+        images.chain(self.opened.files.iter().map(|(name, _)| &**name)).chain(report).chain([""])
+    }
+
+    fn gone(&self) -> impl Iterator<Item = &String> {
+        self.before.keys().filter(|old| self.names().all(|name| name != *old))
+    }
+}
+
+impl Shape for Images {
+    fn note(&mut self, note: &str) {
+        self.prepared.notes.push(note.to_owned());
+    }
+
+    fn survey(&mut self, base: Base, _: usize, _: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
+        for entry in base.entries.filter(|_| base.compare != Compare::All) {
+            let entry = entry.map_err(CatalogsError::from)?;
+            self.before.insert(String::from_utf8_lossy(&entry.path).into_owned(), entry);
+        }
+        self.needs_data &= self.before.iter().any(|(name, e)| name.ends_with(RAW) && e.extents.sums().data_len > 0);
+        self.opened = (self.open)(&self.before).map_err(|e| e.of(&self.source.path))?;
+        let lost = self.gone().filter(|name| name.ends_with(RAW));
+        let lost: Vec<_> =
+            lost.map(|name| format!("the last backup has the disk {name}, and this one does not")).collect();
+        self.prepared.notes.extend(self.opened.notes.drain(..).chain(lost));
+        let (all, gone) = (self.names().count() as u64, self.gone().count() as u64);
+        let changed = self.before.len() as u64 - gone;
+        let mut bytes: u64 = self.opened.files.iter().map(|(_, content)| content.len() as u64).sum();
+        let mut changed_bytes = bytes;
+        for image in &mut self.opened.images {
+            let former = self.before.get(&image.name).filter(|_| !image.is_audited).map(|entry| &entry.extents);
+            changed_bytes += to_read(image, former).map_err(|e| WorkloadError::from(e).of(&self.source.path))?;
+            bytes += image.len;
+        }
+        let (files, new, changed_data) = (all - 1, all - changed, changed_bytes);
+        let counts =
+            Counts { files, dirs: 1, new, changed, gone, bytes, changed_bytes, changed_data, ..Counts::default() };
+        let relies_on = self.before.values().flat_map(|entry| entry.extents.sectors()).collect();
+        let scanned = Scanned { counts, ..Scanned::default() };
+        Ok(Survey { scanned, any_change: true, live: source_path(&self.source), relies_on, ..Survey::default() })
+    }
+
+    fn scan_again(&mut self, base: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
+        let gone =
+            self.gone().filter(|_| base.compare == Compare::Changes).map(|name| Change::Gone(name.clone().into()));
+        let mut all: Vec<Change> = gone.chain([workload::made("", None)]).collect();
+        let marks: Vec<u64> = self.before.values().map(|entry| entry.extents.mark()).collect();
+        for (name, content) in self.opened.files.drain(..) {
+            all.push(workload::made(&name, Some(Box::new(Cursor::new(content)))));
+        }
+        all.extend(self.opened.report.take().map(|(name, content)| workload::made(&name, Some(content))));
+        for Image { name, len, blocks, xattrs, is_audited } in self.opened.images.drain(..) {
+            let blocks = blocks.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+            let extents = self.before.remove(&name).map(|entry| entry.extents).unwrap_or_default();
+            let (former, tally) = (Former { extents, gone: base.gone.clone() }, self.tally.clone());
+            let meta = Meta { size: len, ..workload::meta_of(Kind::File) };
+            all.push(Change::Disk(Box::new(Disk {
+                path: name.into(),
+                meta,
+                xattrs,
+                blocks,
+                former,
+                is_audited,
+                tally,
+            })));
+        }
+        all.sort_by(|a, b| path_cmp(a.path(), b.path()));
+        let (tally, mut all, found) = (self.tally.clone(), all.into_iter(), Arc::new(OnceLock::new()));
+        let failed = found.clone();
+        let next = move || {
+            if tally.failure.get().is_none() {
+                return all.next().map(Ok);
+            }
+            // The next backup has the same base, and needs its block hashes.
+            failed.get_or_init(|| Scanned { large_kept: marks.clone(), ..Scanned::default() });
+            None
+        };
+        Ok((Box::new(std::iter::from_fn(next)), found))
+    }
+
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
+        workload::task(source, layer, estimate)
+    }
+
+    fn finish(&mut self, has_failed: bool, _: &mut Counts) -> Verdict {
+        let was_packed = self.opened.images.is_empty() && !has_failed;
+        let DiskTally { data, missed, failure } = &*self.tally;
+        if let Some(lack) = self.opened.hold.as_ref().and_then(|hold| hold.lack()) {
+            self.prepared.failed += 1;
+            self.prepared.notes.push(lack);
+        }
+        // A hold knows the cause of a failed read better than the reader does.
+        let mut verdict = std::mem::take(&mut self.opened).hold.iter_mut().try_for_each(|hold| hold.check());
+        if let Some(e) = failure.get() {
+            let own = e.get_ref().and_then(|inner| inner.downcast_ref::<WorkloadError>()).cloned();
+            verdict = verdict.and(Err(own.unwrap_or_else(|| WorkloadError::Failed(e.to_string()))));
+        }
+        if was_packed && self.needs_data && data.load(Relaxed) == 0 {
+            verdict = verdict.and(Err(WorkloadError::Empty("it held data, and has only zeros now")));
+        }
+        if missed.load(Relaxed) > 0 {
+            self.prepared.failed += 1;
+            self.note(MISSED);
+        }
+        workload::end(&mut self.prepared, has_failed, verdict.err().map(|e| e.of(&self.source.path)))
+    }
+}
+
+/// Estimates the bytes that the packer will read.
+fn to_read(image: &mut Image, former: Option<&Extents>) -> io::Result<u64> {
+    let Some(blocks) = &mut image.blocks else { return Ok(image.len) };
+    let (mut at, mut sum) = (0, 0);
+    for extent in former.into_iter().flatten().chain([Ok(Extent::Hole(image.len))]) {
+        let end = image.len.min(at + extent?.len());
+        if former.is_some() && blocks.first_change(at..end)? == end {
+            at = end;
+        }
+        while at < end {
+            let (is_data, until) = blocks.run_at(at)?;
+            let until = until.clamp(at + 1, end);
+            sum += if is_data { until - at } else { 0 };
+            at = until;
+        }
+    }
+    Ok(sum)
+}

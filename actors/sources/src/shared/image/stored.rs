@@ -1,0 +1,180 @@
+//! The files of a disk or a machine in one checkpoint. They can be read at any offset, and hold no lock of the home.
+
+use std::collections::BTreeMap;
+use std::fs::{File, TryLockError};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_sectors::entry::Extent;
+use zoneward_sectors::extents::Extents;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::restore::{InOrder, NoCopy};
+use zoneward_zone::Zone;
+use zoneward_zone::content::{Content, Indexed, Stretch, Stretches};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::frozen_zone::Still;
+use zoneward_zone::home::files;
+
+use super::Result;
+use crate::disk;
+use crate::shared::tool::ANSWER_LEN_MAX;
+use crate::shared::workload::ABOUT;
+use crate::vm::machine::Machine;
+
+/// Bytes that are fetched before they are written to a disk.
+const AHEAD_LEN: u64 = 32 << 20;
+/// Extents between two entries of an image's index.
+const STRIDE: usize = 128;
+/// Longer reads are taken for those of a copy. A guest's own reads between them must not end the reading ahead.
+const BULK_LEN: u64 = 256 << 10;
+
+pub struct StoredImages {
+    files: BTreeMap<Vec<u8>, Extents>,
+    still: Arc<Still>,
+    reading: Arc<Reading>,
+}
+
+/// The part that the images of one backup share.
+struct Reading {
+    content: Content,
+    failure: Mutex<Option<NoCopy>>,
+}
+
+impl StoredImages {
+    pub fn open(zone: &Zone, checkpoint: &Checkpoint, source: &Source) -> Result<Self, ZoneError> {
+        let layers = checkpoint.tasks.iter().find(|task| task.source == source.id).map_or(&[][..], |task| &task.layers);
+        let still = Arc::new(zone.still());
+        let files = still.entries(layers)?.map(|entry| entry.map(|e| (e.path, e.extents))).collect::<Result<_, _>>()?;
+        let reading = Arc::new(Reading { content: Content::new(still.clone()), failure: Mutex::default() });
+        Ok(Self { files, still, reading })
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        self.still.node
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.files.contains_key(name.as_bytes())
+    }
+
+    pub(crate) fn extents(&self, name: &str) -> Result<&Extents> {
+        let found = self.files.get(name.as_bytes()).filter(|_| !name.is_empty());
+        found.ok_or_else(|| WorkloadError::Unfit(format!("its backup has no file {name}")))
+    }
+
+    /// Fails unless each sector of a file can be opened.
+    pub(crate) fn check_reach(&self, name: &str) -> Result<()> {
+        let (opener, sectors) =
+            (self.still.opener(), std::collections::BTreeSet::from_iter(self.extents(name)?.sectors()));
+        Ok(sectors.into_iter().try_for_each(|sector| opener.sector(sector).map(drop))?)
+    }
+
+    pub(crate) fn in_order(&self, extents: Extents) -> InOrder {
+        InOrder::new(Arc::new(self.still.opener()), *self.still.fingerprint_key(), extents, AHEAD_LEN)
+    }
+
+    /// The content of a small file.
+    pub(crate) fn bytes(&self, name: &str) -> Result<Vec<u8>> {
+        let (extents, mut all) = (self.extents(name)?, Vec::new());
+        if extents.sums().len > ANSWER_LEN_MAX {
+            return Err(WorkloadError::at(name.as_ref())(io::ErrorKind::FileTooLarge.into()));
+        }
+        self.in_order(extents.clone()).try_for_each(|piece| piece.map(|piece| all.extend_from_slice(&piece)))?;
+        Ok(all)
+    }
+
+    pub(crate) fn about<T: DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_slice(&self.bytes(ABOUT)?).map_err(|e| WorkloadError::Failed(format!("{ABOUT}: {e}")))
+    }
+
+    /// Bytes of a sector of the disk that an image was made of, if that was known.
+    pub(crate) fn sector_len(&self, name: &str) -> Result<Option<u32>> {
+        let machine: Machine = self.about()?;
+        match machine.disks.iter().find(|disk| disk.image() == name) {
+            Some(disk) => Ok(disk.sector_size),
+            None => Ok(self.about::<disk::About>()?.sector_size),
+        }
+    }
+
+    pub(crate) fn image(&self, name: &str) -> Result<Arc<StoredImage>> {
+        let extents = self.extents(name)?.clone();
+        let (starts, len, mark) = (extents.starts(STRIDE)?, extents.sums().len, extents.mark());
+        Ok(Arc::new(StoredImage { extents, starts, len, mark, reading: self.reading.clone() }))
+    }
+
+    /// The last failed read of an image. The programs that read it learn only an error number.
+    pub(crate) fn take_failure(&self) -> Option<NoCopy> {
+        self.reading.failure.lock().take()
+    }
+
+    /// Replaces the error of a program by the failed read behind it, if there was one.
+    pub(crate) fn cause_of(&self, e: WorkloadError) -> WorkloadError {
+        self.take_failure().filter(|_| !matches!(e, WorkloadError::Stopped)).map_or(e, WorkloadError::Stored)
+    }
+
+    /// Makes [`is_served`] true while the file is open. Nobody can prune in a home that cannot be written.
+    pub(crate) fn mark_served(&self) -> Option<File> {
+        let dir = files::MACHINES.path(self.still.home().dir());
+        fsx::create_dir_all(&dir, 0o700)
+            .and_then(|()| File::open(dir))
+            .ok()
+            .filter(|folder| folder.lock_shared().is_ok())
+    }
+}
+
+/// True while a disk or a machine runs from a backup of this home. A prune would take its blocks away.
+pub fn is_served(home: &Path) -> bool {
+    File::open(files::MACHINES.path(home))
+        .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
+}
+
+pub(crate) struct StoredImage {
+    extents: Extents,
+    /// The offset of every [`STRIDE`]th extent.
+    starts: Vec<u64>,
+    pub len: u64,
+    /// Tells this content from any other.
+    pub mark: u64,
+    reading: Arc<Reading>,
+}
+
+impl StoredImage {
+    pub fn read(&self, at: u64, len: u64) -> io::Result<Vec<u8>> {
+        self.reading.content.read(self.mark ^ u64::from(len > BULK_LEN), self, at, len).inspect_err(|e| {
+            let damage = e.kind() == io::ErrorKind::InvalidData;
+            *self.reading.failure.lock() = Some(NoCopy { why: e.to_string(), damage, owner_only: false });
+        })
+    }
+
+    /// The holes of at least so many bytes.
+    pub fn holes(&self, len_min: u64) -> io::Result<Vec<Range<u64>>> {
+        let long = |s: Stretch| {
+            matches!(s.extent, Extent::Hole(len) if len >= len_min).then(|| s.start..s.start + s.extent.len())
+        };
+        self.stretches(0)?.filter_map(|stretch| stretch.map(long).transpose()).collect()
+    }
+}
+
+impl Indexed for StoredImage {
+    fn size(&self) -> u64 {
+        self.len
+    }
+
+    fn stretches(&self, offset: u64) -> io::Result<Stretches<'_>> {
+        let entry = self.starts.partition_point(|start| *start <= offset).saturating_sub(1);
+        let mut end = self.starts.get(entry).copied().unwrap_or(0);
+        let mut place = move |extent: Extent| {
+            end += extent.len();
+            (end > offset).then(|| Stretch { start: end - extent.len(), extent })
+        };
+        Ok(Box::new(
+            self.extents.iter_from(entry * STRIDE).filter_map(move |extent| extent.map(&mut place).transpose()),
+        ))
+    }
+}

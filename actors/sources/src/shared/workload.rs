@@ -1,0 +1,77 @@
+//! The parts of a backup that all workloads share: their commands, and the entries that lie on no disk.
+
+use std::io::Read;
+
+use zoneward_consensus::model::Source;
+use zoneward_consensus::names;
+use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
+use zoneward_sectors::diff::{Change, Made};
+use zoneward_sectors::entry::{Kind, Meta, Stamp};
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::pack::Task;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+
+use crate::folder::prepare::{HookHost, Outcome, Prepared, make_ready};
+use crate::ready::Verdict;
+use crate::{Pass, Purpose, source_path};
+
+/// The files that say what a backup holds, and how to bring it back without Zoneward.
+pub(crate) const ABOUT: &str = "about.json";
+pub(crate) const GUIDE: &str = "RESTORE.txt";
+
+pub(crate) type Content = Box<dyn Read + Send>;
+
+/// Checks that a backup's commands are allowed, and runs the one before it.
+pub(crate) fn begin(pass: Pass<'_>, source: &Source) -> Result<Prepared, ZoneError> {
+    if pass.purpose != Purpose::Backup {
+        return Ok(Prepared::live(source_path(source)));
+    }
+    let reading = ReadOptions { snapshot: SnapshotKind::Off, drill: None, ..source.reading.clone() };
+    let node = pass.zone.state().device_name(pass.zone.node()).unwrap_or_default();
+    let host = HookHost { home: pass.zone.home.dir(), node };
+    make_ready(host, &Source { reading, ..source.clone() }, source_path(source), pass.stop)
+}
+
+/// Runs the command after a backup.
+pub(crate) fn end(prepared: &mut Prepared, has_failed: bool, refusal: Option<ZoneError>) -> Verdict {
+    prepared.end(if has_failed || refusal.is_some() { Outcome::Failed } else { Outcome::Read });
+    Verdict { refusal, notes: std::mem::take(&mut prepared.notes), failures: prepared.failed, ..Verdict::default() }
+}
+
+/// A file, or a folder if it has no content. Dumps hold password hashes, so only this user may read them.
+pub(crate) fn made(path: &str, content: Option<Content>) -> Change {
+    let meta = meta_of(if content.is_some() { Kind::File } else { Kind::Dir });
+    Change::Made(Made { path: path.into(), meta, content })
+}
+
+pub(super) fn meta_of(kind: Kind) -> Meta {
+    let mode = if kind == Kind::Dir { 0o700 } else { 0o600 };
+    let (uid, gid, ms) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw(), now_ms());
+    let now = Stamp { secs: (ms / 1000) as i64, nanos: (ms % 1000) as u32 * 1_000_000 };
+    Meta { kind, mode, uid, gid, mtime: now, ctime: now, ino: 0, nlink: 1, size: 0, rdev: (0, 0) }
+}
+
+/// The packer's instructions for members that lie in no folder.
+pub fn task(source: &Source, layer: LayerId, estimate: u64) -> Task {
+    let (prefix, root) = (names::inside(&source.path), source_path(source));
+    let (above, accounts) = Default::default();
+    Task {
+        source: source.id,
+        layer,
+        prefix,
+        root,
+        above,
+        accounts,
+        clones: false,
+        still: false,
+        databases: None,
+        estimate,
+    }
+}
+
+/// Indented JSON, for a person to read.
+pub(crate) fn json(value: &impl serde::Serialize) -> String {
+    // Our records have only text as keys, so they always fit into JSON.
+    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
+}

@@ -1,0 +1,300 @@
+//! The kind of source that is a QEMU machine, behind libvirt or a QMP socket (decision 0176).
+
+pub mod boot;
+mod definition;
+mod freeze;
+mod libvirt;
+pub(super) mod machine;
+mod moment;
+mod monitor;
+pub mod new_machine;
+mod revival;
+mod threads;
+mod xml;
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_consensus::workloads::Workload;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::home::{HomeFile, files, io_at};
+use zoneward_zone::log::chain;
+
+use self::libvirt::Domain;
+pub use self::libvirt::URIS;
+use self::machine::Machine;
+use self::monitor::Monitor;
+use super::folder::rules::left_out;
+use super::ready::Ready;
+use super::{Cleaning, Leaving, Pass, Purpose, SourceKind, allowed};
+use crate::shared::image::Result;
+use crate::shared::image::device::Device;
+use crate::shared::image::shape::{Before, Hold, Image, Images, Opened};
+use crate::shared::on_behalf;
+use crate::shared::scratch::Scratch;
+use crate::shared::tool::{ANSWER_LEN_MAX, Patience, program};
+use crate::shared::workload::{self, ABOUT, GUIDE};
+
+/// Seconds that each step of cleaning up may take.
+const TIDY_S: u64 = 120;
+/// Files around a disk that are looked at for an overlay.
+const NEIGHBOURS_MAX: usize = 10_000;
+
+/// The way to a machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Access {
+    Libvirt(Domain),
+    Socket(PathBuf),
+}
+
+impl Access {
+    fn of(source: &Source) -> Self {
+        match source.reading.from.as_deref() {
+            Some(path) if path.starts_with('/') => Self::Socket(path.into()),
+            uri => Self::Libvirt(Domain::at(
+                uri,
+                String::from_utf8_lossy(&source.path).rsplit('/').next().unwrap_or_default(),
+            )),
+        }
+    }
+}
+
+/// A change in a running machine that must not outlast the backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Leftover {
+    Frozen(Domain),
+    Jobs(Access, SourceId),
+}
+
+impl Leftover {
+    pub fn undo(&self) -> Result<()> {
+        let patience = &Patience::unstoppable(TIDY_S);
+        match self {
+            Self::Frozen(domain) => freeze::thaw(domain, patience),
+            Self::Jobs(access, id) => {
+                Monitor::open(access, patience)?.map_or(Ok(()), |mut monitor| moment::tidy(&mut monitor, *id))
+            }
+        }
+    }
+}
+
+pub(super) struct Vm;
+
+impl SourceKind for Vm {
+    fn probe(&self, home: &Path, source: &Source, patience: &Patience) -> Result<Vec<String>> {
+        program("qemu-img")?;
+        let (mut machine, monitor) = describe(source, home, patience)?;
+        match monitor {
+            Some(mut monitor) => machine.warnings.extend(moment::probe(&mut monitor, source.id, &machine)?),
+            None => machine.disks.iter().try_for_each(|disk| open_unused(disk).map(drop))?,
+        }
+        machine.files.iter().try_for_each(|file| read(&file.path).map(drop))?;
+        Ok(machine.warnings)
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let prepared = workload::begin(pass, source)?;
+        let (home, node, purpose) = (pass.zone.home.dir().to_owned(), pass.zone.node(), pass.purpose);
+        let backup = Backup { home, node, purpose, source: source.clone(), patience: Patience::of(source, pass.stop) };
+        Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
+    }
+
+    /// Its leftovers are recorded beside the snapshots of folders.
+    fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
+        Vec::new()
+    }
+
+    fn release(&self, leaving: Leaving<'_>) -> Vec<ZoneError> {
+        match leaving {
+            Leaving::Source(here, before)
+                if !here.state.sources.contains_key(&before.id) && before.is_on(here.node) =>
+            {
+                let clear = |is_allowed| if is_allowed { clear(here.home, before) } else { Ok(()) };
+                let is_allowed = allowed::has_workload(here.home, before, allowed::Use::Read);
+                Vec::from_iter(is_allowed.map_err(ZoneError::from).and_then(clear).err())
+            }
+            Leaving::Source(..) => Vec::new(),
+            Leaving::Device(home, all) => {
+                all.iter().filter(|s| s.workload() == Some(Workload::Vm)).filter_map(|s| clear(home, s).err()).collect()
+            }
+        }
+    }
+}
+
+/// Takes a source's bitmaps out of its machine.
+fn clear(home: &Path, source: &Source) -> Result<(), ZoneError> {
+    let file = last_seen(home, source);
+    fsx::remove_file(file.path()).map_err(io_at("remove", file.path()))?;
+    let clear = |mut monitor: Monitor| {
+        moment::tidy(&mut monitor, source.id).and_then(|()| moment::keep_bitmaps(&mut monitor, source.id, &[]))
+    };
+    let monitor = Monitor::open(&Access::of(source), &Patience::unstoppable(TIDY_S));
+    monitor.and_then(|monitor| monitor.map(clear).transpose()).map(drop).map_err(|e| e.of(&source.path))
+}
+
+/// A QMP socket, and the machine that was behind it.
+fn last_seen(home: &Path, source: &Source) -> HomeFile<(PathBuf, Machine)> {
+    HomeFile::at(&files::MACHINES, files::MACHINES.path(home).join(format!("{}.json", source.id)))
+}
+
+/// The machine without its excluded disks, and its monitor if it runs.
+fn describe(source: &Source, home: &Path, patience: &Patience) -> Result<(Machine, Option<Monitor>)> {
+    let access = Access::of(source);
+    let mut monitor = Monitor::open(&access, patience)?;
+    let mut machine = match (access, &mut monitor) {
+        (Access::Libvirt(domain), _) => domain.machine(patience)?,
+        (Access::Socket(socket), Some(monitor)) => {
+            let machine = as_its_user_may_read(Machine::behind(monitor)?, &socket, patience)?;
+            let seen = (socket, machine);
+            fsx::create_dir_all(&files::MACHINES.path(home), 0o700)?;
+            last_seen(home, source).store(&seen).map_err(std::io::Error::from)?;
+            seen.1
+        }
+        (Access::Socket(socket), None) => {
+            let seen = last_seen(home, source).load_if_readable().filter(|seen| seen.0 == socket);
+            let (_, mut machine) =
+                seen.ok_or_else(|| WorkloadError::Failed(format!("no machine answers on {}", socket.display())))?;
+            machine.warnings.push("the machine is off, so the disks that it had when it last answered are read".into());
+            machine
+        }
+    };
+    let is_left_out = left_out(source).map_err(|e| WorkloadError::Unfit(chain(&e)))?;
+    let names = Vec::from_iter(machine.disks.iter().map(|disk| disk.name.clone()));
+    machine.disks.retain(|disk| ![&disk.name, &disk.image()].iter().any(|name| is_left_out(name.as_bytes(), false)));
+    if !source.excludes.is_empty() && names.len() == machine.disks.len() {
+        machine.warnings.push(format!("--exclude matches none of its disks: {}", names.join(", ")));
+    }
+    // The machine may have lost only its socket, and write to an overlay by now.
+    if let (Access::Socket(socket), None) = (Access::of(source), &monitor)
+        && let Some(used) = machine.disks.iter().flat_map(open_unused).find(|device| device.has_users(true))
+    {
+        return Err(WorkloadError::Failed(format!(
+            "no machine answers on {}, but a QEMU uses {}",
+            socket.display(),
+            used.path.display()
+        )));
+    }
+    if let (Access::Socket(_), None) = (Access::of(source), &monitor)
+        && let Some((disk, overlay)) =
+            machine.disks.iter().find_map(|disk| Some((disk, overlay_on(disk.path.as_ref()?)?)))
+    {
+        return Err(WorkloadError::Failed(format!(
+            "the machine is off, and its disk {} has gone on in {} since it last answered: start it, and back up again",
+            disk.name,
+            overlay.display()
+        )));
+    }
+    machine.check_names()?;
+    (machine.time, machine.running) = (format!("{:.0}", jiff::Timestamp::now()), monitor.is_some());
+    Ok((machine, monitor))
+}
+
+/// Whoever owns a socket chooses its answers. A disk whose file they cannot read is read only through their QEMU.
+fn as_its_user_may_read(mut machine: Machine, socket: &Path, patience: &Patience) -> Result<Machine> {
+    let owner = socket.metadata().map_err(WorkloadError::at(socket))?.uid();
+    machine.files.iter().try_for_each(|file| on_behalf::require(socket, owner, &file.path, patience))?;
+    for disk in &mut machine.disks {
+        if let Some(path) = &disk.path
+            && !on_behalf::may_read(owner, path, patience)?
+        {
+            disk.path = None;
+        }
+    }
+    Ok(machine)
+}
+
+/// A qcow2 file that builds on an image, in the image's folder or one below. A snapshot makes such a file.
+fn overlay_on(image: &Path) -> Option<PathBuf> {
+    let image = image.canonicalize().ok().filter(|image| image.is_file())?;
+    let inside =
+        |folder: &Path| Vec::from_iter(folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
+    let beside = inside(image.parent()?);
+    let below = beside.iter().flat_map(|folder| inside(folder));
+    let base_of = |path: &PathBuf| {
+        let file = path.is_file().then(|| std::fs::File::open(path).ok())??;
+        let mut head = [0; 20];
+        fsx::read_exact_at(&file, &mut head, 0).ok().filter(|()| head.starts_with(b"QFI\xfb"))?;
+        // The header has the place and the length of the name, which has at most 1,023 bytes.
+        let mut name = vec![0; u32::from_be_bytes(*head.last_chunk()?).min(1023) as usize];
+        fsx::read_exact_at(&file, &mut name, u64::from_be_bytes(*head[8..].first_chunk()?)).ok()?;
+        path.parent()?.join(OsStr::from_bytes(&name)).canonicalize().ok()
+    };
+    beside.iter().cloned().chain(below).take(NEIGHBOURS_MAX).find(|path| base_of(path).as_ref() == Some(&image))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    on_behalf::read(path, ANSWER_LEN_MAX).map_err(WorkloadError::at(path))
+}
+
+fn open_unused(disk: &machine::Drive) -> Result<Device> {
+    let no_file = || {
+        WorkloadError::Failed(format!(
+            "disk {} is no plain file or device, and can be read only while the machine runs",
+            disk.name
+        ))
+    };
+    let path = disk.path.as_ref().ok_or_else(no_file)?;
+    Device::open(path, OFlags::RDONLY)?
+        .ok_or_else(|| WorkloadError::Failed(format!("{} is mounted or in use", path.display())))
+}
+
+struct Backup {
+    home: PathBuf,
+    node: NodeId,
+    purpose: Purpose,
+    source: Source,
+    patience: Patience,
+}
+
+impl Backup {
+    fn open(&self, before: &Before) -> Result<Opened> {
+        let (mut machine, monitor) = describe(&self.source, &self.home, &self.patience)?;
+        machine.has_agent &= self.source.reading.snapshot != SnapshotKind::Off;
+        let mut opened = match monitor {
+            Some(monitor) => moment::take(self, monitor, &mut machine, before)?,
+            None => self.of_stopped(&machine)?,
+        };
+        for file in &machine.files {
+            opened.files.push((file.name.clone(), read(&file.path)?));
+        }
+        let texts = [(GUIDE, include_str!("vm/RESTORE.txt").into()), (ABOUT, workload::json(&machine))];
+        let definition = machine.definition.map(|text| (definition::FILE, text));
+        opened.files.extend(texts.into_iter().chain(definition).map(|(name, text)| (name.into(), text.into())));
+        opened.notes.extend(machine.warnings);
+        Ok(opened)
+    }
+
+    fn of_stopped(&self, machine: &Machine) -> Result<Opened> {
+        let (mut stopped, mut images) = (Stopped { disks: Vec::new(), scratch: Scratch::new(self.node)? }, Vec::new());
+        let folder = stopped.scratch.private_folder()?;
+        for (i, disk) in machine.disks.iter().enumerate() {
+            let mut device = open_unused(disk)?;
+            let (len, blocks) = device.blocks(&disk.format, &folder.join(format!("{i}.sock")), &self.patience)?;
+            images.push(Image::new(disk.image(), len, Some(blocks)));
+            stopped.disks.push(device);
+        }
+        Ok(Opened { images, hold: Some(Box::new(stopped)), ..Opened::default() })
+    }
+}
+
+/// The disks of a machine that is off.
+struct Stopped {
+    disks: Vec<Device>,
+    scratch: Scratch,
+}
+
+impl Hold for Stopped {
+    fn check(&mut self) -> Result<()> {
+        self.disks.iter_mut().try_for_each(Device::check)
+    }
+}

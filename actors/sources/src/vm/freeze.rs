@@ -1,0 +1,52 @@
+//! Freezes a guest's file systems for an instant, through its agent.
+//!
+//! A shell of its own freezes and thaws, so the guest also goes on if this process is killed or hangs. If the shell dies
+//! too, a record in the home tells the next run.
+
+use std::io::Read;
+use std::path::Path;
+use std::process::Stdio;
+
+use zoneward_zone::errors::WorkloadError;
+use zoneward_zone::log::chain;
+
+use super::libvirt::Domain;
+use super::{Leftover, Result};
+use crate::folder::snapshot::record_machine;
+use crate::shared::tool::{Patience, shell};
+
+/// Prints a line when the guest is frozen, and thaws it when its input ends. Succeeds if the guest was frozen until then.
+const GUARD: &str = r#"trap '' HUP INT TERM PIPE; uri=$1; name=$2
+ask() { timeout -s KILL 60 virsh -c "$uri" "$1" --domain "$name" >/dev/null; }
+ask domfsfreeze && echo && timeout -s KILL 10 cat >/dev/null; held=$?
+for pause in 1 5 20 0; do ask domfsthaw && break; sleep $pause; done; exit $held"#;
+
+/// Runs `work` in any case. Returns whether the guest was frozen meanwhile.
+pub fn during(home: &Path, domain: &Domain, work: impl FnOnce() -> Result<()>) -> Result<bool> {
+    let word = domain.word(&Patience::unstoppable(super::TIDY_S))?;
+    let record =
+        record_machine(home, Leftover::Frozen(domain.clone())).map_err(|e| WorkloadError::Failed(chain(&e)))?;
+    let mut guard = shell(GUARD).args([domain.uri(), &word]).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let is_frozen = guard.stdout.take().is_some_and(|mut out| out.read_exact(&mut [0]).is_ok());
+    let done = work();
+    // Waiting closes its input.
+    let has_held = guard.wait()?.success();
+    // The record stays after a failure, and each later run tries again and reports it.
+    let is_thawed = record.remove().is_ok();
+    done.map(|()| is_frozen && has_held && is_thawed)
+}
+
+pub fn thaw(domain: &Domain, patience: &Patience) -> Result<()> {
+    let ask = |command: &str| {
+        domain.ask("qemu-agent-command", &[&serde_json::json!({"execute": command}).to_string()], patience)
+    };
+    // An agent that is gone has been restarted with its guest.
+    if !domain.runs(patience)?
+        || ask("guest-fsfreeze-status").is_ok_and(|status| status.contains("thawed"))
+        || !domain.machine(patience)?.has_agent
+    {
+        return Ok(());
+    }
+    let thawed = domain.ask("domfsthaw", &[], patience).map(drop);
+    thawed.map_err(|e| WorkloadError::Failed(format!("the guest {} may still be frozen: {e}", domain.name)))
+}

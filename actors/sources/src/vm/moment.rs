@@ -1,0 +1,433 @@
+//! Holds all disks of a running machine at one moment, while the guest goes on writing.
+//!
+//! Before the guest overwrites a block, QEMU copies the block to a scratch file. That file, over the live disk, is the
+//! moment. The same transaction starts a bitmap of the later changes. Bitmaps live in QEMU's memory, so none outlasts a
+//! restart, and the name of each is stored with the extents that it belongs to.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use rustix::fs::fstatvfs;
+use serde_json::{Value, json};
+use zoneward_sectors::entry::Entry;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::errors::WorkloadError;
+use zoneward_zone::log::{chain, dropped};
+
+use super::machine::{Machine, device_of};
+use super::monitor::{Guard, Monitor, text};
+use super::{Access, Backup, Leftover, Result, TIDY_S, freeze, threads};
+use crate::Purpose;
+use crate::folder::snapshot::{Taken, record_machine};
+use crate::shared::image::nbd::{self, Client};
+use crate::shared::image::shape::{Before, Hold, Image, Opened};
+use crate::shared::scratch::Scratch;
+use crate::shared::tool::{LOOK, Patience, Tool, program, unexpected};
+
+/// The attribute of a stored image with its bitmap's name, and the number of backups since all was read.
+const MARK: &[u8] = b"user.zoneward.bitmap";
+/// One of so many backups reads all, and so finds a bitmap that missed changes.
+const AUDIT_EVERY: u32 = 30;
+/// Bytes that one bit stands for.
+const GRANULARITY: u64 = 64 << 10;
+/// The name of the copy of a bitmap that ends at the moment. It goes with its scratch file.
+const CHANGES: &str = "zoneward-changes";
+/// The backup ends when its scratch files leave less room than half of what was free, within these bounds. Bytes.
+const RESERVE_MIN: u64 = 64 << 20;
+const RESERVE_MAX: u64 = 2 << 30;
+
+/// The beginning of each name that a source makes in QEMU.
+fn prefix(source: SourceId) -> String {
+    format!("zw{:.10}-", source.to_string())
+}
+
+/// One disk's part in a backup.
+struct Part {
+    image: String,
+    len: u64,
+    /// The live node.
+    node: String,
+    /// The name of its scratch node, job, export and new bitmap. QEMU takes 31 letters.
+    id: String,
+    /// The bitmap of the last backup, and that backup's number of backups since all was read.
+    former: Option<(String, u32)>,
+    /// Its scratch file gets all of the disk, and it has no export and no bitmap.
+    is_copied: bool,
+}
+
+fn mark_of(entry: &Entry) -> Option<(String, u32)> {
+    let (_, mark) = entry.xattrs.iter().find(|(name, _)| name == MARK)?;
+    let (bitmap, age) = str::from_utf8(mark).ok()?.split_once(' ')?;
+    Some((bitmap.into(), age.parse().ok()?))
+}
+
+fn parts(monitor: &mut Monitor, source: SourceId, machine: &Machine, before: &Before) -> Result<Vec<Part>> {
+    let (blocks, mut all) = (monitor.list("query-block")?, Vec::new());
+    for disk in &machine.disks {
+        let is_it = |block: &&Value| {
+            device_of(block).strip_prefix(&disk.device).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let missing = || {
+            WorkloadError::Failed(format!("QEMU does not hold disk {} itself: leave it out with --exclude", disk.name))
+        };
+        let block = blocks.iter().find(is_it).ok_or_else(missing)?;
+        let medium = &block["inserted"];
+        // The bitmap misses what another machine writes. Some devices have no such property.
+        let is_shared = monitor.property(text(&block["qdev"]), "share-rw").is_ok_and(|is_shared| is_shared == true);
+        let is_copied = threads::needs_copy(monitor, &disk.name, block)?;
+        let len = medium["image"]["virtual-size"].as_u64().ok_or_else(missing)?;
+        let former = before
+            .get(&disk.image())
+            .filter(|entry| entry.meta.size == len && !is_copied && !is_shared)
+            .and_then(mark_of);
+        let id = format!("{}{:.18}", prefix(source), SourceId::random().to_string());
+        all.push(Part { image: disk.image(), len, node: text(&medium["node-name"]).into(), id, former, is_copied });
+    }
+    Ok(all)
+}
+
+/// Fails if a running machine can have no backup. Returns warnings.
+pub(super) fn probe(monitor: &mut Monitor, source: SourceId, machine: &Machine) -> Result<Vec<String>> {
+    libvirts_folder(monitor)?;
+    let parts = parts(monitor, source, machine, &Before::new())?;
+    Ok(parts.iter().filter(|part| part.is_copied).map(|part| threads::warning(&part.image)).collect())
+}
+
+pub(super) fn take(backup: &Backup, mut monitor: Monitor, machine: &mut Machine, before: &Before) -> Result<Opened> {
+    let (source, mut opened) = (backup.source.id, Opened::default());
+    if backup.purpose != Purpose::Backup {
+        opened.images.extend(
+            parts(&mut monitor, source, machine, before)?
+                .into_iter()
+                .map(|part| Image::new(part.image, part.len, None)),
+        );
+        return Ok(opened);
+    }
+    tidy(&mut monitor, source)?;
+    let mut parts = parts(&mut monitor, source, machine, before)?;
+    let wanted: Vec<_> = parts.iter().filter_map(|part| Some((&*part.node, &*part.former.as_ref()?.0))).collect();
+    let kept = keep_bitmaps(&mut monitor, source, &wanted)?;
+    for part in &mut parts {
+        part.former.take_if(|(bitmap, _)| !kept.contains(bitmap));
+        if part.is_copied {
+            opened.notes.push(threads::warning(&part.image));
+        } else if part.former.is_none() && before.contains_key(&part.image) {
+            opened
+                .notes
+                .push(format!("all of {} was read: QEMU has no bitmap of its changes, as after a restart", part.image));
+        }
+    }
+    let mut moment = Moment::prepare(backup, monitor, &parts)?;
+    let begin = || moment.monitor.lock().call("transaction", json!({"actions": actions(&parts)})).map(drop);
+    let is_awake = || Ok::<_, WorkloadError>(moment.monitor.lock().call("query-status", json!({}))?["running"] == true);
+    match Access::of(&backup.source) {
+        Access::Libvirt(domain) if machine.has_agent && is_awake()? => {
+            machine.frozen = freeze::during(&backup.home, &domain, begin)?;
+            opened.notes.extend(
+                (!machine.frozen).then(|| "the guest's agent failed, so the disks are as after a power cut".into()),
+            );
+        }
+        _ => begin()?,
+    }
+    moment.watch_room(source)?;
+    for Part { image, len, id, former, is_copied, .. } in parts {
+        if is_copied {
+            opened.images.push(Image::new(image, len, Some(Box::new(moment.copy(&id, backup)?))));
+            continue;
+        }
+        let changes = former.as_ref().map(|_| CHANGES);
+        let export = json!({"type": "nbd", "id": id, "node-name": id, "bitmaps": changes.as_slice()});
+        moment.monitor.lock().call("block-export-add", export)?;
+        let client = Client::connect(&moment.socket, &id, changes, &backup.patience)?;
+        let age = former.as_ref().map_or(0, |(_, age)| age.saturating_add(1) % AUDIT_EVERY);
+        let (xattrs, is_audited) = (vec![(MARK.into(), format!("{id} {age}").into())], former.is_some() && age == 0);
+        opened.images.push(Image { name: image, len, blocks: Some(Box::new(client)), xattrs, is_audited });
+    }
+    opened.hold = Some(Box::new(moment));
+    Ok(opened)
+}
+
+fn actions(parts: &[Part]) -> Vec<Value> {
+    let action = |kind: &str, data: Value| json!({"type": kind, "data": data});
+    // The jobs come first: each holds its disk's writes back until the transaction ends.
+    let job = |Part { node, id, is_copied, .. }: &Part| {
+        // A copy that is done waits as `pending`. One that has failed goes.
+        let sync = if *is_copied { "full" } else { "none" };
+        let data = json!({"job-id": id, "device": node, "target": id, "sync": sync, "auto-finalize": !is_copied});
+        action("blockdev-backup", data)
+    };
+    let mut all: Vec<Value> = parts.iter().map(job).collect();
+    for Part { node, id, former, .. } in parts.iter().filter(|part| !part.is_copied) {
+        all.push(action("block-dirty-bitmap-add", json!({"node": node, "name": id, "granularity": GRANULARITY})));
+        // The former bitmap goes on recording, in case this backup fails.
+        if let Some((bitmap, _)) = former {
+            all.push(action(
+                "block-dirty-bitmap-add",
+                json!({"node": id, "name": CHANGES, "granularity": GRANULARITY, "disabled": true}),
+            ));
+            all.push(action(
+                "block-dirty-bitmap-merge",
+                json!({"node": id, "target": CHANGES, "bitmaps": [{"node": node, "name": bitmap}]}),
+            ));
+        }
+    }
+    all
+}
+
+/// Removes a source's bitmaps, but for those of the wanted ones that can be trusted. Returns the names of these.
+pub(super) fn keep_bitmaps(monitor: &mut Monitor, source: SourceId, wanted: &[(&str, &str)]) -> Result<Vec<String>> {
+    let mut kept = Vec::new();
+    for node in monitor.list("query-named-block-nodes")? {
+        for bitmap in node["dirty-bitmaps"].as_array().into_iter().flatten() {
+            let (node, name) = (text(&node["node-name"]), text(&bitmap["name"]));
+            // One that lies in a file may have missed writes while QEMU was off.
+            let is_sound = bitmap["recording"] == true && bitmap["persistent"] == false;
+            if !name.starts_with(&prefix(source)) || bitmap["busy"] == true {
+                continue;
+            } else if is_sound && wanted.contains(&(node, name)) {
+                kept.push(name.to_owned());
+            } else {
+                monitor.call("block-dirty-bitmap-remove", json!({"node": node, "name": name}))?;
+            }
+        }
+    }
+    Ok(kept)
+}
+
+/// The question for one kind of thing in QEMU, the key of its name, and the command that removes one.
+type Removal = (&'static str, &'static str, fn(&str) -> (&'static str, Value));
+
+/// The export goes first, so that nobody reads on after the moment has ended.
+const REMOVALS: [Removal; 3] = [
+    ("query-block-exports", "id", |id| ("block-export-del", json!({"id": id, "mode": "hard"}))),
+    ("query-jobs", "id", |id| ("job-cancel", json!({"id": id}))),
+    ("query-named-block-nodes", "node-name", |id| ("blockdev-del", json!({"node-name": id}))),
+];
+
+/// Removes the exports, jobs and nodes whose names begin so. Returns whether there were any.
+fn remove(monitor: &mut Monitor, prefix: &str) -> Result<bool> {
+    let since = Instant::now();
+    let mut had_any = false;
+    for (question, key, removal) in REMOVALS {
+        loop {
+            let all = monitor.list(question)?;
+            let Some(id) = all.iter().map(|one| text(&one[key])).find(|id| id.starts_with(prefix)) else { break };
+            let (command, arguments) = removal(id);
+            // QEMU refuses while an earlier removal is under way.
+            let removed = monitor.call(command, arguments).inspect_err(|_| std::thread::sleep(LOOK));
+            Patience::unstoppable(TIDY_S).check("QEMU", since).map_err(|late| removed.err().unwrap_or(late))?;
+            had_any = true;
+        }
+    }
+    Ok(had_any)
+}
+
+/// Removes all that a source's backups have made in QEMU, but for their bitmaps.
+pub(super) fn tidy(monitor: &mut Monitor, source: SourceId) -> Result<()> {
+    let had_any = remove(monitor, &prefix(source))?;
+    if monitor.list("query-block-exports")?.is_empty() {
+        // QEMU has no question for whether this server runs.
+        let _ = monitor.call("nbd-server-stop", json!({}));
+    }
+    // A full scratch file has paused the guest. If its own disk is the cause, it pauses again.
+    if had_any && monitor.call("query-status", json!({}))?["status"] == "io-error" {
+        monitor.call("cont", json!({}))?;
+    }
+    Ok(())
+}
+
+/// The folder that libvirt keeps for a running machine. Its security profiles let QEMU use files and sockets there.
+fn libvirts_folder(monitor: &mut Monitor) -> Result<Option<PathBuf>> {
+    if !matches!(monitor, Monitor::Libvirt(..)) {
+        return Ok(None);
+    }
+    let key = monitor.property("/objects/masterKey0", "file")?;
+    let folder =
+        Path::new(text(&key)).parent().filter(|folder| folder.is_absolute()).ok_or_else(|| unexpected("QEMU"))?;
+    rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).map_err(|e| WorkloadError::at(folder)(e.into()))?;
+    Ok(Some(folder.to_owned()))
+}
+
+/// The fields are dropped in this order: the record needs the socket that the guard and the monitor hold.
+struct Moment {
+    watcher: Option<(Sender<()>, JoinHandle<bool>)>,
+    guard: Option<Guard>,
+    monitor: Arc<Mutex<Monitor>>,
+    _record: Taken,
+    _scratch: Option<Scratch>,
+    folder: PathBuf,
+    socket: PathBuf,
+    /// The jobs that run, with the scratch file of each that copies a whole disk.
+    jobs: BTreeMap<String, Option<File>>,
+    /// The copies of whole disks, each with its server and the folder of that server's socket.
+    copies: Vec<(Tool, File, Scratch)>,
+}
+
+fn room(folder: &File) -> u64 {
+    // Some file systems tell no size.
+    fstatvfs(folder)
+        .ok()
+        .filter(|disk| disk.f_blocks > 0)
+        .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// A path by which another program finds an open file.
+fn path_of(file: &File) -> Result<String> {
+    Ok(format!("/proc/{}/fd/{}", Path::new("/proc/self").read_link()?.display(), file.as_raw_fd()))
+}
+
+fn ended() -> WorkloadError {
+    WorkloadError::Failed("the machine was switched off during the backup, or its backup job was cancelled".into())
+}
+
+fn no_room(folder: &Path) -> WorkloadError {
+    WorkloadError::Failed(format!("{} has too little room for the scratch files of a backup", folder.display()))
+}
+
+impl Moment {
+    fn prepare(backup: &Backup, mut monitor: Monitor, parts: &[Part]) -> Result<Self> {
+        let (folder, _scratch) = match libvirts_folder(&mut monitor)? {
+            Some(folder) => (folder, None),
+            None => {
+                let scratch = Scratch::new(backup.node)?;
+                let (folder, user) = (
+                    scratch.private_folder()?,
+                    monitor.process()?.and_then(|process| Some(process.metadata().ok()?.uid())),
+                );
+                std::os::unix::fs::lchown(&folder, user, None).map_err(WorkloadError::at(&folder))?;
+                (folder, Some(scratch))
+            }
+        };
+        if room(&File::open(&folder)?) < 2 * RESERVE_MIN {
+            return Err(no_room(&folder));
+        }
+        let left = Leftover::Jobs(Access::of(&backup.source), backup.source.id);
+        let _record = record_machine(&backup.home, left).map_err(|e| WorkloadError::Failed(chain(&e)))?;
+        let socket = folder.join("zw.sock");
+        let mut moment = Self {
+            watcher: None,
+            guard: None,
+            monitor: Arc::new(monitor.into()),
+            _record,
+            _scratch,
+            folder,
+            socket,
+            jobs: BTreeMap::new(),
+            copies: Vec::new(),
+        };
+        let removals: Vec<_> =
+            REMOVALS.iter().flat_map(|(.., removal)| parts.iter().map(|part| removal(&part.id))).collect();
+        moment.guard = Some(moment.monitor.lock().guard(&removals)?);
+        let address = json!({"type": "unix", "data": {"path": moment.socket.to_string_lossy()}});
+        if parts.iter().any(|part| !part.is_copied) {
+            moment.monitor.lock().call("nbd-server-start", json!({"addr": address}))?;
+        }
+        for part in parts {
+            let file = moment.add_scratch(part, &backup.patience)?;
+            moment.jobs.insert(part.id.clone(), part.is_copied.then_some(file));
+        }
+        Ok(moment)
+    }
+
+    /// Gives QEMU a scratch file. The file loses its name at once, so its room is free when QEMU closes it.
+    fn add_scratch(&self, part: &Part, patience: &Patience) -> Result<File> {
+        let path = self.folder.join(&part.id);
+        let file =
+            File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(WorkloadError::at(&path))?;
+        let add = || {
+            // The folder is QEMU's, so the path could lead elsewhere by now.
+            let held = path_of(&file)?;
+            Tool::run(
+                program("qemu-img")?.args(["create", "-q", "-f", "qcow2", &held, &part.len.to_string()]),
+                patience,
+            )?
+            .text()?;
+            std::os::unix::fs::fchown(&file, Some(self.folder.metadata()?.uid()), None)?;
+            let node = json!({
+                "node-name": part.id, "driver": "qcow2", "backing": (!part.is_copied).then_some(&part.node), "cache": {"no-flush": true},
+                "file": {"driver": "file", "filename": path.to_string_lossy(), "locking": "off"},
+            });
+            self.monitor.lock().call("blockdev-add", node).map(drop)
+        };
+        add().and(fsx::remove_file(&path).map_err(WorkloadError::at(&path))).map(|()| file)
+    }
+
+    /// Waits until a job has copied its whole disk, and takes the copy over from QEMU.
+    fn copy(&mut self, id: &str, backup: &Backup) -> Result<Client> {
+        let mut since = Instant::now();
+        let mut progress = Value::Null;
+        loop {
+            let jobs = self.monitor.lock().list("query-jobs")?;
+            let Some(job) = jobs.iter().find(|job| job["id"] == id) else { return self.check().and(Err(ended())) };
+            if job["status"] == "pending" {
+                break;
+            }
+            if std::mem::replace(&mut progress, job["current-progress"].clone()) != progress {
+                since = Instant::now();
+            }
+            backup.patience.check("QEMU", since)?;
+            std::thread::sleep(10 * LOOK);
+        }
+        // QEMU writes the file's tables when it closes it.
+        remove(&mut self.monitor.lock(), id)?;
+        let file = self.jobs.remove(id).flatten().ok_or_else(ended)?;
+        let scratch = Scratch::new(backup.node)?;
+        let socket = scratch.private_folder()?.join("nbd.sock");
+        let server =
+            nbd::export(path_of(&file)?.as_ref(), &["--read-only", "--format", "qcow2"], &socket, &backup.patience)?;
+        self.copies.push((server, file, scratch));
+        Client::connect(&socket, "", None, &backup.patience)
+    }
+
+    /// Ends the moment before the scratch files fill their disk. QEMU would fail the guest's writes then.
+    fn watch_room(&mut self, source: SourceId) -> Result<()> {
+        let (folder, monitor, (end, ended)) = (File::open(&self.folder)?, self.monitor.clone(), channel());
+        let reserve = (room(&folder) / 2).clamp(RESERVE_MIN, RESERVE_MAX);
+        let watch = move || {
+            while ended.recv_timeout(LOOK) == Err(RecvTimeoutError::Timeout) {
+                if room(&folder) < reserve {
+                    dropped("remove a snapshot of a source", tidy(&mut monitor.lock(), source));
+                    return true;
+                }
+            }
+            false
+        };
+        self.watcher = Some((end, std::thread::Builder::new().name("scratch".into()).spawn(watch)?));
+        Ok(())
+    }
+
+    /// Ends the watcher, and returns whether that had ended the moment.
+    fn was_full(&mut self) -> bool {
+        let Some((end, watcher)) = self.watcher.take() else { return false };
+        drop(end);
+        watcher.join().unwrap_or(true)
+    }
+}
+
+impl Hold for Moment {
+    fn check(&mut self) -> Result<()> {
+        if self.was_full() {
+            return Err(no_room(&self.folder));
+        }
+        let jobs = self.monitor.lock().list("query-jobs").ok().unwrap_or_default();
+        let holds = |id: &String| {
+            jobs.iter().any(|job| job["id"] == **id && matches!(text(&job["status"]), "running" | "paused"))
+        };
+        self.jobs.keys().all(holds).then_some(()).ok_or_else(ended)
+    }
+}
+
+impl Drop for Moment {
+    fn drop(&mut self) {
+        self.was_full();
+    }
+}

@@ -1,0 +1,130 @@
+//! Speaks QMP with a running QEMU: on its socket, or through libvirt.
+
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::errors::WorkloadError;
+use zoneward_zone::log::dropped;
+
+use super::libvirt::Domain;
+use super::{Access, Result};
+use crate::shared::image::nbd::Line;
+use crate::shared::tool::{ANSWER_LEN_MAX, Patience, shell, unexpected};
+
+/// Each sends its arguments as commands when its input ends. A command may need the effect of the one before.
+const SOCKET_GUARD: &str = r#"trap '' HUP INT TERM; read _; for c; do printf '%s\n' "$c"; sleep 0.3; done"#;
+const LIBVIRT_GUARD: &str = r#"trap '' HUP INT TERM; read _; uri=$1; name=$2; shift 2
+for c; do timeout -s KILL 60 virsh -c "$uri" qemu-monitor-command --domain "$name" "$c"; sleep 0.3; done"#;
+/// The time in which a free socket greets.
+const GREETING: Duration = Duration::from_secs(60);
+
+pub enum Monitor {
+    Socket(BufReader<Line>),
+    Libvirt(Domain, Patience),
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+impl Monitor {
+    /// `None` if the machine is off.
+    pub fn open(access: &Access, patience: &Patience) -> Result<Option<Self>> {
+        let path = match access {
+            Access::Libvirt(domain) => {
+                return Ok(domain.runs(patience)?.then(|| Self::Libvirt(domain.clone(), patience.clone())));
+            }
+            Access::Socket(path) => path,
+        };
+        let mut line = match Line::to(path, &Patience { silence: patience.silence.min(GREETING), ..patience.clone() }) {
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => return Ok(None),
+            line => BufReader::new(line.map_err(WorkloadError::at(path))?),
+        };
+        message(&mut line).map_err(|e| match e {
+            WorkloadError::Stopped => e,
+            _ => WorkloadError::Failed(format!(
+                "{} is no QMP socket, or another program is connected to it",
+                path.display()
+            )),
+        })?;
+        line.get_mut().patience = patience.clone();
+        let mut monitor = Self::Socket(line);
+        monitor.call("qmp_capabilities", json!({})).map(|_| Some(monitor))
+    }
+
+    pub fn call(&mut self, command: &str, arguments: Value) -> Result<Value> {
+        let mut request = json!({"execute": command, "arguments": arguments});
+        let mut answer = match self {
+            Self::Libvirt(domain, patience) => {
+                parsed(domain.ask("qemu-monitor-command", &[&request.to_string()], patience)?.as_bytes())?
+            }
+            Self::Socket(line) => {
+                // Events come in between, and so may answers to an earlier client.
+                request["id"] = SourceId::random().to_string().into();
+                line.get_mut().socket.write_all(format!("{request}\n").as_bytes())?;
+                let mut answer = message(line)?;
+                while answer["id"] != request["id"] {
+                    answer = message(line)?;
+                }
+                answer
+            }
+        };
+        let returned = answer.get_mut("return").map(Value::take);
+        returned
+            .ok_or_else(|| WorkloadError::Failed(format!("QEMU refuses {command}: {}", text(&answer["error"]["desc"]))))
+    }
+
+    pub fn list(&mut self, command: &str) -> Result<Vec<Value>> {
+        serde_json::from_value(self.call(command, json!({}))?).map_err(|_| unexpected("QEMU"))
+    }
+
+    pub fn property(&mut self, path: &str, name: &str) -> Result<Value> {
+        self.call("qom-get", json!({"path": path, "property": name}))
+    }
+
+    /// QEMU's folder in `/proc`, unless QEMU runs in a container.
+    pub fn process(&mut self) -> Result<Option<PathBuf>> {
+        let thread = self.list("query-cpus-fast")?.first().and_then(|cpu| cpu["thread-id"].as_u64());
+        let is_qemu = |folder: &PathBuf| {
+            folder.join("exe").read_link().is_ok_and(|program| program.to_string_lossy().contains("qemu"))
+        };
+        Ok(thread.map(|id| format!("/proc/{id}").into()).filter(is_qemu))
+    }
+
+    /// Starts a shell that sends these commands if this process dies.
+    pub fn guard(&self, commands: &[(&str, Value)]) -> Result<Guard> {
+        let (script, address, output) = match self {
+            Self::Socket(line) => (SOCKET_GUARD, Vec::new(), OwnedFd::from(line.get_ref().socket.try_clone()?).into()),
+            Self::Libvirt(domain, patience) => {
+                (LIBVIRT_GUARD, vec![domain.uri().into(), domain.word(patience)?], Stdio::null())
+            }
+        };
+        let lines =
+            commands.iter().map(|(command, arguments)| json!({"execute": command, "arguments": arguments}).to_string());
+        Ok(Guard(shell(script).args(address).args(lines).stdout(output).stderr(Stdio::null()).spawn()?))
+    }
+}
+
+fn message(line: &mut BufReader<Line>) -> Result<Value> {
+    let mut bytes = Vec::new();
+    line.take(ANSWER_LEN_MAX).read_until(b'\n', &mut bytes)?;
+    parsed(&bytes)
+}
+
+fn parsed(bytes: &[u8]) -> Result<Value> {
+    serde_json::from_slice(bytes).map_err(|_| unexpected("QEMU"))
+}
+
+/// Dropping it sends nothing.
+pub struct Guard(Child);
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        dropped("end a program", self.0.kill().and_then(|()| self.0.wait()));
+    }
+}

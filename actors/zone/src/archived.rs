@@ -1,0 +1,65 @@
+//! Copies that a store has moved to its archive, from which nothing is read at once.
+//!
+//! The state has them as lost, with the cause beside it. So no level and no new backup relies on them, and copies are
+//! made from the others. Their files and keys stay: readers still try them, and `check` lets thawed ones count again.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use zoneward_consensus::audits::{Audited, Found};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
+use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_targets::TargetError;
+
+use crate::Zone;
+use crate::errors::ZoneError;
+
+/// The cause as the state keeps it. Later releases know such copies by it, so it stays.
+const WHY: &str = "its store has moved it to an archive";
+
+pub(crate) fn is_answer(e: &io::Error) -> bool {
+    matches!(e.get_ref().and_then(|e| e.downcast_ref()), Some(TargetError::Archived { .. }))
+}
+
+/// Whether a read failed because the copy lies in an archive.
+pub fn is_cause(e: &SectorReadError) -> bool {
+    matches!(e, SectorReadError::Io(e) if is_answer(e))
+}
+
+/// The result of such a copy's audit.
+pub fn found() -> Found {
+    Found::Gone { why: WHY.into() }
+}
+
+pub fn is_marked(copy: &BackupCopy) -> bool {
+    copy.state == CopyState::Lost && copy.trouble.as_deref() == Some(WHY)
+}
+
+/// Whether all copies that are damaged or lost are merely archived.
+pub fn is_all_harm(state: &State) -> bool {
+    state.copies.values().all(|c| c.is_stored() || c.is_open() || is_marked(c))
+}
+
+/// Tells the zone of one.
+pub fn mark(zone: &mut Zone, copy: CopyId) -> Result<(), ZoneError> {
+    match zone.propose(Command::Audited { results: vec![Audited { copy, found: found() }] }) {
+        // It has left the zone, or an audit has it in hand and finds the same.
+        Err(ZoneError::LeaseEnded) => Ok(()),
+        Err(e) if e.is_refusal() => Ok(()),
+        done => done,
+    }
+}
+
+/// The needed sectors of which a target has only an archived copy, and no other target a readable one.
+pub fn only_on(state: &State, target: TargetId) -> usize {
+    let archived = state.copies.values().filter(|c| c.target == target && is_marked(c));
+    let mut sectors: BTreeSet<SectorId> = archived.map(|c| c.sector).collect();
+    if !sectors.is_empty() {
+        let replaced = state.replaced_systems();
+        let readable: BTreeSet<SectorId> = state.copies.values().filter(|c| c.is_stored()).map(|c| c.sector).collect();
+        sectors.retain(|s| !readable.contains(s) && !replaced.contains(s));
+    }
+    sectors.len()
+}

@@ -1,0 +1,100 @@
+//! The keeper of a zone's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Head, State};
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::zonekeys::ZoneSecret;
+
+use crate::borrowed_targets::Lenders;
+use crate::errors::ZoneError;
+
+/// Keeps the zone's state and takes commands for it.
+pub trait Authority: Send + Sync {
+    /// The newest state that is known here.
+    fn view(&self) -> Arc<State>;
+
+    /// Commits a command, and returns a state that includes it. Waits while there is no majority: work under a lease
+    /// still counts when the majority is back, unless the lease has ended.
+    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError>;
+
+    /// Like [`propose`](Self::propose), and replaces the caller's view. A store can then change its state without a copy.
+    fn propose_over(&self, seen: &mut Arc<State>, command: Command) -> Result<(), ZoneError> {
+        *seen = self.propose(command)?;
+        Ok(())
+    }
+
+    /// Tries a command once, for a chore that comes again by itself. `false`: refused, because the zone has moved on.
+    fn offer(&self, command: Command) -> Result<bool, ZoneError> {
+        match self.propose(command) {
+            Ok(_) => Ok(true),
+            Err(e) if e.is_refusal() => Ok(false),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// A state that includes every command committed so far.
+    fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
+        Ok(self.view())
+    }
+
+    /// Whether a command can leave planned work and chores to others. If not, they are done only if it does them.
+    fn has_workers(&self) -> bool {
+        true
+    }
+
+    /// The zone's voters; `None` if this authority does not know them.
+    fn voters(&self) -> Option<BTreeSet<NodeId>> {
+        None
+    }
+
+    /// The nodes in raft's membership, each with whether it votes; `None` if this authority does not know them.
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        Ok(None)
+    }
+
+    /// The other nodes that are not known to have this node's state. They may be making side backups.
+    fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
+        self.view().nodes.keys().copied().filter(|id| *id != me).collect()
+    }
+
+    /// Whether this device is often off, by its own count.
+    fn sleeps(&self) -> bool {
+        false
+    }
+
+    /// Signatures of the newest head, in base64, by those of these nodes that answer and know it.
+    fn cosigned(&self, _: &[NodeId], _: &Head) -> Vec<(NodeId, String)> {
+        Vec::new()
+    }
+
+    /// Gets a secret of the zone from a node that holds it; `None` if this authority has no links to ask over.
+    fn fetch_secret(&self, _epoch: u32, _check: Digest) -> Result<Option<ZoneSecret>, ZoneError> {
+        Ok(None)
+    }
+
+    /// The continuous sources that running daemons follow, as far as they are heard here.
+    fn following(&self) -> Vec<super::following::Following> {
+        Vec::new()
+    }
+
+    /// Lets this device's later moments go into new journals, so that a fold can empty the present ones.
+    fn close_journals(&self) {}
+
+    /// The daemon by way of which a command uses the targets of other devices.
+    fn ways(&self) -> Option<Arc<dyn Lenders>> {
+        None
+    }
+
+    /// How far the stored dates are ahead of this device's clock, if the view shows them corrected.
+    fn ahead_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Makes this node the zone's only one, as the owner signed. That needs the store itself.
+    fn recover_quorum(&self, _: Command) -> Result<Arc<State>, ZoneError> {
+        Err(ZoneError::Served)
+    }
+}

@@ -1,0 +1,35 @@
+//! The one place that reads the machine's clocks.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
+use rustix::time::{ClockId, clock_gettime};
+use zoneward_consensus::policy::DAY_MIN;
+use zoneward_consensus::time::Here;
+
+/// Milliseconds since 1970; 0 if the clock stands before that.
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
+}
+
+/// Both clocks at one moment.
+pub fn here() -> Here {
+    Here { wall_ms: now_ms(), steady_ms: steady_ms() }
+}
+
+/// Milliseconds since the machine started, sleep included: nobody sets this clock.
+pub fn steady_ms() -> u64 {
+    let t = clock_gettime(ClockId::Boottime);
+    let part = |n: i64| u64::try_from(n).unwrap_or(0);
+    part(t.tv_sec).saturating_mul(1000).saturating_add(part(t.tv_nsec) / 1_000_000)
+}
+
+/// The minute of the day in a time zone; the system's own if it is not named or not known.
+pub fn minute_of_day(now_ms: u64, time_zone: Option<&str>) -> u16 {
+    let zone = time_zone.and_then(|z| TimeZone::get(z).ok()).unwrap_or_else(TimeZone::system);
+    let at = i64::try_from(now_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    let local = Zoned::new(at, zone);
+    let minute = i32::from(local.hour()) * 60 + i32::from(local.minute());
+    u16::try_from(minute).unwrap_or(0).min(DAY_MIN - 1)
+}

@@ -1,0 +1,113 @@
+//! Reads ahead of a program that goes through a large file in order.
+//!
+//! This only saves time. A read that it cannot answer goes the ordinary way, which also says what is wrong.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use zoneward_sectors::entry::Extent;
+use zoneward_sectors::restore::{InOrder, Piece};
+
+use super::Indexed;
+use crate::frozen_zone::Still;
+
+/// Bytes that a program reads in order before anything is read ahead.
+const STREAK_LEN: u64 = 1 << 20;
+/// The kernel's reads come out of order by up to so many bytes.
+const NEAR: u64 = 1 << 20;
+const AHEAD_LEN: u64 = 32 << 20;
+/// Bytes of a file whose extents are looked up at once.
+const STREAM_LEN: u64 = 512 << 20;
+/// Files that are read ahead at once.
+const FILES_MAX: usize = 2;
+
+/// The large files that were read last, by inode number. The newest is first.
+#[derive(Default)]
+pub(super) struct Ahead(Mutex<VecDeque<(u64, Arc<Mutex<Reading>>)>>);
+
+#[derive(Default)]
+struct Reading {
+    /// The part of the file that was read in order.
+    streak: Range<u64>,
+    stream: Option<Stream>,
+}
+
+struct Stream {
+    rest: InOrder,
+    pieces: VecDeque<Piece>,
+    /// The part of the file that the pieces hold.
+    held: Range<u64>,
+}
+
+impl Ahead {
+    /// The bytes of a range of a file, if they were read ahead.
+    pub fn read(&self, still: &Still, ino: u64, file: &dyn Indexed, range: Range<u64>) -> Option<Vec<u8>> {
+        if file.size() < 8 * STREAK_LEN || range.is_empty() {
+            return None;
+        }
+        let reading = self.reading(ino);
+        let Reading { streak, stream } = &mut *reading.lock();
+        if range.start.abs_diff(streak.end) > NEAR + (range.end - range.start) {
+            (*streak, *stream) = (range, None);
+            return None;
+        }
+        streak.end = streak.end.max(range.end);
+        if stream.is_none() && streak.end - streak.start >= STREAK_LEN {
+            *stream = Stream::begin(still, file, range.start);
+        }
+        let read = stream.as_mut().filter(|stream| stream.held.start <= range.start)?.read(range.clone());
+        if read.is_none() {
+            (*streak, *stream) = (range, None);
+        }
+        read
+    }
+
+    fn reading(&self, ino: u64) -> Arc<Mutex<Reading>> {
+        let mut all = self.0.lock();
+        let known = all.iter().position(|(of, _)| *of == ino).and_then(|i| all.remove(i));
+        let reading = known.map(|(_, reading)| reading).unwrap_or_default();
+        all.truncate(FILES_MAX - 1);
+        all.push_front((ino, reading.clone()));
+        reading
+    }
+}
+
+impl Stream {
+    fn begin(still: &Still, file: &dyn Indexed, at: u64) -> Option<Self> {
+        let stretches = file.stretches(at).ok()?.map_while(Result::ok);
+        let stretches: Vec<_> = stretches.take_while(|s| s.start < at.saturating_add(STREAM_LEN)).collect();
+        let first = stretches.first()?.start;
+        let mut extents: Vec<_> = stretches.iter().map(|s| s.extent).collect();
+        // A hole may have begun terabytes before.
+        let start = match &mut extents[0] {
+            Extent::Hole(len) => {
+                *len -= at - first;
+                at
+            }
+            _ => first,
+        };
+        let rest = InOrder::new(Arc::new(still.opener()), *still.fingerprint_key(), extents.into(), AHEAD_LEN);
+        Some(Self { rest, pieces: VecDeque::new(), held: start..start })
+    }
+
+    /// `None` at the stream's end, and after a failure.
+    fn read(&mut self, range: Range<u64>) -> Option<Vec<u8>> {
+        while self.held.end < range.end {
+            let piece = self.rest.next()?.ok()?;
+            self.held.end += piece.len() as u64;
+            self.pieces.push_back(piece);
+        }
+        while self.held.start + self.pieces.front()?.len() as u64 + NEAR <= range.start {
+            self.held.start += self.pieces.pop_front()?.len() as u64;
+        }
+        let (mut out, mut at) = (Vec::with_capacity((range.end - range.start) as usize), self.held.start);
+        for piece in &self.pieces {
+            let inside = |offset: u64| offset.saturating_sub(at).min(piece.len() as u64) as usize;
+            out.extend_from_slice(&piece[inside(range.start)..inside(range.end)]);
+            at += piece.len() as u64;
+        }
+        Some(out)
+    }
+}

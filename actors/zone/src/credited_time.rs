@@ -1,0 +1,175 @@
+//! Time that this node saw pass. It counts towards the grace of forgotten checkpoints.
+//!
+//! The wall clock and the steady clock both measure the time between two looks, and the smaller value counts. The
+//! steady clock runs during sleep, but not while the machine is off. Across a restart only the wall clock is used, and
+//! at most one day counts. So setting a clock forward ends no grace; a grace can only last longer.
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::OwnClock;
+use zoneward_sectors::ids::NodeId;
+
+use crate::Authority;
+use crate::clock::now_ms;
+use crate::errors::ZoneError;
+use crate::home::{Home, HomeFile, files, io_at};
+
+/// The most time that is credited across a restart, ms.
+const RESTART_MS_MAX: u64 = 24 * 3_600_000;
+/// The longest time between two reports of a node, ms.
+pub const IDLE_REPORT_MS: u64 = 6 * 3_600_000;
+/// Time that other nodes may not have reported yet, ms. It also covers clocks that drift.
+const UNREPORTED_MS: u64 = IDLE_REPORT_MS + zoneward_consensus::time::SLACK_MS;
+
+/// Both clocks at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Look {
+    format: u32,
+    /// Which start of the machine the steady clock is of.
+    boot: String,
+    steady_ms: u64,
+    wall_ms: u64,
+}
+
+impl Look {
+    pub fn now() -> std::io::Result<Self> {
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
+        // Seconds since the machine started, sleep included.
+        let uptime = std::fs::read_to_string("/proc/uptime")?;
+        let seconds = uptime.split_whitespace().next().and_then(|s| s.parse::<f64>().ok());
+        let steady_ms = seconds.map(|s| (s * 1000.0) as u64).ok_or_else(|| std::io::Error::other("/proc/uptime"))?;
+        Ok(Self { format: 1, boot, steady_ms, wall_ms: now_ms() })
+    }
+
+    /// The time since an earlier look by the steady clock. Only across a restart does the wall clock count.
+    pub fn steadily_since(&self, before: &Look) -> u64 {
+        if self.boot == before.boot { self.steady_ms.saturating_sub(before.steady_ms) } else { self.since(before) }
+    }
+
+    /// How much time surely passed since an earlier look.
+    fn since(&self, before: &Look) -> u64 {
+        let wall = self.wall_ms.saturating_sub(before.wall_ms);
+        let most =
+            if self.boot == before.boot { self.steady_ms.saturating_sub(before.steady_ms) } else { RESTART_MS_MAX };
+        wall.min(most)
+    }
+}
+
+/// Time since the last look of this home, which is remembered before it is told: it never counts twice.
+fn step(home: &Home) -> Result<u64, ZoneError> {
+    let file = HomeFile::<Look>::of(&files::CREDITED, home.dir());
+    let now = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
+    // A home without a look begins to count now; so does one whose look cannot be read.
+    let before = file.load_if_readable();
+    file.store(&now)?;
+    Ok(before.map_or(0, |b| now.since(&b)))
+}
+
+/// Reports how much time this node saw pass. Time whose report fails is lost, which only makes a grace longer.
+pub fn report(authority: &dyn Authority, home: &Home, node: NodeId) -> Result<(), ZoneError> {
+    let passed = step(home)?;
+    let known = authority.view().nodes.get(&node).map(|n| n.credit_ms);
+    if let Some(known) = known.filter(|_| passed > 0) {
+        let look = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
+        if authority.offer(Command::Credit { credit_ms: known.saturating_add(passed) })? {
+            note_in_step(home.dir(), look, &authority.view())?;
+        }
+    }
+    Ok(())
+}
+
+/// The last moment at which this node knew the zone's newest state.
+#[derive(Serialize, Deserialize)]
+struct InStep {
+    look: Look,
+    /// The most credited time of any node then. The zone's may jump to it.
+    credit_ms: u64,
+}
+
+impl InStep {
+    /// Either clock may have stood still, so the larger difference counts. A machine that was off has only its wall
+    /// clock, which may be wrong.
+    fn credit_max_ms(&self, now: &Look) -> Option<u64> {
+        let passed = now.steadily_since(&self.look).max(now.wall_ms.saturating_sub(self.look.wall_ms));
+        (now.boot == self.look.boot).then(|| self.credit_ms.saturating_add(passed).saturating_add(UNREPORTED_MS))
+    }
+}
+
+fn note_in_step(home: &Path, look: Look, state: &State) -> Result<(), ZoneError> {
+    let Some(zone) = state.zone.as_ref().filter(|z| z.roster.is_some()) else { return Ok(()) };
+    let credit_ms = state.nodes.values().map(|n| n.credit_ms).fold(zone.credit_ms, u64::max);
+    Ok(HomeFile::of(&files::IN_STEP, home).store(&InStep { look, credit_ms })?)
+}
+
+/// Limits the time that a snapshot may claim, by the clocks of this home's machine.
+#[derive(Debug)]
+pub struct HomeClock(pub PathBuf);
+
+impl OwnClock for HomeClock {
+    fn credit_max_ms(&self) -> Option<u64> {
+        HomeFile::<InStep>::of(&files::IN_STEP, &self.0).load_if_readable()?.credit_max_ms(&Look::now().ok()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn look(boot: &str, steady_ms: u64, wall_ms: u64) -> Look {
+        Look { format: 1, boot: boot.into(), steady_ms, wall_ms }
+    }
+
+    #[test]
+    fn only_time_that_both_clocks_saw_is_credited() {
+        let before = look("a", 1_000, 50_000);
+        for (now, passed) in [
+            (look("a", 2_000, 51_000), 1_000),
+            // The wall clock jumps ten years forward, or back.
+            (look("a", 2_000, 315_360_000_000), 1_000),
+            (look("a", 2_000, 10), 0),
+            // The steady clock stands still.
+            (look("a", 1_000, 51_000), 0),
+            (look("a", 0, 51_000), 0),
+            // Over a restart: the wall clock, up to a day.
+            (look("b", 5, 51_000), 1_000),
+            (look("b", 5, 315_360_000_000), RESTART_MS_MAX),
+            (look("b", 9_000_000, 10), 0),
+        ] {
+            assert_eq!(now.since(&before), passed, "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_never_makes_a_node_doubt_time_that_passed() {
+        let then = InStep { look: look("a", 1_000, 50_000), credit_ms: 7 };
+        for (now, passed) in [
+            (look("a", 2_000, 51_000), Some(1_000)),
+            // The wall clock was set back, or a paused machine's steady clock stood still.
+            (look("a", 9_000_001_000, 10), Some(9_000_000_000)),
+            (look("a", 1_000, 9_000_050_000), Some(9_000_000_000)),
+            // It was off for months, and its clock goes on where it stopped.
+            (look("b", 5, 50_005), None),
+        ] {
+            assert_eq!(then.credit_max_ms(&now), passed.map(|ms| 7 + ms + UNREPORTED_MS), "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_home_counts_each_moment_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::create(&dir.path().join("home")).unwrap();
+        assert_eq!(step(&home).unwrap(), 0, "it begins now");
+        let mut early = Look::now().unwrap();
+        early.steady_ms -= 500;
+        early.wall_ms -= 700;
+        std::fs::write(files::CREDITED.path(home.dir()), serde_json::to_vec(&early).unwrap()).unwrap();
+        let passed = step(&home).unwrap();
+        assert!((500..60_000).contains(&passed), "{passed}");
+        assert!(step(&home).unwrap() < 60_000);
+        std::fs::write(files::CREDITED.path(home.dir()), b"{").unwrap();
+        assert_eq!(step(&home).unwrap(), 0);
+    }
+}

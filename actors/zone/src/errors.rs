@@ -1,0 +1,416 @@
+//! Why a step on the zone failed.
+
+use std::path::PathBuf;
+
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::DecodeError;
+use zoneward_consensus::model::RefusedSource;
+use zoneward_consensus::raft::{ProposeError, StartError};
+use zoneward_consensus::store::StoreError;
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::pack::PackError;
+use zoneward_sectors::restore::{NoCopy, RestoreError};
+use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_sectors::sector_writer::SectorWriteError;
+use zoneward_sectors::zonekeys::ZoneSecretError;
+use zoneward_targets::TargetError;
+use zoneward_transport::identity::IdentityError;
+use zoneward_transport::{BindError, MembersError};
+
+use crate::catalogs::CatalogsError;
+use crate::home::HomeError;
+use crate::mounts::probe::ProbeError;
+
+/// Why a step on the zone failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ZoneError {
+    #[error(transparent)]
+    Home(#[from] HomeError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("this home holds no whole zone: if nothing was ever backed up with it, remove it and begin again")]
+    Unfinished,
+    #[error(
+        "target {target} shows state {theirs} of this zone, and this home knows none after {own}: was it put back from an older copy?"
+    )]
+    OlderHome { target: String, theirs: u64, own: u64 },
+    #[error("the zone has two histories, and this device's is not the one of the device that leads")]
+    Forked,
+    #[error("side backups and zone reunite need this release on {}", .0.join(", "))]
+    OlderDevices(Vec<String>),
+    #[error("the keys of a zone are here, but its state is gone: {0}")]
+    KeysWithoutState(PathBuf),
+    #[error("{0} can be read by others: chmod 600 it, and consider who may have read it")]
+    Exposed(PathBuf),
+    #[error("the zone's state is damaged: {what}")]
+    State { what: &'static str },
+    #[error("this device's state is not the one that the owner signed: {0}")]
+    Forged(#[from] zoneward_consensus::roster::Forged),
+    /// Nothing was done: it comes with the other nodes.
+    #[error("this device does not have the zone's secret of epoch {epoch} yet, and no device that has it answers")]
+    SecretAway { epoch: u32 },
+    #[error("this device's secrets are sealed to a TPM, and cannot be opened: {0}")]
+    Sealed(String),
+    #[error("no secret can be sealed to this machine: {0}")]
+    NoTpm(String),
+    /// `before_ms` and `after_ms` are the nearest times that can be restored. `seq` is the last backup before it.
+    #[error("{} is not covered at that time", path.display())]
+    NotCovered {
+        path: PathBuf,
+        at_ms: u64,
+        before_ms: Option<u64>,
+        after_ms: Option<u64>,
+        seq: Option<u64>,
+        doubts: Vec<String>,
+    },
+    #[error("the zone's secret is damaged")]
+    Secret(#[from] ZoneSecretError),
+    #[error("this device's identity cannot be used")]
+    Identity(#[from] IdentityError),
+    #[error("{0}")]
+    TargetUrl(String),
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Pack(#[from] PackError),
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error(transparent)]
+    Catalogs(#[from] CatalogsError),
+    #[error("a sector cannot be read")]
+    Read(#[from] SectorReadError),
+    #[error("a sector cannot be written")]
+    Write(#[from] SectorWriteError),
+    #[error("the source {path} cannot be read")]
+    Source { path: PathBuf, source: std::io::Error },
+    #[error("{path} held {held} entries and is empty now")]
+    SourceEmpty { path: PathBuf, held: u64 },
+    #[error(
+        "{path} lacks most of its stored files on its new device: restore them first, or back it up by name with --allow-empty"
+    )]
+    SourceUnrestored { path: PathBuf },
+    #[error("{path} does not answer{}", if what.is_empty() { String::new() } else { format!(": it lies on {what}") })]
+    SourceSilent { path: PathBuf, what: String },
+    #[error("{path} was {was} and is {now} now: is the right disk mounted?")]
+    SourceMoved { path: PathBuf, was: String, now: String },
+    /// A backup finds another disk `at` a source, or at a folder in it.
+    #[error("{at} was {was} and is {now} now: is the right disk mounted?")]
+    DiskChanged { path: PathBuf, at: PathBuf, was: String, now: String },
+    #[error("the command {what} {path} failed: {why}")]
+    Hook { path: PathBuf, what: &'static str, why: String },
+    #[error("{path}")]
+    Workload { path: PathBuf, source: WorkloadError },
+    #[error("nothing is restored to {to}")]
+    Destination {
+        to: PathBuf,
+        #[source]
+        why: BadDestination,
+    },
+    #[error("no snapshot of {path} could be made: {why}")]
+    Snapshot { path: PathBuf, why: String },
+    #[error("the {what} command of {path} was not allowed on this device")]
+    NotAllowed { path: PathBuf, what: &'static str },
+    #[error("nobody has allowed {path} on {device}: zoneward source allow does that there")]
+    PathNotAllowed { path: PathBuf, device: String },
+    #[error(
+        "{path} was write-only, and nobody on {device} has made it readable: zoneward source set --zone-readable does that there"
+    )]
+    WasWriteOnly { path: PathBuf, device: String },
+    #[error("{path} is not backed up")]
+    Pattern { path: PathBuf, source: zoneward_sectors::glob::PatternError },
+    #[error("{path} is not backed up: {why}")]
+    OwnSource { path: PathBuf, why: String },
+    #[error("{path} is not backed up here: {mirror} is a mirror, or is no longer the live folder")]
+    InMirror { path: PathBuf, mirror: PathBuf },
+    #[error("{path} lies nowhere on this device")]
+    Unmapped { path: PathBuf },
+    #[error("{path} is a source of {devices}: this device reads only its own")]
+    Elsewhere { path: PathBuf, devices: String },
+    #[error("{path} has chosen targets of which none can be written to now: {targets}")]
+    ChosenAway { path: PathBuf, targets: String },
+    #[error("the last backup of {path} cannot be read")]
+    NoBase { path: PathBuf, source: Box<ZoneError> },
+    #[error("{} can be read only with the owner's key: the zone has forgotten its own", .0.join(", "))]
+    OwnerOnly(Vec<String>),
+    #[error("no target can take a sector: {0}")]
+    NoTarget(String),
+    #[error(transparent)]
+    NoCopy(#[from] NoCopy),
+    #[error("{0}")]
+    Sector(String),
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error("{by} of {of} voters have signed head {n}: more than half are needed")]
+    Unsigned { n: u64, by: usize, of: usize },
+    #[error("this device is a witness: it votes, and has no key to the zone's data")]
+    Witness,
+    #[error("a daemon serves this home: stop it first")]
+    Served,
+    /// Work begun under the lease no longer counts. Acknowledged work is untouched.
+    #[error("the lease on this work has ended: another device continues it")]
+    LeaseEnded,
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl ZoneError {
+    /// The number of [`Self::PathNotAllowed`] among refused sources.
+    pub const PATH_NOT_ALLOWED: u16 = 1418;
+    /// The number of [`Self::WasWriteOnly`].
+    pub const WAS_WRITE_ONLY: u16 = 1419;
+    /// The number of [`Self::InMirror`].
+    pub const IN_MIRROR: u16 = 1440;
+
+    /// The numbers of [`Self::NoBase`]: stored data is damaged, or out of reach.
+    pub const DAMAGED: u16 = 1501;
+    pub const OUT_OF_REACH: u16 = 1503;
+
+    /// Number under which people find a source's trouble explained (`zoneward explain`).
+    pub fn source_code(&self) -> u16 {
+        match self {
+            Self::SourceEmpty { .. } | Self::SourceUnrestored { .. } => RefusedSource::EMPTY,
+            Self::SourceMoved { .. } | Self::DiskChanged { .. } => RefusedSource::MOVED,
+            Self::Hook { .. } => RefusedSource::HOOK,
+            Self::Workload { source: WorkloadError::Empty(_), .. } => RefusedSource::EMPTY,
+            Self::Workload { .. } => RefusedSource::TOOL,
+            Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
+            Self::NotAllowed { .. } => RefusedSource::NOT_ALLOWED,
+            Self::PathNotAllowed { .. } => Self::PATH_NOT_ALLOWED,
+            Self::WasWriteOnly { .. } => Self::WAS_WRITE_ONLY,
+            Self::Unmapped { .. } => RefusedSource::UNMAPPED,
+            Self::SourceSilent { .. } => RefusedSource::SILENT,
+            Self::Pattern { .. } => RefusedSource::PATTERN,
+            Self::OwnSource { .. } => RefusedSource::OWN,
+            Self::InMirror { .. } => Self::IN_MIRROR,
+            Self::ChosenAway { .. } => RefusedSource::NO_TARGET,
+            Self::Elsewhere { .. } => RefusedSource::ELSEWHERE,
+            Self::NoBase { source, .. } if source.is_damage() => Self::DAMAGED,
+            Self::NoBase { .. } => Self::OUT_OF_REACH,
+            _ => RefusedSource::GONE,
+        }
+    }
+
+    /// Whether it speaks of one source alone.
+    pub fn is_about_the_source(&self) -> bool {
+        matches!(
+            self,
+            Self::Source { .. }
+                | Self::SourceEmpty { .. }
+                | Self::SourceUnrestored { .. }
+                | Self::SourceMoved { .. }
+                | Self::DiskChanged { .. }
+                | Self::Hook { .. }
+                | Self::Workload { .. }
+                | Self::Snapshot { .. }
+                | Self::NotAllowed { .. }
+                | Self::PathNotAllowed { .. }
+                | Self::WasWriteOnly { .. }
+                | Self::Unmapped { .. }
+                | Self::SourceSilent { .. }
+                | Self::Pattern { .. }
+                | Self::OwnSource { .. }
+                | Self::InMirror { .. }
+                | Self::Elsewhere { .. }
+                | Self::ChosenAway { .. }
+                | Self::NoBase { .. }
+        )
+    }
+
+    /// Whether the zone refused a command. Nothing was changed then.
+    pub fn is_refusal(&self) -> bool {
+        self.refusal().is_some()
+    }
+
+    /// The kind of refusal, whichever authority gave it.
+    pub fn refusal(&self) -> Option<RefusalCode> {
+        match self {
+            Self::Store(StoreError::Refused(refusal)) => Some(refusal.code()),
+            Self::Command(CommandError::Refused { code, .. }) => Some(code.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl ZoneError {
+    /// True if a read failed, and only the owner's key opens one of the copies that were tried.
+    pub fn needs_owner_key(&self) -> bool {
+        match self {
+            Self::OwnerOnly(_) => true,
+            Self::Read(e) => e.is_owner_only(),
+            Self::NoCopy(e) | Self::Pack(PackError::Content { source: e, .. }) => e.owner_only,
+            // A part of a catalog that is fetched from a sector wraps the reason in an I/O error.
+            Self::Catalogs(CatalogsError::Catalog(CatalogError::Io(e))) => {
+                e.get_ref().and_then(|e| e.downcast_ref::<NoCopy>()).is_some_and(|e| e.owner_only)
+            }
+            _ => false,
+        }
+    }
+
+    /// True if stored bytes could not be read, for whatever reason.
+    pub fn is_unreadable(&self) -> bool {
+        self.is_damage() || matches!(self, Self::Read(_) | Self::NoCopy(_))
+    }
+
+    /// True if stored bytes are wrong or gone; false where they are out of reach, or something else failed.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Read(e) => e.is_damage(),
+            Self::NoCopy(e) | Self::Pack(PackError::Content { source: e, .. }) => e.damage,
+            Self::Catalogs(CatalogsError::Catalog(e)) | Self::Restore(RestoreError::Catalog(e)) => e.is_damage(),
+            Self::Catalogs(CatalogsError::UnknownLayer(_)) | Self::Secret(_) | Self::State { .. } => true,
+            Self::Store(StoreError::Damaged(_)) => true,
+            _ => false,
+        }
+    }
+}
+
+// So that `?` works on what a catalog's iterator gives.
+impl From<CatalogError> for ZoneError {
+    fn from(e: CatalogError) -> Self {
+        Self::Catalogs(e.into())
+    }
+}
+
+/// Why a workload could not be read, loaded or started.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum WorkloadError {
+    #[error("{0}")]
+    Failed(String),
+    /// This device lacks a program or an image.
+    #[error("{0}")]
+    Missing(String),
+    #[error("{0}")]
+    Empty(&'static str),
+    #[error("{0} exists already, and is never written over")]
+    Exists(String),
+    /// The request does not fit the source or its backup.
+    #[error("{0}")]
+    Unfit(String),
+    #[error(transparent)]
+    Stored(#[from] NoCopy),
+    #[error("interrupted")]
+    Stopped,
+}
+
+impl WorkloadError {
+    /// The error of the source with this name.
+    pub fn of(self, name: &[u8]) -> ZoneError {
+        match self {
+            Self::Stopped => ZoneError::Interrupted,
+            Self::Stored(e) => e.into(),
+            source => ZoneError::Workload { path: String::from_utf8_lossy(name).into_owned().into(), source },
+        }
+    }
+
+    pub fn at(path: &std::path::Path) -> impl Fn(std::io::Error) -> Self {
+        move |e| Self::Failed(format!("{}: {e}", path.display()))
+    }
+}
+
+/// Unwraps an error that has passed through a reader.
+impl From<std::io::Error> for WorkloadError {
+    fn from(e: std::io::Error) -> Self {
+        e.downcast().unwrap_or_else(|e| Self::Failed(crate::log::chain(&e)))
+    }
+}
+
+impl From<WorkloadError> for std::io::Error {
+    fn from(e: WorkloadError) -> Self {
+        Self::other(e)
+    }
+}
+
+/// Why nothing is restored to a place.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadDestination {
+    #[error("it exists and is not a directory")]
+    NoFolder,
+    #[error("whoever holds the target {0} could read it")]
+    InTarget(PathBuf),
+    #[error("the zone's own files lie there")]
+    InHome,
+    #[error("the files of a zone lie there")]
+    InOtherHome,
+    #[error("an earlier restore made the link {0}, which leads elsewhere")]
+    BehindLink(PathBuf),
+}
+
+/// Why a node cannot take part.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    #[error("the threads of the consensus could not be started")]
+    Threads(#[source] std::io::Error),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error("the zone's membership cannot be used")]
+    Members(#[from] MembersError),
+}
+
+/// Why a command did not come through.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("the zone refuses: {text}")]
+    Refused { code: RefusalCode, text: String },
+    /// Nothing was done.
+    #[error("no leader was found: does a majority of the zone's devices run? `zoneward node ls` shows them")]
+    NoLeader,
+    /// Too few voters answer; the text names the others. A command that was `sent` before may still take effect.
+    #[error("{text}")]
+    NoMajority { text: String, sent: bool },
+    /// It may take effect now, later, or never.
+    #[error("the zone's majority gave no answer: check whether it took effect before trying again")]
+    Unknown,
+    /// Nothing was done.
+    #[error("too many commands are under way: try again in a moment")]
+    Busy,
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error("{0}")]
+    Stopped(String),
+}
+
+impl From<ProbeError> for ZoneError {
+    fn from(e: ProbeError) -> Self {
+        match e {
+            ProbeError::Silent { path, what } => Self::SourceSilent { path, what },
+            ProbeError::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+impl From<ProposeError> for CommandError {
+    fn from(e: ProposeError) -> Self {
+        match e {
+            ProposeError::NotLeader { .. } => Self::NoLeader,
+            ProposeError::Unknown => Self::Unknown,
+            ProposeError::Busy => Self::Busy,
+            ProposeError::Decode(e) => Self::Decode(e),
+            ProposeError::Members(text) => Self::Refused { code: RefusalCode::Members, text },
+            ProposeError::Stopped(text) => Self::Stopped(text),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_need_for_the_owners_key_survives_wrapping_and_is_not_read_from_text() {
+        assert!(ZoneError::Read(SectorReadError::OwnerOnly).needs_owner_key());
+        assert!(!ZoneError::Read(SectorReadError::Key).needs_owner_key());
+        for owner_only in [true, false] {
+            let no = || NoCopy { why: SectorReadError::OwnerOnly.to_string(), damage: false, owner_only };
+            let wrapped: [ZoneError; 3] = [
+                no().into(),
+                CatalogError::Io(std::io::Error::other(no())).into(),
+                PackError::Content { path: "a".into(), source: no() }.into(),
+            ];
+            assert_eq!(wrapped.map(|e| e.needs_owner_key()), [owner_only; 3]);
+        }
+    }
+}

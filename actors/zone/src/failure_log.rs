@@ -1,0 +1,125 @@
+//! Log lines for failures of work on the zone. They carry the error's number, and name files at `debug` only.
+
+use std::fmt;
+use std::sync::OnceLock;
+
+use tracing::{debug, error, info, warn};
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::pack::PackError;
+use zoneward_sectors::repeats::count;
+
+use crate::errors::{CommandError, ZoneError};
+use crate::log::{again, chain};
+
+static NUMBER: OnceLock<fn(&ZoneError) -> u16> = OnceLock::new();
+
+/// Tells how errors are numbered (`zoneward explain`). The first call counts.
+pub fn number_by(number: fn(&ZoneError) -> u16) {
+    NUMBER.get_or_init(|| number);
+}
+
+fn number(e: &ZoneError) -> u16 {
+    NUMBER.get().map_or(0, |number| number(e))
+}
+
+/// An error for a line of any level: its number, and its text unless that may name a file of somebody's.
+pub struct Shown<'a>(pub &'a ZoneError);
+
+impl fmt::Display for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ZW-{}", number(self.0))?;
+        match names_files(self.0) {
+            true => Ok(()),
+            false => write!(f, " {}", whole(self.0)),
+        }
+    }
+}
+
+/// All of an error's text, for `debug`. What a source's command said may quote the command, and that a password.
+pub fn whole(e: &ZoneError) -> String {
+    match e {
+        ZoneError::Hook { what, .. } => format!("the command {what} a source failed"),
+        ZoneError::Workload { .. } => "a program of a source failed".into(),
+        e => chain(e),
+    }
+}
+
+fn names_files(e: &ZoneError) -> bool {
+    e.is_about_the_source() || matches!(e, ZoneError::Restore(_) | ZoneError::Pack(PackError::Content { .. }))
+}
+
+/// Something that is tried again by itself, or that others do meanwhile.
+pub fn passes(e: &ZoneError) -> bool {
+    use CommandError::{Busy, NoLeader, NoMajority, Unknown};
+    matches!(
+        e,
+        ZoneError::Command(Busy | NoLeader | NoMajority { .. } | Unknown)
+            | ZoneError::SecretAway { .. }
+            | ZoneError::Interrupted
+            | ZoneError::LeaseEnded
+    )
+}
+
+/// A failure of what is tried again by itself, by the name of who does it.
+pub fn failed(work: &'static str, e: &ZoneError) {
+    debug!(work, error = whole(e), "failed");
+    if passes(e) {
+        return;
+    }
+    let Some(more) = again(("work", work), number(e)) else { return };
+    match e.is_damage() {
+        true => error!(work, error = %Shown(e), more = count(more), "damage"),
+        false => warn!(work, error = %Shown(e), more = count(more), "failed, and is tried again"),
+    }
+}
+
+/// A target that this node cannot use. It is tried again with each look.
+pub fn target_away(id: TargetId, target: &str, e: &ZoneError) {
+    if let Some(more) = again(("target", id), number(e)) {
+        warn!(target, error = %Shown(e), more = count(more), "target away");
+    }
+}
+
+pub fn lender_away(id: TargetId, target: &str, why: &str) {
+    if let Some(more) = again(("target", id), "lender") {
+        warn!(target, why, more = count(more), "the target's device does not lend it");
+    }
+}
+
+pub fn target_through(id: TargetId, target: &str, device: &str) {
+    if again(("target", id), device).is_some() {
+        info!(target, device, "target is used through another device");
+    }
+}
+
+pub fn target_back(id: TargetId, target: &str) {
+    if again(("target", id), "back").is_some() {
+        info!(target, "target is back");
+    }
+}
+
+/// Logs changes that somebody else made on a target. A person must look.
+pub fn alarms(id: TargetId, state: &State, alarms: Vec<String>) {
+    for alarm in alarms {
+        if let Some(more) = again(("alarm", id), &alarm) {
+            let target = state.targets.get(&id).map(|t| &t.name);
+            error!(target, error = alarm, more = count(more), "somebody else changes this target");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_any_level_names_no_file() {
+        let source = || std::io::Error::other("no rights");
+        let path = std::path::PathBuf::from("/home/anna/diary.txt");
+        let about_a_file = ZoneError::Source { path, source: source() };
+        assert!(!Shown(&about_a_file).to_string().contains("diary"));
+        let other = ZoneError::NoTarget("all are paused".into());
+        assert!(Shown(&other).to_string().ends_with("no target can take a sector: all are paused"));
+    }
+}

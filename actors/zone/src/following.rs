@@ -1,0 +1,39 @@
+//! The news of a running daemon about a continuous source. Only its memory has them, so a quiet source causes no write.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::continuous::Span;
+use zoneward_sectors::ids::{LayerId, SourceId};
+
+/// A follower looks so often.
+pub const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// How a device follows one source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Following {
+    pub source: SourceId,
+    /// `None` until the first moment is recorded.
+    pub mark: Option<Mark>,
+    /// The time of the oldest record that no target has yet.
+    pub unsent_since_ms: Option<u64>,
+    /// Why the last target that was tried did not take it.
+    pub unsent_why: Option<String>,
+    /// Why nothing is recorded now.
+    pub trouble: Option<String>,
+    pub trouble_since_ms: Option<u64>,
+    /// Why the folder is scanned each minute instead of watched.
+    pub polled: Option<String>,
+    /// Changes that only a scan has found, since the daemon started.
+    pub missed: u64,
+    /// Files whose last change is not recorded.
+    pub late: u64,
+}
+
+/// Says that a moment has stayed true for longer than its record tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    pub moment: LayerId,
+    pub span: Span,
+}

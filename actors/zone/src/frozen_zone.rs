@@ -1,0 +1,136 @@
+//! A zone as it was at one moment, to read from for hours: it holds no lock, so backups go on beside it.
+//!
+//! Targets are opened again when they come back. What was stored later is not seen.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
+use zoneward_sectors::catalog::Merge;
+use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
+use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+
+use crate::borrowed_targets::Lenders;
+use crate::catalogs::Catalogs;
+use crate::copy_reader::{Means, Opener, Targets};
+use crate::errors::ZoneError;
+use crate::home::Home;
+use crate::{Zone, open_target};
+
+/// How long a target that could not be opened is left alone.
+const AGAIN: Duration = Duration::from_secs(10);
+
+/// A zone as it was at one moment.
+pub struct Still {
+    /// The node whose home it is.
+    pub node: NodeId,
+    state: Arc<State>,
+    means: Means,
+    reach: Mutex<Reach>,
+    ways: Option<Arc<dyn Lenders>>,
+    copies: HashMap<SectorId, Vec<BackupCopy>>,
+}
+
+struct Reach {
+    targets: Targets,
+    /// When a target was last tried in vain.
+    tried: HashMap<TargetId, Instant>,
+    /// Made of these targets.
+    opener: Opener,
+}
+
+impl std::fmt::Debug for Still {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Still(revision {})", self.state.revision)
+    }
+}
+
+impl Zone {
+    /// A frozen view of the zone, for reading after the home is released.
+    pub fn still(&self) -> Still {
+        let means = Means { home: Arc::new(Home::guest(self.home.dir())), ..self.means() };
+        let (state, targets) = (self.shared_state(), self.targets().clone());
+        let opener = Opener::new(&state, targets.clone(), means.clone());
+        let mut copies: HashMap<SectorId, Vec<BackupCopy>> = HashMap::new();
+        for c in state.copies.values().filter(|c| c.state != CopyState::Open) {
+            copies.entry(c.sector).or_default().push(c.clone());
+        }
+        let borrowed = |c: &BackupCopy| targets.get(&c.target).is_some_and(|t| t.through().is_some());
+        // One that is known to be damaged comes last: some of it may still be read.
+        copies.values_mut().for_each(|all| all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c))));
+        let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
+        Still { node: self.node(), state, means, reach, ways: self.authority.ways(), copies }
+    }
+}
+
+impl Still {
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    pub fn home(&self) -> &Home {
+        &self.means.home
+    }
+
+    pub fn fingerprint_key(&self) -> &[u8; 32] {
+        self.means.keys.fingerprint_key()
+    }
+
+    fn reach(&self) -> MutexGuard<'_, Reach> {
+        self.reach.lock()
+    }
+
+    fn opener_of(&self, targets: Targets) -> Opener {
+        Opener::new(&self.state, targets, self.means.clone())
+    }
+
+    /// Tries a target that is not open, if it was left alone for a while.
+    fn reach_again(&self, id: TargetId) {
+        let Some(target) = self.state.targets.get(&id) else { return };
+        {
+            let mut reach = self.reach();
+            if reach.targets.contains_key(&id) || reach.tried.get(&id).is_some_and(|t| t.elapsed() < AGAIN) {
+                return;
+            }
+            reach.tried.insert(id, Instant::now());
+        }
+        // Without the lock: it may take long to hear nothing.
+        let through = || self.ways.as_ref().and_then(|w| w.find(id).open(&self.state, id, w.line(id)));
+        if let Some(opened) = open_target(target, &self.means.keys, Some(self.home())).ok().or_else(through) {
+            let mut reach = self.reach();
+            reach.targets.insert(id, opened);
+            reach.opener = self.opener_of(reach.targets.clone());
+        }
+    }
+
+    /// The entries of a chain of layers. Every copy of their sectors gets its chance again.
+    pub fn entries(&self, layers: &[LayerId]) -> Result<Merge, ZoneError> {
+        self.state.targets.keys().for_each(|id| self.reach_again(*id));
+        let opener = self.opener_of(self.reach().targets.clone());
+        Ok(Catalogs { home: self.home(), state: &self.state, opener: &opener }.entries(layers)?)
+    }
+
+    /// The copies of a sector by its process-wide number, those that count first.
+    pub(crate) fn copies(&self, number: u32) -> &[BackupCopy] {
+        let id = self.means.table.id(number);
+        id.and_then(|id| self.copies.get(&id)).map_or(&[], Vec::as_slice)
+    }
+
+    /// A target's name, for messages.
+    pub(crate) fn target_name(&self, id: TargetId) -> &str {
+        self.state.targets.get(&id).map_or("?", |t| &t.name)
+    }
+
+    /// Opens one copy, verified against what the state knows. Others stand in for what is wrong in it.
+    pub(crate) fn open(&self, copy: &BackupCopy) -> Result<SectorReader, SectorReadError> {
+        self.reach_again(copy.target);
+        self.opener().copy_or_others(copy)
+    }
+
+    /// An opener for the targets that are open now.
+    pub fn opener(&self) -> Opener {
+        self.reach().opener.clone()
+    }
+}

@@ -1,0 +1,347 @@
+//! A node's home: the folder that holds this node's state, keys and caches. [`files`] lists its content.
+
+pub mod consent;
+pub mod files;
+pub(crate) mod fresh;
+mod json_file;
+pub mod kits;
+pub mod mirrors;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use zoneward_sectors::fsx::{self, Locked};
+use zoneward_sectors::ids::{CopyId, Digest, LayerId};
+use zoneward_targets::Url;
+
+use self::fresh::{Fresh, missing, remove_empty};
+pub use self::json_file::{HomeFile, LoadError};
+
+/// Why a home cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum HomeError {
+    #[error("there is no zone in {0}")]
+    NoZone(PathBuf),
+    #[error("there is a zone in {0} already")]
+    Exists(PathBuf),
+    #[error("another zoneward{} is working in {home}", process(pid))]
+    Busy { home: PathBuf, pid: String },
+    #[error("the home {0} was opened to look and to restore: nothing of the zone can be changed now")]
+    OnlySeen(PathBuf),
+    #[error("the home {0} is being wiped: it belongs to no zone any more")]
+    Wiping(PathBuf),
+    #[error("the home {0} cannot keep secrets: on its file system others can read every file")]
+    NoModes(PathBuf),
+    #[error("cannot {what} {path}")]
+    Io { what: &'static str, path: PathBuf, source: io::Error },
+}
+
+/// For callers whose own error names the file.
+impl From<HomeError> for io::Error {
+    fn from(e: HomeError) -> Self {
+        match e {
+            HomeError::Io { source, .. } => source,
+            e => Self::other(e),
+        }
+    }
+}
+
+/// Names the process that holds the home, if it is known.
+fn process(pid: &str) -> String {
+    if pid.is_empty() { String::new() } else { format!(" (process {pid})") }
+}
+
+/// Turns an I/O error into one that says what was tried, on what.
+pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HomeError {
+    let path = path.to_owned();
+    move |source| HomeError::Io { what, path, source }
+}
+
+/// An opened home; nobody else works in it while this lives, but for guests of the one that keeps its state.
+#[derive(Debug)]
+pub struct Home {
+    dir: PathBuf,
+    /// Set while the home is being created. It is dropped before the lock.
+    fresh: Option<Fresh>,
+    _lock: Option<Locked>,
+}
+
+/// A path with the links in it followed as far as it exists, and as far as its file systems answer.
+pub fn real(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    if let Some(unanswered) = crate::mounts::probe::behind_silence(&path) {
+        return unanswered;
+    }
+    let known = path.ancestors().find_map(|a| a.canonicalize().ok().map(|real| (a, real)));
+    match known {
+        // Nothing joined would end it with a slash.
+        Some((above, real)) if above == path => real,
+        Some((above, real)) => path.strip_prefix(above).map_or_else(|_| path.clone(), |rest| real.join(rest)),
+        None => path,
+    }
+}
+
+/// The target folder that a path lies in.
+pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
+    let path = real(path);
+    let mut folders = targets.iter().filter_map(|url| match url {
+        Url::File(folder) => Some(folder.as_path()),
+        _ => None,
+    });
+    folders.find(|folder| path.starts_with(real(folder)))
+}
+
+impl Home {
+    /// Opens the home of an existing zone.
+    pub fn open(dir: &Path) -> Result<Self, HomeError> {
+        let state = files::STATE.path(dir);
+        if fsx::size(&state).map_err(io_at("look at", &state))?.is_none() {
+            return Err(HomeError::NoZone(dir.to_owned()));
+        }
+        fsx::heir::follow(dir, files::STATE.name());
+        Self::lock(dir)
+    }
+
+    /// Enters a home that a daemon serves: the daemon keeps the state, a guest asks it. Several guests may write
+    /// local copies of catalogs at once.
+    pub fn guest(dir: &Path) -> Self {
+        fsx::heir::follow(dir, files::STATE.name());
+        Self { dir: dir.to_owned(), fresh: None, _lock: None }
+    }
+
+    /// Whether another process may be working here.
+    pub fn is_guest(&self) -> bool {
+        self._lock.is_none()
+    }
+
+    /// Where the daemon that serves this home listens.
+    pub fn socket(dir: &Path) -> PathBuf {
+        files::SOCKET.path(dir)
+    }
+
+    /// Sectors that this node holds for another one until all their copies are made.
+    pub fn spool(&self) -> PathBuf {
+        files::SPOOL.path(&self.dir)
+    }
+
+    /// The stored bytes of a copy that is staged here.
+    pub fn staged(&self, copy: CopyId) -> PathBuf {
+        self.spool().join(format!("{copy}.zws"))
+    }
+
+    /// Snapshots of the zone's state, for nodes that were away for long.
+    pub fn snapshots(&self) -> PathBuf {
+        files::STATE_SNAPSHOTS.path(&self.dir)
+    }
+
+    /// Makes a home for a new zone. Dropped before its state has its name, it leaves nothing behind.
+    pub fn create(dir: &Path) -> Result<Self, HomeError> {
+        let (folders, locked) = (missing(dir), files::HOME_LOCK.path(dir).exists());
+        fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
+        for above in folders.iter().filter_map(|folder| folder.parent()) {
+            // A folder that may be written and not read cannot be synced.
+            crate::log::dropped("sync the folder above the home", fsx::sync_dir(&Path::new(".").join(above)));
+        }
+        let mut home = Self::lock(dir).inspect_err(|_| remove_empty(&folders))?;
+        home.fresh = Some(Fresh::new(dir, folders, !locked));
+        if !home.keeps_modes() {
+            // FAT has none.
+            return Err(HomeError::NoModes(dir.to_owned()));
+        }
+        if fsx::size(&home.state()).map_err(io_at("look at", dir))?.is_some() {
+            return Err(HomeError::Exists(dir.to_owned()));
+        }
+        // These notes are of an earlier state, or of a recovery that was interrupted before it had one.
+        for note in [files::RECOVERY.path(dir), files::REFETCHING.path(dir)] {
+            fsx::remove_file(&note).map_err(io_at("remove", &note))?;
+        }
+        for folder in [files::SECRETS, files::CATALOGS, files::INDEX] {
+            let path = folder.path(dir);
+            fsx::create_dir_all(&path, 0o700).map_err(io_at("make", &path))?;
+        }
+        Ok(home)
+    }
+
+    /// The home is that of a zone from now on, also if its state is lost while somebody works here.
+    pub(crate) fn keep(&self) {
+        self.fresh.iter().for_each(Fresh::keep);
+    }
+
+    /// Whether the file system can keep a file from others. If it does not tell, it is believed.
+    fn keeps_modes(&self) -> bool {
+        use std::os::unix::fs::PermissionsExt;
+        let Some(file) = &self._lock else { return true };
+        // It may be older than this, and have any mode.
+        crate::log::dropped("close the lock to others", file.set_permissions(std::fs::Permissions::from_mode(0o600)));
+        file.metadata().map_or(true, |m| m.permissions().mode() & 0o077 == 0)
+    }
+
+    fn lock(dir: &Path) -> Result<Self, HomeError> {
+        if is_being_wiped(dir) {
+            return Err(HomeError::Wiping(dir.to_owned()));
+        }
+        Self::lock_for_wiping(dir)
+    }
+
+    /// Locks a home in order to wipe it.
+    pub fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
+        let file = Self::take(dir, &files::HOME_LOCK.path(dir))?;
+        Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
+    }
+
+    /// Takes a lock in a home.
+    fn take(dir: &Path, path: &Path) -> Result<Locked, HomeError> {
+        use std::os::unix::fs::FileExt;
+        let file = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
+        let Some(file) = Locked::take(file).map_err(io_at("lock", path))? else {
+            let pid = fsx::read_limited(path, 16).unwrap_or_default();
+            return Err(HomeError::Busy { home: dir.to_owned(), pid: String::from_utf8_lossy(&pid).trim().to_owned() });
+        };
+        // The id is for the message above only, so writing it may fail.
+        let named = file.set_len(0).and_then(|()| file.write_all_at(std::process::id().to_string().as_bytes(), 0));
+        crate::log::dropped("write this process's id into its lock", named);
+        Ok(file)
+    }
+
+    /// Taken to change the owner's keys: a daemon may serve the home meanwhile, and guests be several.
+    pub fn lock_keys(&self) -> Result<Locked, HomeError> {
+        Self::take(&self.dir, &files::KEYS_LOCK.path(&self.dir))
+    }
+
+    /// Taken to work on a rollback, likewise.
+    pub fn lock_rollback(&self) -> Result<Locked, HomeError> {
+        Self::take(&self.dir, &files::ROLLBACK_LOCK.path(&self.dir))
+    }
+
+    /// Taken to work on the side backups. [`Self::makes_side_backup`] holds it for a moment, so this waits a little.
+    pub fn lock_side(&self) -> Result<Locked, HomeError> {
+        let take = || Self::take(&self.dir, &files::SIDE_LOCK.path(&self.dir));
+        for _ in 0..20 {
+            match take() {
+                Err(HomeError::Busy { .. }) => std::thread::sleep(std::time::Duration::from_millis(100)),
+                taken => return taken,
+            }
+        }
+        take()
+    }
+
+    /// Whether a process works on the side backups now.
+    pub fn makes_side_backup(&self) -> bool {
+        std::fs::File::open(files::SIDE_LOCK.path(&self.dir)).and_then(Locked::share).is_ok_and(|lock| lock.is_none())
+    }
+
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub fn state(&self) -> PathBuf {
+        files::STATE.path(&self.dir)
+    }
+
+    /// The state of a zone that is still being made.
+    pub fn unfinished_state(&self) -> PathBuf {
+        files::UNFINISHED_STATE.path(&self.dir)
+    }
+
+    pub fn secrets(&self) -> PathBuf {
+        files::SECRETS.path(&self.dir)
+    }
+
+    pub fn zone_secret(&self) -> PathBuf {
+        files::ZONE_SECRET.path(&self.dir)
+    }
+
+    /// The channels for notices, and their delivery state. This crate only carries the file through a recovery.
+    pub fn notices(&self) -> PathBuf {
+        files::NOTICES.path(&self.dir)
+    }
+
+    pub fn owner_key(&self) -> PathBuf {
+        files::OWNER_KEY.path(&self.dir)
+    }
+
+    pub fn recovery_kit(&self) -> PathBuf {
+        files::RECOVERY_KIT.path(&self.dir)
+    }
+
+    pub fn index(&self) -> PathBuf {
+        files::INDEX.path(&self.dir)
+    }
+
+    /// How each target wants to be asked.
+    pub(crate) fn dialect(&self) -> PathBuf {
+        files::S3_DIALECTS.path(&self.dir)
+    }
+
+    pub fn catalogs(&self) -> PathBuf {
+        files::CATALOGS.path(&self.dir)
+    }
+
+    /// The local copy of a catalog part: its zstd frames.
+    pub fn catalog_part(&self, layer: LayerId, part: u32) -> PathBuf {
+        self.catalogs().join(format!("{layer}-{part:05}.zst"))
+    }
+
+    /// Hashes of the pieces of copies that the zone has no key to.
+    pub fn all_pieces(&self) -> PathBuf {
+        files::PIECES.path(&self.dir)
+    }
+
+    /// Those of the stored bytes that are known by this id.
+    pub fn pieces(&self, id: Digest) -> PathBuf {
+        self.all_pieces().join(id.to_string())
+    }
+
+    /// Removes cached catalogs of layers that are not `known` any more. One that cannot be removed only takes room.
+    pub fn forget_catalogs(&self, known: impl Fn(&LayerId) -> bool) {
+        let Ok(entries) = std::fs::read_dir(self.catalogs()) else { return };
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            let layer = name.to_str().and_then(|n| n.get(..32)).and_then(|n| n.parse::<LayerId>().ok());
+            if layer.is_some_and(|l| !known(&l)) {
+                crate::log::dropped("remove a cached catalog", fsx::remove_file(&entry.path()));
+            }
+        }
+    }
+}
+
+/// The number of a node's next start in this home. Peers refuse a node that shows less than they remember: it runs on an
+/// old copy of its disk. A start counts only once it has met its zone ([`count_start`]), so that a copy does not overtake
+/// its original by restarting alone.
+pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
+    let last = match files::INCARNATION.read(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
+        read => read.and_then(|bytes| {
+            let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse::<u64>().ok());
+            number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it holds no number"))
+        }),
+    };
+    Ok(last.map_err(io_at("read", &files::INCARNATION.path(dir)))?.saturating_add(1))
+}
+
+/// Makes all later starts higher than this one, durably.
+pub fn count_start(dir: &Path, incarnation: u64) -> Result<(), HomeError> {
+    let last = incarnation.max(next_incarnation(dir)? - 1);
+    files::INCARNATION.write(dir, format!("{last}\n").as_bytes())
+}
+
+/// Whether the wiping of this home has begun.
+pub fn is_being_wiped(dir: &Path) -> bool {
+    std::fs::symlink_metadata(files::WIPE_MARK.path(dir)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_start_has_a_higher_number() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!([(); 2].map(|()| next_incarnation(dir.path()).unwrap()), [1, 1], "a start that met nobody");
+        let after = |counted| count_start(dir.path(), counted).and_then(|()| next_incarnation(dir.path())).unwrap();
+        assert_eq!([1, 2, 7, 3].map(after), [2, 3, 8, 8]);
+        std::fs::write(files::INCARNATION.path(dir.path()), "x").unwrap();
+        // A number that is made up could be lower than one that was shown.
+        assert!(matches!(next_incarnation(dir.path()), Err(HomeError::Io { .. })));
+    }
+}

@@ -1,0 +1,173 @@
+//! A device's own records of a source that has mirrors. Only commands that are typed here let it write a folder or run
+//! a program, so the state has none of this.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::mirrors::Version;
+use zoneward_consensus::model::path_text;
+use zoneward_sectors::fsx::{self, Locked};
+use zoneward_sectors::ids::SourceId;
+
+use super::files::MIRRORS;
+use super::{HomeError, HomeFile, io_at};
+
+const SETTINGS: &str = "settings.json";
+const INTENT_LOG: &str = "journal.json";
+const PROGRAM: &str = "program.json";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The number of older versions that stay.
+    pub keep: u8,
+    pub start: Option<String>,
+    pub stop: Option<String>,
+    pub check: Option<String>,
+    pub auto_s: Option<u32>,
+    /// Files keep their special rights.
+    pub as_stored: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { keep: 2, start: None, stop: None, check: None, auto_s: None, as_stored: false }
+    }
+}
+
+/// The trees of files on this device.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IntentLog {
+    #[serde(with = "path_text")]
+    pub path: Vec<u8>,
+    /// Somebody here has let updates write the folder, and it has not been live since.
+    pub follows: bool,
+    /// The folder's content. `None`: unknown, or nothing.
+    pub current: Option<Content>,
+    /// The trees that the folder was before, newest first.
+    pub older: Vec<Older>,
+    /// The content of the tree to build in, while no update has begun there. A program that stood in the folder when that was
+    /// replaced may still write there.
+    pub spare: Option<Content>,
+    /// Set while the folder changes places with a new tree.
+    pub exchange: Option<Exchange>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content {
+    pub version: Version,
+    /// An update made the tree, so that a file's size and time stand for its content.
+    pub is_built: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Older {
+    /// Its name in the work folder.
+    pub name: String,
+    pub content: Content,
+    pub stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// It may hold files that are in no checkpoint.
+    Unsorted,
+    Kept,
+    /// It is being deleted.
+    Leaving,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exchange {
+    pub new: Version,
+    /// The inode of the new tree's top. It tells after a crash on which side that is.
+    pub inode: u64,
+    pub old: Older,
+}
+
+/// The last command that ran for the source's program.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Program {
+    Stopped,
+    /// A command was begun, and has not succeeded.
+    Unsure,
+    /// It was started during this start of the machine.
+    Running {
+        boot: String,
+    },
+}
+
+/// The two locks. Whoever takes both takes `Program` first.
+#[derive(Clone, Copy, Debug)]
+pub enum Lock {
+    /// Held to run a command for the program, and to keep it stopped.
+    Program,
+    /// Held to change the intent log or any tree.
+    Files,
+}
+
+#[derive(Clone, Debug)]
+pub struct Records {
+    dir: PathBuf,
+}
+
+impl Records {
+    pub fn of(home: &Path, source: SourceId) -> Self {
+        Self { dir: MIRRORS.path(home).join(source.to_string()) }
+    }
+
+    fn load<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, HomeError> {
+        let file = HomeFile::at(&MIRRORS, self.dir.join(name));
+        file.load().map_err(|e| io_at("read", file.path())(io::Error::from(e)))
+    }
+
+    fn make(&self) -> Result<(), HomeError> {
+        if self.dir.is_dir() {
+            return Ok(());
+        }
+        fsx::create_dir_all(&self.dir, 0o700).map_err(io_at("make", &self.dir))?;
+        self.dir.ancestors().skip(1).take(2).try_for_each(|dir| fsx::sync_dir(dir).map_err(io_at("make", &self.dir)))
+    }
+
+    fn store<T: Serialize>(&self, name: &str, value: &T) -> Result<(), HomeError> {
+        self.make()?;
+        HomeFile::at(&MIRRORS, self.dir.join(name)).store(value)
+    }
+
+    pub fn settings(&self) -> Result<Settings, HomeError> {
+        Ok(self.load(SETTINGS)?.unwrap_or_default())
+    }
+
+    pub fn set_settings(&self, settings: &Settings) -> Result<(), HomeError> {
+        self.store(SETTINGS, settings)
+    }
+
+    pub fn intent_log(&self) -> Result<IntentLog, HomeError> {
+        Ok(self.load(INTENT_LOG)?.unwrap_or_default())
+    }
+
+    pub fn set_intent_log(&self, intent_log: &IntentLog) -> Result<(), HomeError> {
+        self.store(INTENT_LOG, intent_log)
+    }
+
+    /// `None` if no command has run yet.
+    pub fn program(&self) -> Result<Option<Program>, HomeError> {
+        self.load(PROGRAM)
+    }
+
+    pub fn set_program(&self, program: &Program) -> Result<(), HomeError> {
+        self.store(PROGRAM, program)
+    }
+
+    /// `None` while another holds it.
+    pub fn try_lock(&self, lock: Lock) -> Result<Option<Locked>, HomeError> {
+        self.make()?;
+        let path = self.dir.join(match lock {
+            Lock::Program => "program.lock",
+            Lock::Files => "files.lock",
+        });
+        fsx::open_rw(&path, 0o600).and_then(Locked::take).map_err(io_at("lock", &path))
+    }
+}

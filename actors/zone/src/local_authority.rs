@@ -1,0 +1,138 @@
+//! The authority of a home that no daemon serves: its store, opened by this process.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Standing, State};
+use zoneward_consensus::store::Store;
+use zoneward_consensus::time;
+use zoneward_sectors::ids::NodeId;
+
+use crate::Authority;
+use crate::clock::now_ms;
+use crate::errors::ZoneError;
+
+pub(super) struct LocalAuthority {
+    node: NodeId,
+    held: Mutex<Held>,
+}
+
+struct Held {
+    store: Store,
+    /// The view of a zone that was ahead of this clock. The first command corrects the store too.
+    back: Option<Back>,
+}
+
+/// A state whose dates are set back.
+struct Back {
+    to_ms: u64,
+    state: Arc<State>,
+}
+
+impl Back {
+    /// Only a zone of one node goes back here. Another node may run an older release that cannot follow, and only a
+    /// daemon can ask it.
+    fn of(state: &State, node: NodeId) -> Option<Self> {
+        let others = state.nodes.values().any(|n| n.id != node && n.standing != Standing::Faulty);
+        let reading = time::read(state.last_time_ms, [now_ms()]).filter(|r| r.back && !others)?;
+        Some(Self { to_ms: reading.now_ms, state: Arc::new(time::redated(state, reading.now_ms)) })
+    }
+}
+
+impl LocalAuthority {
+    pub fn new(store: Store, node: NodeId) -> Self {
+        let back = Back::of(store.state(), node);
+        Self { node, held: Mutex::new(Held { store, back }) }
+    }
+}
+
+impl Authority for LocalAuthority {
+    fn view(&self) -> Arc<State> {
+        let held = self.held.lock();
+        held.back.as_ref().map_or_else(|| held.store.view(), |back| back.state.clone())
+    }
+
+    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        let Held { store, back } = &mut *self.held.lock();
+        if let Some(Back { to_ms, .. }) = back.take() {
+            store.propose(now_ms(), self.node, Command::Redate { to_ms })?;
+        }
+        match command {
+            // After a crash all leases are ended anyway, so they are not worth a wait for the disk.
+            Command::Claim { .. } | Command::EndLease { .. } => store.propose_unsynced(now_ms(), self.node, command)?,
+            _ => store.propose(now_ms(), self.node, command)?,
+        };
+        Ok(store.view())
+    }
+
+    fn propose_over(&self, seen: &mut Arc<State>, command: Command) -> Result<(), ZoneError> {
+        // The store copies a state that somebody still holds.
+        *seen = Arc::default();
+        let done = self.propose(command).map(drop);
+        *seen = self.view();
+        done
+    }
+
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        let members = self.held.lock().store.membership().clone();
+        Ok(Some(members.nodes().map(|(id, _)| (*id, members.voter_ids().any(|voter| voter == *id))).collect()))
+    }
+
+    fn has_workers(&self) -> bool {
+        false
+    }
+
+    fn ahead_ms(&self) -> Option<u64> {
+        let held = self.held.lock();
+        held.back.as_ref().map(|back| held.store.state().last_time_ms.saturating_sub(back.to_ms))
+    }
+
+    fn recover_quorum(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        let mut held = self.held.lock();
+        held.back = None;
+        zoneward_consensus::quorum::recover(&mut held.store, now_ms(), self.node, command)?;
+        Ok(held.store.view())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_consensus::model::Node;
+
+    use super::*;
+
+    fn node(i: u8, standing: Standing) -> Node {
+        Node {
+            id: NodeId([i; 16]),
+            name: format!("n{i}"),
+            public_key: String::new(),
+            certificate: String::new(),
+            joined_ms: 0,
+            incarnation: 1,
+            standing,
+            version: String::new(),
+            credit_ms: 0,
+            wipe: None,
+            domain: None,
+        }
+    }
+
+    #[test]
+    fn without_a_daemon_only_a_zone_of_one_node_goes_back() {
+        let me = NodeId([1; 16]);
+        let of = |ahead_ms: u64, others: &[Standing]| {
+            let all = std::iter::once(node(1, Standing::Member));
+            let more = others.iter().zip(2..).map(|(s, i)| node(i, *s));
+            let nodes = all.chain(more).map(|n| (n.id, n)).collect();
+            let state = State { nodes, last_time_ms: now_ms() + ahead_ms, ..State::default() };
+            Back::of(&state, me).map(|b| b.state.last_time_ms == b.to_ms && b.to_ms <= now_ms())
+        };
+        let year = 365 * 24 * 3_600_000;
+        assert_eq!(of(year, &[]), Some(true));
+        assert_eq!(of(60_000, &[]), None, "a minute is nothing");
+        assert_eq!(of(year, &[Standing::Member]), None, "another device may run an older release");
+        assert_eq!(of(year, &[Standing::Faulty]), Some(true), "for one that is given up nobody waits");
+    }
+}

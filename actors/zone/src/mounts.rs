@@ -1,0 +1,236 @@
+//! The kernel's list of mounts (`proc_pid_mountinfo(5)`).
+
+pub mod birth;
+pub mod probe;
+
+use std::ffi::OsString;
+use std::io::{self, Read};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+
+use zoneward_sectors::fsx;
+
+/// Bytes of the kernel's list.
+const LIST_LEN_MAX: u64 = 8 << 20;
+/// File systems on this machine's own disks and in its memory. All others may wait for somebody else, without end.
+const OWN: [&str; 18] = [
+    "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "iso9660", "jfs", "ntfs3", "overlay",
+    "ramfs", "squashfs", "tmpfs", "vfat", "xfs", "zfs",
+];
+/// File systems that the kernel makes up: no scan goes there, nor to what is mounted inside.
+const MADE_UP: [&str; 22] = [
+    "binfmt_misc",
+    "bpf",
+    "cgroup",
+    "cgroup2",
+    "configfs",
+    "debugfs",
+    "devpts",
+    "efivarfs",
+    "fusectl",
+    "hugetlbfs",
+    "mqueue",
+    "nfsd",
+    "nsfs",
+    "proc",
+    "pstore",
+    "resctrl",
+    "rpc_pipefs",
+    "securityfs",
+    "selinuxfs",
+    "smackfs",
+    "sysfs",
+    "tracefs",
+];
+
+/// File systems that may give a file another inode number with each mount. So may all that run through FUSE.
+const RENUMBERING: [&str; 8] = ["vfat", "msdos", "exfat", "cifs", "smb3", "9p", "vboxsf", "virtiofs"];
+
+/// One mounted file system.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mount {
+    pub id: u64,
+    /// The mount that it lies in.
+    pub parent: u64,
+    /// Number of the file system's device: the same for all mounts of it.
+    pub number: String,
+    /// The directory of the file system that is shown.
+    pub root: PathBuf,
+    /// Where it is shown.
+    pub point: PathBuf,
+    pub fs_type: String,
+    /// The underlying device, as the file system reports it.
+    pub device: PathBuf,
+}
+
+impl Mount {
+    /// Whether its events name each changed file. Where case is ignored, they have the writer's spelling.
+    pub fn tells_changes(&self) -> bool {
+        !self.may_hang() && !matches!(&*self.fs_type, "vfat" | "exfat")
+    }
+
+    /// Another machine or another program answers for it, or nobody.
+    pub fn may_hang(&self) -> bool {
+        !OWN.contains(&&*self.fs_type) && !MADE_UP.contains(&&*self.fs_type)
+    }
+
+    /// Its device, if its inode numbers may change with each mount.
+    pub fn renumbering_device(&self) -> Option<u64> {
+        let renumbers = self.fs_type.starts_with("fuse") || RENUMBERING.contains(&&*self.fs_type);
+        let (major, minor) = self.number.split_once(':').filter(|_| renumbers)?;
+        Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
+    }
+
+    /// The kernel makes it up.
+    pub fn is_made_up(&self) -> bool {
+        MADE_UP.contains(&&*self.fs_type)
+    }
+
+    /// Of the mounts of the same file system that this one lies in, the outermost; or itself.
+    pub fn outermost<'m>(&'m self, all: &'m [Self]) -> &'m Self {
+        let mut at = self;
+        // Each lies in another one: no more steps than there are mounts.
+        for _ in all {
+            match all.iter().find(|m| m.id == at.parent && m.id != at.id && m.number == at.number) {
+                Some(around) => at = around,
+                None => break,
+            }
+        }
+        at
+    }
+
+    /// It lies in a file system that the kernel makes up, as in `/proc`.
+    pub fn is_in_made_up(&self, all: &[Self]) -> bool {
+        let made_up = all.iter().filter(|m| MADE_UP.contains(&&*m.fs_type));
+        made_up.into_iter().any(|m| self.point.starts_with(&m.point) && self.id != m.id)
+    }
+
+    /// It shows nothing but what lies there anyway: the same directory, mounted over itself. Services and containers are
+    /// given their rights so.
+    pub fn repeats(&self, all: &[Self]) -> bool {
+        let Some(parent) = all.iter().find(|m| m.id == self.parent && m.id != self.id) else { return false };
+        parent.number == self.number && inside(parent, &self.point) == inside(self, &self.point)
+    }
+}
+
+/// All mounts, in the order in which they were made.
+pub fn mounts() -> io::Result<Vec<Mount>> {
+    let mut text = Vec::new();
+    // Such a file does not say how long it is.
+    fsx::open_read(Path::new("/proc/self/mountinfo"))?.take(LIST_LEN_MAX).read_to_end(&mut text)?;
+    Ok(text.split(|b| *b == b'\n').filter_map(parse).collect())
+}
+
+/// The mount that shows a path: of those above it the nearest, and of several there the last.
+pub fn mount_of(all: &[Mount], path: &Path) -> Option<Mount> {
+    let above = all.iter().filter(|m| path.starts_with(&m.point));
+    above.max_by_key(|m| m.point.components().count()).cloned()
+}
+
+/// The first mount point below a path.
+pub fn first_below(all: &[Mount], path: &Path) -> Option<PathBuf> {
+    all.iter().map(|m| &m.point).find(|p| p.starts_with(path) && *p != path).cloned()
+}
+
+/// Parses one line of the list.
+pub fn parse(line: &[u8]) -> Option<Mount> {
+    let mut fields = line.split(|b| *b == b' ');
+    let mut text = || str::from_utf8(fields.next()?).ok();
+    let (id, parent, number) = (text()?.parse().ok()?, text()?.parse().ok()?, text()?.to_owned());
+    let root = unescape(fields.next()?);
+    let point = unescape(fields.next()?);
+    let mut fields = fields.skip_while(|f| *f != b"-").skip(1);
+    let fs_type = String::from_utf8_lossy(fields.next()?).into_owned();
+    Some(Mount { id, parent, number, root, point, fs_type, device: unescape(fields.next()?) })
+}
+
+/// Blanks and the like are written as `\040`.
+fn unescape(field: &[u8]) -> PathBuf {
+    let mut out = Vec::with_capacity(field.len());
+    let mut rest = field;
+    while let Some((first, after)) = rest.split_first() {
+        let octal = after.get(..3).filter(|d| *first == b'\\' && d.iter().all(|b| (b'0'..=b'7').contains(b)));
+        match octal.map(|d| d.iter().fold(0u32, |n, b| n * 8 + u32::from(b - b'0'))).and_then(|n| u8::try_from(n).ok())
+        {
+            Some(byte) => {
+                out.push(byte);
+                rest = after.get(3..).unwrap_or_default();
+            }
+            None => {
+                out.push(*first);
+                rest = after;
+            }
+        }
+    }
+    PathBuf::from(OsString::from_vec(out))
+}
+
+/// A path inside the file system of a mount that shows it.
+pub fn inside(mount: &Mount, path: &Path) -> PathBuf {
+    let below = path.strip_prefix(&mount.point).unwrap_or(Path::new(""));
+    let root = mount.root.strip_prefix("/").unwrap_or(&mount.root);
+    if below.as_os_str().as_bytes().is_empty() { root.to_owned() } else { root.join(below) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_escapes_stay_and_nothing_is_unescaped_twice() {
+        assert_eq!(unescape(br"a\134040\9z\04"), Path::new(r"a\040\9z\04"));
+    }
+
+    #[test]
+    fn the_kernels_list_is_understood() {
+        let line = br"36 35 98:0 /mnt1 /my\040mount\134x rw,noatime master:1 shared:7 - ext4 /dev/mapper/vg-lv rw,errors=continue";
+        let m = parse(line).unwrap();
+        assert_eq!((m.root.to_str(), m.point.to_str()), (Some("/mnt1"), Some(r"/my mount\x")));
+        assert_eq!((m.fs_type.as_str(), m.device.to_str()), ("ext4", Some("/dev/mapper/vg-lv")));
+        assert_eq!(inside(&m, Path::new(r"/my mount\x/a/b")), Path::new("mnt1/a/b"));
+        assert_eq!(inside(&m, Path::new(r"/my mount\x")), Path::new("mnt1"));
+        assert_eq!((m.id, m.parent, &*m.number), (36, 35, "98:0"));
+        for bad in [&b""[..], b"x 35 98:0 / /x rw - ext4 d", b"36 35 98:0 /", b"36 35 98:0 / /x rw - ext4"] {
+            assert_eq!(parse(bad), None);
+        }
+        assert!(mounts().unwrap().iter().any(|m| m.point == Path::new("/proc")));
+    }
+
+    #[test]
+    fn the_nearest_mount_shows_a_path() {
+        let at = |p: &str, d: &str| {
+            let (root, fs_type, number) = ("/".into(), "ext4".into(), d.into());
+            Mount { id: 1, parent: 0, number, root, point: p.into(), fs_type, device: d.into() }
+        };
+        let all = [at("/", "a"), at("/srv", "b"), at("/srv/x", "c"), at("/srv", "d"), at("/srv2", "e")];
+        let device = |p: &str| mount_of(&all, Path::new(p)).unwrap().device;
+        assert_eq!(device("/etc"), Path::new("a"));
+        assert_eq!(device("/srv/y"), Path::new("d"), "the last mount hides what was there");
+        assert_eq!(device("/srv/x/z"), Path::new("c"));
+        assert_eq!(first_below(&all, Path::new("/srv")), Some("/srv/x".into()));
+        assert_eq!(first_below(&all, Path::new("/srv/x")), None);
+    }
+
+    #[test]
+    fn a_directory_mounted_over_itself_shows_what_lies_there_anyway() {
+        let list = br"1 0 8:1 /@ / rw - btrfs /dev/a rw
+2 1 8:1 /@/home /home ro - btrfs /dev/a rw
+3 2 8:1 /@/home/ann /home/ann rw - btrfs /dev/a rw
+4 1 8:1 /@var /var rw - btrfs /dev/a rw
+5 1 8:1 /@/tmp/private /tmp rw - btrfs /dev/a rw
+6 1 8:2 /@/srv /srv rw - btrfs /dev/b rw
+7 1 0:50 / /net rw - nfs4 nas:/export rw";
+        let all: Vec<Mount> = list.split(|b| *b == b'\n').filter_map(parse).collect();
+        let ids = |f: &dyn Fn(&Mount) -> bool| all.iter().filter(|m| f(m)).map(|m| m.id).collect::<Vec<_>>();
+        assert_eq!(ids(&|m| m.repeats(&all)), [2, 3]);
+        assert_eq!(ids(&Mount::may_hang), [7]);
+    }
+
+    #[test]
+    fn inode_numbers_last_except_on_fat_and_through_fuse() {
+        let of =
+            |kind| parse(format!("36 35 0:52 / /mnt rw - {kind} disk rw").as_bytes()).unwrap().renumbering_device();
+        let device = Some(rustix::fs::makedev(0, 52));
+        assert_eq!(["ext4", "nfs4", "vfat", "fuse.sshfs"].map(of), [None, None, device, device]);
+    }
+}

@@ -1,0 +1,283 @@
+//! Checks in a child process that the file systems of a source answer, before this process touches them.
+//!
+//! A call to a network share whose server is gone may never come back, and a thread that waits for it cannot be ended. So a
+//! child looks first and has a limited time. One that hangs is left alone: it ends when the kernel lets it.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ffi::{OsStr, OsString};
+use std::os::unix::process::CommandExt;
+use std::path::{Component, Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_sectors::walk::OWN_MOUNTS;
+
+use crate::mounts::{Mount, mount_of, mounts};
+
+/// The first argument of a child that looks at the path after it.
+const LOOK_AT: &str = "--look-at";
+/// Time to answer. A disk in a server needs some seconds to spin up.
+const LIMIT: Duration = Duration::from_secs(30);
+/// Children at once.
+const AT_ONCE: usize = 32;
+/// The file system whose folders are mounted when somebody looks at them.
+const AUTOMOUNT: &str = "autofs";
+/// How often is looked whether the children have ended.
+const LOOK: Duration = Duration::from_millis(5);
+
+/// How long [`behind_silence`] believes a share's answer, and its silence.
+const BELIEVED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// Links on one way; the kernel follows as many.
+const LINKS_MAX: usize = 40;
+
+/// Whether each share answered when it was last asked, and the time of that.
+static ANSWERS: Mutex<BTreeMap<PathBuf, (bool, Instant)>> = Mutex::new(BTreeMap::new());
+
+/// Children that hang, with what they look at.
+static HANGING: Mutex<Vec<(PathBuf, Child)>> = Mutex::new(Vec::new());
+
+/// If this process is such a child, it looks, and this is how it ends. What it finds is for the backup itself to say.
+pub fn as_child(args: &[OsString]) -> Option<i32> {
+    let [_, what, path] = args else { return None };
+    if what != LOOK_AT {
+        return None;
+    }
+    // A directory is read, for its own entry may be known without asking.
+    // An error is an answer too: only a call that hangs counts.
+    let _ = std::fs::metadata(path);
+    let _ = std::fs::read_dir(path).map(|mut d| d.next().is_some());
+    Some(0)
+}
+
+/// Why a path must not be touched.
+#[derive(Debug)]
+pub enum ProbeError {
+    /// Its file system, `what`, does not answer.
+    Silent {
+        path: PathBuf,
+        what: String,
+    },
+    Interrupted,
+}
+
+/// Refuses a source if it, or a mount inside that belongs to it, does not answer. `left_out` tells what is not read of it, by
+/// the path inside.
+pub fn refuse_silent(
+    source: &Path,
+    left_out: &dyn Fn(&[u8]) -> bool,
+    one_file_system: bool,
+    stop: &AtomicBool,
+) -> Result<(), ProbeError> {
+    // Without a list of mounts there is nothing to ask for.
+    let mounts = mounts().unwrap_or_default();
+    if !any_may_hang(&mounts) {
+        return Ok(());
+    }
+    let mut paths = vec![source.to_owned()];
+    let inside = mounts.iter().filter(|m| !one_file_system && m.may_hang() && m.point != source);
+    let inside = inside.filter(|m| !m.is_in_made_up(&mounts) && m.device != Path::new(OWN_MOUNTS));
+    paths.extend(inside.filter(|m| is_read(source, &m.point, left_out)).map(|m| m.point.clone()));
+    for some in paths.chunks(AT_ONCE) {
+        if let Some(path) = first_silent(some, LIMIT, stop)? {
+            let what = mount_of(&mounts, &path).map(|m| format!("{} {}", m.fs_type, m.device.display()));
+            return Err(ProbeError::Silent { path, what: what.unwrap_or_default() });
+        }
+    }
+    Ok(())
+}
+
+fn any_may_hang(mounts: &[Mount]) -> bool {
+    mounts.iter().any(|m| m.may_hang() && !m.is_in_made_up(mounts))
+}
+
+/// Whether nothing comes from the file system that a path lies on.
+pub(crate) fn is_silent(path: &Path) -> bool {
+    let asks = any_may_hang(&mounts().unwrap_or_default());
+    asks && !matches!(first_silent(&[path.to_owned()], LIMIT, &AtomicBool::new(false)), Ok(None))
+}
+
+/// The path that stands for the share under a path. `None` if its file system cannot hang.
+fn share_of(mounts: &[Mount], path: &Path) -> Option<PathBuf> {
+    let mount = mount_of(mounts, path).filter(Mount::may_hang)?;
+    // An automount answers by itself, and mounts what is asked for.
+    Some(if mount.fs_type == AUTOMOUNT { path.to_owned() } else { mount.point })
+}
+
+fn note_answers(paths: &[PathBuf], answers: bool) {
+    let (mounts, mut all) = (mounts().unwrap_or_default(), ANSWERS.lock());
+    all.retain(|_, (_, at)| at.elapsed() < BELIEVED.1);
+    all.extend(paths.iter().filter_map(|path| share_of(&mounts, path)).map(|share| (share, (answers, Instant::now()))));
+}
+
+/// Whether a share answers. It is asked again only if its last answer is old.
+fn answers_lately(share: PathBuf) -> bool {
+    let known = ANSWERS.lock().get(&share).copied();
+    match known.filter(|(answers, at)| at.elapsed() < if *answers { BELIEVED.0 } else { BELIEVED.1 }) {
+        Some((answers, _)) => answers,
+        None => matches!(first_silent(&[share], LIMIT, &AtomicBool::new(false)), Ok(None)),
+    }
+}
+
+/// Finds out whether an absolute path leads to a share that does not answer. If so, returns the path with the links before
+/// that share followed.
+pub fn behind_silence(path: &Path) -> Option<PathBuf> {
+    let mounts = mounts().unwrap_or_default();
+    if !any_may_hang(&mounts) {
+        return None;
+    }
+    let (mut at, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
+    while links <= LINKS_MAX {
+        let mut names = rest.components();
+        let (name, mut after) = (names.next()?, names.as_path().to_owned());
+        if name == Component::ParentDir {
+            at.pop();
+        } else {
+            at.push(name);
+            if share_of(&mounts, &at).is_some_and(|share| !answers_lately(share)) {
+                return Some(at.components().chain(after.components()).collect());
+            }
+            if let Ok(to) = std::fs::read_link(&at) {
+                at.pop();
+                (after, links) = (to.join(after), links + 1);
+            }
+        }
+        rest = after;
+    }
+    None
+}
+
+/// Whether a path lies on a file system that may stop answering. That must not be silent now.
+pub(crate) fn may_hang(path: &Path) -> bool {
+    let mounts = mounts().unwrap_or_default();
+    any_may_hang(&mounts)
+        && path.canonicalize().is_ok_and(|real| mount_of(&mounts, &real).is_some_and(|m| m.may_hang()))
+}
+
+/// Where file systems are mounted inside a directory that may never answer, as paths in it.
+pub fn silent_in(root: &Path) -> HashSet<Vec<u8>> {
+    let mounts = mounts().unwrap_or_default();
+    let inside =
+        mounts.iter().filter(|m| m.may_hang() && m.point != root).filter_map(|m| m.point.strip_prefix(root).ok());
+    inside.map(|p| p.as_os_str().as_encoded_bytes().to_vec()).collect()
+}
+
+/// Whether a scan of the source comes to this place.
+pub fn is_read(source: &Path, place: &Path, left_out: &dyn Fn(&[u8]) -> bool) -> bool {
+    let Ok(inside) = place.strip_prefix(source) else { return false };
+    let above = inside.ancestors().filter(|p| !p.as_os_str().is_empty());
+    !above.map(Path::as_os_str).map(OsStr::as_encoded_bytes).any(left_out)
+}
+
+/// Looks at single paths, and at none on a share that does not answer. Each share is asked once.
+#[derive(Debug)]
+pub struct Shares {
+    mounts: Vec<Mount>,
+    /// By where they are mounted.
+    answers: HashMap<PathBuf, bool>,
+    stop: Arc<AtomicBool>,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        Self::new(Arc::default())
+    }
+}
+
+impl Shares {
+    pub fn new(stop: Arc<AtomicBool>) -> Self {
+        Self { mounts: mounts().unwrap_or_default(), answers: HashMap::new(), stop }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_dead(point: &Path) -> Self {
+        let (root, fs_type, device) = ("/".into(), "nfs4".into(), "nas:/export".into());
+        let dead = Mount { id: 2, parent: 1, number: "0:50".into(), root, point: point.into(), fs_type, device };
+        Self { mounts: vec![dead], answers: HashMap::from([(point.into(), false)]), stop: Arc::default() }
+    }
+
+    /// Whether a path may be looked at. No folder above it may be a link.
+    pub fn answer_at(&mut self, path: &Path) -> Result<bool, ProbeError> {
+        let Some(asked) = share_of(&self.mounts, path) else { return Ok(true) };
+        if let Some(known) = self.answers.get(&asked) {
+            return Ok(*known);
+        }
+        let answers = first_silent(std::slice::from_ref(&asked), LIMIT, &self.stop)?.is_none();
+        self.answers.insert(asked, answers);
+        Ok(answers)
+    }
+
+    /// The target of the link at a path, if there is one that can be read. No folder above it may be a link.
+    pub fn read_link(&mut self, path: &Path) -> Result<Option<PathBuf>, ProbeError> {
+        // Where something is mounted lies a folder, and so does at each name in an automount.
+        let mount = mount_of(&self.mounts, path);
+        if mount.is_some_and(|m| m.point == path || m.fs_type == AUTOMOUNT) || !self.answer_at(path)? {
+            return Ok(None);
+        }
+        Ok(std::fs::read_link(path).ok())
+    }
+}
+
+/// The first of these paths that does not answer in time.
+fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result<Option<PathBuf>, ProbeError> {
+    let mut hanging = HANGING.lock();
+    hanging.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
+    if let Some((path, _)) = hanging.iter().find(|(path, _)| paths.contains(path)) {
+        return Ok(Some(path.clone()));
+    }
+    drop(hanging);
+    let mut asked = Vec::new();
+    for path in paths {
+        let mut look = Command::new("/proc/self/exe");
+        zoneward_sectors::child::without_secrets(&mut look);
+        look.args([OsStr::new(LOOK_AT), path.as_os_str()]).current_dir("/").process_group(0);
+        look.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        // Where no child can be started, the backup goes on as if it had answered.
+        asked.extend(look.spawn().ok().map(|child| (path.clone(), child)));
+    }
+    let begun = Instant::now();
+    loop {
+        asked.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
+        let stopped = stop.load(Ordering::Relaxed);
+        if asked.is_empty() && !stopped {
+            note_answers(paths, true);
+            return Ok(None);
+        }
+        if stopped || begun.elapsed() >= limit {
+            break;
+        }
+        std::thread::sleep(LOOK);
+    }
+    let silent = asked.first().map(|(path, _)| path.clone());
+    for (_, child) in &mut asked {
+        // The child may have ended already, or be stuck in the kernel: nothing more can be done.
+        let _ = child.kill();
+    }
+    HANGING.lock().append(&mut asked);
+    if stop.load(Ordering::Relaxed) {
+        return Err(ProbeError::Interrupted);
+    }
+    note_answers(silent.as_slice(), false);
+    Ok(silent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_on_a_dead_share_is_looked_at() {
+        let dir = tempfile::tempdir().unwrap();
+        let share = dir.path().join("share");
+        std::fs::create_dir(&share).unwrap();
+        for at in [dir.path(), &share] {
+            std::os::unix::fs::symlink("there", at.join("link")).unwrap();
+        }
+        let mut shares = Shares::with_dead(&share);
+        assert_eq!(shares.read_link(&dir.path().join("link")).unwrap(), Some("there".into()));
+        assert_eq!(shares.read_link(&share.join("link")).unwrap(), None);
+        assert!(!shares.answer_at(&share.join("deep/file")).unwrap() && shares.answer_at(dir.path()).unwrap());
+    }
+}

@@ -1,0 +1,46 @@
+//! The machine's physical disks, and what lies on each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::disks::{Disks, entries, whole_id};
+use super::folders::Machine;
+use super::{or_default, system_text};
+use crate::mounts::mounts;
+
+#[derive(Debug)]
+pub struct Disk {
+    /// Another disk in the same place has another id.
+    pub id: String,
+    /// As in `/dev/sda`.
+    pub path: String,
+    /// Those of the given folders that lie on it.
+    pub holds: BTreeSet<PathBuf>,
+    len: u64,
+}
+
+pub fn disks_with(folders: &[PathBuf]) -> Vec<Disk> {
+    let machine = Machine::read(Default::default());
+    let disk = |dir: PathBuf| {
+        let id = whole_id(&dir).filter(|_| dir.join("device").exists())?;
+        let blocks: u64 = system_text(dir.join("size")).parse().ok().filter(|n| *n > 0)?;
+        let holds = folders.iter().filter(|folder| machine.disks_below(folder).contains(&id)).cloned().collect();
+        Some(Disk { id, path: format!("/dev/{}", dir.file_name()?.display()), holds, len: blocks.saturating_mul(512) })
+    };
+    entries(Path::new("/sys/block")).into_iter().filter_map(disk).collect()
+}
+
+impl Disk {
+    /// The size that a replacement needs: all but the free room of the file systems that lie on this disk alone.
+    pub fn least_bytes(&self) -> u64 {
+        let mounts = or_default("list the mounts", mounts());
+        let disks = Disks { sys: Path::new("/sys"), mounts: &mounts };
+        let is_image = |device: &Path| device.to_string_lossy().starts_with("/dev/loop");
+        let own =
+            mounts.iter().filter(|m| !m.may_hang() && !is_image(&m.device) && disks.below(m).iter().eq([&self.id]));
+        let room = |point: &Path| rustix::fs::statvfs(point).map_or(0, |fs| fs.f_bavail.saturating_mul(fs.f_frsize));
+        let free: BTreeMap<_, _> = own.map(|m| (&m.device, room(&m.point))).collect();
+        // Thin volumes promise more than the disk has.
+        self.len.checked_sub(free.values().sum()).unwrap_or(self.len)
+    }
+}

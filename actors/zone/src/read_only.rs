@@ -1,0 +1,109 @@
+//! A read-only zone, for a home that cannot be locked: another command works there, perhaps for days, or its disk is
+//! read-only.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::store::Store;
+
+use crate::copy_reader::{Opener, PrivateCopies, Targets};
+use crate::errors::ZoneError;
+use crate::home::{Home, HomeError};
+use crate::{Authority, Zone, ZoneParts};
+
+/// Makes an opener when one is needed.
+pub type LateOpener = Box<dyn Fn() -> Result<Opener, ZoneError> + Send + Sync>;
+
+/// The state of this moment; it takes no commands.
+struct ReadOnlyState {
+    state: Arc<State>,
+    home: PathBuf,
+    /// The daemon behind the state that this one stands for.
+    daemon: Option<Arc<dyn Authority>>,
+}
+
+impl ReadOnlyState {
+    fn of(dir: &Path) -> Result<(Arc<Home>, Arc<Self>), ZoneError> {
+        let home = Arc::new(Home::guest(dir));
+        let state = Arc::new(Store::read_only(&home.state())?);
+        Ok((home, Arc::new(Self { state, home: dir.to_owned(), daemon: None })))
+    }
+}
+
+impl Authority for ReadOnlyState {
+    fn view(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
+    fn following(&self) -> Vec<super::following::Following> {
+        self.daemon.iter().flat_map(|daemon| daemon.following()).collect()
+    }
+
+    fn propose(&self, _: Command) -> Result<Arc<State>, ZoneError> {
+        Err(HomeError::OnlySeen(self.home.clone()).into())
+    }
+}
+
+impl Zone {
+    /// Opens the zone as it is now without taking its home. Nothing is written there, and nothing of the zone can be changed.
+    pub fn read_only(dir: &Path) -> Result<Self, ZoneError> {
+        ReadOnlyState::of(dir).and_then(|(home, state)| Self::with_authority(home, state))
+    }
+
+    /// Like [`Self::read_only`], but opens no target.
+    pub fn read_only_without_targets(dir: &Path) -> Result<Self, ZoneError> {
+        ReadOnlyState::of(dir).and_then(|(home, state)| Self::without_targets(home, state))
+    }
+
+    /// Like [`Self::with_authority`], but opens no target.
+    pub fn without_targets(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+        ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
+    }
+
+    /// This handle on a state that takes no commands.
+    pub(super) fn showing(self, state: State) -> Self {
+        let daemon = self.authority.ways().map(|_| self.authority.clone());
+        let authority = Arc::new(ReadOnlyState { state: Arc::new(state), home: self.home.dir().to_owned(), daemon });
+        Self { state: authority.view(), authority, ..self }
+    }
+
+    /// Another handle, on a state that takes no commands and has these further copies.
+    pub fn with_private(&self, state: State, private: PrivateCopies) -> Result<Self, ZoneError> {
+        let handle = self.parts().handle(self.authority.clone(), None, self.targets.clone())?;
+        Ok(Self { private, unreachable: self.unreachable.clone(), owner_keys: self.owner_keys(), ..handle }
+            .showing(state))
+    }
+
+    /// A handle for reading, whose checkpoints hold only these sources.
+    pub fn with_only(&self, is_kept: impl Fn(zoneward_sectors::ids::SourceId) -> bool) -> Result<Self, ZoneError> {
+        let mut state = self.state().clone();
+        state.checkpoints.values_mut().for_each(|c| c.tasks.retain(|task| is_kept(task.source)));
+        self.with_private(state, self.private.clone())
+    }
+
+    /// Another handle on this state, which asks no target and no daemon.
+    pub fn home_alone(&self) -> Result<Self, ZoneError> {
+        let state = ReadOnlyState { state: self.shared_state(), home: self.home.dir().to_owned(), daemon: None };
+        self.parts().handle(Arc::new(state), None, Targets::new())
+    }
+
+    pub fn shared_state(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
+    /// An opener for later. If this handle has not tried its targets, they are opened then.
+    pub fn late_opener(&self) -> LateOpener {
+        if !self.targets.is_empty() || !self.private.is_empty() || !self.unreachable.is_empty() {
+            // An opener lists all copies of the zone, and most looks need none.
+            let (state, targets, means) = (self.shared_state(), self.targets.clone(), self.means());
+            return Box::new(move || Ok(Opener::new(&state, targets.clone(), means.clone())));
+        }
+        let (home, authority, owner_keys) = (self.home.clone(), self.authority.clone(), self.owner_keys());
+        Box::new(move || {
+            let zone = Self::with_authority(home.clone(), authority.clone())?;
+            Ok(Self { owner_keys: owner_keys.clone(), ..zone }.opener())
+        })
+    }
+}

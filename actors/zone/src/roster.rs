@@ -1,0 +1,83 @@
+//! Changes that the owner signs, and the check of a home's state against the owner's roster.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::already_done::took_effect;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::heads::Vouched;
+use zoneward_consensus::model::State;
+use zoneward_consensus::store::StoreError;
+use zoneward_consensus::{quorum, roster};
+use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::NodeId;
+
+use crate::Zone;
+use crate::errors::ZoneError;
+use crate::home::{Home, files, io_at};
+
+/// How often a list is signed while other changes overtake it.
+const TRIES: usize = 5;
+
+/// Refuses a state that the owner did not sign. This node's certificate has proved the state's signing key.
+pub(super) fn check(home: &Home, state: &State, me: NodeId) -> Result<(), ZoneError> {
+    // A node that is not in its state yet is still catching up, and can do nothing with it.
+    if !state.nodes.contains_key(&me) {
+        return Ok(());
+    }
+    // A joined node's first state comes from another node, which could leave the roster out. Any roster that has this node
+    // is at least as new as the one that let it in.
+    let note = files::ON_ROSTER.path(home.dir());
+    Ok(roster::check(state, note.try_exists().map_err(io_at("look for", &note))?)?)
+}
+
+impl Zone {
+    /// The nodes in raft's membership, each with whether it votes; `None` if the state is only read.
+    pub fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        self.authority.members()
+    }
+
+    /// Fails if other nodes vote. Without a daemon, this home's state may then be behind the targets for a good reason.
+    pub fn must_decide_alone(&self) -> Result<(), ZoneError> {
+        match self.members()?.filter(|members| members.iter().any(|(id, votes)| *votes && *id != self.node())) {
+            Some(members) => Err(StoreError::Clustered(members.len()).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Changes the zone with the owner's signature over the roster afterwards. Without a command, it confirms the
+    /// roster. A zone that has none gets one, so all its nodes must speak that level.
+    pub fn propose_signed(&mut self, owner: &dyn Signer, command: Option<Command>) -> Result<(), ZoneError> {
+        let mut tries = 0;
+        loop {
+            self.state = self.authority.confirmed_view()?;
+            if command.as_ref().is_some_and(|command| took_effect(&self.state, self.node(), command)) {
+                return Ok(());
+            }
+            let signed = roster::by_owner(&self.state, owner, self.node(), command.clone());
+            tries += 1;
+            match self.propose(signed.map_err(StoreError::Refused)?) {
+                Err(e) if e.is_refusal() && tries < TRIES => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// Makes a change that needs the owner's signature if the zone has a roster.
+    pub fn propose_as_owner(&mut self, owner: &dyn Signer, command: Command) -> Result<(), ZoneError> {
+        self.refresh();
+        match self.state.roster() {
+            Some(_) => self.propose_signed(owner, Some(command)),
+            None => self.propose(command),
+        }
+    }
+
+    /// Begins the next generation of heads with this node as its first voter.
+    pub fn vouch_anew(&mut self, owner: &dyn Signer, node: NodeId) -> Result<(), ZoneError> {
+        let zone = self.state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
+        let generation = zone.generation.saturating_add(1);
+        let signature = STANDARD.encode(owner.sign(&quorum::message(zone.id, generation, node)));
+        self.propose(Command::VouchAnew { word: Vouched { generation, node, signature } })
+    }
+}

@@ -1,0 +1,132 @@
+//! The private state of a device's side backups: `side.redb` (decision 0137).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::side::{depart, leftovers};
+use zoneward_consensus::store::{Store, StoreError};
+use zoneward_sectors::fsx::{self, Locked};
+use zoneward_sectors::ids::NodeId;
+
+use super::local_authority::LocalAuthority;
+use super::{Authority, Zone};
+use crate::errors::ZoneError;
+use crate::home::{Home, files, io_at};
+
+/// The private store, and the lock that keeps other processes out.
+struct SideStore {
+    store: LocalAuthority,
+    _lock: Locked,
+}
+
+impl Authority for SideStore {
+    fn view(&self) -> Arc<State> {
+        self.store.view()
+    }
+
+    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        self.store.propose(command)
+    }
+
+    fn propose_over(&self, seen: &mut Arc<State>, command: Command) -> Result<(), ZoneError> {
+        self.store.propose_over(seen, command)
+    }
+
+    fn has_workers(&self) -> bool {
+        false
+    }
+}
+
+/// True if the home has side backups that it has not handed over.
+pub fn exists(home: &Home) -> bool {
+    files::SIDE_STATE.path(home.dir()).exists()
+}
+
+/// True if the home has backups that the zone may lack: side backups, or those of a history that has ended.
+pub fn has_kept(home: &Home) -> bool {
+    exists(home) || files::FORMER_STATE.path(home.dir()).exists()
+}
+
+/// The home's private state, if it has one. A damaged one counts as none: the records on the targets have its backups.
+pub fn read(home: &Home) -> Result<Option<State>, ZoneError> {
+    let is_damage = |e: &StoreError| match e {
+        // The file is shorter than its header.
+        StoreError::Open { source, .. } => source.kind() == std::io::ErrorKind::UnexpectedEof,
+        e => matches!(e, StoreError::Damaged(_)),
+    };
+    match exists(home).then(|| Store::read_only(&files::SIDE_STATE.path(home.dir()))) {
+        Some(Err(e)) if is_damage(&e) => {
+            tracing::warn!(error = %e, "the state of the side backups is damaged, and is begun again");
+            Ok(None)
+        }
+        read => Ok(read.transpose()?),
+    }
+}
+
+/// The number of finished side backups in a home. A state that cannot be read is the trouble of the next backup.
+pub fn count(home: &Home) -> u64 {
+    read(home)
+        .ok()
+        .flatten()
+        .map_or(0, |private| private.side_backups().iter().filter(|c| c.is_complete()).count() as u64)
+}
+
+/// The private state, unless the zone's has moved on since that was made.
+pub fn current(home: &Home, zone: &State) -> Result<Option<State>, ZoneError> {
+    Ok(read(home)?.filter(|private| continues(private, zone)))
+}
+
+fn continues(private: &State, zone: &State) -> bool {
+    let reunion = |state: &State| state.zone.as_ref().map(|z| (z.id, z.reunion.clone()));
+    private.departure().is_some_and(|d| zone.revision <= d.revision) && reunion(private) == reunion(zone)
+}
+
+/// Deletes the private state. The caller holds its lock.
+pub fn remove(home: &Home) -> Result<(), ZoneError> {
+    let path = files::SIDE_STATE.path(home.dir());
+    Ok(fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home.dir())).map_err(io_at("remove", &path))?)
+}
+
+/// Makes a new private state. It takes over the files that an `earlier` one has left.
+fn begin(home: &Home, zone: &State, me: NodeId, earlier: Option<State>) -> Result<(), ZoneError> {
+    let mut state = depart(zone, me);
+    let left = earlier.iter().flat_map(leftovers).filter(|c| !zone.copies.contains_key(&c.id));
+    state.copies.extend(left.map(|c| (c.id, c)).collect::<BTreeMap<_, _>>());
+    let (new, path) = (files::NEW_SIDE_STATE.path(home.dir()), files::SIDE_STATE.path(home.dir()));
+    fsx::remove_file(&new).map_err(io_at("remove", &new))?;
+    drop(Store::seed(&new, state, me)?);
+    Ok(fsx::rename(&new, &path).and_then(|()| fsx::sync_dir(home.dir())).map_err(io_at("finish", &path))?)
+}
+
+impl Zone {
+    /// This handle on the private state, for side backups.
+    pub fn aside(self) -> Result<Self, ZoneError> {
+        let (home, me) = (&self.home, self.node());
+        let older: Vec<String> = self.state.older_devices(me).iter().map(|n| n.name.clone()).collect();
+        if !older.is_empty() {
+            return Err(ZoneError::OlderDevices(older));
+        }
+        let (lock, earlier) = (home.lock_side()?, read(home)?);
+        if !earlier.as_ref().is_some_and(|private| continues(private, &self.state)) {
+            begin(home, &self.state, me, earlier)?;
+        }
+        let store = LocalAuthority::new(Store::open(&files::SIDE_STATE.path(home.dir()))?, me);
+        let authority = Arc::new(SideStore { store, _lock: lock });
+        Ok(Self { state: authority.view(), authority, epoch: None, ..self })
+    }
+
+    /// True if this handle works on the private state.
+    pub fn is_aside(&self) -> bool {
+        self.state.departure().is_some()
+    }
+
+    /// A handle that also shows this device's side backups, while the zone is out of reach. It changes nothing then.
+    pub fn with_side_backups(self) -> Result<Self, ZoneError> {
+        Ok(match current(&self.home, &self.state)? {
+            Some(private) => self.showing(private),
+            None => self,
+        })
+    }
+}

@@ -1,0 +1,196 @@
+//! The REST API of a node, under `/api/v1`: HTTP/1.1 on the loopback interface, and over TLS if that is asked for.
+//! The same servers carry the console's pages.
+//!
+//! A request passes [`front`] (host, headers, token, limits, and every failure as a problem), then [`envelope`], then its
+//! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
+//! Rules and examples: `docs/dev/api.md`.
+
+pub(crate) mod actions;
+mod activity;
+mod asker;
+mod backups;
+mod browsers;
+mod changes;
+pub(crate) mod connection;
+mod difference;
+mod document;
+pub(crate) mod download;
+mod envelope;
+mod events;
+pub(crate) mod file_jobs;
+mod files;
+mod front;
+mod keep;
+pub(crate) mod levels;
+mod live;
+mod metrics;
+mod names;
+mod nodes;
+mod noticed;
+mod page;
+mod problem;
+pub mod queries;
+mod rate;
+mod reads;
+mod recovery;
+mod reply;
+mod restores;
+pub(crate) mod schedules;
+mod serve;
+pub(crate) mod share;
+mod sources;
+pub(crate) mod steps;
+mod store;
+mod stream;
+mod targets;
+mod times;
+mod tls;
+mod troubles;
+pub(crate) mod views;
+pub(crate) mod waits;
+mod watch;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_actors::node::Node;
+use zoneward_consensus::model::State;
+use zoneward_ops::Reports;
+
+use crate::console_auth::ConsoleAuth;
+pub use document::document;
+pub(crate) use front::{ForPage, names_no_host, problem_of};
+pub use problem::{PROBLEM, Problem, ProblemBody};
+pub use serve::{Listener, Listeners, Server, bind, bind_tls};
+pub(crate) use tls::OverTls;
+
+/// Bytes of a body.
+pub const BODY_LEN_MAX: usize = 1 << 20;
+/// Bytes of all headers of a request; the server below reads at most 128 KiB.
+pub const HEADERS_LEN_MAX: usize = 16 << 10;
+/// Most items on one page.
+pub const PAGE_MAX: usize = 1000;
+/// Items on a page if the request gives no limit.
+pub const PAGE: usize = 100;
+/// How long a read waits for `min_revision`.
+const BEHIND_WAIT: Duration = Duration::from_secs(5);
+/// How long the nodes' reports are cached.
+const REPORTS_AGE: Duration = Duration::from_secs(1);
+/// The same while the [`watch`] asks for them by itself.
+const WATCHED_AGE: Duration = Duration::from_millis(2500);
+
+/// The context of every handler: the node, and the API's own counters and caches.
+pub struct Api {
+    pub node: Arc<Node>,
+    pub console_auth: Arc<ConsoleAuth>,
+    /// The path of the home. No response shows it.
+    home: PathBuf,
+    reports: Mutex<Option<(Instant, Reports)>>,
+    /// Held while the nodes are asked for their reports.
+    asking: Mutex<()>,
+    pub(crate) past: zoneward_ops::activity_log::ActivityLog,
+    pub(crate) marks: watch::Marks,
+    rates: rate::Rates,
+    failures: rate::Failures,
+    times: times::Times,
+    tally: metrics::tally::Tally,
+    events: Arc<events::Events>,
+    levels: levels::Kept,
+    file_jobs: file_jobs::FileJobs,
+    downloads: download::Downloads,
+    noticed: noticed::Noticed,
+    counts: queries::estimate::Counts,
+    checks: actions::checks::Checks,
+    drafts: actions::drafts::Drafts,
+    examinations: actions::examinations::Examinations,
+}
+
+/// A handler's response, or the reason why the request was not served.
+type HttpResult = Result<actix_web::HttpResponse, Problem>;
+
+impl Api {
+    fn new(node: Arc<Node>, console_auth: Arc<ConsoleAuth>, home: PathBuf) -> Self {
+        Self {
+            node,
+            console_auth,
+            past: zoneward_ops::activity_log::ActivityLog::new(&home),
+            home,
+            asking: Mutex::default(),
+            marks: watch::Marks::default(),
+            reports: Mutex::default(),
+            rates: rate::Rates::default(),
+            failures: rate::Failures::default(),
+            times: times::Times::default(),
+            tally: metrics::tally::Tally::default(),
+            events: Arc::default(),
+            levels: levels::Kept::default(),
+            file_jobs: file_jobs::FileJobs::default(),
+            downloads: download::Downloads::default(),
+            noticed: noticed::Noticed::default(),
+            counts: Default::default(),
+            checks: Default::default(),
+            drafts: Default::default(),
+            examinations: Default::default(),
+        }
+    }
+
+    /// Whether the servers stop, and streams are to end.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.events.stopped()
+    }
+
+    /// The state for an answer. An event ends at its revision, so a listener hears of each change to what it has read.
+    fn now(&self) -> Arc<State> {
+        self.events.advance(&self.node)
+    }
+
+    /// The state, as new as was asked for.
+    async fn view(&self, min_revision: Option<u64>) -> Result<Arc<State>, Problem> {
+        let cluster = &self.node.cluster;
+        let Some(min) = min_revision.filter(|min| cluster.view().revision < *min) else { return Ok(self.now()) };
+        let wait = async {
+            let mut at = None;
+            while cluster.view().revision < min {
+                at = Some(cluster.applied_beyond(at).await?);
+            }
+            Some(self.now())
+        };
+        tokio::time::timeout(BEHIND_WAIT, wait).await.ok().flatten().ok_or_else(|| Problem::behind(min))
+    }
+
+    /// How all nodes do: asked at most once a second, however many want to know.
+    async fn reports(self: &Arc<Self>) -> Result<Reports, Problem> {
+        // A node that is off takes a second not to answer, and no page is to wait for that.
+        let age = if self.marks.is_visited() { WATCHED_AGE } else { REPORTS_AGE };
+        if let Some(reports) = self.kept_reports(age) {
+            return Ok(reports);
+        }
+        let api = self.clone();
+        actix_web::web::block(move || api.reports_within(age)).await.map_err(|_| Problem::internal("the daemon stops"))
+    }
+
+    fn kept_reports(&self, age: Duration) -> Option<Reports> {
+        let kept = self.reports.lock();
+        kept.as_ref().filter(|(at, _)| at.elapsed() < age).map(|(_, reports)| reports.clone())
+    }
+
+    /// Reports that are younger than `age`. It may wait for other nodes.
+    fn reports_within(&self, age: Duration) -> Reports {
+        let _alone = self.asking.lock();
+        self.kept_reports(age).unwrap_or_else(|| {
+            let reports = Arc::new(self.node.reports());
+            *self.reports.lock() = Some((Instant::now(), reports.clone()));
+            reports
+        })
+    }
+
+    /// Free text without the place of the home.
+    fn outside(&self, text: &str) -> String {
+        match self.home.to_str() {
+            Some(home) if home.len() > 1 => text.replace(home, "(home)"),
+            _ => text.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Tests of targets that run in the background, and are read line by line. A new target is added if it passes.
+
+use std::collections::VecDeque;
+
+use actix_web::web::Data;
+use parking_lot::{Mutex, MutexGuard};
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::targets::checks::{Event, Test, test_known, test_new};
+use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::targets::probe::{Finding, Step};
+use zoneward_ops::targets::{self, Candidate};
+use zoneward_ops::units::utc_time;
+use zoneward_ops::{Asker, Context};
+use zoneward_sectors::ids::{CopyId, TargetId};
+use zoneward_zone::clock::now_ms;
+
+use crate::api::queries::setup::known_target;
+use crate::api::{Api, Problem};
+
+/// Tests that run at once.
+const RUNNING_MAX: usize = 4;
+/// Tests that are kept.
+const KEPT_MAX: usize = 32;
+const TEST: Test<'static> = Test { steps: &Step::OF_PROBE, size: 4 << 20, logs_in_again: true, goes_on: false };
+/// Other zones that a line names.
+const ZONES_MAX: usize = 8;
+
+/// The test of a target.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = TargetTest)]
+pub struct Check {
+    pub id: String,
+    pub url: String,
+    /// The target's id, once the zone has it.
+    pub target: Option<String>,
+    /// `running`, `passed` or `failed`.
+    pub state: Outcome,
+    #[schema(format = DateTime)]
+    pub started: String,
+    /// The steps that have begun, in their order. A test ends at the first that fails.
+    pub lines: Vec<Line>,
+    /// A warning about a server that works, but lacks something.
+    pub caveat: Option<String>,
+    /// Doubts about a new folder: it is missing, its disk does not seem to be mounted, or it shares one with a source.
+    pub warnings: Vec<String>,
+}
+
+/// How a test or one of its steps stands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = TargetTestState)]
+pub enum Outcome {
+    #[default]
+    Running,
+    Passed,
+    Failed,
+}
+
+/// One step and what it found. A figure that the step does not measure is `null`.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = TargetTestLine)]
+pub struct Line {
+    pub step: Step,
+    pub state: Outcome,
+    /// `content`: other zones that have a folder there.
+    pub other_zones: Option<u64>,
+    /// `content`: the beginnings of their folders' names, at most 8. A zone's own name is encrypted.
+    pub zones: Vec<String>,
+    /// `range`: `false` if there was no sector to read, and none could be stored and removed again.
+    pub tried: Option<bool>,
+    /// `room`, where the target tells.
+    pub free_bytes: Option<u64>,
+    /// `list`: sectors of this zone.
+    pub sectors: Option<u64>,
+    /// `keep`: deleted data can be brought back; `null` if the credentials may not ask.
+    pub keeps: Option<bool>,
+    /// `write`, and `read` if there is a sector to read.
+    pub bytes_per_second: Option<u64>,
+    /// Of a step that failed: `zoneward explain` explains it.
+    pub result_code: Option<u16>,
+    pub why: Option<String>,
+}
+
+impl Line {
+    pub fn passed(step: Step) -> Self {
+        Self { step, state: Outcome::Passed, ..Self::default() }
+    }
+}
+
+/// The newest first.
+#[derive(Default)]
+pub struct Checks(Mutex<VecDeque<Check>>);
+
+impl Checks {
+    fn all(&self) -> MutexGuard<'_, VecDeque<Check>> {
+        self.0.lock()
+    }
+}
+
+pub fn check(api: &Api, id: &str) -> Result<Check, Problem> {
+    let found = api.checks.all().iter().find(|c| c.id == id).cloned();
+    found.ok_or_else(|| Problem::not_found("no test has this id; a daemon keeps its last 32, until it stops"))
+}
+
+/// The newest test of one of the zone's targets on this node.
+pub fn last_of(api: &Api, target: &str) -> Option<Check> {
+    api.checks.all().iter().find(|c| c.target.as_deref() == Some(target)).cloned()
+}
+
+/// Tests a new target, and adds it if that is asked for and it passes.
+pub fn of_new(api: &Data<Api>, new: Candidate, add: bool) -> Result<Check, Problem> {
+    begin(api, new.url().to_string(), None, move |cx, run| {
+        let warnings = targets::doubts(cx, new.url())?.iter().map(Doubt::text).collect();
+        run.edit(|check| check.warnings = warnings);
+        test_new(cx, &new, TEST, &|event| run.note(event))?;
+        let caveat = zoneward_targets::caveat(new.url(), new.address.access.credentials.as_ref());
+        run.edit(|check| check.caveat = caveat.map(str::to_owned));
+        if add {
+            run.note(Event::Begun(Step::Add));
+            let id = targets::add(cx, new)?.value;
+            run.edit(|check| check.target = Some(id.to_string()));
+            run.put(Line::passed(Step::Add));
+        }
+        Ok(())
+    })
+}
+
+/// Tests a target of the zone, with a new login.
+pub fn of_known(api: &Data<Api>, id: &str) -> Result<Check, Problem> {
+    let (id, url) = known_target(&api.now(), id).map(|t| (t.id, t.url.clone()))?;
+    begin(api, url, Some(id), move |cx, run| test_known(cx, id, TEST, &|event| run.note(event)))
+}
+
+fn begin(
+    api: &Data<Api>,
+    url: String,
+    target: Option<TargetId>,
+    work: impl FnOnce(&Context, &Run) -> Result<(), Failure> + Send + 'static,
+) -> Result<Check, Problem> {
+    let mut all = api.checks.all();
+    let running: Vec<_> = all.iter().filter(|c| c.state == Outcome::Running).collect();
+    if running.iter().any(|c| c.url == url) {
+        return Err(Problem::conflict("this target is being tested"));
+    }
+    if running.len() >= RUNNING_MAX {
+        return Err(Problem::too_many("other targets are being tested", 5));
+    }
+    let (id, target, started) = (CopyId::random().to_string(), target.map(|t| t.to_string()), utc_time(now_ms()));
+    let (state, lines) = (Outcome::Running, vec![Line::default()]);
+    let check = Check { id, url, target, state, started, lines, caveat: None, warnings: Vec::new() };
+    let run = Run { api: api.clone(), id: check.id.clone() };
+    let whole = move || run.end(work(&run.api.context(Asker::Token(None)), &run));
+    let thread = std::thread::Builder::new().name("target-test".into()).spawn(whole);
+    thread.map_err(|e| Problem::internal(e.to_string()))?;
+    all.push_front(check.clone());
+    if let Some(oldest) = all.iter().rposition(|c| c.state != Outcome::Running).filter(|_| all.len() > KEPT_MAX) {
+        all.remove(oldest);
+    }
+    Ok(check)
+}
+
+/// The thread of one test.
+struct Run {
+    api: Data<Api>,
+    id: String,
+}
+
+impl Run {
+    fn edit(&self, change: impl FnOnce(&mut Check)) {
+        self.api.checks.all().iter_mut().find(|c| c.id == self.id).map(change);
+    }
+
+    /// Puts a line in the place of the one that runs.
+    fn put(&self, line: Line) {
+        self.edit(|check| {
+            check.lines.retain(|l| l.state != Outcome::Running);
+            check.lines.push(line);
+        });
+    }
+
+    /// A step that fails stays as running, until [`Self::end`] gives it the error.
+    fn note(&self, event: Event) {
+        self.put(match event {
+            Event::Begun(step) | Event::Failed(step, _) => Line { step, ..Line::default() },
+            Event::Passed(step, finding) => line(step, finding),
+            Event::Occupied(zones) => Line { state: Outcome::Running, ..line(Step::Content, Finding::Zones(zones)) },
+        });
+    }
+
+    fn end(&self, done: Result<(), Failure>) {
+        let failure = done.err();
+        self.edit(|check| {
+            check.state = if failure.is_some() { Outcome::Failed } else { Outcome::Passed };
+            if let (Some(failure), Some(line)) = (failure, check.lines.last_mut()) {
+                let why = [Some(failure.what), failure.why].into_iter().flatten().collect::<Vec<_>>().join("\n");
+                (line.state, line.result_code) = (Outcome::Failed, Some(failure.code));
+                line.why = Some(self.api.outside(&why));
+            }
+        });
+    }
+}
+
+fn line(step: Step, finding: Finding) -> Line {
+    let line = Line::passed(step);
+    match finding {
+        Finding::Can(can) => Line { free_bytes: can.free_bytes, ..line },
+        Finding::Listed { sectors, .. } => Line { sectors: Some(sectors as u64), ..line },
+        Finding::Keeps(g)
+            if g.kept_days.is_some_and(|days| days > 0) || [g.locks, g.versions].contains(&Some(true)) =>
+        {
+            Line { keeps: Some(true), ..line }
+        }
+        Finding::Keeps(g) => Line { keeps: g.locks.and(g.versions), ..line },
+        Finding::Moved(moved) => Line { bytes_per_second: Some(moved.per_second()), ..line },
+        Finding::Zones(others) => {
+            let zones = others.iter().take(ZONES_MAX).map(|alias| format!("{:.8}", alias.to_string())).collect();
+            Line { other_zones: Some(others.len() as u64), zones, ..line }
+        }
+        Finding::Range(tried) => Line { tried: Some(tried), ..line },
+        Finding::Nothing => line,
+    }
+}

@@ -1,0 +1,188 @@
+//! Checks and drills that a browser has asked for. One runs at a time, and its result stays until the next.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use actix_web::web::Data;
+use parking_lot::{Mutex, MutexGuard};
+use zoneward_backup::health::check::{CheckProgress, CheckReport, Depth, check};
+use zoneward_backup::health::drill::Chooser;
+use zoneward_backup::repack::readers::Reader;
+use zoneward_consensus::audits::Audits;
+use zoneward_consensus::edit_check::of_audits;
+use zoneward_consensus::model::State;
+use zoneward_ops::Asker;
+use zoneward_ops::activity_log::devices_of;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::machine::threads;
+use zoneward_ops::schedules::settings;
+use zoneward_ops::units::show_path;
+use zoneward_ops::workloads::{self, DrillView, Watch};
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::clock::now_ms;
+
+use super::Basis;
+use crate::api::changes::{aside, operate};
+use crate::api::queries::setup::known_source;
+use crate::api::{Api, Problem};
+
+/// Findings and files that a result names.
+const NAMED_MAX: usize = 20;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Subject {
+    Check(Depth),
+    /// With the source's name.
+    Drill(SourceId, String),
+}
+
+#[derive(Clone, Debug)]
+pub enum Verdict {
+    Checked(Findings),
+    Drilled(Result<(), String>),
+    Stopped,
+    Failed(Box<Failure>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    pub bytes_read: u64,
+    pub has_damage: bool,
+    /// The first ones, each with its target's name.
+    pub named: Vec<(Option<String>, String)>,
+    pub count: u64,
+    /// The first files that damage reaches, and whether another copy holds each.
+    pub files: Vec<(String, bool)>,
+    pub files_count: u64,
+    /// Why the zone does not know them.
+    pub unrecorded: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Examination {
+    pub subject: Subject,
+    pub started_ms: u64,
+    pub progress: Arc<CheckProgress>,
+    /// `None` while it runs.
+    pub verdict: Option<Verdict>,
+}
+
+#[derive(Default)]
+pub struct Examinations(Mutex<Option<Examination>>);
+
+impl Examinations {
+    fn last(&self) -> MutexGuard<'_, Option<Examination>> {
+        self.0.lock()
+    }
+
+    pub fn stop(&self) {
+        self.last().iter().for_each(|last| last.progress.stop.store(true, Ordering::SeqCst));
+    }
+}
+
+#[derive(Debug)]
+pub struct Drillable {
+    pub id: String,
+    pub name: String,
+    pub devices: Vec<String>,
+    pub last: Option<DrillView>,
+    /// This device has or allows it.
+    pub is_here: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct ChecksView {
+    pub last: Option<Examination>,
+    pub audits: Audits,
+    pub seen: String,
+    pub drills: Vec<Drillable>,
+}
+
+pub async fn view(api: &Data<Api>) -> Result<ChecksView, Problem> {
+    let (state, own) = (api.now(), api.clone());
+    // That fails only if there are none.
+    let here = aside(move || workloads::to_drill(&own.context(Asker::Browser), Vec::new()).unwrap_or_default()).await?;
+    let drills = state.sources.values().filter(|s| s.takes_drills()).map(|s| Drillable {
+        id: s.id.to_string(),
+        name: show_path(&s.path),
+        devices: devices_of(&state, [s]),
+        last: DrillView::of(&state, s),
+        is_here: here.contains(&s.id),
+    });
+    let (audits, last) = (state.policy.audits, api.examinations.last().clone());
+    Ok(ChecksView { last, audits, seen: of_audits(&audits).to_string(), drills: drills.collect() })
+}
+
+pub fn drill_of(api: &Api, source: &str) -> Result<Subject, Problem> {
+    known_source(&api.now(), source).map(|s| Subject::Drill(s.id, show_path(&s.path)))
+}
+
+/// Begins it, unless the same runs already.
+pub fn begin(api: &Data<Api>, subject: Subject) -> Result<(), Problem> {
+    let mut last = api.examinations.last();
+    match last.as_ref().filter(|last| last.verdict.is_none()) {
+        Some(running) if running.subject == subject => return Ok(()),
+        Some(_) => return Err(Problem::conflict("another check or drill is running")),
+        None => {}
+    }
+    let new = Examination { subject, started_ms: now_ms(), progress: Arc::default(), verdict: None };
+    let (api, Examination { subject, progress, .. }) = (api.clone(), new.clone());
+    let work = move || {
+        let verdict = match examine(&api, &subject, &progress) {
+            Err(_) if progress.stop.load(Ordering::SeqCst) => Verdict::Stopped,
+            verdict => verdict.unwrap_or_else(|failure| Verdict::Failed(failure.into())),
+        };
+        api.examinations.last().iter_mut().for_each(|last| last.verdict = Some(verdict.clone()));
+    };
+    std::thread::Builder::new().name("check".into()).spawn(work).map_err(|e| Problem::internal(e.to_string()))?;
+    *last = Some(new);
+    Ok(())
+}
+
+pub fn stop(api: &Api) {
+    api.examinations.stop();
+}
+
+fn examine(api: &Api, subject: &Subject, progress: &CheckProgress) -> Result<Verdict, Failure> {
+    let _reader = Reader::in_home(&api.home);
+    match subject {
+        Subject::Drill(id, _) => {
+            let watch = Watch::new(progress.stop.clone());
+            let drilled = workloads::drill(&api.context(Asker::Browser), *id, Chooser::Zone, &watch)?;
+            Ok(Verdict::Drilled(drilled.value.1.map(drop)))
+        }
+        Subject::Check(depth) => {
+            let mut zone = api.node.zone(None)?;
+            let report = check(&zone, *depth, threads(), progress)?;
+            zone.refresh();
+            let unrecorded = zoneward_ops::check::record(&mut zone, &report, *depth).err().map(|failure| failure.what);
+            Ok(Verdict::Checked(Findings { unrecorded, ..findings(zone.state(), &report) }))
+        }
+    }
+}
+
+fn findings(state: &State, report: &CheckReport) -> Findings {
+    let named = report.findings.iter().take(NAMED_MAX).map(|finding| {
+        (finding.target.and_then(|id| state.targets.get(&id)).map(|t| t.name.clone()), finding.what.clone())
+    });
+    Findings {
+        bytes_read: report.bytes_read,
+        has_damage: report.has_damage(),
+        named: named.collect(),
+        count: report.findings.len() as u64,
+        files: report.files.iter().take(NAMED_MAX).map(|file| (show_path(&file.path), file.other_copy)).collect(),
+        files_count: report.files_count,
+        unrecorded: None,
+    }
+}
+
+/// Changes how often the zone checks its copies by itself.
+pub async fn set_audits(
+    api: &Data<Api>,
+    basis: Basis<'_>,
+    change: impl FnOnce(Audits) -> Audits,
+) -> Result<(), Problem> {
+    let old = api.now().policy.audits;
+    let (seen, new) = (Some(basis.check(of_audits(&old))?), change(old));
+    operate(api, Asker::Browser, move |cx| settings::set_audits(cx, new, seen)).await.map(drop)
+}

@@ -1,0 +1,49 @@
+//! Which backups stay: the zone's rules, and the fate of a single backup.
+
+use actix_web::web::Data;
+use zoneward_backup::retention::UNDELETED;
+use zoneward_consensus::edit_check::of_retention;
+use zoneward_ops::Asker;
+use zoneward_ops::retention::{self, Forget, SetRetention, Tags};
+
+use super::Basis;
+use crate::api::changes::operate;
+use crate::api::queries::rules::Choice;
+use crate::api::reads::id;
+use crate::api::{Api, Problem};
+
+pub async fn set_rules(api: &Data<Api>, basis: Basis<'_>, Choice { rules, auto_prune }: Choice) -> Result<(), Problem> {
+    let seen = Some(basis.check(of_retention(&api.now().policy))?);
+    let request = move || SetRetention { rules: Some(rules), auto_prune: Some(auto_prune), seen, ..Default::default() };
+    operate(api, Asker::Browser, |cx| retention::set(cx, request())).await.map(drop)
+}
+
+pub enum Fate {
+    /// No rule lets it go. It gets the one tag that all rules keep.
+    Pin,
+    Unpin,
+    Tag(String),
+    Untag(String),
+    Forget,
+    Undelete,
+}
+
+pub async fn decide(api: &Data<Api>, backup: &str, fate: Fate) -> Result<(), Problem> {
+    let known = Some(id(backup)?).filter(|id| api.now().checkpoints.contains_key(id));
+    let ids = [known.ok_or_else(|| Problem::not_found("the zone no longer keeps this backup"))?];
+    operate(api, Asker::Browser, move |cx| {
+        let edit = |add: Option<String>, remove: Option<String>| {
+            let tags = Tags::Edit { add: add.into_iter().collect(), remove: remove.into_iter().collect() };
+            retention::tag(cx, &ids, &tags, None).map(drop)
+        };
+        match fate {
+            Fate::Pin => edit(Some(UNDELETED.into()), None),
+            Fate::Unpin => edit(None, Some(UNDELETED.into())),
+            Fate::Tag(tag) => edit(Some(tag), None),
+            Fate::Untag(tag) => edit(None, Some(tag)),
+            Fate::Forget => retention::forget(cx, Forget { checkpoints: ids.into(), ..Default::default() }).map(drop),
+            Fate::Undelete => retention::undelete(cx, &ids, None).map(drop),
+        }
+    })
+    .await
+}

@@ -1,0 +1,25 @@
+//! Putting a thing to do off for a week. Notices and `doctor` still tell of it.
+
+use actix_web::web::{self, Data};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::troubles::Notes;
+use zoneward_zone::clock::now_ms;
+
+use crate::api::{Api, Problem, troubles};
+
+/// A trouble that is over needs nothing.
+pub async fn put_off(api: &Data<Api>, key: String) -> Result<(), Problem> {
+    let found = troubles::find(api.clone(), api.now(), api.reports().await?).await?;
+    if !found.brief.may_put_off {
+        return Err(Problem::conflict("important files are in danger, so nothing can be put off"));
+    }
+    if found.troubles.iter().all(|t| t.key != key) {
+        return Ok(());
+    }
+    let home = api.home.clone();
+    let noted = web::block(move || Notes::change(&home, |notes| notes.put_off(&key, now_ms()))).await;
+    noted.map_err(|_| Problem::internal("the daemon stops"))?.map_err(|e| {
+        let failure = Failure::new(table::HOME_IO, "the note cannot be written").why(e.to_string());
+        Problem::new(actix_web::http::StatusCode::INSUFFICIENT_STORAGE, failure)
+    })
+}

@@ -1,0 +1,131 @@
+//! Adding, changing and removing the people of this device's console.
+
+use std::net::IpAddr;
+
+use zeroize::Zeroizing;
+use zoneward_consensus::model::State;
+use zoneward_ops::units::show_path;
+use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::ids::hex;
+use zoneward_zone::clock::now_ms;
+
+use super::browsers::{Refusal, new_password, save, try_password};
+use crate::api::share::Share;
+use crate::api::{Api, Problem};
+use crate::console_auth::Account;
+use crate::console_auth::password::Weak;
+use crate::console_auth::people::{NAME_LEN_MAX, PEOPLE_MAX, Person, Profile, Role, SOURCES_MAX};
+
+/// Why a person or a password is not taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Name,
+    NameTaken,
+    TooMany,
+    /// A folder of `inner` lies in one of `outer`, who was not given it.
+    Inside {
+        folder: String,
+        inner: String,
+        outer: String,
+    },
+    Weak(Weak),
+    Differs,
+    /// The new password is the old one.
+    Unchanged,
+    Old(Refusal),
+}
+
+pub fn no_person() -> Problem {
+    Problem::not_found("this device knows no such person")
+}
+
+/// A member gets all that lies in their folders. That must not bring them another member's folder unasked.
+fn inside(state: &State, inner: &Profile, outer: &Profile) -> Option<Fault> {
+    let share = Share::Only(outer.sources.clone());
+    let mut others = inner.sources.difference(&outer.sources).filter_map(|id| state.source_ever(*id));
+    let folder = show_path(&state.full_name(others.find(|source| share.covers(state, source))?));
+    Some(Fault::Inside { folder, inner: inner.name.clone(), outer: outer.name.clone() })
+}
+
+fn check(state: &State, people: &[Person], id: &str, new: &Profile) -> Result<(), Fault> {
+    let others = || people.iter().filter(|other| other.id != id);
+    if !(1..=NAME_LEN_MAX).contains(&new.name.chars().count()) || new.name.contains(char::is_control) {
+        return Err(Fault::Name);
+    } else if others().any(|other| other.is_called(&new.name)) {
+        return Err(Fault::NameTaken);
+    } else if others().count() >= PEOPLE_MAX {
+        return Err(Fault::TooMany);
+    }
+    others()
+        .find_map(|other| inside(state, new, &other.profile).or_else(|| inside(state, &other.profile, new)))
+        .map_or(Ok(()), Err)
+}
+
+/// Adds a person, or changes the one with this id. An empty password leaves theirs. `by` is the browser that stays signed
+/// in. Returns the id.
+pub async fn put(
+    api: &Api,
+    id: Option<&str>,
+    (mut profile, password): (Profile, Zeroizing<String>),
+    by: &str,
+) -> Result<Result<String, Fault>, Problem> {
+    let state = api.node.cluster.view();
+    profile.sources.retain(|id| profile.role == Role::Member && state.source_ever(*id).is_some());
+    if profile.sources.len() > SOURCES_MAX {
+        return Err(Problem::value("sources", format!("at most {SOURCES_MAX}")));
+    }
+    let fresh = match id.is_some() && password.is_empty() {
+        true => None,
+        false => match new_password(api, password, &profile.name).await? {
+            Ok(password) => Some((password, now_ms())),
+            Err(weak) => return Ok(Err(Fault::Weak(weak))),
+        },
+    };
+    let id = {
+        let mut all = api.console_auth.browsers();
+        let before = id.map(|id| all.person(id).ok_or_else(no_person)).transpose()?;
+        let (password, password_ms) =
+            fresh.or(before.map(|p| (p.password.clone(), p.password_ms))).ok_or_else(no_person)?;
+        let id = id.map_or_else(|| hex(&Secret32::random().0[..8]), str::to_owned);
+        if let Err(fault) = check(&state, all.people(), &id, &profile) {
+            return Ok(Err(fault));
+        }
+        all.put_person(Person { id: id.clone(), profile, password, password_ms }, by);
+        id
+    };
+    api.console_auth.watchers.changed();
+    save(api).await.map(|()| Ok(id))
+}
+
+/// Removes a person, and signs their browsers out. Their backups stay. `by` is the browser that asks.
+pub async fn remove(api: &Api, id: &str, by: &str) -> Result<(), Problem> {
+    api.console_auth.browsers().remove_person(id, by);
+    api.console_auth.watchers.changed();
+    save(api).await
+}
+
+/// A person changes their own password. `by` is their browser, and its address.
+pub async fn change_password(
+    api: &Api,
+    id: &str,
+    [old, new]: [Zeroizing<String>; 2],
+    (by, from): (&str, Option<IpAddr>),
+) -> Result<Result<(), Fault>, Problem> {
+    let before = api.console_auth.browsers().person(id).cloned().ok_or_else(no_person)?;
+    let is_unchanged = old == new;
+    if let Err(refusal) = try_password(api, &Account::Person(id.to_owned()), old, from).await? {
+        return Ok(Err(Fault::Old(refusal)));
+    }
+    let password = match new_password(api, new, &before.profile.name).await? {
+        _ if is_unchanged => return Ok(Err(Fault::Unchanged)),
+        Ok(password) => password,
+        Err(weak) => return Ok(Err(Fault::Weak(weak))),
+    };
+    {
+        let mut all = api.console_auth.browsers();
+        // An owner may have changed the person meanwhile.
+        let now = all.person(id).filter(|now| now.password == before.password).cloned().ok_or_else(Problem::stale)?;
+        all.put_person(Person { password, password_ms: now_ms(), ..now }, by);
+    }
+    save(api).await.map(Ok)
+}

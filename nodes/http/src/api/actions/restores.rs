@@ -1,0 +1,110 @@
+//! Starting, stopping and repeating a restore of this device.
+
+use std::sync::Arc;
+
+use actix_web::web::{self, Data};
+use zoneward_actors::node::Node;
+use zoneward_actors::roles::restorer::put_back::{Call, device_of};
+use zoneward_actors::roles::restorer::{Ask, Job, Refused};
+use zoneward_consensus::devices::bare;
+use zoneward_ops::Asker;
+use zoneward_sectors::ids::RestoreId;
+use zoneward_sources::allowed;
+
+use crate::api::changes::{aside, ask_zone};
+use crate::api::file_jobs::unread;
+use crate::api::queries::files::stored_names;
+use crate::api::queries::restores::{RestoreView, job, on_device, one};
+use crate::api::share::Share;
+use crate::api::{Api, Problem};
+
+pub fn refused(why: Refused) -> Problem {
+    match why {
+        Refused::Full => Problem::too_many(&why.to_string(), 60),
+        Refused::NotAbsolute
+        | Refused::Destination(_)
+        | Refused::InSource
+        | Refused::NotNew
+        | Refused::Foreign
+        | Refused::NotFolder(_)
+        | Refused::NotWritable(_) => Problem::value("/to", why.to_string()),
+        Refused::NothingLeft => Problem::conflict(why.to_string()),
+        Refused::NoCheckpoint => Problem::value("/checkpoint", why.to_string()),
+        Refused::NotHeld | Refused::NotOwn => Problem::value("/paths", why.to_string()),
+    }
+}
+
+/// Starts the restore that `ask` gives, which may wait for disks. The same `id` again starts nothing.
+pub async fn start(
+    api: &Data<Api>,
+    id: RestoreId,
+    ask: impl FnOnce(&Arc<Node>) -> Result<Ask, Problem> + Send + 'static,
+) -> Result<RestoreView, Problem> {
+    let own = api.clone();
+    let take = move |node: &Arc<Node>| {
+        let mut ask = ask(node)?;
+        // A time in a gap is refused now, and not when its turn comes.
+        if ask.when.at_ms().is_some() {
+            ask.checkpoint = ask.view(node, &node.stop).map_err(|e| unread(&own, e))?.checkpoint;
+        }
+        node.restores.ask(node, id, ask).map_err(refused)
+    };
+    once(api, id, take).await
+}
+
+/// Puts stored files back in their place, on the device that has it. The same `id` again starts nothing.
+pub async fn put_back(
+    (api, share): (&Data<Api>, &Share),
+    id: RestoreId,
+    on: Option<&str>,
+    paths: &[String],
+) -> Result<RestoreView, Problem> {
+    let (state, names) = (api.now(), stored_names(paths)?);
+    let (checkpoint, when) = share.chosen(&state, on).map(|(c, when)| (c.id, when))?;
+    let nowhere = || Problem::value("/paths", "these files have no place on one device of the zone");
+    let are_own = names.iter().all(|name| share.holds(&state, api.node.id(), name));
+    let device = device_of(&state, api.node.id(), &names).filter(|_| are_own).ok_or_else(nowhere)?;
+    let paths = names.iter().map(|name| bare(name).to_vec()).collect();
+    on_device((api, share), device, Call::Start { id, checkpoint, when, paths }).await
+}
+
+/// Lets other devices have files put back on this one, or ends that.
+pub async fn let_others_put_back(api: &Data<Api>, may: bool) -> Result<(), Problem> {
+    let home = api.home.clone();
+    let done = aside(move || allowed::let_others_put_back(&home, may)).await?;
+    done.map_err(|e| Problem::internal(api.outside(&zoneward_zone::log::chain(&e))))
+}
+
+/// Starts a restore of what another one left undone.
+pub async fn again(api: &Data<Api>, id: RestoreId, before: &str, asker: Asker) -> Result<RestoreView, Problem> {
+    let before = job(api, before)?;
+    once(api, id, move |node| node.restores.again(node, id, before, is_foreign(node, asker)?).map_err(refused)).await
+}
+
+/// Whether the asker is a token of another device. This waits for the disk.
+pub fn is_foreign(node: &Node, asker: Asker) -> Result<bool, Problem> {
+    let is_own =
+        node.parts.as_ref().map(|parts| asker.is_of_this_device(parts.consent(&node.cluster.view()))).transpose();
+    is_own
+        .map(|is_own| is_own == Some(false))
+        .map_err(|_| Problem::internal("the list of allowed sources cannot be read"))
+}
+
+async fn once(
+    api: &Data<Api>,
+    id: RestoreId,
+    take: impl FnOnce(&Arc<Node>) -> Result<Job, Problem> + Send + 'static,
+) -> Result<RestoreView, Problem> {
+    let node = api.node.clone();
+    let taken = web::block(move || node.restores.get(id).map_or_else(|| take(&node), Ok)).await;
+    Ok(RestoreView::of(api, &taken.map_err(|_| Problem::internal("the daemon stops"))??))
+}
+
+/// Stops a restore, waiting or running. The files that it wrote stay.
+pub async fn stop(api: &Data<Api>, text: &str) -> Result<RestoreView, Problem> {
+    let id = job(api, text)?.id;
+    match ask_zone(api, move |node| Ok(node.restores.stop(id))).await? {
+        true => one(api, text),
+        false => Err(Problem::conflict("this restore has ended")),
+    }
+}

@@ -1,0 +1,247 @@
+//! Adds, changes, allows and removes sources.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use actix_web::web;
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+use zoneward_consensus::devices::meet;
+use zoneward_consensus::edit_check;
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::names::SourceName;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::sources::consent::{self, Allow};
+use zoneward_ops::sources::paths::targets_met;
+use zoneward_ops::sources::{
+    self, AddSource, Change, ChangeSource, IfKnown, Note, PatternChange, ReadChange, Readers, Settings, SharedPath,
+};
+use zoneward_ops::{Asker, Context, Outcome};
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sources::folder::permitted::is_permitted;
+
+use super::Basis;
+use crate::api::changes::{aside, operate};
+use crate::api::names::{on_this_device, unescaped};
+use crate::api::queries::setup::known_source;
+use crate::api::{Api, Problem};
+
+/// Patterns in one request.
+const EXCLUDES_MAX: usize = 1000;
+
+/// A source to be remembered.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewSource {
+    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its device.
+    pub path: String,
+    /// For a database server: `[USER@]` and a socket, `HOST:PORT` or `container:NAME`. For a disk: its path.
+    /// For a machine: `qemu:///system`, `qemu:///session` or the path of a QMP socket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The absolute path of the file with that user's password, on the source's device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
+    /// -50 … 50
+    #[serde(default)]
+    #[schema(minimum = -50, maximum = 50)]
+    pub priority: i32,
+    /// 1 … 3; by priority if nothing is said.
+    #[serde(default)]
+    #[schema(minimum = 1, maximum = 3)]
+    pub copies: Option<u8>,
+    /// Ids of the targets that may hold it; `[]`: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub targets: Option<Vec<String>>,
+    #[serde(default)]
+    #[schema(max_items = 1000)]
+    pub excludes: Vec<String>,
+    #[serde(default)]
+    pub exclude_caches: bool,
+    #[serde(default)]
+    pub one_file_system: bool,
+    /// A daemon records each change. Only for folders, PostgreSQL and MariaDB.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continuous: bool,
+    /// Ids of the nodes that can read it; `[]`: all; the answering node if nothing is said.
+    #[serde(default)]
+    pub nodes: Option<Vec<String>>,
+}
+
+/// Changes to a source. Fields that are not named stay.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SourcePatch {
+    #[serde(default)]
+    #[schema(minimum = -50, maximum = 50)]
+    pub priority: Option<i32>,
+    /// `null`: by priority.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = Option<u8>, minimum = 1, maximum = 3)]
+    pub copies: Option<Option<u8>>,
+    /// Ids of the targets that may hold it; `[]`: all.
+    #[serde(default)]
+    pub targets: Option<Vec<String>>,
+    #[serde(default)]
+    #[schema(max_items = 1000)]
+    pub excludes: Option<Vec<String>>,
+    #[serde(default)]
+    pub exclude_caches: Option<bool>,
+    #[serde(default)]
+    pub one_file_system: Option<bool>,
+    #[serde(default)]
+    pub continuous: Option<bool>,
+    #[serde(default)]
+    pub nodes: Option<Vec<String>>,
+}
+
+/// Tells `null` from nothing.
+fn given<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Option<u8>>, D::Error> {
+    Option::deserialize(d).map(Some)
+}
+
+/// Adds a source under this id.
+pub async fn add(api: &web::Data<Api>, by: Asker, id: SourceId, new: NewSource) -> Result<Arc<State>, Problem> {
+    let readers = new.nodes.as_deref().map(node_ids).transpose()?.map_or(Readers::Default, Readers::These);
+    let meant = meant_path(&api.now(), new.path).await?;
+    let path = match SourceName::parse(&meant).has_scheme() {
+        true => OsStr::from_bytes(&meant).into(),
+        false => path_of(&meant, "/path")?,
+    };
+    let settings = Settings {
+        priority: Some(new.priority),
+        copies: Some(new.copies),
+        targets: new.targets.as_deref().map(target_ids).transpose()?,
+        patterns: patterns(Some(new.excludes))?,
+        exclude_caches: Some(new.exclude_caches),
+        one_file_system: Some(new.one_file_system),
+        continuous: Some(new.continuous),
+        reading: ReadChange { from: new.from, password_file: new.password_file, ..ReadChange::default() },
+        ..Settings::default()
+    };
+    let (if_known, shared_path) = (IfKnown::Refuse, SharedPath::Literal);
+    let request = AddSource { id, path, readers, settings, if_known, shared_path, dry_run: false };
+    let warnings = operate(api, by, |cx| warnings(cx, sources::add(cx, request)?)).await?;
+    let state = api.now();
+    api.noticed.put(&state, id, warnings);
+    Ok(state)
+}
+
+pub async fn change(
+    api: &web::Data<Api>,
+    by: Asker,
+    id: &str,
+    basis: Basis<'_>,
+    body: SourcePatch,
+) -> Result<Arc<State>, Problem> {
+    let state = api.now();
+    let old = known_source(&state, id)?;
+    let (id, seen) = (old.id, Some(basis.check(edit_check::of_source(old))?));
+    let (readers, has_patterns) = (body.nodes.as_deref().map(node_ids).transpose()?, body.excludes.is_some());
+    let settings = Settings {
+        priority: body.priority,
+        copies: body.copies,
+        targets: body.targets.as_deref().map(target_ids).transpose()?,
+        patterns: patterns(body.excludes)?,
+        exclude_caches: body.exclude_caches,
+        one_file_system: body.one_file_system,
+        continuous: body.continuous,
+        ..Settings::default()
+    };
+    let request = ChangeSource { id, readers, settings, seen };
+    let warnings = operate(api, by, |cx| warnings(cx, sources::change(cx, request)?)).await?;
+    let state = api.now();
+    if has_patterns || !warnings.is_empty() {
+        api.noticed.put(&state, id, warnings);
+    }
+    Ok(state)
+}
+
+/// Stops backing a source up; what is stored stays.
+pub async fn remove(api: &web::Data<Api>, by: Asker, id: &str, basis: Basis<'_>) -> Result<Arc<State>, Problem> {
+    let state = api.now();
+    let old = known_source(&state, id)?;
+    let (id, seen) = (old.id, basis.check(edit_check::of_source(old))?);
+    operate(api, by, move |cx| sources::remove(cx, id, Some(seen))).await?;
+    Ok(api.now())
+}
+
+/// Lets this device read the path of a source, but not run its commands.
+pub async fn allow(api: &web::Data<Api>, by: Asker, id: &str, basis: Basis<'_>) -> Result<(), Problem> {
+    let state = api.now();
+    let source = known_source(&state, id)?;
+    basis.check(edit_check::of_source(source))?;
+    let warnings = api.noticed.of(source).into_iter().filter(|w| w != NOT_ALLOWED).collect();
+    let request = Allow { source: Some(source.id), folder: None, with_commands: false };
+    operate(api, by, |cx| consent::allow(cx, request)).await?;
+    api.noticed.put(&api.now(), source.id, warnings);
+    Ok(())
+}
+
+/// The warning of a source that the answering node is to read, and may not.
+const NOT_ALLOWED: &str = "it is not read until somebody allows it on this device: zoneward source allow PATH";
+
+/// The field `warnings` of a source that was added or changed.
+fn warnings(cx: &Context, outcome: Outcome<Change>) -> Result<Vec<String>, Failure> {
+    let Outcome { value: change, mut warnings } = outcome;
+    warnings.extend(change.notes.into_iter().filter_map(|note| match note {
+        Note::HoldsTarget(target) => {
+            Some(format!("it holds files of the target {target}: the zone's backups are left out"))
+        }
+        Note::Mixed(text) | Note::Workload(text) | Note::Choice(text) => Some(text),
+        // Warnings stay with the source, and these notes name nothing to mend.
+        Note::SameShare(_) | Note::SamePath(_) | Note::NeedsDaemon { .. } => None,
+    }));
+    warnings.extend(change.pattern_notes.texts(false));
+    let allowed = cx.consent(&cx.state()).map(|consent| is_permitted(consent, &change.source)).transpose()?;
+    warnings.extend((allowed.flatten() == Some(false)).then(|| NOT_ALLOWED.to_owned()));
+    Ok(warnings)
+}
+
+/// The names of the targets whose files a source at this path of this device would hold.
+pub async fn targets_in(api: &web::Data<Api>, path: PathBuf) -> Result<Vec<String>, Problem> {
+    let (node, state) = (api.node.clone(), api.now());
+    aside(move || targets_met(&state, &path, |target| node.reaches(target))).await
+}
+
+/// The path that a text means. Its escaped reading counts if it lies in a source, or on this device.
+async fn meant_path(state: &State, text: String) -> Result<Vec<u8>, Problem> {
+    let explains = |path: &[u8], s: &Source| meet(&s.path, path) && !meet(&s.path, text.as_bytes());
+    if let Some(path) = unescaped(&text).filter(|path| state.sources_ever().any(|s| explains(path, s))) {
+        return Ok(path);
+    }
+    let path = aside(move || on_this_device(&text)).await?;
+    Ok(path.into_os_string().into_encoded_bytes())
+}
+
+pub fn path_of(text: &[u8], pointer: &str) -> Result<PathBuf, Problem> {
+    let path = Path::new(OsStr::from_bytes(text));
+    // Components leave `.` and doubled slashes out by themselves.
+    let plain = path.components().all(|c| matches!(c, Component::RootDir | Component::Normal(_)));
+    if !path.is_absolute() || !plain || text.contains(&0) {
+        return Err(Problem::value(pointer, "an absolute path without .. is expected"));
+    }
+    Ok(path.components().collect())
+}
+
+fn node_ids(texts: &[String]) -> Result<Vec<NodeId>, Problem> {
+    ids(texts, "nodes", "no device has this id")
+}
+
+fn target_ids(texts: &[String]) -> Result<Vec<TargetId>, Problem> {
+    ids(texts, "targets", "no target has this id")
+}
+
+fn ids<T: std::str::FromStr>(texts: &[String], field: &str, unknown: &str) -> Result<Vec<T>, Problem> {
+    let id = |(i, text): (usize, &String)| text.parse().map_err(|_| Problem::value(&format!("/{field}/{i}"), unknown));
+    texts.iter().enumerate().map(id).collect()
+}
+
+fn patterns(replace: Option<Vec<String>>) -> Result<PatternChange, Problem> {
+    if replace.as_ref().is_some_and(|all| all.len() > EXCLUDES_MAX) {
+        return Err(Problem::value("/excludes", format!("at most {EXCLUDES_MAX} patterns")));
+    }
+    Ok(PatternChange { replace, ..PatternChange::default() })
+}

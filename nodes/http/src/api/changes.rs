@@ -1,0 +1,161 @@
+//! Bringing a change to the zone, and requests that are sent twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix_web::{HttpMessage, HttpRequest, web};
+use serde::Serialize;
+use tracing::Span;
+use zoneward_actors::node::Node;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::{Asker, Context};
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::Digest;
+use zoneward_zone::errors::ZoneError;
+
+use super::front::Login;
+use super::{Api, Problem};
+
+/// Characters of an `Idempotency-Key`.
+const KEY_LEN_MAX: usize = 128;
+
+impl Api {
+    /// The context of an operation. Operations block, so they run away from the server's own threads.
+    pub(super) fn context(&self, asker: Asker) -> Context<'_> {
+        Context::of_node(&self.node, &self.home, asker, || Arc::new(self.node.reports()))
+    }
+}
+
+/// The version of a record that a change was made from.
+#[derive(Clone, Copy)]
+pub enum Basis<'a> {
+    IfMatch(&'a HttpRequest),
+    /// The field `seen` of the view that a form was drawn from.
+    Form(&'a str),
+}
+
+impl Basis<'_> {
+    /// Returns the record's settings if they are the ones that were seen.
+    pub fn check(self, settings: Digest) -> Result<Digest, Problem> {
+        match self {
+            Self::IfMatch(req) => super::reply::if_match(req, &settings).map(|()| settings),
+            Self::Form(seen) if seen == settings.to_string() => Ok(settings),
+            Self::Form(_) => Err(Problem::stale()),
+        }
+    }
+}
+
+/// Runs a call that may wait for a disk, away from the server's own threads.
+pub async fn aside<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    web::block(call).await.map_err(|_| Problem::internal("the daemon stops"))
+}
+
+/// Runs a call that waits for other nodes, away from the server's own threads.
+pub async fn ask_zone<T: Send + 'static>(
+    api: &web::Data<Api>,
+    call: impl FnOnce(&Arc<Node>) -> Result<T, ZoneError> + Send + 'static,
+) -> Result<T, Problem> {
+    let (node, span) = (api.node.clone(), Span::current());
+    let done = web::block(move || span.in_scope(|| call(&node))).await;
+    done.map_err(|_| Problem::internal("the daemon stops"))?.map_err(|e| Problem::of_zone(api, &e))
+}
+
+/// Runs an operation away from the server's own threads.
+pub async fn operate<T: Send + 'static>(
+    api: &web::Data<Api>,
+    asker: Asker,
+    operation: impl FnOnce(&Context) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Problem> {
+    let (own, span) = (api.clone(), Span::current());
+    let run = move || operation(&own.context(asker));
+    aside(move || span.in_scope(run)).await?.map_err(|failure| Problem::of_failure(api, failure))
+}
+
+/// Derives the id of a POST's result from token, route, key and body. A repeated request finds the first one's result,
+/// on any node and after any restart. Nothing has to be remembered for it, so nothing has to be bounded.
+pub struct Once {
+    id: Option<[u8; 16]>,
+}
+
+/// The earlier use of an idempotency key.
+pub enum Before {
+    Nothing,
+    Same,
+    Other,
+}
+
+impl Once {
+    pub fn of(req: &HttpRequest, body: &impl Serialize) -> Result<Self, Problem> {
+        let Some(key) = req.headers().get("Idempotency-Key") else { return Ok(Self { id: None }) };
+        let bad = || {
+            Problem::malformed("the Idempotency-Key cannot be used").at("Idempotency-Key", "1 … 128 visible characters")
+        };
+        let key = key.to_str().map_err(|_| bad())?;
+        if key.is_empty() || key.len() > KEY_LEN_MAX {
+            return Err(bad());
+        }
+        let token = req.extensions().get::<Login>().map(|l| l.token).unwrap_or_default();
+        let body = serde_json::to_vec(body).map_err(|e| Problem::internal(e.to_string()))?;
+        let first = sha256(&[b"zoneward once\0", &token.0, req.path().as_bytes(), b"\0", key.as_bytes()]);
+        let second = sha256(&[&first.0, &body]);
+        let mut id = [0; 16];
+        id[..8].copy_from_slice(&first.0[..8]);
+        id[8..].copy_from_slice(&second.0[..8]);
+        Ok(Self { id: Some(id) })
+    }
+
+    /// The id of what is made.
+    pub fn id(&self, random: impl FnOnce() -> [u8; 16]) -> [u8; 16] {
+        self.id.unwrap_or_else(random)
+    }
+
+    /// Looks for a record that this key has already created.
+    pub fn before<K: Ord, V>(&self, all: &BTreeMap<K, V>, of: impl Fn([u8; 16]) -> K) -> Before {
+        let Some(id) = self.id else { return Before::Nothing };
+        let (mut from, mut to) = (id, id);
+        from[8..].fill(0);
+        to[8..].fill(0xff);
+        match all.range(of(from)..=of(to)).next() {
+            None => Before::Nothing,
+            Some(_) if all.contains_key(&of(id)) => Before::Same,
+            Some(_) => Before::Other,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use actix_web::test::TestRequest;
+    use zoneward_sectors::ids::{SourceId, TokenId};
+
+    fn once(key: &str, token: u8, body: &str) -> Once {
+        let req =
+            TestRequest::default().uri("/api/v1/sources").insert_header(("Idempotency-Key", key)).to_http_request();
+        let rate = crate::api::rate::Rate { remaining: 1, reset_s: 1 };
+        req.extensions_mut().insert(Login { token: TokenId([token; 16]), rate });
+        Once::of(&req, &body).unwrap()
+    }
+
+    #[test]
+    fn repeated_request_with_the_same_key_finds_its_first_result() {
+        let first = once("k", 1, "body");
+        let id = first.id(|| panic!("not random"));
+        let all: BTreeMap<SourceId, ()> = [(SourceId(id), ())].into();
+        assert!(matches!(once("k", 1, "body").before(&all, SourceId), Before::Same));
+        assert!(matches!(once("k", 1, "other").before(&all, SourceId), Before::Other));
+        assert!(matches!(once("l", 1, "body").before(&all, SourceId), Before::Nothing));
+        assert!(matches!(once("k", 2, "body").before(&all, SourceId), Before::Nothing));
+        let none = Once::of(&TestRequest::default().to_http_request(), &"body").unwrap();
+        assert!(matches!(none.before(&all, SourceId), Before::Nothing));
+    }
+
+    #[test]
+    fn malformed_idempotency_key_is_refused() {
+        let long = "x".repeat(KEY_LEN_MAX + 1);
+        for key in ["", &long, "\u{e9}"] {
+            let req = TestRequest::default().insert_header(("Idempotency-Key", key)).to_http_request();
+            assert_eq!(Once::of(&req, &"b").err().map(|p| p.status.as_u16()), Some(400), "{key:?}");
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Stored content for REST and the console: a file as a download or a picture, its beginning, or a folder as an archive.
+//!
+//! The answer begins only when the first piece has been read, so most failures get a proper message. A file names its
+//! length, and a later failure breaks the connection: no client takes a part for the whole.
+
+mod archive;
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use actix_web::HttpResponse;
+use actix_web::body::{BodySize, MessageBody};
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, HeaderName};
+use actix_web::web::{Bytes, Data};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tracing::warn;
+use zoneward_ops::moments::When;
+use zoneward_restore::history::{History, content};
+use zoneward_restore::moment::View;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::shared::image::inside::kept::with_image;
+use zoneward_sources::shared::image::inside::{InnerPath, Inside};
+use zoneward_zone::errors::ZoneError;
+
+pub use self::archive::archive;
+use super::file_jobs::unread;
+use super::names::segment;
+use super::queries::files::stored_name;
+use super::share::Share;
+use super::{Api, HttpResult, Problem};
+
+/// Downloads at once.
+const AT_ONCE: usize = 4;
+/// Bytes that each reads ahead.
+const AHEAD_LEN: u64 = 8 << 20;
+
+pub struct Downloads(Arc<Semaphore>);
+
+impl Default for Downloads {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(AT_ONCE)))
+    }
+}
+
+/// Some bytes, with the length of the whole. Where that is not known, an empty piece is the last.
+type Piece = Result<(Bytes, Option<u64>), Problem>;
+
+/// The device that answers, and what the asker may read.
+type Reader<'a> = (&'a Data<Api>, &'a Share);
+
+fn missing() -> Problem {
+    Problem::not_found("the backup does not hold this path")
+}
+
+/// Runs `read` on a thread of its own, and waits for its first piece.
+async fn begin(
+    api: &Data<Api>,
+    read: impl FnOnce(&Api, &mpsc::Sender<Piece>) -> Result<(), Problem> + Send + 'static,
+) -> Result<Body, Problem> {
+    let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this device"), 5);
+    let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
+    let ((to, mut pieces), own, held) = (mpsc::channel(1), api.clone(), place.clone());
+    let feed = move || {
+        let failed = read(&own, &to).err();
+        drop(held);
+        failed.map(|problem| to.blocking_send(Err(problem)));
+    };
+    std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(e.to_string()))?;
+    let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??;
+    Ok(Body { len, left: len, first: Some(first).filter(|first| !first.is_empty()), pieces, _place: place })
+}
+
+async fn file((api, share): Reader<'_>, of: &str, on: Option<&str>) -> Result<Body, Problem> {
+    let (name, on) = (stored_name("of", of)?, share.chosen(&api.now(), on).map(|(c, when)| (c.id, when))?);
+    // An opened image is kept for all who ask.
+    if !share.holds(&api.now(), api.node.id(), &name) {
+        return Err(missing());
+    }
+    let share = share.clone();
+    begin(api, move |api, to| read(api, &share, on, &name, to)).await
+}
+
+fn answer(media_type: &str, header: (HeaderName, String), body: Body) -> HttpResponse {
+    let mut answer = HttpResponse::Ok();
+    answer.content_type(media_type).insert_header(header);
+    // A proxy must not put the file on its own disk.
+    answer.insert_header((CACHE_CONTROL, "no-store")).insert_header(("X-Accel-Buffering", "no"));
+    answer.body(body)
+}
+
+pub async fn download(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
+    let saved = (CONTENT_DISPOSITION, attachment(&stored_name("of", of)?));
+    Ok(answer("application/octet-stream", saved, file(reader, of, on).await?))
+}
+
+/// The media type of a photo, by its first bytes. No format here can hold a script, so SVG is not among them.
+pub fn picture_type(bytes: &[u8]) -> Option<&'static str> {
+    let has = |at: usize, mark: &[u8]| bytes.get(at..).is_some_and(|rest| rest.starts_with(mark));
+    let all = [
+        ("image/jpeg", has(0, b"\xff\xd8\xff")),
+        ("image/png", has(0, b"\x89PNG\r\n\x1a\n")),
+        ("image/gif", has(0, b"GIF87a") || has(0, b"GIF89a")),
+        ("image/webp", has(0, b"RIFF") && has(8, b"WEBP")),
+        ("image/avif", has(4, b"ftypavif")),
+    ];
+    all.into_iter().find_map(|(media_type, fits)| fits.then_some(media_type))
+}
+
+/// A photo for a page. Opened by itself, it gets an origin of its own and no script.
+pub async fn picture(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
+    let body = file(reader, of, on).await?;
+    let media_type = body.first.as_deref().and_then(picture_type);
+    let media_type = media_type.ok_or_else(|| Problem::value("of", "this file is no photo that a browser shows"))?;
+    Ok(answer(media_type, (CONTENT_SECURITY_POLICY, "sandbox".into()), body))
+}
+
+/// At most the first `len_max` bytes of a file, and the length of all of it.
+pub async fn beginning(
+    reader: Reader<'_>,
+    of: &str,
+    on: Option<&str>,
+    len_max: usize,
+) -> Result<(Vec<u8>, u64), Problem> {
+    let mut body = file(reader, of, on).await?;
+    let (mut bytes, len) = (Vec::new(), body.len.unwrap_or(0));
+    while (bytes.len() as u64) < len.min(len_max as u64) {
+        let piece = match body.first.take() {
+            Some(first) => first,
+            None => body.pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??.0,
+        };
+        bytes.extend(piece.iter().take(len_max - bytes.len()));
+    }
+    Ok((bytes, len))
+}
+
+/// Sends at least one piece, until the file ends or nobody takes it.
+fn read(
+    api: &Api,
+    share: &Share,
+    (checkpoint, when): (CheckpointId, When),
+    name: &[u8],
+    to: &mpsc::Sender<Piece>,
+) -> Result<(), Problem> {
+    let failed = |e: ZoneError| unread(api, e);
+    let zone = share.zone(&api.node).map_err(failed)?;
+    let View { zone, checkpoint, .. } =
+        when.open(zone, checkpoint, &[name.to_vec()], &api.node.stop).map_err(failed)?;
+    let no_file = || Problem::value("of", "only a file can be downloaded: restore a folder or a link");
+    if let Some(path) = InnerPath::below_image(name) {
+        let send = |inside: &mut Inside| {
+            Ok(match inside.find(path.rest)? {
+                None => Err(missing()),
+                Some(file) if file.meta.kind != Kind::File => Err(no_file()),
+                Some(file) => {
+                    let mut sink = Sink { to, len: file.meta.size, held: Bytes::new() };
+                    inside.read(&file, &mut sink)?;
+                    // Nobody may be there to take it.
+                    let _ = to.blocking_send(Ok((sink.held, Some(sink.len))));
+                    Ok(())
+                }
+            })
+        };
+        return with_image(&zone, checkpoint, path, send).map_err(failed)?.ok_or_else(missing)?;
+    }
+    let file = History::watched(&zone, Arc::default()).entry(checkpoint, name).map_err(failed)?.ok_or_else(missing)?;
+    if file.meta.kind != Kind::File {
+        return Err(no_file());
+    }
+    let len = file.extents.sums().len;
+    let pieces = content(&zone, file, AHEAD_LEN).map(|piece| piece.map(Bytes::from_owner));
+    for piece in pieces.chain((len == 0).then(|| Ok(Bytes::new()))) {
+        if to.blocking_send(Ok((piece.map_err(|e| failed(e.into()))?, Some(len)))).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Sends a file out of an image. It holds the last piece back, because the reader's verdict comes after that.
+struct Sink<'a> {
+    to: &'a mpsc::Sender<Piece>,
+    len: u64,
+    held: Bytes,
+}
+
+impl io::Write for Sink<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = std::mem::replace(&mut self.held, Bytes::copy_from_slice(bytes));
+        if !piece.is_empty() {
+            self.to.blocking_send(Ok((piece, Some(self.len)))).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A browser saves the file under its own name, and never shows it: a stored page must not run as one of the console.
+fn attachment(path: &[u8]) -> String {
+    let name =
+        String::from_utf8_lossy(path.rsplit(|b| *b == b'/').next().unwrap_or_default()).replace(char::is_control, "_");
+    let plain = name.replace(|c: char| !c.is_ascii() || "\"\\%".contains(c), "_");
+    format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{}", segment(&name))
+}
+
+struct Body {
+    len: Option<u64>,
+    left: Option<u64>,
+    first: Option<Bytes>,
+    pieces: mpsc::Receiver<Piece>,
+    _place: Arc<OwnedSemaphorePermit>,
+}
+
+impl MessageBody for Body {
+    type Error = io::Error;
+
+    fn size(&self) -> BodySize {
+        self.len.map_or(BodySize::Stream, BodySize::Sized)
+    }
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
+        let piece = match self.first.take() {
+            Some(first) => first,
+            None if self.left == Some(0) => return Poll::Ready(None),
+            None => match ready!(self.pieces.poll_recv(cx)) {
+                Some(Ok((piece, None))) if piece.is_empty() => return Poll::Ready(None),
+                Some(Ok((piece, _))) => piece,
+                ended => {
+                    let code = ended.and_then(Result::err).map(|problem| format!("ZW-{}", problem.failure.code));
+                    warn!(error = code, left = self.left, "a download was broken off: its content cannot be read");
+                    return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
+                }
+            },
+        };
+        self.left = self.left.map(|left| left - piece.len() as u64);
+        Poll::Ready(Some(Ok(piece)))
+    }
+}

@@ -1,0 +1,482 @@
+//! Stored files: a folder at one moment, and the names that fit a search. They come from [`zoneward_restore::history`],
+//! as those of `ls` and `find` do.
+
+pub mod content_preview;
+pub mod dry_run;
+mod in_image;
+pub mod preview;
+pub mod versions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use actix_web::web::Data;
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::roles::restorer::PATHS_MAX;
+use zoneward_actors::roles::restorer::put_back::device_of;
+use zoneward_consensus::devices::split;
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_ops::activity_log::devices_of;
+use zoneward_ops::moments::{self, TakenView, When, typed_time};
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::{kind_name, show_path, utc_time};
+use zoneward_restore::history::{History, Item, Moment, Page, Sought};
+use zoneward_restore::moment::View;
+use zoneward_restore::{Held, sources_of};
+use zoneward_sectors::entry::{Kind, path_cmp};
+use zoneward_sectors::ids::{CheckpointId, SectorId};
+use zoneward_sources::shared::image::inside::InnerPath;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
+
+pub use crate::api::file_jobs::Pending;
+use crate::api::file_jobs::{Lane, run_job, run_job_at};
+use crate::api::names::unescaped;
+use crate::api::share::Share;
+use crate::api::{Api, Problem};
+
+/// Hits of one search.
+pub const HITS_MAX: usize = 200;
+/// Folders that are joined into one entry.
+const JOINED_MAX: usize = 16;
+/// Bytes of a search's text.
+const QUERY_LEN_MAX: usize = 255;
+
+/// A checkpoint.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Moment)]
+pub struct MomentView {
+    pub id: String,
+    pub seq: u64,
+    #[schema(format = DateTime)]
+    pub started: String,
+}
+
+impl From<Moment> for MomentView {
+    fn from(m: Moment) -> Self {
+        Self { id: m.checkpoint.to_string(), seq: m.seq, started: utc_time(m.time_ms) }
+    }
+}
+
+/// A stored file, folder or link.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = File)]
+pub struct FileView {
+    /// With its device where that is needed. A folder that holds only one folder is listed by the path of that one.
+    pub path: String,
+    /// `file`, `dir`, `symlink`, `fifo`, `chardev` or `blockdev`
+    pub kind: &'static str,
+    /// Bytes of a file.
+    pub size: Option<u64>,
+    /// `null` for a folder that only leads to a source.
+    #[schema(format = DateTime)]
+    pub changed: Option<String>,
+    /// The target of a symbolic link.
+    pub link: Option<String>,
+    /// Its different contents in all checkpoints. `null` for a folder, and while they are counted.
+    pub versions: Option<usize>,
+    /// If this checkpoint lacks it: the last one that holds it.
+    pub last_seen: Option<MomentView>,
+    /// With `last_seen`: its source was removed, or leaves it out. So it need not be deleted.
+    pub left_out: bool,
+    /// Only the owner's key opens its content.
+    pub owner_only: bool,
+    /// The devices on which it lies. Set for the hits of a search, and for a source and the folders above one.
+    pub devices: Vec<String>,
+    /// The cursor of a page that begins after it.
+    #[serde(skip)]
+    pub cursor: String,
+}
+
+impl FileView {
+    fn of(name: &[u8], item: Option<&Item>) -> Self {
+        let kind = item.map_or(Kind::Dir, |i| if i.meta.kind == Kind::HardLink { Kind::File } else { i.meta.kind });
+        Self {
+            path: show_path(name),
+            kind: kind_name(kind),
+            size: item.filter(|i| i.meta.kind == Kind::File).map(|i| i.meta.size),
+            changed: item.and_then(|i| jiff::Timestamp::from_second(i.meta.mtime.secs).ok()).map(|t| t.to_string()),
+            link: item.filter(|_| kind == Kind::Symlink).map(|i| show_path(&i.link)),
+            cursor: show_path(name),
+            ..Self::default()
+        }
+    }
+
+    /// An entry that the checkpoint `on` lacks.
+    fn gone(history: &History, on: CheckpointId, last: Moment, name: &[u8], item: Option<&Item>) -> Self {
+        let view = Self::of(name, item);
+        Self { last_seen: Some(last.into()), left_out: !history.covers(on, name, view.is_folder()), ..view }
+    }
+
+    pub fn is_folder(&self) -> bool {
+        self.kind == kind_name(Kind::Dir)
+    }
+}
+
+/// The entries of a folder, or the hits of a search.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Files)]
+pub struct FilesView {
+    /// The checkpoint that is shown; `null` if the zone has none yet.
+    pub on: Option<MomentView>,
+    /// The time that was asked for. `on` is the last checkpoint before it then.
+    #[schema(format = DateTime)]
+    pub time: Option<String>,
+    /// With a time, or `latest` of a continuous source: the state that is shown of each source.
+    pub taken: Vec<TakenView>,
+    /// The ids and names of the continuous sources in and around the folder.
+    #[serde(skip)]
+    pub continuous: Vec<(String, String)>,
+    /// Its neighbours, of those that are not forgotten.
+    pub earlier: Option<MomentView>,
+    pub later: Option<MomentView>,
+    /// No checkpoint is as old as was asked for, so `on` is the first one.
+    pub too_early: bool,
+    /// A backup is running.
+    pub backing_up: bool,
+    /// Set while the list of files is being read. `items` is empty then.
+    pub reading: Option<Pending>,
+    /// The versions are still being counted.
+    pub counting: bool,
+    /// The entry at the folder's own path; `null` if there is none, and in a search.
+    pub this: Option<FileView>,
+    /// Sources around the folder whose content only the owner's key opens. In a search: those that could not be searched.
+    pub owner_only: Vec<String>,
+    pub items: Vec<FileView>,
+    /// The cursor of a folder's next page.
+    pub next: Option<String>,
+    /// A search has more hits than these.
+    pub more: bool,
+}
+
+/// The moment and the manner of a look at files.
+#[derive(Clone, Debug)]
+pub struct Manner {
+    pub share: Share,
+    /// `latest`, a checkpoint's number or id, or a time.
+    pub on: Option<String>,
+    /// Without `on`: the last checkpoint that began before this, or else the first one.
+    pub before_ms: Option<u64>,
+    /// Entries that only earlier checkpoints hold are listed too.
+    pub deleted: bool,
+    /// How long to wait for the entries, and then for their numbers of versions.
+    pub patience: (Duration, Duration),
+}
+
+/// The stored name that answers show as this text. `pointer` names the parameter.
+pub fn stored_name(pointer: &str, text: &str) -> Result<Vec<u8>, Problem> {
+    let mut name = unescaped(text).unwrap_or_else(|| text.into());
+    name.truncate(name.iter().rposition(|b| *b != b'/').unwrap_or(0) + 1);
+    let mut parts = name.split(|b| *b == b'/');
+    let is_whole = !name.is_empty() && parts.next().is_some_and(|first| first.is_empty() || first.ends_with(b":"));
+    if !is_whole || name.contains(&0) || parts.any(|part| part == b"." || part == b"..") {
+        return Err(Problem::value(pointer, "an absolute path without . and .."));
+    }
+    Ok(name)
+}
+
+/// The stored names of the paths of one restore.
+pub fn stored_names(paths: &[String]) -> Result<Vec<Vec<u8>>, Problem> {
+    if !(1..=PATHS_MAX).contains(&paths.len()) {
+        return Err(Problem::value("/paths", format!("1 … {PATHS_MAX} paths")));
+    }
+    paths.iter().map(|path| stored_name("/paths", path)).collect()
+}
+
+/// The name of the device on which these names can be put back.
+pub fn put_back_on(api: &Api, share: &Share, names: &[Vec<u8>]) -> Option<String> {
+    let state = api.node.cluster.view();
+    let are_own = names.iter().all(|name| share.holds(&state, api.node.id(), name));
+    device_of(&state, api.node.id(), names).filter(|_| are_own).map(|device| device_name(&state, device))
+}
+
+/// A path as this device shows it. Other devices, and the list of troubles, put this device's label before it.
+pub fn shown_here(api: &Api, text: &str) -> Result<String, Problem> {
+    let (name, own) = (stored_name("at", text)?, api.node.cluster.view().label(api.node.id()));
+    Ok(show_path(split(&name).filter(|(label, _)| *label == own).map_or(&name, |(_, path)| path)))
+}
+
+pub fn checkpoint<'a>(state: &'a State, on: Option<&str>) -> Result<&'a Checkpoint, Problem> {
+    state.find_checkpoint(on.unwrap_or("latest")).map_err(|e| Problem::not_found(&e.to_string()))
+}
+
+/// The state that the parameter `on` means. A time comes with the last checkpoint before it, or else the first one.
+pub fn chosen<'a>(state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint, When), Problem> {
+    let Some(text) = on else { return Ok((checkpoint(state, on)?, When::Checkpoint)) };
+    match typed_time::parse(text) {
+        Ok(ms) => Ok((checkpoint_before(state, ms)?, When::At(ms))),
+        Err(why) if text.contains([':', ' ']) => Err(Problem::value("on", why)),
+        Err(_) => Ok((checkpoint(state, on)?, moments::when(state, text, None).unwrap_or_default())),
+    }
+}
+
+pub fn checkpoint_before(state: &State, ms: u64) -> Result<&Checkpoint, Problem> {
+    let all = state.complete();
+    all.iter().rfind(|c| c.started_ms <= ms).or(all.first()).copied().map_or_else(|| checkpoint(state, None), Ok)
+}
+
+fn taken(view: &View) -> Vec<TakenView> {
+    TakenView::all(view.zone.state(), view.zone.node(), &view.taken)
+}
+
+/// Refuses the first of these names that a checkpoint lacks, as `restore` does.
+fn all_held(
+    zone: &Zone,
+    history: &History,
+    on: CheckpointId,
+    names: &[Vec<u8>],
+) -> Result<Result<(), Problem>, ZoneError> {
+    let seq = zone.state().checkpoints.get(&on).map_or(0, |c| c.seq);
+    for name in names {
+        if InnerPath::below_image(name).is_some() {
+            return Ok(Err(Problem::value(
+                "/paths",
+                "a file in an image can be downloaded, or restored with zoneward restore",
+            )));
+        }
+        if name != b"/" && history.lacks(on, name)? {
+            return Ok(Err(Problem::value("/paths", format!("backup {seq} holds no {}", show_path(name)))));
+        }
+    }
+    Ok(Ok(()))
+}
+
+/// The view without entries, and its checkpoint.
+fn frame(state: &State, manner: &Manner) -> Result<(FilesView, Option<(Moment, When)>), Problem> {
+    let view = FilesView { backing_up: state.running().is_some(), ..FilesView::default() };
+    let kept: Vec<Moment> = state.complete().into_iter().filter(|c| c.forgotten.is_none()).map(Moment::of).collect();
+    let (named, when) = manner.on.as_deref().map(|on| manner.share.chosen(state, Some(on))).transpose()?.unzip();
+    // Deleted files are found by comparing checkpoints.
+    let when = match when.unwrap_or_default() {
+        When::At(_) if manner.deleted => return Err(Problem::value("deleted", "it does not go with a time")),
+        _ if manner.deleted => When::Checkpoint,
+        when => when,
+    };
+    let on = match (named, manner.before_ms) {
+        (Some(on), _) => Some(Moment::of(on)),
+        (None, Some(ms)) => kept.iter().rfind(|c| c.time_ms < ms).or(kept.first()).copied(),
+        (None, None) => kept.last().copied(),
+    };
+    let Some(on) = on else { return Ok((view, None)) };
+    let earlier = kept.iter().rfind(|c| c.seq < on.seq).map(|c| (*c).into());
+    let later = kept.iter().find(|c| c.seq > on.seq).map(|c| (*c).into());
+    let too_early = manner.on.is_none() && manner.before_ms.is_some_and(|ms| on.time_ms >= ms);
+    Ok((
+        FilesView { on: Some(on.into()), time: when.at_ms().map(utc_time), too_early, earlier, later, ..view },
+        Some((on, when)),
+    ))
+}
+
+/// Completes a view with its entries, and those with their numbers of versions.
+async fn fill(
+    api: &Data<Api>,
+    view: FilesView,
+    found: Result<FilesView, Pending>,
+    manner: &Manner,
+) -> Result<FilesView, Problem> {
+    let FilesView { this, owner_only, mut items, next, more, taken, .. } = match found {
+        Ok(found) => found,
+        Err(reading) => return Ok(FilesView { reading: Some(reading), ..view }),
+    };
+    let mut files: Vec<&mut FileView> = items.iter_mut().filter(|item| !item.is_folder()).collect();
+    let names = files.iter().map(|file| stored_name("path", &file.path)).collect::<Result<Vec<_>, _>>()?;
+    let count = |_: &Zone, history: &History, names: Vec<Vec<u8>>| {
+        Ok(history.pasts(&names, 0)?.iter().map(|past| past.versions).collect::<Vec<_>>())
+    };
+    // An old catalog that cannot be read must not hide today's files. The page of a file's versions tells the reason.
+    let counts = if names.is_empty() {
+        None
+    } else {
+        run_job((api, &manner.share), (Lane::History, manner.patience.1), names, count).await.ok()
+    };
+    let counting = matches!(counts, Some(Err(_)));
+    files
+        .iter_mut()
+        .zip(counts.and_then(Result::ok).unwrap_or_default())
+        .for_each(|(f, n)| f.versions = Some(n).filter(|n| *n > 0));
+    Ok(FilesView { this, owner_only, items, next, more, taken, counting, ..view })
+}
+
+#[derive(Debug)]
+struct Folder {
+    checkpoint: CheckpointId,
+    at: Vec<u8>,
+    after: Option<Vec<u8>>,
+    limit: usize,
+    deleted: bool,
+}
+
+/// One page of a folder, in the order of the bytes of its names.
+pub async fn folder(
+    api: &Data<Api>,
+    at: &str,
+    (cursor, limit): (Option<&str>, usize),
+    manner: &Manner,
+) -> Result<FilesView, Problem> {
+    let (at, after) = (stored_name("at", at)?, cursor.map(|cursor| stored_name("cursor", cursor)).transpose()?);
+    if after.as_ref().is_some_and(|after| *after == at || !is_within(after, &at)) {
+        return Err(Problem::value("cursor", "take it from the field next of the previous page"));
+    }
+    let (view, on) = frame(&api.now(), manner)?;
+    let Some((on, when)) = on else { return Ok(view) };
+    let (state, me, names) = (api.node.cluster.view(), api.node.id(), vec![at.clone()]);
+    let near = if manner.share == Share::All && state.sources.values().any(|s| s.continuous) {
+        When::Newest.sources(&state, me, &names)
+    } else {
+        Vec::new()
+    };
+    let continuous = near.iter().filter(|s| s.continuous).map(|s| (s.id.to_string(), show_path(&state.name_on(me, s))));
+    let view = FilesView { continuous: continuous.collect(), ..view };
+    let is_image = InnerPath::parse(&at).is_some();
+    // An opened image is kept for all who ask.
+    if is_image && !manner.share.holds(&state, me, &at) {
+        return Ok(view);
+    }
+    let question = Folder { checkpoint: on.checkpoint, at, after, limit, deleted: manner.deleted };
+    let work = |view: &View, history: &History, q: Folder| {
+        let list = if InnerPath::parse(&q.at).is_some() { in_image::list } else { list };
+        Ok(FilesView { taken: taken(view), ..list(&view.zone, history, Folder { checkpoint: view.checkpoint, ..q })? })
+    };
+    match run_job_at(
+        (api, &manner.share),
+        (Lane::Folder, manner.patience.0),
+        (on.checkpoint, when, names),
+        question,
+        work,
+    )
+    .await?
+    {
+        Ok(FilesView { this, items, next, taken, .. }) if is_image => {
+            Ok(FilesView { this, items, next, taken, ..view })
+        }
+        found => fill(api, view, found, manner).await,
+    }
+}
+
+fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneError> {
+    let read = if q.deleted { History::folder_ever } else { History::folder };
+    let Page { items, ways, next, gone } = read(history, q.checkpoint, &q.at, q.after.as_deref(), q.limit)?;
+    let (mut all, mut shut, held) = (Vec::new(), Shut::of(zone), sources_of(zone, q.checkpoint));
+    for (name, item) in items.into_iter().map(|i| (i.name.clone(), Some(i))).chain(ways.into_iter().map(|w| (w, None)))
+    {
+        let owner_only = shut.holds(q.checkpoint, &name);
+        let view = joined(history, &q, &name, item)?;
+        let devices = devices(zone, &held, |source| is_within(source, &name));
+        all.push((FileView { owner_only, devices, ..view }, name));
+    }
+    for g in gone {
+        let view = FileView::gone(history, q.checkpoint, g.last, &g.name, g.item.as_ref());
+        all.push((FileView { owner_only: shut.holds(g.last.checkpoint, &g.name), ..view }, g.name));
+    }
+    all.sort_by(|a, b| path_cmp(&a.1, &b.1));
+    let this = match history.item(q.checkpoint, &q.at) {
+        Err(ZoneError::OwnerOnly(_)) => None,
+        item => item?.map(|item| FileView::of(&q.at, Some(&item))),
+    };
+    let owner_only = shut.among(q.checkpoint, |source| is_within(&q.at, source));
+    let (items, next) = (all.into_iter().map(|(view, _)| view).collect(), next.as_deref().map(show_path));
+    Ok(FilesView { this, owner_only, items, next, ..FilesView::default() })
+}
+
+/// The devices of those sources whose names are chosen.
+fn devices(zone: &Zone, held: &[Held], is_chosen: impl Fn(&[u8]) -> bool) -> Vec<String> {
+    let chosen = held.iter().filter(|held| is_chosen(&held.name));
+    devices_of(zone.state(), chosen.filter_map(|held| zone.state().source_ever(held.source)))
+}
+
+/// An entry, or the first folder below it that holds anything but one folder.
+fn joined(history: &History, q: &Folder, first: &[u8], mut item: Option<Item>) -> Result<FileView, ZoneError> {
+    let mut name = first.to_vec();
+    for _ in 0..JOINED_MAX {
+        // A stored folder may have deleted entries too.
+        if item.as_ref().is_some_and(|item| item.meta.kind != Kind::Dir || q.deleted) {
+            break;
+        }
+        let Some(mut page) = history.lone(q.checkpoint, &name)? else { break };
+        match (page.items.pop(), page.ways.pop()) {
+            (Some(only), _) if only.meta.kind == Kind::Dir => (name, item) = (only.name.clone(), Some(only)),
+            (None, Some(way)) => (name, item) = (way, None),
+            _ => break,
+        }
+    }
+    Ok(FileView { cursor: show_path(first), ..FileView::of(&name, item.as_ref()) })
+}
+
+/// The sources of each checkpoint whose content, or a part of it, only the owner's key opens.
+struct Shut<'a> {
+    zone: &'a Zone,
+    keyless: BTreeSet<SectorId>,
+    known: BTreeMap<CheckpointId, Vec<Vec<u8>>>,
+}
+
+impl<'a> Shut<'a> {
+    fn of(zone: &'a Zone) -> Self {
+        Self { zone, keyless: zone.state().keyless(), known: BTreeMap::new() }
+    }
+
+    fn sources(&mut self, checkpoint: CheckpointId) -> &[Vec<u8>] {
+        let (zone, keyless) = (self.zone, &self.keyless);
+        let is_shut = |held: &Held| !keyless.is_empty() && !zone.state().needed_by(&held.layers).0.is_disjoint(keyless);
+        let find = || sources_of(zone, checkpoint).into_iter().filter(is_shut).map(|held| held.name).collect();
+        self.known.entry(checkpoint).or_insert_with(find)
+    }
+
+    fn holds(&mut self, checkpoint: CheckpointId, name: &[u8]) -> bool {
+        self.sources(checkpoint).iter().any(|source| is_within(name, source))
+    }
+
+    fn among(&mut self, checkpoint: CheckpointId, is_chosen: impl Fn(&[u8]) -> bool) -> Vec<String> {
+        self.sources(checkpoint).iter().filter(|name| is_chosen(name)).map(|name| show_path(name)).collect()
+    }
+}
+
+/// The first [`HITS_MAX`] names that contain each word of a text. A text with `*` or `/` is a pattern. Case
+/// and accents do not matter.
+pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<FilesView, Problem> {
+    let sought = match text.trim() {
+        text if text.is_empty() || text.len() > QUERY_LEN_MAX || text.contains('\0') => {
+            return Err(Problem::value("q", format!("1 … {QUERY_LEN_MAX} bytes, without a zero byte")));
+        }
+        text if text.contains(['*', '/']) => Sought::any_case(text).map_err(|e| Problem::value("q", e.to_string()))?,
+        text => Sought::words(text),
+    };
+    let (view, on) = frame(&api.now(), manner)?;
+    let Some((on, when)) = on else { return Ok(view) };
+    let question = (on, sought, manner.deleted, api.node.threads);
+    let found = run_job_at(
+        (api, &manner.share),
+        (Lane::Search, manner.patience.0),
+        (on.checkpoint, when, Vec::new()),
+        question,
+        find,
+    );
+    fill(api, view, found.await?, manner).await
+}
+
+fn find(view: &View, history: &History, question: (Moment, Sought, bool, usize)) -> Result<FilesView, ZoneError> {
+    let (on, sought, deleted, threads) = question;
+    let (zone, on) = (&view.zone, Moment { checkpoint: view.checkpoint, ..on });
+    let checkpoints = if deleted { history.back_from(on.checkpoint) } else { vec![on] };
+    let mut hits = history.search(sought, threads).first(&checkpoints, HITS_MAX + 1)?;
+    let more = hits.len() > HITS_MAX;
+    hits.truncate(HITS_MAX);
+    hits.sort_by(|a, b| b.0.seq.cmp(&a.0.seq).then_with(|| path_cmp(&a.1.name, &b.1.name)));
+    let (mut items, mut shut, mut held) = (Vec::new(), Shut::of(zone), BTreeMap::new());
+    for (at, mut item) in hits {
+        // A further name of a file is stored without its size.
+        if item.meta.kind == Kind::HardLink {
+            item = history.item(at.checkpoint, &item.name)?.unwrap_or(item);
+        }
+        let view = match at == on {
+            true => FileView::of(&item.name, Some(&item)),
+            false => FileView::gone(history, on.checkpoint, at, &item.name, Some(&item)),
+        };
+        let held = held.entry(at.checkpoint).or_insert_with(|| sources_of(zone, at.checkpoint));
+        let devices = devices(zone, held, |source| is_within(&item.name, source));
+        items.push(FileView { owner_only: shut.holds(at.checkpoint, &item.name), devices, ..view });
+    }
+    let owner_only = history.closed(on.checkpoint).iter().map(|held| show_path(&held.name)).collect();
+    Ok(FilesView { items, more, owner_only, taken: taken(view), ..FilesView::default() })
+}

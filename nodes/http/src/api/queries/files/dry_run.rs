@@ -1,0 +1,92 @@
+//! The effect that a restore would have on each path, as `restore -n` tells it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix_web::web::Data;
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::roles::restorer::{Ask, foresee};
+use zoneward_ops::units::show_path;
+use zoneward_restore::dry_run_summary::{DryRunItem, Sums};
+use zoneward_restore::history::{History, Watch};
+use zoneward_sectors::restore::Fate;
+use zoneward_zone::errors::ZoneError;
+
+use super::all_held;
+use crate::api::file_jobs::{Lane, run_job_once};
+use crate::api::{Api, PAGE_MAX, Problem};
+
+/// How long a request waits for the answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A restore that changed nothing.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = DryRun)]
+pub struct DryRunView {
+    /// The wanted entries, and the sizes of the files among them.
+    pub entries: u64,
+    pub bytes: u64,
+    /// Entries that are there, in no checkpoint, and would be kept elsewhere.
+    pub put_aside_count: u64,
+    /// Paths that cannot be restored.
+    pub impossible: u64,
+    /// The number of paths for each action that occurs.
+    pub actions: BTreeMap<String, u64>,
+    /// At most 1,000 paths. Those that would be put aside or cannot be restored come first, then those that would be
+    /// replaced or stay.
+    pub items: Vec<FateView>,
+    /// Folders in which a restore that was cut has put files aside.
+    pub left_by_cut: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Fate)]
+pub struct FateView {
+    /// The stored name. For an entry that the checkpoint does not hold, its place on the node.
+    pub path: String,
+    /// `new`, `same`, `replaces`, `stays`, `goes` or `cannot`
+    pub action: &'static str,
+    /// The place to which the present entry would be put aside.
+    pub kept: Option<String>,
+    /// The reason for `cannot`.
+    pub why: Option<String>,
+}
+
+pub async fn dry_run(api: &Data<Api>, ask: Ask) -> Result<DryRunView, Problem> {
+    let later = |_| Problem::too_many("the dry run has not ended: send the same request again", 1);
+    run_job_once(api, (Lane::Size, PATIENCE), ask, compare).await?.map_err(later)?
+}
+
+fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<Result<DryRunView, Problem>, ZoneError> {
+    let view = ask.view(&api.node, &watch.stop)?;
+    if let Err(lacking) =
+        all_held(&view.zone, &History::watched(&view.zone, Default::default()), view.checkpoint, &ask.paths)?
+    {
+        return Ok(Err(lacking));
+    }
+    let (mut sums, mut actions) = (Sums::default(), BTreeMap::<_, u64>::new());
+    let mut by_weight: [Vec<FateView>; 3] = Default::default();
+    let left = foresee(&api.node, &view, &ask, watch.stop.clone(), &mut |path, fate, wish| {
+        let DryRunItem { action, kept, why } = sums.add(&fate, wish);
+        *actions.entry(action).or_default() += 1;
+        let list = &mut by_weight[match fate {
+            Fate::Replaces { kept: Some(_) } | Fate::Goes { .. } | Fate::Cannot(_) => 0,
+            Fate::Replaces { kept: None } | Fate::Stays => 1,
+            Fate::New | Fate::Same => 2,
+        }];
+        if list.len() < PAGE_MAX {
+            let why = why.map(|why| api.outside(why));
+            list.push(FateView { path: show_path(path), action, kept: kept.map(show_path), why });
+        }
+    })?;
+    Ok(Ok(DryRunView {
+        entries: sums.entries,
+        bytes: sums.bytes,
+        put_aside_count: sums.put_aside,
+        impossible: sums.impossible,
+        actions: actions.into_iter().map(|(action, count)| (action.to_owned(), count)).collect(),
+        items: by_weight.into_iter().flatten().take(PAGE_MAX).collect(),
+        left_by_cut: left.iter().map(|folder| show_path(folder)).collect(),
+    }))
+}

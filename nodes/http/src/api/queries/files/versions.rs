@@ -1,0 +1,159 @@
+//! Each content that one path has had, as `zoneward versions` lists them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use actix_web::web::Data;
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_ops::units::{show_path, utc_time};
+use zoneward_restore::history::{History, Kept, Version};
+use zoneward_sectors::ids::{SectorId, TargetId};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use super::{FileView, MomentView, Pending, put_back_on, stored_name};
+use crate::api::file_jobs::{Lane, run_job};
+use crate::api::share::Share;
+use crate::api::{Api, Problem};
+
+/// Checkpoints in a row that hold the same content at a path, or that all lack it.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = FileVersion)]
+pub struct VersionView {
+    /// `null`: the path was gone.
+    pub file: Option<FileView>,
+    /// Without `file`: its source was removed, or left it out. So it need not have been deleted.
+    pub left_out: bool,
+    pub first: MomentView,
+    pub last: MomentView,
+    /// How long it is kept: `no_end`, `while_newest`, `at_least`, `until_replaced` or `forgotten`. `null` without `file`.
+    pub kept: Option<&'static str>,
+    /// With `at_least` and `forgotten`: the earliest time at which it may be deleted.
+    #[schema(format = DateTime)]
+    pub kept_until: Option<String>,
+    /// It changed while it was read.
+    pub unsteady: bool,
+    /// The reason why this node cannot read its content now: `away`, `lost` or `owner_only`.
+    pub hindrance: Option<&'static str>,
+    /// The targets that are `away`.
+    pub targets: Vec<String>,
+}
+
+/// The versions of a path, the newest first.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = FileVersions)]
+pub struct VersionsView {
+    pub path: String,
+    /// Set while the list of files is being read. `items` is empty then.
+    pub reading: Option<Pending>,
+    /// The versions on all pages, without the times in which the path was gone.
+    pub versions: usize,
+    /// Checkpoints in which only the owner's key could tell.
+    pub closed: usize,
+    pub items: Vec<VersionView>,
+    pub next: Option<String>,
+    /// The device on which the console can put it back.
+    #[serde(skip)]
+    pub put_back_on: Option<String>,
+}
+
+#[derive(Debug)]
+struct Question {
+    name: Vec<u8>,
+    before: u64,
+    limit: usize,
+    hindered: BTreeMap<SectorId, Hindrance>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Hindrance {
+    Lost,
+    OwnerOnly,
+    Away(BTreeSet<TargetId>),
+}
+
+/// The sectors that this node cannot read now.
+fn hindered(zone: &Zone) -> BTreeMap<SectorId, Hindrance> {
+    let state = zone.state();
+    let sealed = state.sectors.values().filter(|sector| sector.is_sealed());
+    let mut all: BTreeMap<_, _> = sealed.map(|sector| (sector.id, Hindrance::Lost)).collect();
+    for copy in state.copies.values().filter(|copy| copy.is_stored()) {
+        match all.get_mut(&copy.sector) {
+            Some(_) if zone.target(copy.target).is_some() => drop(all.remove(&copy.sector)),
+            Some(Hindrance::Away(targets)) => drop(targets.insert(copy.target)),
+            Some(lost) => *lost = Hindrance::Away([copy.target].into()),
+            None => {}
+        }
+    }
+    all.extend(state.keyless().into_iter().map(|sector| (sector, Hindrance::OwnerOnly)));
+    all
+}
+
+/// `cursor` is a checkpoint's number: the page has the versions that began before it.
+pub async fn versions(
+    (api, share): (&Data<Api>, &Share),
+    of: &str,
+    (cursor, limit): (Option<&str>, usize),
+    patience: Duration,
+) -> Result<VersionsView, Problem> {
+    let bad = |_| Problem::value("cursor", "take it from the field next of the previous page");
+    let (name, before) = (stored_name("of", of)?, cursor.map_or(Ok(u64::MAX), str::parse).map_err(bad)?);
+    let zone = api.node.zone(None).map_err(|e| crate::api::file_jobs::unread(api, e))?;
+    let put_back_on = put_back_on(api, share, std::slice::from_ref(&name));
+    let (path, question) = (show_path(&name), Question { name, before, limit, hindered: hindered(&zone) });
+    match run_job((api, share), (Lane::History, patience), question, list).await? {
+        Err(reading) => Ok(VersionsView { path, put_back_on, reading: Some(reading), ..VersionsView::default() }),
+        Ok(view) if view.versions + view.closed == 0 => Err(Problem::not_found("no backup holds this path")),
+        Ok(view) => Ok(VersionsView { path, put_back_on, ..view }),
+    }
+}
+
+fn list(zone: &Zone, history: &History, q: Question) -> Result<VersionsView, ZoneError> {
+    let found = history.versions(&q.name)?;
+    let mut rest = found.all.iter().rev().filter(|version| version.first.seq < q.before);
+    let items: Vec<_> = rest.by_ref().take(q.limit).map(|version| view(zone, history, &q, version)).collect();
+    Ok(VersionsView {
+        versions: found.all.iter().filter(|version| version.item.is_some()).count(),
+        closed: found.closed.len(),
+        next: items.last().filter(|_| rest.next().is_some()).map(|last| last.first.seq.to_string()),
+        items,
+        ..VersionsView::default()
+    })
+}
+
+fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> VersionView {
+    let (hindrance, targets) = match hindrance(zone, history, q, version) {
+        Some(Hindrance::Lost) => (Some("lost"), BTreeSet::new()),
+        Some(Hindrance::OwnerOnly) => (Some("owner_only"), BTreeSet::new()),
+        Some(Hindrance::Away(targets)) => (Some("away"), targets),
+        None => (None, BTreeSet::new()),
+    };
+    let (owner_only, kept) = (hindrance == Some("owner_only"), version.item.as_ref().map(|_| version.kept));
+    VersionView {
+        file: version.item.as_ref().map(|item| FileView { owner_only, ..FileView::of(&q.name, Some(item)) }),
+        left_out: version.item.is_none() && !history.covers(version.first.checkpoint, &q.name, false),
+        first: version.first.into(),
+        last: version.last.into(),
+        kept: kept.map(Kept::name),
+        kept_until: kept.and_then(Kept::until_ms).map(utc_time),
+        unsteady: version.item.as_ref().is_some_and(|item| item.unsteady),
+        hindrance,
+        targets: targets.iter().filter_map(|id| Some(zone.state().targets.get(id)?.name.clone())).collect(),
+    }
+}
+
+/// The worst hindrance among the sectors that a download of this version reads.
+fn hindrance(zone: &Zone, history: &History, q: &Question, version: &Version) -> Option<Hindrance> {
+    let item = version.item.as_ref().filter(|_| !q.hindered.is_empty())?;
+    let of = |sector: SectorId| q.hindered.get(&sector);
+    let tasks = &zone.state().checkpoints.get(&version.last.checkpoint)?.tasks;
+    let (needed, are_all) = zone.state().needed_by(tasks.iter().flat_map(|task| &task.layers));
+    let worst = needed.iter().copied().filter_map(of).min()?;
+    if are_all && item.content != 0 && needed.into_iter().all(|sector| of(sector) == Some(worst)) {
+        return Some(worst.clone());
+    }
+    // Only the catalog itself tells where the content lies. If it cannot be read, it lies in such a sector too.
+    let Ok(entry) = history.entry(version.last.checkpoint, &q.name) else { return Some(worst.clone()) };
+    entry?.extents.sectors().filter_map(|sector| zone.table().id(sector)).filter_map(of).min().cloned()
+}

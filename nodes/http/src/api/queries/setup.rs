@@ -1,0 +1,148 @@
+//! The zone's sources, targets, devices and schedules, all together or one by one.
+
+use std::sync::Arc;
+
+use actix_web::web::Data;
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_consensus::levels::{Distance, Place};
+use zoneward_consensus::model::{Node, Source, State, Target};
+use zoneward_consensus::policy::Limit;
+use zoneward_consensus::retention_rules::Rules;
+use zoneward_ops::bucket_store::StoreView;
+use zoneward_ops::targets::balance::Balance;
+use zoneward_ops::targets::disks::{self, Disk};
+use zoneward_ops::troubles::Trouble;
+use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::log::chain;
+
+use crate::api::changes::aside;
+use crate::api::reads::id;
+use crate::api::schedules::{self, ScheduleView};
+use crate::api::views::{NodeView, SourceView, Stored, TargetView};
+use crate::api::{Api, Problem, Reports, troubles};
+
+/// The lists of `/sources`, `/targets`, `/nodes`, `/schedules` and `/troubles` at one revision.
+#[derive(Debug, Default)]
+pub struct Setup {
+    pub sources: Vec<SourceView>,
+    pub targets: Vec<TargetView>,
+    pub nodes: Vec<NodeView>,
+    pub schedules: Vec<ScheduleView>,
+    pub limits: Vec<Limit>,
+    pub rules: Option<Rules>,
+    /// Some source is a database or a machine.
+    pub can_drill: bool,
+    pub store: Option<StoreView>,
+    /// The targets that friends give in return for room here.
+    pub balances: Vec<Balance>,
+    /// The names of the browsers that are signed in to this node, as in `/browsers`.
+    pub browsers: Vec<String>,
+    /// Other devices may have files put back on this one.
+    pub others_put_back: bool,
+    /// Each with the id of the source, target or node that it is about.
+    pub troubles: Vec<(String, Trouble)>,
+}
+
+impl Setup {
+    pub fn source(&self, id: &str) -> Result<&SourceView, Problem> {
+        self.sources.iter().find(|s| s.id == id).ok_or_else(|| Problem::not_found("no source has this id"))
+    }
+
+    pub fn target(&self, id: &str) -> Result<&TargetView, Problem> {
+        self.targets.iter().find(|t| t.id == id).ok_or_else(|| Problem::not_found("no target has this id"))
+    }
+
+    pub fn node(&self, id: &str) -> Result<&NodeView, Problem> {
+        self.nodes.iter().find(|n| n.id == id).ok_or_else(|| Problem::not_found("no device has this id"))
+    }
+}
+
+pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
+    let (reports, state) = (api.reports().await?, api.now());
+    let found = troubles::find(api.clone(), state.clone(), reports.clone()).await?;
+    let mut nodes: Vec<_> = state.nodes.values().map(|n| NodeView::of(api, n, &reports)).collect();
+    nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    let (friends, me, outlooks) = (state.clone(), api.node.id(), found.outlooks);
+    // This reads the accounts of a target server from its disk.
+    let balances = aside(move || {
+        let friendly = friends.targets.values().filter(|t| t.terms.in_return.is_some());
+        friendly.filter_map(|t| Balance::of(&friends, me, t, outlooks.get(&t.id)?)).collect()
+    });
+    let home = api.home.clone();
+    // A list that cannot be read allows nothing.
+    let may = aside(move || zoneward_sources::allowed::others_may_put_back(&home)).await?;
+    Ok(Setup {
+        store: crate::api::store::view(api, &state, &reports),
+        balances: balances.await?,
+        others_put_back: may.unwrap_or(false),
+        sources: sources(api, &state),
+        targets: targets(api, &state, &reports),
+        nodes,
+        schedules: schedules::all(&state, &reports),
+        limits: state.policy.limits.clone(),
+        rules: state.policy.retention.clone(),
+        can_drill: state.sources.values().any(Source::takes_drills),
+        browsers: api.console_auth.browsers().all(now_ms()).iter().map(|browser| browser.visitor.label()).collect(),
+        troubles: found
+            .troubles
+            .into_iter()
+            .filter_map(|t| Some((troubles::subject_id(&state, &t.subject)?, t)))
+            .collect(),
+    })
+}
+
+/// The disks that are plugged in to this device, or why they cannot be listed.
+pub async fn disks() -> Result<Result<Vec<Disk>, String>, Problem> {
+    aside(disks::all).await
+}
+
+/// All sources, by name.
+pub fn sources(api: &Api, state: &State) -> Vec<SourceView> {
+    let stored = Stored::of(state);
+    let mut all: Vec<_> = state.sources.values().map(|s| SourceView::of(api, state, s, &stored)).collect();
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+/// All targets, by name.
+pub fn targets(api: &Api, state: &State, reports: &Reports) -> Vec<TargetView> {
+    let mut all: Vec<_> = state.targets.values().map(|t| TargetView::of(api, state, t, reports)).collect();
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+/// The names of the targets that count as elsewhere only by their domain: they were found in the house.
+pub fn on_trust(api: &Api, state: &State) -> Vec<String> {
+    let all = api.node.places.all();
+    let is_said = |t: &&Target| Place::of_target(state, &all, t).distance == Distance::Elsewhere;
+    let is_near = |t: &&Target| Place::found(state, &all, t).distance <= Distance::Site;
+    state.targets.values().filter(is_said).filter(is_near).map(|t| t.name.clone()).collect()
+}
+
+/// The consent of the answering node to a source.
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+pub struct Allowed {
+    /// `null` if the node is not one of those that read the source.
+    pub allowed: Option<bool>,
+}
+
+pub async fn allowed(api: &Data<Api>, source: &str) -> Result<Allowed, Problem> {
+    let (state, node) = (api.now(), Arc::clone(&api.node));
+    let source = known_source(&state, source)?.clone();
+    let look = move || node.parts.as_ref().map_or(Ok(None), |parts| is_permitted(parts.consent(&state), &source));
+    Ok(Allowed { allowed: aside(look).await?.map_err(|e| Problem::internal(api.outside(&chain(&e))))? })
+}
+
+pub fn known_source<'a>(state: &'a State, text: &str) -> Result<&'a Source, Problem> {
+    state.sources.get(&id(text)?).ok_or_else(|| Problem::not_found("no source has this id"))
+}
+
+pub fn known_target<'a>(state: &'a State, text: &str) -> Result<&'a Target, Problem> {
+    state.targets.get(&id(text)?).ok_or_else(|| Problem::not_found("no target has this id"))
+}
+
+pub fn known_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Problem> {
+    state.nodes.get(&id(text)?).ok_or_else(|| Problem::not_found("no device has this id"))
+}

@@ -1,0 +1,70 @@
+//! The part of the backups that a request may read (decision 0191).
+//!
+//! Answers are not filtered afterwards. A member's question is put to a zone whose checkpoints hold only their sources, so
+//! no list, count or error can tell of another's.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use zoneward_actors::node::Node;
+use zoneward_actors::roles::restorer::Ask;
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_ops::moments::When;
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
+
+use super::Problem;
+use super::queries::files::chosen;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Share {
+    All,
+    /// These sources, and those that lie in them on the same device.
+    Only(BTreeSet<SourceId>),
+}
+
+impl Share {
+    pub fn covers(&self, state: &State, source: &Source) -> bool {
+        let Self::Only(given) = self else { return true };
+        let lies_in = |outer: &Source| {
+            source.path.starts_with(b"/") && is_within(&source.path, &outer.path) && !source.clashes(outer)
+        };
+        given.contains(&source.id) || given.iter().filter_map(|id| state.source_ever(*id)).any(lies_in)
+    }
+
+    fn sources<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Source> {
+        state.sources_ever().filter(|source| self.covers(state, source))
+    }
+
+    /// Whether all at and below a name may be read. The name is as device `me` shows it.
+    pub fn holds(&self, state: &State, me: NodeId, name: &[u8]) -> bool {
+        *self == Self::All || self.sources(state).any(|source| is_within(name, &state.name_on(me, source)))
+    }
+
+    /// Whether a restore on this device is about nothing else.
+    pub fn has_restore(&self, state: &State, device: NodeId, ask: &Ask) -> bool {
+        let is_own = |path: &Vec<u8>| self.sources(state).any(|s| s.is_on(device) && is_within(path, &s.path));
+        *self == Self::All || (ask.in_place && ask.paths.iter().all(is_own))
+    }
+
+    /// The zone to read from.
+    pub fn zone(&self, node: &Arc<Node>) -> Result<Zone, ZoneError> {
+        let zone = node.zone(None)?;
+        if *self == Self::All {
+            return Ok(zone);
+        }
+        let own: BTreeSet<SourceId> = self.sources(zone.state()).map(|source| source.id).collect();
+        zone.with_only(|source| own.contains(&source))
+    }
+
+    /// The state that the parameter `on` means. Moments are built from the journals of all sources, so a member gets backups only.
+    pub fn chosen<'a>(&self, state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint, When), Problem> {
+        match (self, chosen(state, on)?) {
+            (Self::All, any) => Ok(any),
+            (_, (_, When::At(_))) => Err(Problem::value("on", "only an owner can choose a moment between backups")),
+            (_, (checkpoint, _)) => Ok((checkpoint, When::Checkpoint)),
+        }
+    }
+}

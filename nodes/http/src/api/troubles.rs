@@ -1,0 +1,84 @@
+//! `/troubles`: the same list as in `zoneward status`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix_web::{HttpRequest, get, web};
+use serde_json::Value;
+use zoneward_consensus::levels::Levels;
+use zoneward_consensus::model::State;
+use zoneward_consensus::terms::Outlook;
+use zoneward_ops::troubles::{Brief, Here, Sight, Subject, Trouble, TroubleView, brief, device_name};
+use zoneward_sectors::ids::TargetId;
+use zoneward_zone::clock::now_ms;
+
+use super::page::{List, Page};
+use super::{Api, HttpResult, Problem, Reports, reply};
+
+/// The troubles, and the figures that were computed for them.
+pub struct Found {
+    pub levels: Levels,
+    pub outlooks: BTreeMap<TargetId, Outlook>,
+    pub troubles: Vec<Trouble>,
+    pub brief: Brief,
+}
+
+/// Finds the troubles on another thread, because that reads files of the home.
+pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: Reports) -> Result<Found, Problem> {
+    let found = web::block(move || {
+        let (now_ms, levels) = (now_ms(), super::levels::of_now(&api, &state, &reports));
+        let here = Here::of_node(&api.node, zoneward_ops::terms::of_reports(&state, &reports, now_ms));
+        let sight = Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms };
+        let all = zoneward_ops::troubles::troubles(sight);
+        Found { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }
+    });
+    found.await.map_err(|_| Problem::internal("the daemon stops"))
+}
+
+/// Takes the place of the home out of facts.
+pub fn outside(api: &Api, mut facts: Value) -> Value {
+    for fact in facts.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
+        if let Value::String(text) = fact {
+            *text = api.outside(text);
+        }
+    }
+    facts
+}
+
+pub fn subject_id(state: &State, subject: &Subject) -> Option<String> {
+    match subject {
+        Subject::Zone => None,
+        Subject::Device(name) => {
+            state.nodes.keys().find(|id| device_name(state, **id) == *name).map(ToString::to_string)
+        }
+        Subject::Target(name) => state.targets.values().find(|t| t.name == *name).map(|t| t.id.to_string()),
+        Subject::Source(_) => {
+            state.sources.values().find(|s| Subject::source(state, s) == *subject).map(|s| s.id.to_string())
+        }
+    }
+}
+
+pub fn view(api: &Api, trouble: &Trouble) -> TroubleView {
+    let view = TroubleView::from(trouble);
+    TroubleView {
+        subject_id: subject_id(&api.node.cluster.view(), &trouble.subject),
+        text: api.outside(&view.text),
+        commands: view.commands.iter().map(|c| api.outside(c)).collect(),
+        facts: outside(api, view.facts),
+        ..view
+    }
+}
+
+/// Everything that is not as it should be, as this node sees it, with the commands that mend it.
+#[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<TroubleView>)))]
+#[get("/api/v1/troubles")]
+pub async fn troubles(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
+    let found = find(api.clone(), state.clone(), reports).await?;
+    // Keys hold paths. A cursor is a key's hash, so that it fits into a URL as it is.
+    let by_cursor: BTreeMap<_, _> =
+        found.troubles.iter().map(|t| (zoneward_sectors::crypto::sha256(&[t.key.as_bytes()]), t)).collect();
+    let (page, next) = q.of(|after| by_cursor.into_iter().filter(move |(cursor, _)| Some(*cursor) > after))?;
+    let items: Vec<_> = page.into_iter().map(|t| view(&api, t)).collect();
+    reply::seen(&req, state.revision, None, &List { items, next })
+}

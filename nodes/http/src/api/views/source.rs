@@ -1,0 +1,213 @@
+//! A source as clients see it, with what its backups say of it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::roles::scheduler::calendar;
+use zoneward_consensus::edit_check;
+use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
+use zoneward_ops::mirrors::{MirrorView, MoveView};
+use zoneward_ops::moments::coverage::CoverageView;
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::workloads::DrillView;
+use zoneward_sectors::ids::{SectorId, SourceId};
+use zoneward_zone::clock::now_ms;
+
+use crate::api::Api;
+
+/// A source.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Source)]
+pub struct SourceView {
+    pub id: String,
+    /// Absolute. Control characters and bytes that are not UTF-8 are escaped.
+    pub path: String,
+    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
+    pub name: String,
+    /// `folder`, `bucket`, or the `KIND` of a path `KIND://NAME`.
+    pub kind: String,
+    /// The way to a database server, a disk or a machine; `null`: the usual one.
+    pub from: Option<String>,
+    /// The last drill of a database server or a machine.
+    pub drill: Option<DrillView>,
+    /// The live folder and its mirrors; empty without mirrors. They are set on the command line only.
+    pub mirrors: Vec<MirrorView>,
+    /// Its last moves to a mirror, newest first.
+    pub moves: Vec<MoveView>,
+    /// -50 … 50
+    #[schema(minimum = -50, maximum = 50)]
+    pub priority: i32,
+    /// Copies asked for, 1 … 3; `null`: by priority.
+    #[schema(minimum = 1, maximum = 3)]
+    pub copies: Option<u8>,
+    /// Copies that it gets.
+    pub copies_wanted: u8,
+    /// Ids of the targets that may hold it; empty: all.
+    pub targets: Vec<String>,
+    pub excludes: Vec<String>,
+    pub exclude_caches: bool,
+    pub one_file_system: bool,
+    /// A daemon records each change.
+    pub continuous: bool,
+    /// `null` unless it is continuous.
+    pub coverage: Option<CoverageView>,
+    /// From what it is read: `auto`, `off`, `btrfs`, `zfs`, `lvm`, `reflink`, `command`.
+    pub snapshot: String,
+    /// Only the owner's key opens its backups. It is set on the command line only.
+    pub write_only: bool,
+    /// For what it has commands: `before`, `after`, `snapshot`, `stream`, `drill`. They are shown and set on the command line only.
+    pub commands: Vec<String>,
+    /// Nodes that can read it; empty: all can.
+    pub nodes: Vec<String>,
+    #[schema(format = DateTime)]
+    pub added: String,
+    /// Entries that it had when it was last backed up.
+    pub entries: u64,
+    /// The newest checkpoint that can be restored and looked at it.
+    pub last_checkpoint: Option<u64>,
+    /// Noticed by the answering node when the source or its patterns were set there: patterns that fit nothing, or are kept
+    /// otherwise than they were given, and a link that is not followed. Empty once that node has started anew.
+    pub warnings: Vec<String>,
+    /// The names of `nodes`.
+    pub devices: Vec<String>,
+    /// When it was read for its newest backup. This and the next three are `null` before the first one.
+    #[schema(format = DateTime)]
+    pub last_success: Option<String>,
+    /// Size of its files then.
+    pub bytes: Option<u64>,
+    pub files: Option<u64>,
+    /// Stored copies of that sector of its newest backup that has fewest.
+    pub copies_present: Option<u64>,
+    /// The next moment of a schedule that covers it; `null` if none does.
+    #[schema(format = DateTime)]
+    pub next_run: Option<String>,
+    /// Set while backups leave it as it was.
+    pub refused: Option<RefusalView>,
+    /// The version of its settings, for a form. REST has it in the ETag.
+    #[serde(skip)]
+    pub seen: String,
+}
+
+/// Why backups leave a source as it was.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Refusal)]
+pub struct RefusalView {
+    /// The first of the backups in a row that refused it.
+    #[schema(format = DateTime)]
+    pub since: String,
+    /// Of the newest refusal: `zoneward explain` explains it.
+    pub result_code: u16,
+    pub why: String,
+}
+
+impl SourceView {
+    /// `all`: by [`Stored::of`].
+    pub fn of(api: &Api, state: &State, s: &Source, all: &BTreeMap<SourceId, Stored>) -> Self {
+        let stored = all.get(&s.id).cloned().unwrap_or_default();
+        let refusal = |(since_ms, r): (u64, RefusedSource)| RefusalView {
+            since: utc_time(since_ms),
+            result_code: r.code,
+            why: api.outside(&r.why),
+        };
+        Self {
+            id: s.id.to_string(),
+            path: show_path(&s.path),
+            name: show_path(&state.name_on(api.node.id(), s)),
+            kind: state.kind_name(s).into(),
+            from: s.reading.from.clone(),
+            drill: DrillView::of(state, s),
+            mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_heard(id))
+                .into_iter()
+                .map(|folder| MirrorView { why: folder.why.map(|why| api.outside(&why)), ..folder })
+                .collect(),
+            moves: MoveView::all(state, s),
+            priority: s.priority,
+            copies: s.copies,
+            copies_wanted: state.copies_wanted(s),
+            targets: s.targets.iter().map(ToString::to_string).collect(),
+            excludes: s.excludes.clone(),
+            exclude_caches: s.exclude_caches,
+            one_file_system: s.one_file_system,
+            continuous: s.continuous,
+            coverage: CoverageView::of(state, api.node.id(), s, &api.node.followed()),
+            snapshot: s.reading.snapshot.name().into(),
+            write_only: s.write_only,
+            commands: s.reading.commands().map(|(what, _)| what.into()).collect(),
+            nodes: s.nodes.iter().map(ToString::to_string).collect(),
+            added: utc_time(s.added_ms),
+            entries: s.last_entries,
+            last_checkpoint: stored.read_by,
+            warnings: api.noticed.of(s),
+            devices: s.nodes.iter().map(|id| device_name(state, *id)).collect(),
+            last_success: stored.newest.map(|n| utc_time(n.as_of_ms)),
+            bytes: stored.newest.map(|n| n.bytes),
+            files: stored.newest.map(|n| n.files),
+            copies_present: stored.copies,
+            next_run: next_run_ms(state, s, now_ms()).map(utc_time),
+            refused: stored.refused.map(refusal),
+            seen: edit_check::of_source(s).to_string(),
+        }
+    }
+}
+
+fn next_run_ms(state: &State, source: &Source, now_ms: u64) -> Option<u64> {
+    let all = state.policy.schedules.values();
+    let covering = all.filter(|s| s.backs_up(source));
+    covering.filter_map(|s| calendar::parse(&s.cron, s.time_zone.as_deref()).ok()?.after(now_ms)).min()
+}
+
+/// The backups of one source.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Stored {
+    /// The newest checkpoint that can be restored and looked at it.
+    read_by: Option<u64>,
+    newest: Option<Newest>,
+    /// Stored copies of that sector of its newest backup that has fewest.
+    pub copies: Option<u64>,
+    /// The newest refusal since it was last read, and the time of the first one.
+    refused: Option<(u64, RefusedSource)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Newest {
+    as_of_ms: u64,
+    bytes: u64,
+    files: u64,
+}
+
+impl Stored {
+    /// Of all sources, in one pass over the checkpoints and one over the copies.
+    pub fn of(state: &State) -> BTreeMap<SourceId, Self> {
+        let mut ended: Vec<_> = state.checkpoints.values().filter(|c| !c.is_running()).map(|c| (c.seq, c)).collect();
+        ended.sort_unstable_by_key(|(seq, _)| *seq);
+        let (mut all, mut newest) = (BTreeMap::<SourceId, Self>::new(), BTreeMap::<SourceId, &Task>::new());
+        for (_, c) in ended {
+            for t in c.tasks.iter().filter(|t| c.is_complete() && !t.layers.is_empty()) {
+                newest.insert(t.source, t);
+            }
+            for t in c.tasks.iter().filter(|t| c.is_complete() && t.state == TaskState::Done) {
+                let of = all.entry(t.source).or_default();
+                of.read_by = Some(c.seq);
+                // A synthetic checkpoint reads no source.
+                of.refused.take_if(|_| c.rewrite.is_none());
+            }
+            for r in c.refused.iter().filter(|r| !r.was_away()) {
+                let refused = &mut all.entry(r.source).or_default().refused;
+                *refused = Some((refused.as_ref().map_or(c.started_ms, |(since_ms, _)| *since_ms), r.clone()));
+            }
+        }
+        let needed = state.needed_by(newest.values().flat_map(|t| &t.layers)).0;
+        let mut copies: HashMap<SectorId, u64> = needed.into_iter().map(|sector| (sector, 0)).collect();
+        for c in state.copies.values().filter(|c| c.is_stored()) {
+            copies.entry(c.sector).and_modify(|n| *n += 1);
+        }
+        for (id, t) in newest {
+            let of = all.entry(id).or_default();
+            of.newest = Some(Newest { as_of_ms: t.as_of_ms, bytes: t.stats.bytes, files: t.stats.files });
+            of.copies = state.needed_by(&t.layers).0.iter().map(|s| copies.get(s).copied().unwrap_or(0)).min();
+        }
+        all
+    }
+}

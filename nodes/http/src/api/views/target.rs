@@ -1,0 +1,200 @@
+//! A target as clients see it: without its credentials.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::node::NodeReport;
+use zoneward_consensus::edit_check;
+use zoneward_consensus::levels::{Answer, Place};
+use zoneward_consensus::model::{State, Target};
+use zoneward_consensus::terms::{Price, outlook};
+use zoneward_ops::terms;
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::utc_time;
+
+use super::{is_up, word};
+use crate::api::{Api, Reports};
+
+/// A Backup Target.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Target)]
+pub struct TargetView {
+    pub id: String,
+    pub name: String,
+    /// Without name and password, if it has any.
+    pub url: String,
+    /// Failure domain: copies of one sector never share one.
+    pub domain: Option<String>,
+    /// It gets nothing new.
+    pub paused: bool,
+    /// It is to hold nothing any more: copies are made on others.
+    pub evacuating: bool,
+    #[schema(format = DateTime)]
+    pub added: String,
+    /// Number of the head that it shows.
+    pub head: Option<u64>,
+    /// Stored copies, and their bytes.
+    pub copies: u64,
+    pub used_bytes: u64,
+    /// Bytes that may lie there, as a person said, else as its operator does.
+    pub quota_bytes: Option<u64>,
+    /// Bytes that can still be written, within that quota; `null` where nobody tells.
+    pub free_bytes: Option<u64>,
+    /// By how much it grew a day, over the last 30 days; `null` while it is too early to say.
+    pub growth_bytes_per_day: Option<u64>,
+    /// Whole days until it is full at this rate; `null` if it does not grow, or that is not known.
+    pub full_in_days: Option<u64>,
+    /// As a person said, else as its operator does.
+    pub price: Option<PriceView>,
+    /// The cost of a month with its present content.
+    pub cost_per_month: Option<MoneyView>,
+    /// Until when it is paid for.
+    #[schema(format = DateTime)]
+    pub paid_until: Option<String>,
+    /// `person`: somebody said so; `target`: then the token ends that lets us in.
+    pub paid_until_from: Option<String>,
+    /// Whole days until then; below zero once it is over.
+    pub renew_in_days: Option<i64>,
+    /// Nodes that can use it now.
+    pub reached_by: Vec<String>,
+    /// A node that is heard can use it.
+    pub up: bool,
+    /// While it is not up: why each node that is heard cannot use it.
+    pub away: Vec<AwayView>,
+    /// Where it counts as being: `device`, `site`, `unknown` or `elsewhere`.
+    pub place: String,
+    /// Where the nodes found it, whatever its `domain` says.
+    pub found_place: String,
+    /// When a copy there was last read and found right, in part or whole.
+    #[schema(format = DateTime)]
+    pub last_audit: Option<String>,
+    /// While it is evacuated: sectors that still lack their copies elsewhere.
+    pub left_to_copy: Option<u64>,
+    /// For a disk that is used in turns with others: the time between two swaps.
+    pub swap_every_seconds: Option<u32>,
+    /// The disk is away as planned.
+    pub swapped_out: bool,
+    /// Without any other target, it restores each source as of this time or later, except for the lacking ones.
+    #[schema(format = DateTime)]
+    pub whole_as_of: Option<String>,
+    /// The sources of which it has no whole backup.
+    pub lacks_sources: Vec<String>,
+    /// The version of its settings, for a form. REST has it in the ETag.
+    #[serde(skip)]
+    pub seen: String,
+}
+
+/// Why a node cannot use a target.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Away)]
+pub struct AwayView {
+    /// The node's name.
+    pub device: String,
+    pub why: String,
+}
+
+/// A price.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Price)]
+pub struct PriceView {
+    /// A decimal number as text: nothing of it is lost.
+    pub amount: String,
+    /// ISO 4217.
+    pub currency: String,
+    /// `month`, or `TiB/month` for what lies there.
+    pub per: String,
+}
+
+/// An amount of money, rounded up to hundredths.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Money)]
+pub struct MoneyView {
+    pub amount: String,
+    pub currency: String,
+}
+
+impl TargetView {
+    /// Whether it was found on a device of the zone, or in the same house.
+    pub fn is_found_near(&self) -> bool {
+        matches!(self.found_place.as_str(), "device" | "site")
+    }
+
+    pub fn of(api: &Api, state: &State, t: &Target, reports: &Reports) -> Self {
+        let now = zoneward_zone::clock::now_ms();
+        let o = outlook(state, t, terms::heard(reports, t.id), now);
+        let seen = zoneward_ops::observations::of_node(&api.node, state, reports, now);
+        let up = seen.targets.get(&t.id) == Some(&Answer::Yes);
+        let heard = reports.values().filter(|r| !up && is_up(reports, r.node));
+        // This node's own report may be a second older than `up`.
+        let own = api.node.away();
+        let away = |r: &NodeReport| {
+            let why = if r.node == seen.me { &own } else { &r.away }.get(&t.id)?;
+            Some(AwayView { device: device_name(state, r.node), why: api.outside(why) })
+        };
+        let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
+        let alone = zoneward_consensus::rotation::alone(state, t);
+        let price = |p: &Price| PriceView {
+            amount: terms::amount(p.micros),
+            currency: p.currency.clone(),
+            per: terms::per(p).into(),
+        };
+        let cost =
+            |p: &Price| MoneyView { amount: terms::cost(o.cost_micros.unwrap_or(0)), currency: p.currency.clone() };
+        Self {
+            id: t.id.to_string(),
+            name: t.name.clone(),
+            url: plain_url(&t.url),
+            domain: t.domain.clone(),
+            paused: t.paused,
+            evacuating: t.leaving,
+            added: utc_time(t.added_ms),
+            head: t.pointer.map(|p| p.n),
+            copies: o.copies,
+            used_bytes: o.used_bytes,
+            quota_bytes: o.quota_bytes,
+            free_bytes: o.free_bytes,
+            growth_bytes_per_day: o.growth_bytes,
+            full_in_days: o.full_in_days,
+            price: o.price.as_ref().map(price),
+            cost_per_month: o.price.as_ref().map(cost),
+            paid_until: o.paid_until_ms.map(utc_time),
+            paid_until_from: o.paid_until_ms.map(|_| terms::from(&o).into()),
+            renew_in_days: o.renew_in_days,
+            reached_by: t.reached_by.iter().map(ToString::to_string).collect(),
+            up,
+            away: heard.filter_map(away).collect(),
+            place: word(Place::of_target(state, &seen.places, t).distance),
+            found_place: word(Place::found(state, &seen.places, t).distance),
+            last_audit: stored.filter_map(|c| c.audited_ms.max(c.read_ms)).max().map(utc_time),
+            left_to_copy: t.leaving.then(|| state.left_on(t.id) as u64),
+            swap_every_seconds: t.swap_s,
+            swapped_out: !up && state.is_excused(t, now),
+            whole_as_of: alone.as_of.map(|c| utc_time(c.content_ms())),
+            lacks_sources: zoneward_ops::targets::alone::lacking(state, &alone),
+            seen: edit_check::of_target(t).to_string(),
+        }
+    }
+}
+
+/// A URL without what lets somebody in.
+fn plain_url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| *scheme != "file") else {
+        return url.to_owned();
+    };
+    let rest = rest.split(['?', '#']).next().unwrap_or_default();
+    let (authority, path) = rest.find('/').map_or((rest, ""), |i| rest.split_at(i));
+    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    format!("{scheme}://{host}{path}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_shown_without_credentials() {
+        assert_eq!(plain_url("file:///mnt/a@b?#"), "file:///mnt/a@b?#");
+        assert_eq!(plain_url("sftp://ann:secret@nas.lan:22/x"), "sftp://nas.lan:22/x");
+        assert_eq!(plain_url("https://k:s@h?token=1"), "https://h");
+        assert_eq!(plain_url("s3://h/b?key=1#x"), "s3://h/b");
+    }
+}

@@ -1,0 +1,103 @@
+//! The service that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use actix_web::web::Data;
+use parking_lot::Mutex;
+use zoneward_actors::node::Node;
+use zoneward_actors::services::{Service, Stop};
+use zoneward_ops::activity_log::Event;
+use zoneward_ops::troubles::Notes;
+use zoneward_sectors::ids::TargetId;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::is_being_wiped;
+use zoneward_zone::log::dropped;
+
+use super::queries::overview::BacklogView;
+use super::views::is_up;
+use super::{Api, Reports, levels, queries};
+
+const TICK: Duration = Duration::from_secs(1);
+/// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.
+const LOOK: Duration = Duration::from_secs(30);
+/// How long after a page the reports are kept fresh. An open page looks again within this time.
+const VISITED: Duration = Duration::from_secs(90);
+
+/// Moments that the watch and the handlers tell each other.
+#[derive(Default)]
+pub struct Marks {
+    visited: Mutex<Option<Instant>>,
+    mending: Mutex<Option<Instant>>,
+}
+
+impl Marks {
+    pub fn visit(&self) {
+        *self.visited.lock() = Some(Instant::now());
+    }
+
+    pub fn is_visited(&self) -> bool {
+        self.visited.lock().is_some_and(|at| at.elapsed() < VISITED)
+    }
+
+    /// For how long availability has been at 4 or worse, given its level now.
+    pub fn mending(&self, availability: u8) -> Duration {
+        let mut since = self.mending.lock();
+        *since = (availability >= 4).then(|| since.unwrap_or_else(Instant::now));
+        since.map(|at| at.elapsed()).unwrap_or_default()
+    }
+}
+
+pub struct Watch(pub Data<Api>);
+
+impl Service for Watch {
+    fn name(&self) -> &'static str {
+        "activity"
+    }
+
+    fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
+        let api = &self.0;
+        let mut looked = Instant::now();
+        let mut level = None;
+        let mut shown = Default::default();
+        while stop.pause(TICK) {
+            if api.marks.is_visited() {
+                let now = (outline(&api.reports_within(Duration::ZERO)), node.places.all());
+                if std::mem::replace(&mut shown, now) != shown {
+                    api.console_auth.watchers.changed();
+                }
+            }
+            if looked.elapsed() >= LOOK && node.parts.is_some() && !is_being_wiped(&api.home) {
+                level = Some(look(api, &api.reports_within(TICK), level));
+                looked = Instant::now();
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The part of the reports that pages must show at once: for each node, whether it is heard, and the targets that it misses.
+fn outline(reports: &Reports) -> Vec<(bool, Vec<TargetId>)> {
+    reports.values().map(|r| (is_up(reports, r.node), r.away.keys().copied().collect())).collect()
+}
+
+/// Notes all that is new, and returns the level of reliability.
+fn look(api: &Data<Api>, reports: &Reports, level_before: Option<u8>) -> u8 {
+    let state = api.node.cluster.view();
+    queries::activity::catch_up(api, &state);
+    // So a page seldom has to compute them.
+    api.levels.forget();
+    let levels = levels::of_now(api, &state, reports);
+    api.marks.mending(levels.availability.number);
+    let to = levels.reliability.number;
+    let noted = |event: &Event| if let Event::Level { to, .. } = event { Some(*to) } else { None };
+    let from = api.past.read(|lines| lines.iter().rev().find_map(|line| noted(&line.event)));
+    // Without a source the level says nothing about anybody's files.
+    if level_before == Some(to) && from != Some(to) && !state.sources.is_empty() {
+        api.past.note(Event::Level { from, to });
+    }
+    let waiting = BacklogView::of(&state, reports).bytes;
+    dropped("note the backlog", Notes::change(&api.home, |notes| notes.note_backlog(waiting, now_ms())));
+    to
+}

@@ -1,0 +1,71 @@
+//! Starts and stops HTTP servers. No caller could act on a failure to stop, so it is logged.
+
+use std::io;
+use std::thread::JoinHandle;
+
+use actix_web::dev::{Server, ServerHandle, ServiceFactory, ServiceRequest, ServiceResponse};
+use actix_web::{App, HttpServer};
+use tracing::{error, warn};
+
+use crate::api::{Listener, connection};
+
+/// Waits for a thread to end. `None` if it panicked.
+pub fn join<T>(thread: JoinHandle<T>) -> Option<T> {
+    let name = thread.thread().name().unwrap_or_default().to_owned();
+    thread.join().inspect_err(|_| error!("thread {name} ended with a panic")).ok()
+}
+
+/// A server at work. Dropping it stops it, and waits until the requests under way are answered.
+pub struct Running(ServerHandle, Option<JoinHandle<io::Result<()>>>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // The call sends the order. Its future would only wait, as joining the thread does.
+        drop(self.0.stop(true));
+        if let Some(Err(e)) = self.1.take().and_then(join) {
+            warn!(error = %e, "an HTTP server ended with an error");
+        }
+    }
+}
+
+/// Runs an HTTP server on a thread of its own.
+pub fn start(name: &str, make: impl FnOnce() -> io::Result<Server> + Send + 'static) -> io::Result<Running> {
+    let (ready, is_ready) = std::sync::mpsc::channel();
+    let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
+        actix_web::rt::System::new().block_on(async move {
+            let server = make()?;
+            // If nobody waits for it any more, the server is dropped with this.
+            let _ = ready.send(server.handle());
+            server.await
+        })
+    })?;
+    match is_ready.recv() {
+        Ok(handle) => Ok(Running(handle, Some(thread))),
+        Err(_) => match thread.join() {
+            Ok(Err(e)) => Err(e),
+            _ => Err(io::Error::other("the server ended at once")),
+        },
+    }
+}
+
+/// Serves a few pages to one person.
+pub(crate) fn start_small<T>(
+    name: &str,
+    listener: Listener,
+    app: impl Fn() -> App<T> + Clone + Send + 'static,
+) -> io::Result<Running>
+where
+    T: ServiceFactory<
+            ServiceRequest,
+            Config = (),
+            Response = ServiceResponse,
+            Error = actix_web::Error,
+            InitError = (),
+        > + 'static,
+{
+    start(name, move || {
+        let server =
+            HttpServer::new(app).on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE));
+        Ok(server.workers(1).max_connections(64).disable_signals().shutdown_timeout(1).listen(listener.socket)?.run())
+    })
+}
