@@ -3,10 +3,6 @@
 //! The S3 server counts the content that it sends. The first restore has the home's catalogs. For the second one they
 //! are deleted, so it has to fetch the list that shows where the file lies.
 
-#[allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-#[path = "../../targets/src/s3/tests/server.rs"]
-mod server;
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -15,9 +11,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use chaos_tests::site::{Site, remove};
-use chaos_tests::tree::noise;
-
-use server::{KEY_ID, SECRET, Server};
+use zoneward_support::noise;
+use zoneward_support::s3_server::{KEY_ID, SECRET, Server};
 
 /// The settings of a run.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use chaos_tests::site::{Site, remove};
-use chaos_tests::tree::{Tree, noise};
+use chaos_tests::tree::Tree;
+use zoneward_support::noise;
 
 use crate::dice::Dice;
 use crate::workshop::{fast_dir, tell};

@@ -9,24 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, llistxattr, mknodat, setxattr};
+use zoneward_support::noise;
 
 const LARGE_LEN: usize = 20 << 20;
 /// Length of the large file's beginning that the first state has already. The second backup must find its chunks again.
 const LARGE_FIRST_LEN: usize = 3 << 20;
-
-/// Bytes that do not compress. The same seed gives the same bytes.
-pub fn noise(seed: u64, len: usize) -> Vec<u8> {
-    let mut x = (seed + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut out = Vec::with_capacity(len + 8);
-    while out.len() < len {
-        x ^= x << 13;
-        x ^= x >> 7;
-        x ^= x << 17;
-        out.extend_from_slice(&x.to_le_bytes());
-    }
-    out.truncate(len);
-    out
-}
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::write(path, bytes).with_context(|| format!("writing {}", path.display()))
@@ -206,7 +193,7 @@ mod tests {
     fn made() -> Option<(tempfile::TempDir, Tree)> {
         let probe = tempfile::tempfile().unwrap();
         if let Err(e) = rustix::fs::fsetxattr(probe, "user.probe", b"1", XattrFlags::empty()) {
-            zoneward_skip::skip(format_args!("files in {} take no attributes: {e}", std::env::temp_dir().display()));
+            zoneward_support::skip(format_args!("files in {} take no attributes: {e}", std::env::temp_dir().display()));
             return None;
         }
         let dir = tempfile::tempdir().unwrap();

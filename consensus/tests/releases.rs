@@ -1,5 +1,5 @@
 //! The log of a released program gives the records that this program made of it. If it did not, an old node and a new
-//! one would drift apart without a word. `tests/make_golden_release.sh` makes the files.
+//! one would drift apart without a word. `consensus/tests/make_golden_release.sh` makes the files.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ fn replay(file: &Path, last: u64) -> (State, BTreeSet<&'static str>) {
 
 #[test]
 fn the_log_of_each_release_gives_the_records_of_that_release() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/releases");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/releases");
     let releases: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!releases.is_empty());
     for release in releases {

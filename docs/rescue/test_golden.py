@@ -7,7 +7,7 @@ import zstandard
 import rescue
 from test_keys import Keys  # noqa: F401: the key files of the second version, run with these
 
-GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "golden", "v1")
+GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sectors", "tests", "golden", "v1")
 SECTORS = ("basic", "extents", "system")
 # What rescue.py says where Zoneward gives the error of that name.
 ERRORS = {

@@ -15,7 +15,7 @@ from unittest import mock
 import rescue
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-GOLDEN = Path(__file__).resolve().parents[2] / "tests" / "golden" / "v3" / "journal"
+GOLDEN = Path(__file__).resolve().parents[2] / "sectors" / "tests" / "golden" / "v3" / "journal"
 TOLD = json.loads((GOLDEN / "expected.json").read_text())
 [JOURNAL] = GOLDEN.rglob("*.zwj")
 KEY_FILE = JOURNAL.parents[1] / "owner-key.json"

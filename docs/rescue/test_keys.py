@@ -11,7 +11,7 @@ from typing import Any
 import rescue
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "golden", "v2")
+GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sectors", "tests", "golden", "v2")
 
 
 def read(name: str) -> bytes:

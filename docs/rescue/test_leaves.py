@@ -15,7 +15,7 @@ from typing import Any
 
 import rescue
 
-GOLDEN = Path(__file__).resolve().parents[2] / "tests" / "golden" / "v2" / "shared"
+GOLDEN = Path(__file__).resolve().parents[2] / "sectors" / "tests" / "golden" / "v2" / "shared"
 TOLD = json.loads((GOLDEN / "expected.json").read_text())
 SEGMENT, BLOCK, MASK = 1 << 20, 1 << 16, 0xFFFFFFFF
 

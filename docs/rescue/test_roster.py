@@ -10,7 +10,7 @@ from unittest import mock
 
 import rescue
 
-GOLDEN = Path(__file__).resolve().parents[2] / "tests" / "golden" / "v2"
+GOLDEN = Path(__file__).resolve().parents[2] / "sectors" / "tests" / "golden" / "v2"
 
 
 class Rosters(unittest.TestCase):

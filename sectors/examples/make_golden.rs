@@ -3,7 +3,7 @@
 //! `cargo run -p zoneward-sectors --example make_golden -- DIR`; DIR must not exist yet.
 //!
 //! Golden files are only ever added, never made again: each release must open what all releases before it wrote.
-//! `tests/golden/v1` was made once with this program; a new case is a new program that makes new files beside the old.
+//! `sectors/tests/golden/v1` was made once with this program; a new case is a new program that makes new files beside the old.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // A test helper: it stops at anything unexpected.
 
 #[path = "../tests/common/mod.rs"]

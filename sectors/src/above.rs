@@ -69,7 +69,7 @@ mod tests {
         };
         let acl = [vec![2, 0, 0, 0], entries.map(bytes).concat()].concat();
         match rustix::fs::setxattr(folder.path(), "system.posix_acl_access", &acl, rustix::fs::XattrFlags::empty()) {
-            Err(rustix::io::Errno::OPNOTSUPP) => return zoneward_skip::skip("this disk knows no ACLs"),
+            Err(rustix::io::Errno::OPNOTSUPP) => return zoneward_support::skip("this disk knows no ACLs"),
             set => set.unwrap(),
         }
         assert_eq!(folder.path().metadata().unwrap().mode() & 0o777, 0o770);

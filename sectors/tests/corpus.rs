@@ -3,14 +3,11 @@
 
 #[path = "../fuzz/src/bodies.rs"]
 mod bodies;
-#[path = "common/bounded.rs"]
-mod bounded;
-#[path = "common/mutants.rs"]
-mod mutants;
 
 use std::path::Path;
 
-use bounded::bounded;
+use zoneward_support::bounded::bounded;
+use zoneward_support::mutants;
 
 fn run(target: &str, body: fn(&[u8]), count: usize) {
     let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);

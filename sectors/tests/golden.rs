@@ -1,6 +1,6 @@
 //! Files of earlier releases still open, field by field, and damaged ones still give the same errors.
 //!
-//! The files lie in `tests/golden`. `examples/make_golden.rs` made version 1; they are only ever added.
+//! The files lie in `sectors/tests/golden`. `examples/make_golden.rs` made version 1; they are only ever added.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -32,7 +32,7 @@ use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 const SECTORS: [&str; 3] = ["basic", "extents", "system"];
 
 fn dir() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v1")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1")
 }
 
 fn bytes(name: &str) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! The key files of `tests/golden/v2` open: whole, with one wrong bit, and from paper. `tests/make_golden_keys.py` made them.
+//! The key files of `sectors/tests/golden/v2` open: whole, with one wrong bit, and from paper. `sectors/tests/make/make_golden_keys.py` made them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
@@ -9,7 +9,7 @@ use zoneward_sectors::keyfile::{Opener, Secret, Words, printed};
 use zoneward_sectors::owner::OwnerKeys;
 
 fn bytes(name: &str) -> Vec<u8> {
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v2");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v2");
     fs::read(dir.join(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 

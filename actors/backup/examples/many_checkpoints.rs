@@ -1,4 +1,4 @@
-//! Gives a zone a long history without packing anything, for measurements (`tests/many_files_console.py --history`).
+//! Gives a zone a long history without packing anything, for measurements (`chaos-tests/bench/many_files_console.py --history`).
 //!
 //!     many_checkpoints HOME COUNT
 //!

@@ -179,7 +179,7 @@ pub fn clear_unfinished(home: &Home) -> Result<(), ZoneError> {
     Ok(())
 }
 
-fn record_target(
+pub fn record_target(
     zone: &mut Zone,
     keys: &ZoneKeys,
     name: &str,

@@ -13,7 +13,7 @@ fn run(dir: &Path, steps: &str) -> Option<Command> {
     let program = Path::new(HARNESS).with_file_name("zoneward");
     let needs = "unshare --mount --net nft list ruleset; : </dev/fuse; python3 -c 'import zstandard, cryptography.hazmat.primitives.kdf.argon2'";
     if !program.exists() || !Command::new("sh").args(["-ec", needs]).output().unwrap().status.success() {
-        zoneward_skip::skip("it needs --workspace, root, FUSE, nftables, and the rescue script's modules");
+        zoneward_support::skip("it needs --workspace, root, FUSE, nftables, and the rescue script's modules");
         return None;
     }
     fs::write(dir.join("s.json"), format!(r#"{{"zone": {{"devices": 1, "servers": 0}}, "steps": [{steps}]}}"#))

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos_tests::site::{Site, copy_tree, remove};
-use chaos_tests::tree::{Tree, noise};
+use chaos_tests::tree::Tree;
+use zoneward_support::noise;
 use zoneward_targets::server::{NewToken, TokenFile};
 
 use super::proxy::Mallory;

@@ -71,7 +71,7 @@ fn stop(mut daemon: Running) {
 fn daemon_ahead(b: &Bench, seconds: &str) -> Option<Running> {
     let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
     if !Path::new(&library).exists() {
-        zoneward_skip::skip("libfaketime is not installed");
+        zoneward_support::skip("libfaketime is not installed");
         return None;
     }
     // The clock may pass the schedule's time.

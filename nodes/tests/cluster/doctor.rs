@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::log::holds_no;
-use crate::s3_server::{Break, KEY_ID, SECRET, Server};
 use crate::support::{
     Bench, Disk, PASSPHRASE, Running, Zone, daemon, last_json, target_server, text, until, write_credentials,
 };
+use zoneward_support::s3_server::{Break, KEY_ID, SECRET, Server};
 
 /// Runs `doctor` for a user whose folder is the bench. Returns its checks.
 fn doctor(b: &Bench) -> Vec<Value> {

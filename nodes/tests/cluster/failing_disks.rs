@@ -12,7 +12,7 @@ fn doctor_and_the_daemon_name_the_disk_with_what_lies_on_it() {
     let mut b = Bench::new();
     let number = std::os::unix::fs::MetadataExt::dev(&b.path("src").metadata().unwrap());
     if rustix::fs::major(number) == 0 {
-        return zoneward_skip::skip("temporary files lie on no plain disk");
+        return zoneward_support::skip("temporary files lie on no plain disk");
     }
     b.init();
     b.expect(0, &["source", "add", "src"]);

@@ -14,7 +14,7 @@ use crate::through::with_one_disk;
 
 #[test]
 fn the_golden_zone_gives_its_moments_from_a_fold_and_from_a_journal() {
-    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v3/journal"));
+    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/v3/journal"));
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     let (text_of, moments) = (|key: &str| told[key].as_str().unwrap(), told["moments"].as_array().unwrap());
     let files = |to: &str| -> Value {
@@ -37,7 +37,7 @@ fn the_golden_zone_gives_its_moments_from_a_fold_and_from_a_journal() {
 #[test]
 fn files_that_are_no_journals_cost_only_their_headers() {
     let b = Bench::new();
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v3/journal");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/v3/journal");
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     copy_all(&golden.join("store"), &b.path("store"));
     fs::write(b.path("words"), told["words"].as_str().unwrap()).unwrap();

@@ -210,7 +210,7 @@ fn json_is_the_same_in_both_languages_and_fits_its_schema() {
     let mut worlds = [ENGLISH, CHINESE].map(World::new);
     let can_mount = rustix::process::geteuid().is_root();
     if !can_mount {
-        zoneward_skip::skip("a mount needs root");
+        zoneward_support::skip("a mount needs root");
     }
     for step in steps(&script).filter(|step| can_mount || step.words.first() != Some(&"mount")) {
         let [english, chinese] = worlds.each_mut().map(|world| {

@@ -3,9 +3,6 @@
 //! This is a long program: `cargo test --test cluster` runs it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-#[allow(dead_code, reason = "the tests of targets use the rest")]
-#[path = "../../../targets/src/s3/tests/server.rs"]
-mod s3_server;
 #[allow(dead_code, unused_imports, reason = "the other programs use the rest")]
 #[path = "../support/mod.rs"]
 mod support;
@@ -48,5 +45,6 @@ mod shared_keys;
 mod shared_sources;
 mod side_by_side;
 mod store;
+mod supervision;
 mod through;
 mod votes;

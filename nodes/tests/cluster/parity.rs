@@ -5,6 +5,7 @@
 
 mod backups;
 mod nodes;
+mod restores;
 mod retention;
 mod schedules;
 mod sources;

@@ -428,7 +428,7 @@ fn without_a_head_recover_goes_on_by_itself_only_with_a_state_of_the_only_voter(
 
 #[test]
 fn the_golden_zone_with_a_roster_is_recovered_and_gets_the_next_one() {
-    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v2/signed"));
+    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/v2/signed"));
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     let text_of = |key: &str| told[key].as_str().unwrap();
     copy_all(&golden.join("store"), &b.path("store"));

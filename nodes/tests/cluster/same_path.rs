@@ -272,7 +272,7 @@ fn a_catalog_that_is_out_of_reach_is_not_damaged() {
 
 fn rescue(h: &House) {
     let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
-        return zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
+        return zoneward_support::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
     };
     for (line, code) in [("--to %/all", 0), ("--to %/one --source laptop:@", 0), ("--to %/none --source @", 2)] {
         let mut c = Command::new(&python);

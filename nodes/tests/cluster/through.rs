@@ -145,7 +145,7 @@ impl Drop for Mounted {
 #[test]
 fn a_mount_reads_through_another_device_and_follows_the_disk() {
     if !rustix::process::geteuid().is_root() {
-        return zoneward_skip::skip("tests of mount need root");
+        return zoneward_support::skip("tests of mount need root");
     }
     let zone = with_one_disk(&["laptop"]);
     let dir = source(&zone, 100_000);
@@ -210,7 +210,7 @@ fn the_first_backup_of_a_new_device_waits_for_a_disk_that_is_slow_to_answer() {
     strace.args(["-f", "-p", &holder, "-P", "/proc/self/cwd/usb", "-e", "inject=open,openat:delay_enter=300s"]);
     strace.current_dir(zone.path("own0")).stderr(fs::File::create(zone.path("trace")).unwrap());
     let spinning = rustix::process::geteuid().is_root().then(|| strace.spawn().ok()).flatten().map(Running);
-    let Some(spinning) = spinning else { return zoneward_skip::skip("it needs root and strace") };
+    let Some(spinning) = spinning else { return zoneward_support::skip("it needs root and strace") };
     let has = |file: &str, text: &str| fs::read_to_string(zone.path(file)).unwrap().contains(text).then_some(());
     until("strace is attached", || has("trace", "attached"));
 

@@ -80,7 +80,7 @@ fn init_with_failing_sync(b: &Bench, path: &str, error: &str) -> Option<Output> 
     c.args(["-f", "-o", "trace", "-P", &b.arg(path), "-e", &format!("inject=fsync,fdatasync:error={error}")]);
     c.args([env!("CARGO_BIN_EXE_zoneward"), "--home", "zone", "init", "--target", "target"]);
     let o = c.current_dir(b.path("")).env("ZONEWARD_PASSPHRASE", PASSPHRASE).output();
-    let o = o.inspect_err(|e| zoneward_skip::skip(format_args!("strace: {e}"))).ok()?;
+    let o = o.inspect_err(|e| zoneward_support::skip(format_args!("strace: {e}"))).ok()?;
     assert!(fs::read_to_string(b.path("trace")).unwrap().contains("INJECTED"), "{}", text(&o));
     Some(o)
 }

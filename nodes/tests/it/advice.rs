@@ -258,7 +258,7 @@ const LEFT_OUT: [(&str, &str); 11] = [
          kit-in-home target-fails port-taken target-archived disk-failing disks-unwatched",
     ),
     (
-        "it needs systemd, which tests/systemd.sh has",
+        "it needs systemd, which deploy/tests/systemd.sh has",
         "no-service service-stopped service-needs-login port-shared daemon-differs daemon-silent no-daemon",
     ),
     (
@@ -317,7 +317,7 @@ fn the_advice_of_common_errors_ends_them() {
 #[test]
 fn under_sudo_every_command_is_printed_with_sudo() {
     if !rustix::process::geteuid().is_root() {
-        return zoneward_skip::skip("only root is under sudo");
+        return zoneward_support::skip("only root is under sudo");
     }
     let r = Reader::with_backup();
     for line in [&["status", "--all"][..], &["doctor"], &["--lang", "zh", "status"], &["restore", "9", "--to", "x"]] {

@@ -95,7 +95,7 @@ fn mounted(b: &Bench) -> Option<Names> {
 /// Like [`mounted`]. The mount ends once it has said this.
 fn mounted_until(b: &Bench, said: &str) -> Option<Names> {
     if !rustix::process::geteuid().is_root() {
-        zoneward_skip::skip("a mount needs root");
+        zoneward_support::skip("a mount needs root");
         return None;
     }
     fs::create_dir_all(b.path("mnt")).unwrap();

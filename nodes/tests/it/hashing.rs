@@ -209,7 +209,7 @@ fn the_golden_zone_with_shared_leaves_is_recovered_and_checked() {
 
 /// Recovers and checks a golden zone of one file. Returns what its folder says of it.
 pub fn recover_golden(name: &str) -> (Bench, Value) {
-    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden").join(name));
+    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden").join(name));
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     let text_of = |key: &str| told[key].as_str().unwrap();
     copy_all(&golden.join("store"), &b.path("store"));

@@ -119,7 +119,7 @@ fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
     init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM", env!("CARGO_BIN_EXE_zoneward")]);
     init.args(["--home", "zone", "--lang", "en", "init", "--target", "target"]).current_dir(b.path(""));
     let Ok(done) = init.env("ZONEWARD_PASSPHRASE", crate::support::PASSPHRASE).output() else {
-        return zoneward_skip::skip("there is no strace");
+        return zoneward_support::skip("there is no strace");
     };
     assert!(!done.status.success() && crate::support::text(&done).contains("FAT"), "{done:?}");
     assert_eq!((fs::read_dir(b.path("zone")).unwrap().count(), b.path("target").exists()), (1, false));
@@ -155,7 +155,7 @@ fn every_file_of_a_well_used_home_is_in_the_table_and_is_wiped() {
             // A killed daemon may leave a file that it was replacing.
             let name = name.replace(".new-", "");
             let entry = files::ALL.iter().find(|entry| entry.name() == name);
-            let entry = entry.unwrap_or_else(|| panic!("{name} needs a row in actors/src/home/files.rs"));
+            let entry = entry.unwrap_or_else(|| panic!("{name} needs a row in actors/zone/src/home/files.rs"));
             assert!(entry.wipe != Wipe::WithFolder || name.starts_with("secrets/"), "{name} would survive a wipe");
             seen.insert(name);
         }

@@ -1,14 +1,11 @@
 //! The program with a target in a bucket that locks, under the rights that we tell people to give its key: what somebody with
 //! that key can do, and what the zone makes of it.
 
-#[path = "../../../targets/src/s3/tests/locking.rs"]
-mod locking;
-
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use locking::Locking;
 use serde_json::{Value, json};
+use zoneward_support::locking_server::Locking;
 
 use crate::support::{Bench, assert_same, last_json, text, write_credentials};
 

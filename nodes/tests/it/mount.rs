@@ -23,7 +23,7 @@ fn bench() -> Option<Bench> {
         b.init();
         return Some(b);
     }
-    zoneward_skip::skip("tests of mount need root");
+    zoneward_support::skip("tests of mount need root");
     None
 }
 

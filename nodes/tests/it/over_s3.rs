@@ -1,15 +1,12 @@
 //! The program with a target behind an S3 server: a real binary, a real server in this process.
 
-#[path = "../../../targets/src/s3/tests/server.rs"]
-mod server;
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use server::{KEY_ID, SECRET, Server};
+use zoneward_support::s3_server::{KEY_ID, SECRET, Server};
 
 use crate::support::{Bench, noise, until, write_credentials};
 
@@ -97,7 +94,7 @@ fn restore_check_and_copy_read_each_byte_once_in_few_requests() {
     server.rule(move |method, path| {
         let is_read = method == "GET" && path.contains("/sectors/");
         reads += u32::from(is_read);
-        (is_read && (2..=5).contains(&reads)).then_some(server::Break::Half)
+        (is_read && (2..=5).contains(&reads)).then_some(zoneward_support::s3_server::Break::Half)
     });
     b.expect(0, &["restore", "latest", "--to", "again"]);
     restored("again");
@@ -112,7 +109,11 @@ fn a_buckets_ways_are_kept_in_the_home() {
     b.expect(0, &["init", "--target", &server.url("z"), "--credentials-file", "right"]);
     let kept = || crate::support::files_below(&b.path("zone/lessons"));
     let mut first = true;
-    let refusal = server::Break::Answer { status: 403, code: "SecondLevelDomainForbidden", retry_after: None };
+    let refusal = zoneward_support::s3_server::Break::Answer {
+        status: 403,
+        code: "SecondLevelDomainForbidden",
+        retry_after: None,
+    };
     server.rule(move |_, _| std::mem::take(&mut first).then(|| refusal.clone()));
     b.expect(0, &["backup", "src"]);
     assert_eq!(kept().len(), 1);
@@ -120,7 +121,7 @@ fn a_buckets_ways_are_kept_in_the_home() {
     let in_path = Arc::new(AtomicBool::new(false));
     let seen = in_path.clone();
     server.rule(move |_, path| {
-        seen.fetch_or(path.starts_with(&format!("/{}", server::BUCKET)), Ordering::Relaxed);
+        seen.fetch_or(path.starts_with(&format!("/{}", zoneward_support::s3_server::BUCKET)), Ordering::Relaxed);
         None
     });
     b.expect(0, &["backup", "src"]);
@@ -172,7 +173,8 @@ fn archived_copies_are_named_never_given_up_and_count_again_when_thawed() {
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["target", "add", "disk", "--name", "disk"]);
     let (files, cloud) = (server.files(), b.sectors()[0]["copies"][0]["target"].as_str().unwrap().to_owned());
-    let refusal = server::Break::Answer { status: 403, code: "InvalidObjectState", retry_after: None };
+    let refusal =
+        zoneward_support::s3_server::Break::Answer { status: 403, code: "InvalidObjectState", retry_after: None };
     for finds_it in [&["restore", "latest", "--to", "none"][..], &["check"]] {
         let refusal = refusal.clone();
         server.rule(move |method, path| (method == "GET" && path.contains(".zws")).then(|| refusal.clone()));

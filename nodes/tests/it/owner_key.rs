@@ -200,7 +200,9 @@ fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
 fn the_rescue_script_reads_the_third_sheet_too() {
     let python = Command::new("python3").args(["-c", "import cryptography, zstandard"]).output();
     if !python.is_ok_and(|o| o.status.success()) {
-        zoneward_skip::skip("python3 has no cryptography or zstandard here; docs/rescue/test_keys.py tells the same");
+        zoneward_support::skip(
+            "python3 has no cryptography or zstandard here; docs/rescue/test_keys.py tells the same",
+        );
         return;
     }
     let (b, words, folder) = zone();

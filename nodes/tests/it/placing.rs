@@ -35,7 +35,7 @@ fn like(model: &Command, mut command: Command) -> Command {
 fn works(wrapper: &[&str]) -> bool {
     let works = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output().is_ok_and(|o| o.status.success());
     if !works {
-        zoneward_skip::skip(format_args!("this user or machine cannot run {wrapper:?}"));
+        zoneward_support::skip(format_args!("this user or machine cannot run {wrapper:?}"));
     }
     works
 }

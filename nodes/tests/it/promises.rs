@@ -29,7 +29,7 @@ fn promises() -> Vec<(String, Vec<String>)> {
 /// The tests that run: those of Rust by their names, and those in a browser as `file.name`.
 fn tests() -> BTreeSet<String> {
     let mut all = BTreeSet::new();
-    let crates = ["actors", "consensus", "nodes", "sectors", "targets", "transport", "tests/console"];
+    let crates = ["actors", "consensus", "nodes", "sectors", "targets", "transport"];
     for path in crates.into_iter().flat_map(|folder| files_below(&root().join(folder))) {
         let file = path.file_name().unwrap().to_string_lossy();
         if file.ends_with(".rs") {

@@ -288,7 +288,7 @@ fn the_progress_of_a_partial_restore_counts_only_the_wanted_files() {
     held.args(["-fqqo", "/dev/null", "-e", "trace=syncfs", "-e", "inject=syncfs:delay_enter=300s"]);
     held.arg(restore.get_program()).args(restore.get_args()).current_dir(b.path(""));
     held.env("ZONEWARD_HOME", b.path("zone")).stdout(Stdio::piped());
-    let Ok(mut held) = held.spawn().map(Running) else { return zoneward_skip::skip("there is no strace") };
+    let Ok(mut held) = held.spawn().map(Running) else { return zoneward_support::skip("there is no strace") };
     let lines = BufReader::new(held.stdout.take().unwrap()).lines();
     let mut lines = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
     let shown = lines.find(|line| line["total"] != 0).unwrap();

@@ -211,7 +211,7 @@ fn hours_ago(b: &Bench, hours: u64, args: &[&str]) -> String {
 #[test]
 fn small_sectors_of_a_day_ago_call_for_one_prune_with_and_without_a_daemon() {
     if !fs::exists(faketime()).unwrap() {
-        return zoneward_skip::skip(format_args!("libfaketime is not installed"));
+        return zoneward_support::skip(format_args!("libfaketime is not installed"));
     }
     let b = Bench::new();
     hours_ago(&b, 99, &["init", "--target", "target"]);

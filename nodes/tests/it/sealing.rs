@@ -25,7 +25,7 @@ exit $code
 /// A machine with a TPM. `None` where the tools are missing.
 fn machine() -> Option<Bench> {
     if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
-        zoneward_skip::skip("swtpm or systemd-creds is not installed");
+        zoneward_support::skip("swtpm or systemd-creds is not installed");
         return None;
     }
     let mut b = Bench::new();

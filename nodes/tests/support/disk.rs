@@ -67,7 +67,7 @@ impl Drop for Disk {
 fn run_or_skip(command: &mut Command) -> Option<()> {
     let works = command.output().is_ok_and(|o| o.status.success());
     if !works {
-        zoneward_skip::skip(format_args!("this user or machine cannot run {command:?}"));
+        zoneward_support::skip(format_args!("this user or machine cannot run {command:?}"));
     }
     works.then_some(())
 }

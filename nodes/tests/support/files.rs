@@ -6,6 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use zoneward_support::noise;
+
 use crate::support::text;
 
 /// Path, mode, size, time, and content or target.
@@ -58,20 +60,6 @@ pub fn tree(dir: &Path) -> Vec<Seen> {
         out.push((p.strip_prefix(dir).unwrap().to_owned(), m.mode(), size, m.mtime(), m.mtime_nsec(), content));
     }
     out.sort();
-    out
-}
-
-/// Bytes that do not compress, the same for the same seed.
-pub fn noise(seed: u64, len: usize) -> Vec<u8> {
-    let mut x = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut out = Vec::with_capacity(len + 8);
-    while out.len() < len {
-        x ^= x << 13;
-        x ^= x >> 7;
-        x ^= x << 17;
-        out.extend_from_slice(&x.to_le_bytes());
-    }
-    out.truncate(len);
     out
 }
 

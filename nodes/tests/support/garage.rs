@@ -13,7 +13,7 @@ use super::{Running, take_seat, text, until, write_credentials};
 pub fn has_garage() -> bool {
     let is_there = ["garage", "rclone"].iter().all(|name| Command::new(name).arg("--version").output().is_ok());
     if !is_there {
-        zoneward_skip::skip("garage or rclone is not installed");
+        zoneward_support::skip("garage or rclone is not installed");
     }
     is_there
 }

@@ -72,7 +72,7 @@ impl Lan {
     /// One device for each address. `None` where this user or machine cannot make namespaces.
     pub fn new(ips: &[&str]) -> Option<Self> {
         let Some(switch) = Device::new() else {
-            zoneward_skip::skip("this user or machine cannot make network namespaces");
+            zoneward_support::skip("this user or machine cannot make network namespaces");
             return None;
         };
         switch.ip("link add switch up type bridge mcast_snooping 0");

@@ -25,7 +25,7 @@ pub use bench::{Bench, daemon, target_server};
 pub use disk::Disk;
 pub use files::{
     Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, furnished, install,
-    kept_folders, names, noise, replace_by_link, tree, xattrs,
+    kept_folders, names, replace_by_link, tree, xattrs,
 };
 pub use fleet::Zone;
 pub use garage::{Garage, S3, free_address, has_garage};
@@ -40,3 +40,4 @@ pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_fi
 pub use terminal::Terminal;
 pub use user::{ANN, admit_ann, as_ann, give};
 pub use wait::{LIMIT, settled, until, until_or_tell};
+pub use zoneward_support::noise;

@@ -54,7 +54,7 @@ pub fn last_json(o: &Output) -> Value {
 /// The rescue script. `None` if `ZONEWARD_TEST_PYTHON` names no Python to run it.
 pub fn rescue_script() -> Option<Command> {
     let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
-        zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
+        zoneward_support::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
         return None;
     };
     let mut command = Command::new(python);

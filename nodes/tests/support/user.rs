@@ -21,7 +21,7 @@ pub fn give(top: &Path, uid: u32) {
 /// Opens a workplace to [`ANN`], with a copy of the program that they can run. `None` where this is not root.
 pub fn admit_ann(b: &Bench) -> Option<()> {
     if !rustix::process::geteuid().is_root() {
-        zoneward_skip::skip("only root can be two users");
+        zoneward_support::skip("only root can be two users");
         return None;
     }
     fs::set_permissions(b.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();

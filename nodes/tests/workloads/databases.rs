@@ -233,7 +233,7 @@ fn functions_find_each_other_and_pg_cron_stays_with_its_database() {
     let Some(sh) = POSTGRES.shell() else { return };
     let mut live = Server::filled(&sh, POSTGRES, "live");
     if !sh.succeeds("[ -e $(pg_config --pkglibdir)/pg_cron.so ]") {
-        return zoneward_skip::skip("pg_cron is not installed");
+        return zoneward_support::skip("pg_cron is not installed");
     }
     live.end(Signal::INT);
     sh.types("printf '%s\\n' shared_preload_libraries=pg_cron cron.database_name=shop >>live/data/postgresql.conf");

@@ -18,7 +18,7 @@ impl<'a> Docker<'a> {
         if !sh.succeeds(
             "[ $(id -u) = 0 ]; command -v busybox; docker info; docker compose version || command -v docker-compose",
         ) {
-            zoneward_skip::skip("it needs root, Docker with Compose, and busybox");
+            zoneward_support::skip("it needs root, Docker with Compose, and busybox");
             return None;
         }
         Some(Self { sh, name: format!("zwtest{:.8}", SourceId::random().to_string()) })

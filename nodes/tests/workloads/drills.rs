@@ -71,7 +71,7 @@ fn a_killed_drill_leaves_no_server_and_the_next_one_removes_its_folder() {
 #[test]
 fn stored_code_runs_as_a_user_of_its_own_and_reaches_no_live_server() {
     if !rustix::process::geteuid().is_root() {
-        zoneward_skip::skip("it needs root");
+        zoneward_support::skip("it needs root");
         return;
     }
     let Some(sh) = POSTGRES.shell() else { return };

@@ -11,7 +11,7 @@ const NEEDED: &str = "qemu-system-x86_64 qemu-img qemu-storage-daemon sfdisk deb
 fn shell(more: &str) -> Option<Shell> {
     let sh = Shell::new(None);
     if !sh.succeeds(&format!("[ $(id -u) = 0 -a -e /dev/fuse -a -e /dev/loop-control ]; type {NEEDED} {more}")) {
-        zoneward_skip::skip(format!("it needs root, FUSE, loop devices, {NEEDED} {more}"));
+        zoneward_support::skip(format!("it needs root, FUSE, loop devices, {NEEDED} {more}"));
         return None;
     }
     Some(sh)
@@ -46,6 +46,7 @@ scripted! {
     root_opens_no_base_that_the_owner_of_an_image_cannot_read,
     a_served_disk_keeps_its_writes_and_holds_a_prune_off,
     a_bitmap_is_used_only_while_it_can_be_trusted,
+    a_wiped_device_leaves_no_bitmap,
     random_writes_and_discards_give_exact_images,
     a_disk_that_another_machine_may_write_is_read_whole,
     the_thirtieth_backup_finds_a_bitmap_that_missed_a_change,

@@ -2,7 +2,7 @@
 # The tests of images.rs. Each function below the helpers is one.
 root=$(dirname "${BASH_SOURCE[0]}")/../../..
 # shellcheck source=/dev/null
-. "$root/tests/guests/common.sh"
+. "$root/chaos-tests/system/guests/common.sh"
 
 noise() { head -c "$1" /dev/urandom; }
 used() { head -c "$2" /dev/zero | tr '\0' '\252' >"$1"; }
@@ -381,6 +381,15 @@ a_bitmap_is_used_only_while_it_can_be_trusted() {
     same "$(bitmaps)" ''
     is_tidy
     no_leftovers
+}
+
+a_wiped_device_leaves_no_bitmap() {
+    disk_and_machine
+    bitmaps | grep -q zw
+    touch zone/wipe-begun
+    says 0 'was wiped' up
+    same "$(bitmaps)" ''
+    runs
 }
 
 random_writes_and_discards_give_exact_images() {

@@ -38,7 +38,7 @@ impl Kind {
         let mut folders = packaged.filter(|_| !self.is_extra).map(PathBuf::from).chain(std::env::split_paths(&list));
         let tools = folders.find(|dir| dir.join(self.program).exists());
         if tools.is_none() {
-            zoneward_skip::skip(format_args!(
+            zoneward_support::skip(format_args!(
                 "{} is not installed (docs/dev/testing.md, \"Databases and Docker\")",
                 self.program
             ));

@@ -184,7 +184,7 @@ fn many_threads_write_one_file_and_holes_stay() {
 fn attributes_are_set_on_entries_that_end_up_read_only() {
     let y = yard();
     if !takes_attributes(&y) {
-        zoneward_skip::skip("no attributes here");
+        zoneward_support::skip("no attributes here");
         return;
     }
     let root = y.root();
@@ -228,7 +228,7 @@ fn an_acl_and_the_mode_agree() {
     let probe = y.dir.path().join("probe");
     fs::write(&probe, b"").unwrap();
     if rustix::fs::setxattr(&probe, "system.posix_acl_access", &acl(), rustix::fs::XattrFlags::empty()).is_err() {
-        zoneward_skip::skip("no ACLs here");
+        zoneward_support::skip("no ACLs here");
         return;
     }
     let root = y.root();
@@ -249,7 +249,7 @@ fn no_access_list_is_inherited() {
     let y = yard();
     let set = rustix::fs::setxattr(&y.dest, "system.posix_acl_default", &acl(), rustix::fs::XattrFlags::empty());
     if set.is_err() {
-        zoneward_skip::skip("no ACLs here");
+        zoneward_support::skip("no ACLs here");
         return;
     }
     let root = y.root();
@@ -332,7 +332,7 @@ fn devices_are_made_by_those_who_may() {
 fn the_group_of_a_set_gid_directory_does_not_stick() {
     let y = yard();
     if !is_root() {
-        zoneward_skip::skip("needs root");
+        zoneward_support::skip("needs root");
         return;
     }
     std::os::unix::fs::chown(&y.dest, None, Some(777)).unwrap();

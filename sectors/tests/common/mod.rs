@@ -252,7 +252,7 @@ pub fn add_member(tar: &mut Vec<u8>, name: &[u8], m: &Meta, link: &[u8], xattrs:
     at
 }
 
-/// The fixed name of an error, as `tests/golden/*/bad/cases.json` gives it.
+/// The fixed name of an error, as `sectors/tests/golden/*/bad/cases.json` gives it.
 pub fn error_name(e: &SectorReadError) -> &'static str {
     use zoneward_sectors::cert::CertError;
     match e {

@@ -353,7 +353,7 @@ fn a_failed_request_for_capabilities_is_not_repeated_at_each_call() {
 
 /// The keys of the golden sectors, and one of them as its bytes.
 fn golden(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v1").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/v1").join(name)
 }
 
 struct OnTarget(Box<dyn SectorReader>);

@@ -22,7 +22,7 @@ pub(crate) fn installed(name: &str) -> Option<PathBuf> {
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|file| file.exists());
     if found.is_none() {
-        zoneward_skip::skip(format_args!("{name} is not installed; .ci/run lists the packages"));
+        zoneward_support::skip(format_args!("{name} is not installed; .ci/run lists the packages"));
     }
     found
 }

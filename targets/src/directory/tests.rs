@@ -382,14 +382,14 @@ impl Mount {
         match Command::new("mount").args(["-t", "tmpfs", "-o", &option, "zoneward-test"]).arg(&at).output() {
             Ok(out) if out.status.success() => Some(Mount(at)),
             Ok(out) => {
-                zoneward_skip::skip(format_args!(
+                zoneward_support::skip(format_args!(
                     "cannot mount a tmpfs: {}",
                     String::from_utf8_lossy(&out.stderr).trim()
                 ));
                 None
             }
             Err(e) => {
-                zoneward_skip::skip(format_args!("no mount command: {e}"));
+                zoneward_support::skip(format_args!("no mount command: {e}"));
                 None
             }
         }
@@ -502,7 +502,7 @@ fn a_reserve_that_was_made_with_little_room_grows_and_gives_way_in_pieces() {
     let len = || fs::metadata(&reserve).map_or(0, |m| m.len());
     let whole = len();
     if whole < 4 << 20 {
-        return zoneward_skip::skip("too little room on this disk");
+        return zoneward_support::skip("too little room on this disk");
     }
     for cut in [0, 300_000] {
         fs::OpenOptions::new().write(true).open(&reserve).unwrap().set_len(cut).unwrap();

@@ -2,16 +2,14 @@
 
 mod dialect;
 mod locked;
-mod locking;
 pub(crate) mod others;
-mod server;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_support::s3_server::{BUCKET, Break, KEY_ID, SECRET, Server};
 
-use self::server::{BUCKET, Break, KEY_ID, SECRET, Server};
 use super::S3Target;
 use crate::conformance::{self, Outcome, relayed};
 use crate::credentials::Credentials;

@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn without_time_only_sectors_that_may_hold_a_state_are_opened() {
-        let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/releases/0.1.0/zone.redb");
+        let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sectors/tests/golden/releases/0.1.0/zone.redb");
         let copy = tempfile::NamedTempFile::new().unwrap();
         std::fs::copy(kept, copy.path()).unwrap();
         let state = zoneward_consensus::store::Store::read_only(copy.path()).unwrap();

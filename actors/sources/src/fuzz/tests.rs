@@ -1,11 +1,8 @@
 //! The fuzz targets on their seeds and on mutants of those, each time the same. And inputs that are made to be costly.
 
-#[path = "../../../../sectors/tests/common/bounded.rs"]
-mod bounded;
-#[path = "../../../../sectors/tests/common/mutants.rs"]
-mod mutants;
-
 use std::path::Path;
+
+use zoneward_support::{bounded, mutants};
 
 macro_rules! targets {
     ($($name:ident $mutants:literal,)*) => {$(

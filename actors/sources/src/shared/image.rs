@@ -2,7 +2,7 @@
 
 pub(crate) mod device;
 #[cfg(any(test, feature = "fuzz"))]
-pub(super) mod fuzz;
+pub(crate) mod fuzz;
 pub mod inside;
 pub(crate) mod nbd;
 pub(crate) mod overlay;

@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_docs_have_the_same_table() {
-        let page = include_str!("../../../docs/dev/home.md");
+        let page = include_str!("../../../../docs/dev/home.md");
         let in_docs: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
         let rows: Vec<String> = ALL.iter().map(|entry| row_in_docs(entry)).collect();
         assert!(in_docs == rows, "docs/dev/home.md needs these rows:\n{}", rows.join("\n"));

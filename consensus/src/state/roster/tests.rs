@@ -196,10 +196,10 @@ fn one_node_speaks_alone_only_by_the_owners_word_or_for_nodes_that_sleep() {
     assert_eq!(needs_word(&state, &others, n(1)), Some(n(1)));
 }
 
-/// `tests/make_golden_roster.py` made these files from `docs/dev/format.md`.
+/// `sectors/tests/make/make_golden_roster.py` made these files from `docs/dev/format.md`.
 #[test]
 fn golden_rosters_are_read_as_their_file_says() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/golden/v2/roster.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../sectors/tests/golden/v2/roster.json");
     let golden: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let zone: ZoneId = serde_json::from_value(golden["zone"].clone()).unwrap();
     let owner = key_of(golden["owner_sign_public"].as_str().unwrap()).unwrap();

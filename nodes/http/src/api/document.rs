@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn checked_in_openapi_matches_the_code() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json");
         let now = serde_json::to_string_pretty(document()).unwrap() + "\n";
         if std::env::var_os("ZONEWARD_WRITE").is_some() {
             std::fs::write(path, &now).unwrap();

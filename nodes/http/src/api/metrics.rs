@@ -411,7 +411,7 @@ mod tests {
 
     #[test]
     fn every_alert_looks_at_a_metric_that_exists() {
-        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let known: BTreeSet<String> =
             METRICS.iter().map(|(n, _, _)| (*n).to_owned()).chain([REQUESTS.to_owned()]).collect();
         let alerts = std::fs::read_to_string(root.join("deploy/alerts.yml")).unwrap();
@@ -425,18 +425,18 @@ mod tests {
 
     #[test]
     fn prometheus_takes_the_alerts() {
-        let config = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus.yml");
+        let config = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/prometheus.yml");
         match std::process::Command::new("promtool").args(["check", "config"]).arg(config).output() {
             Ok(o) => assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr)),
             // It comes with Debian's package prometheus.
-            Err(e) => zoneward_skip::skip(format_args!("promtool: {e}")),
+            Err(e) => zoneward_support::skip(format_args!("promtool: {e}")),
         }
     }
 
     /// Alerts that compute something fire when they should, and only then.
     #[test]
     fn alerts_fire_when_they_should() {
-        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
         match std::process::Command::new("promtool")
             .args(["test", "rules", "alerts.test.yml"])
             .current_dir(root)
@@ -448,7 +448,7 @@ mod tests {
                 String::from_utf8_lossy(&o.stdout),
                 String::from_utf8_lossy(&o.stderr)
             ),
-            Err(e) => zoneward_skip::skip(format_args!("promtool: {e}")),
+            Err(e) => zoneward_support::skip(format_args!("promtool: {e}")),
         }
     }
 
@@ -463,7 +463,7 @@ mod tests {
 
     #[test]
     fn alerts_name_only_kinds_that_exist() {
-        let lists = include_str!("../../../deploy/alerts.yml").split("kind!~\"").skip(1);
+        let lists = include_str!("../../../../deploy/alerts.yml").split("kind!~\"").skip(1);
         let named: BTreeSet<_> = lists.flat_map(|rest| rest.split('"').next().unwrap().split('|')).collect();
         let known: BTreeSet<_> = kinds().iter().map(|k| k.name()).collect();
         assert!(named.len() > 5 && named.is_subset(&known), "{:?}", &named - &known);

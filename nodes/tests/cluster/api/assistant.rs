@@ -75,7 +75,7 @@ fn nobody_else_takes_the_first_step() {
         };
         assert_eq!([40_001, 40_002].map(status_for).map(|status| status.trim().to_owned()), ["303", "403"]);
     } else {
-        zoneward_skip::skip("it needs root to be another user");
+        zoneward_support::skip("it needs root to be another user");
     }
     assert!(says(&a.form(&cookie, "/close", ""), "is closed"));
     let mut running = a._up;

@@ -1,4 +1,4 @@
-//! The way into the console, without a browser. `tests/console/` has the steps of a person.
+//! The way into the console, without a browser. `nodes/tests/browser/` has the steps of a person.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -23,7 +23,7 @@ fn blocks(d: &Daemon, language: &str) -> String {
 fn has(programs: &[&str]) -> bool {
     let found = programs.iter().all(|p| Command::new(p).arg("-h").output().is_ok());
     if !found {
-        zoneward_skip::skip(format_args!("it needs {programs:?}"));
+        zoneward_support::skip(format_args!("it needs {programs:?}"));
     }
     found
 }

@@ -85,7 +85,7 @@ fn routes() -> BTreeSet<String> {
         let (method, path) = line.strip_prefix("#[")?.strip_suffix("\")]")?.split_once("(\"/")?;
         Some(format!("{} /{path}", method.to_uppercase()))
     };
-    let files = files_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/web"));
+    let files = files_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("http/src/web"));
     files
         .iter()
         .flat_map(|file| fs::read_to_string(file).unwrap().lines().filter_map(of_line).collect::<Vec<_>>())
@@ -267,7 +267,7 @@ fn settled(d: &Daemon, cookie: &str, page: &str) -> Answer {
 #[test]
 fn a_members_link_does_not_lead_a_restore_into_anothers_folder() {
     if !rustix::process::geteuid().is_root() {
-        return zoneward_skip::skip("it needs root");
+        return zoneward_support::skip("it needs root");
     }
     let d = Daemon::new();
     let [ann, sub, other] = ["ann", "ann/sub", "other"].map(|name| d.source(name));

@@ -28,7 +28,7 @@ fn a_new_folder_may_lie_in_a_source_holds_the_files_directly_and_is_never_one_th
     let refused = |to: &str| d.post(&t, "/api/v1/restores", &ask(to)).problem(422, 3010)["errors"][0].to_string();
     assert!(refused(&to).contains("must be new"));
     assert!(refused(&format!("{source}/file/below")).contains("/file is there already, and is not a folder"));
-    assert!(refused(d.home().join("new").to_str().unwrap()).contains("home"));
+    assert!(refused(d.home().join("new").to_str().unwrap()).contains("own files"));
     fs::remove_dir_all(&source).unwrap();
     assert!(refused(&source).contains("source"), "a backup would find half of the source");
     let retry = format!("/api/v1/restores/{}/retry", done["id"].as_str().unwrap());

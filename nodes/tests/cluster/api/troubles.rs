@@ -53,6 +53,6 @@ fn status_the_api_and_the_metrics_report_the_same_troubles() {
     fs::write(&file, &metrics).unwrap();
     match Command::new("promtool").args(["check", "metrics"]).stdin(fs::File::open(file).unwrap()).output() {
         Ok(checked) => assert!(checked.status.success(), "{}", text(&checked)),
-        Err(e) => zoneward_skip::skip(format_args!("promtool: {e}")),
+        Err(e) => zoneward_support::skip(format_args!("promtool: {e}")),
     }
 }

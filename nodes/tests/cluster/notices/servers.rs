@@ -13,11 +13,11 @@ use serde_json::Value;
 
 use crate::support::{Running, first_line, start, text, until};
 
-/// The Python that has what `tests/notices.txt` names. CI names it; without one, a test is skipped.
+/// The Python that has what `chaos-tests/requirements/notices.txt` names. CI names it; without one, a test is skipped.
 pub fn python() -> Option<Command> {
     let python = std::env::var_os("ZONEWARD_TEST_PYTHON").map(Command::new);
     if python.is_none() {
-        zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python with tests/notices.txt");
+        zoneward_support::skip("ZONEWARD_TEST_PYTHON names no Python with chaos-tests/requirements/notices.txt");
     }
     python
 }
@@ -162,7 +162,7 @@ pub struct Ntfy {
 impl Ntfy {
     pub fn start(folder: &Path) -> Option<Self> {
         if Command::new("ntfy").arg("--help").output().is_err() {
-            zoneward_skip::skip("ntfy is not installed");
+            zoneward_support::skip("ntfy is not installed");
             return None;
         }
         // It cannot say which port it was given, so it listens on a socket behind a relay.

@@ -6,20 +6,25 @@ use std::path::Path;
 /// The folders of the program's code, with the file of the catalog that has their texts.
 const CODE: &[(&str, &str)] = &[
     // The parts of the API whose failures and reasons a page shows.
-    ("nodes/src/api/actions", "console.txt"),
-    ("nodes/src/api/queries", "console.txt"),
-    ("nodes/src/api/changes.rs", "console.txt"),
-    ("nodes/src/api/download", "console.txt"),
-    ("nodes/src/api/share.rs", "console.txt"),
-    ("nodes/src/api/download.rs", "console.txt"),
-    ("nodes/src/api/file_jobs.rs", "console.txt"),
-    ("nodes/src/api/problem.rs", "console.txt"),
-    ("nodes/src/api/waits.rs", "console.txt"),
+    ("nodes/http/src/api/actions", "console.txt"),
+    ("nodes/http/src/api/queries", "console.txt"),
+    ("nodes/http/src/api/changes.rs", "console.txt"),
+    ("nodes/http/src/api/download", "console.txt"),
+    ("nodes/http/src/api/share.rs", "console.txt"),
+    ("nodes/http/src/api/download.rs", "console.txt"),
+    ("nodes/http/src/api/file_jobs.rs", "console.txt"),
+    ("nodes/http/src/api/problem.rs", "console.txt"),
+    ("nodes/http/src/api/waits.rs", "console.txt"),
     (PAGES, "console.txt"),
     ("nodes/src/commands", "commands.txt"),
     ("nodes/src", "nodes.txt"),
     ("nodes/ops/src", "nodes.txt"),
+    ("nodes/http/src", "nodes.txt"),
     ("actors/src", "actors.txt"),
+    ("actors/zone/src", "actors.txt"),
+    ("actors/sources/src", "actors.txt"),
+    ("actors/backup/src", "actors.txt"),
+    ("actors/restore/src", "actors.txt"),
     ("consensus/src", "consensus.txt"),
     ("sectors/base/src", "sectors.txt"),
     ("sectors/src", "sectors.txt"),
@@ -29,7 +34,7 @@ const CODE: &[(&str, &str)] = &[
 ];
 
 /// Pages have their own texts in both languages. Only their failures come from the catalog.
-const PAGES: &str = "nodes/src/web";
+const PAGES: &str = "nodes/http/src/web";
 /// The functions that make a failure.
 const OF_FAILURES: [&str; 8] = ["new", "why", "help", "help_elsewhere", "not_found", "conflict", "value", "malformed"];
 
@@ -38,7 +43,7 @@ const FOR_TESTS: [&str; 8] = ["examples", "fixtures", "tests", "testing", "sampl
 
 /// Code that speaks to programs only, or has each text in both languages itself.
 const NOT_TRANSLATED: &[&str] = &[
-    "nodes/src/api",
+    "nodes/http/src/api",
     "nodes/ops/src/kit.rs",
     "nodes/src/log/recent.rs",
     "nodes/ops/src/troubles",
@@ -49,7 +54,7 @@ const NOT_TRANSLATED: &[&str] = &[
     "nodes/ops/src/words/notices",
     "nodes/ops/src/words/system.rs",
     "nodes/ops/src/words/troubles",
-    "actors/src/zone/failure_log.rs",
+    "actors/zone/src/failure_log.rs",
     "consensus/src/store/events.rs",
 ];
 

@@ -87,7 +87,7 @@ fn with_too_few_watches_the_status_says_how_to_get_more() {
         inside
     };
     if !limited(Command::new("true")).output().is_ok_and(|done| done.status.success()) {
-        return zoneward_skip::skip(format_args!("this user or machine cannot make a namespace of users"));
+        return zoneward_support::skip(format_args!("this user or machine cannot make a namespace of users"));
     }
     add_continuous(&b);
     let _up = start(limited(b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"])));

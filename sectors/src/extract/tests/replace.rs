@@ -154,7 +154,7 @@ fn a_file_that_is_right_is_touched_up_and_no_other_name_with_it() {
     }
     let has_attributes = takes_attributes(&y);
     if !has_attributes {
-        zoneward_skip::skip("no attributes here");
+        zoneward_support::skip("no attributes here");
     }
     if has_attributes {
         rustix::fs::setxattr(&at, "user.stale", b"1", rustix::fs::XattrFlags::empty()).unwrap();

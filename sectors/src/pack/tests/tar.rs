@@ -23,7 +23,7 @@ fn unpack(shelf: &Shelf, program: &str) -> Vec<tempfile::TempDir> {
 
 fn programs() -> impl Iterator<Item = &'static str> {
     let bsd =
-        Command::new("bsdtar").arg("--version").output().inspect_err(|_| zoneward_skip::skip("there is no bsdtar"));
+        Command::new("bsdtar").arg("--version").output().inspect_err(|_| zoneward_support::skip("there is no bsdtar"));
     ["tar"].into_iter().chain(bsd.map(|_| "bsdtar"))
 }
 

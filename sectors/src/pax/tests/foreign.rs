@@ -24,7 +24,7 @@ fn takes_attributes(dir: &Path) -> bool {
     let ok = rustix::fs::setxattr(&file, "user.a=b", b"1", rustix::fs::XattrFlags::empty()).is_ok();
     fs::remove_file(&file).unwrap();
     if !ok {
-        zoneward_skip::skip("no attributes here");
+        zoneward_support::skip("no attributes here");
     }
     ok
 }
@@ -119,7 +119,7 @@ fn check_times(root: &Path, tar: &[u8]) {
 #[test]
 fn gnu_tar_makes_the_same_tree() {
     if !gnu_tar() {
-        zoneward_skip::skip("there is no GNU tar");
+        zoneward_support::skip("there is no GNU tar");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -161,7 +161,7 @@ fn gnu_tar_makes_the_same_tree() {
 #[test]
 fn python_reads_names_and_sparse_content() {
     if first_line("python3").is_none() {
-        zoneward_skip::skip("there is no python3");
+        zoneward_support::skip("there is no python3");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

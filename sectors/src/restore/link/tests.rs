@@ -17,7 +17,7 @@ fn disks() -> Option<[tempfile::TempDir; 2]> {
     let both = [tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").ok()?];
     let [a, b] = both.each_ref().map(|dir| fs::metadata(dir.path()).unwrap().dev());
     if a == b {
-        zoneward_skip::skip("there is one disk only");
+        zoneward_support::skip("there is one disk only");
         return None;
     }
     Some(both)

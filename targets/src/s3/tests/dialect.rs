@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::server::{BUCKET, Server};
 use super::{S3Target, credentials, err};
 use crate::conformance::{self, Outcome};
 use crate::errors::TargetError;
@@ -12,6 +11,7 @@ use crate::net::served::{Request, Served, answer};
 use crate::target::{ObjectName, Target};
 use crate::url::{S3Url, Url};
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_support::s3_server::{BUCKET, Server};
 
 /// The bucket's requirements.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_support::locking_server::Locking;
 
-use super::locking::Locking;
 use super::{bytes, put, read};
 use crate::conformance::{self, Outcome};
 use crate::credentials::Credentials;

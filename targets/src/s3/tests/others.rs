@@ -4,7 +4,6 @@ use http::Method;
 use rustix::process::Signal;
 use zoneward_base::ids::TargetId;
 
-use super::server::{BUCKET, KEY_ID, SECRET};
 use super::{S3Target, credentials, url_at};
 use crate::conformance::program::Program;
 use crate::conformance::{self, CheckResult};
@@ -12,6 +11,7 @@ use crate::marker::Existing;
 use crate::net::{Patience, wait};
 use crate::s3::client::{Client, Own};
 use crate::server::tests::held;
+use zoneward_support::s3_server::{BUCKET, KEY_ID, SECRET};
 
 fn results(server: &Program) -> Vec<CheckResult> {
     let (url, keys) = (url_at(server.port), credentials());

@@ -9,7 +9,7 @@ const BEN: u32 = 4243;
 /// A yard that root alone may write in; none where this user is not root.
 fn yard() -> Option<tempfile::TempDir> {
     if !rustix::process::geteuid().is_root() {
-        zoneward_skip::skip("only root makes files for others");
+        zoneward_support::skip("only root makes files for others");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();

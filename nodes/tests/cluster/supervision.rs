@@ -1,0 +1,69 @@
+//! All lasting work of a daemon comes back after a panic.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::support::{Zone, first_line, free_address, has_garage, until, until_or_tell};
+
+const ACTORS: &str = "adopter driller health-checker packer publisher rebuilder restorer scheduler stager uploader";
+const SERVICES: &str = "activity awake chores cleaner cluster-address cluster-known cluster-members cluster-refusals \
+                        cluster-search events garage journaler mirrors notifier watcher";
+/// The threads of single sources and targets, each with its service.
+const THREADS: [(&str, &str); 4] =
+    [("follower", "journaler"), ("sender", "journaler"), ("fold", "journaler"), ("mirror", "mirrors")];
+
+#[test]
+fn each_actor_and_service_is_listed_and_works_again_after_a_panic() {
+    let mut zone = Zone::new().apart();
+    let top = zone.path("").canonicalize().unwrap();
+    let [notes, cloud, mirror, planted, disk] =
+        ["notes", "cloud", "mirror", "planted", "disk"].map(|name| top.join(name));
+    let arg = |path: &std::path::Path| path.to_str().unwrap().to_owned();
+    [&notes, &cloud, &planted].iter().for_each(|folder| fs::create_dir(folder).unwrap());
+    let write = |text: &str| [&notes, &cloud].iter().for_each(|folder| fs::write(folder.join("a"), text).unwrap());
+    write("before");
+    zone.kill(0);
+    let mut up = zone.command(0, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]);
+    up.args(["--store-listen", &free_address(), "--store-api", &free_address()]);
+    zone.up[0] = Some(first_line(up.env("ZONEWARD_PLANTED", format!("PanicIn:{}", arg(&planted)))).0);
+    zone.join(1, "other");
+    zone.ok(0, &["source", "add", &arg(&notes), "--continuous"]);
+    zone.ok(0, &["backup", &arg(&notes)]);
+    zone.ok(1, &["backup", &arg(&cloud)]);
+    zone.catch_up(0, 1);
+    zone.ok(0, &["mirror", "add", &format!("other:{}", arg(&cloud)), "--to", &arg(&mirror)]);
+    let has_store = has_garage();
+    let store_works =
+        || until("a store", || (!has_store || zone.json(0, &["store", "ls"])["settled"] == true).then_some(()));
+    if has_store {
+        zone.ok(0, &["store", "init", "--copies", "1"]);
+        zone.ok(0, &["store", "disk", "add", &arg(&disk), "--size", "64MiB"]);
+    }
+    store_works();
+
+    let board = |list: &str| zone.json(0, &["status"])["daemon"][list].clone();
+    let comes_back = |list: &str, panics: &[&str], names: &[&str]| {
+        let count = |board: &Value, name: &str| board[name]["panics"].as_u64().unwrap();
+        let before = board(list);
+        panics.iter().for_each(|name| fs::write(planted.join(name), "").unwrap());
+        let is_back =
+            |now: &Value, name: &&str| count(now, name) > count(&before, name) && now[name]["state"] != "waiting";
+        let look = || Some(board(list)).filter(|now| names.iter().all(|name| is_back(now, name)));
+        until_or_tell(&format!("{panics:?} are back"), look, || board(list).to_string());
+    };
+    THREADS.iter().for_each(|(thread, service)| comes_back("services", &[thread], &[service]));
+    for (list, names) in [("actors", ACTORS), ("services", SERVICES)] {
+        let names = Vec::from_iter(names.split(' '));
+        assert_eq!(Vec::from_iter(board(list).as_object().unwrap().keys()), names);
+        comes_back(list, &names, &names);
+    }
+
+    write("after");
+    let newest = format!("latest:{}/a", arg(&notes));
+    until("a moment with the change", || (zone.run(0, &["cat", &newest]).stdout == b"after").then_some(()));
+    zone.ok(1, &["backup", &arg(&cloud)]);
+    until("the mirror follows", || (fs::read(mirror.join("a")).ok()? == b"after").then_some(()));
+    zone.ok(0, &["backup", &arg(&notes)]);
+    store_works();
+}
