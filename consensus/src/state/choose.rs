@@ -206,9 +206,7 @@ mod tests {
         v.extend([s::put_source(1, b"/home/ann", 17), s::open_checkpoint(1, CheckpointKind::Full, &[1])]);
         v.extend([s::open_layer(1, 1, 1, true), s::open_sector(1, 1, false, 3), s::open_copy(1, 1, 1)]);
         v.push(s::seal(1, 1, &[(1, s::part(1, 0))]));
-        let mut state = State::default();
-        s::all_done(&mut state, &v);
-        state
+        s::state_after(&v)
     }
 
     fn chosen(state: &State, kind: Kind, rests: &dyn Fn(&Work) -> bool) -> Vec<Work> {

@@ -218,8 +218,7 @@ mod tests {
         let mut v = s::begin();
         v.push(s::open_checkpoint(1, crate::model::CheckpointKind::Full, &[1]));
         v.extend([s::open_sector(1, 1, false, 1), s::finish_task(1, 1)]);
-        let mut state = State::default();
-        s::all_done(&mut state, &v);
+        let mut state = s::state_after(&v);
         let f = facts(1, 1);
         let acts = decide(&state, &f);
         assert_eq!(acts, [Act::Propose(Command::AbandonSector { sector: s::sector(1) })]);
@@ -240,8 +239,7 @@ mod tests {
             let index = zone.revision + 1;
             assert_eq!(crate::apply::apply(zone, index, 5000, n(2), &command).0, crate::Outcome::Done, "{command:?}");
         };
-        let mut zone = State::default();
-        s::all_done(&mut zone, &s::begin());
+        let mut zone = s::state_after(&s::begin());
         zone.nodes = state(3).nodes;
         zone.sources.get_mut(&s::source(1)).unwrap().nodes = vec![n(2)];
         say(&mut zone, s::open_checkpoint(1, crate::model::CheckpointKind::Full, &[1]));

@@ -244,8 +244,7 @@ mod tests {
 
     /// A zone with a head. The owner has key 99, and each node from 1 to 5 has the key of its number.
     fn zone(voters: &[u8]) -> State {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::story());
+        let mut state = s::state();
         state.zone.as_mut().unwrap().owner_sign_public = STANDARD.encode(key(99).public_key());
         for n in 1..=5 {
             let mut record = state.nodes.values().next().unwrap().clone();

@@ -67,6 +67,13 @@ pub fn all_done(state: &mut State, commands: &[Command]) {
     }
 }
 
+/// The state after commands that must all succeed.
+pub fn state_after(commands: &[Command]) -> State {
+    let mut state = State::default();
+    all_done(&mut state, commands);
+    state
+}
+
 pub fn create_zone() -> Command {
     Command::CreateZone {
         zone: zone(),
@@ -302,8 +309,7 @@ pub fn story() -> Vec<Command> {
 
 /// A change of a target, based on the state after these commands.
 fn seen_by_its_sender(before: &[Command], target: TargetId) -> Command {
-    let mut state = State::default();
-    all_done(&mut state, before);
+    let state = state_after(before);
     let command = Command::SetTarget { target, paused: None, owner_key_hash: Some(digest(5)) };
     Command::IfSeen { seen: crate::edit_check::before(&state, &command).unwrap(), command: Box::new(command) }
 }
@@ -375,9 +381,7 @@ pub fn run_schedule(name: &str, after_ms: u64, due_ms: u64, id: Option<u8>, sour
 
 /// The state at the end of the story.
 pub fn state() -> State {
-    let mut state = State::default();
-    all_done(&mut state, &story());
-    state
+    state_after(&story())
 }
 
 /// The kind of a command, from the name of its variant.

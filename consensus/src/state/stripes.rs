@@ -118,12 +118,10 @@ mod tests {
     }
 
     fn zone() -> State {
-        let mut state = State::default();
         let mut all = s::begin();
         all.extend(s::backup(1, crate::model::CheckpointKind::Incremental, 1, true));
         all.push(Command::StartNode { incarnation: 1, version: "1".into() });
-        s::all_done(&mut state, &all);
-        state
+        s::state_after(&all)
     }
 
     #[test]

@@ -76,13 +76,19 @@ fn other_users_cannot_read_the_state() {
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 }
 
-/// Opens a disk with the story on it, after a change by hand.
-fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> Result<Store, StoreError> {
+/// A disk with the story on it, and its open store.
+fn with_story() -> (Trial, Store) {
     let disk = Trial::default();
     let mut store = Store::open_on(disk.clone()).unwrap();
     for command in s::story() {
         propose(&mut store, &command).unwrap();
     }
+    (disk, store)
+}
+
+/// Opens a disk with the story on it, after a change by hand.
+fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> Result<Store, StoreError> {
+    let (disk, store) = with_story();
     let tx = store.ledger.db.begin_write().unwrap();
     change(&tx);
     tx.commit().unwrap();
@@ -124,11 +130,7 @@ fn other_releases_schemas_are_refused() {
 
 /// Opens a store with a changed record and a valid tally, as a newer or faulty release might leave it.
 fn with_record(key: &str, value: &[u8]) -> Result<Store, StoreError> {
-    let disk = Trial::default();
-    let mut store = Store::open_on(disk.clone()).unwrap();
-    for command in s::story() {
-        propose(&mut store, &command).unwrap();
-    }
+    let (disk, store) = with_story();
     let mut batch = Batch::begin(&store.ledger.db, &store.ledger.head, Durability::Immediate).unwrap();
     batch.put_rows([(key.to_owned(), Some(value.to_vec()))]).unwrap();
     batch.commit().unwrap();
@@ -206,11 +208,7 @@ const FLIPS_EVERY: usize = 5;
 #[ignore = "slow"]
 #[test]
 fn a_file_with_a_changed_bit_never_opens_as_another_state_and_a_cut_one_never_opens() {
-    let disk = Trial::default();
-    let mut store = Store::open_on(disk.clone()).unwrap();
-    for command in s::story() {
-        propose(&mut store, &command).unwrap();
-    }
+    let (disk, store) = with_story();
     let whole = (store.ledger.head.clone(), store.state.clone());
     drop(store);
     let bytes = disk.disk().live.clone();

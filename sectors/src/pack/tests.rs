@@ -229,6 +229,18 @@ fn task(src: &Path, layer: LayerId) -> Task {
     }
 }
 
+fn walk(src: &Path, threads: usize) -> Walk {
+    let options = WalkOptions {
+        threads,
+        one_file_system: false,
+        excludes: None,
+        skip_caches: false,
+        silent: Default::default(),
+        databases: true,
+    };
+    Walk::start(src, options).unwrap()
+}
+
 /// Packs what changed since `base`; `meanwhile` happens between the scan and the reading.
 fn pack(shelf: &mut Shelf, src: &Path, base: &[LayerId], meanwhile: impl FnOnce()) -> (LayerId, PackReport) {
     pack_as(shelf, src, base, None, meanwhile)
@@ -242,16 +254,8 @@ fn pack_as(
     whole: Option<&[u32]>,
     meanwhile: impl FnOnce(),
 ) -> (LayerId, PackReport) {
-    let options = WalkOptions {
-        threads: 2,
-        one_file_system: false,
-        excludes: None,
-        skip_caches: false,
-        silent: Default::default(),
-        databases: true,
-    };
     let entries = shelf.entries(base).into_iter().map(Ok);
-    let changes = Differ::new(Walk::start(src, options).unwrap(), entries, false, whole.is_some());
+    let changes = Differ::new(walk(src, 2), entries, false, whole.is_some());
     let changes: Vec<_> = changes.without(Arc::new(whole.unwrap_or_default().iter().copied().collect())).collect();
     meanwhile();
     let layer = shelf.next_layer();
@@ -485,16 +489,8 @@ fn files_in_sectors_that_are_gone_count_as_changed_and_no_others() {
     fs::hard_link(src.path().join("second"), src.path().join("second name")).unwrap();
     let (two, _) = pack(&mut shelf, src.path(), &[one], || ());
     let put = |gone: &[u32]| -> Vec<String> {
-        let options = WalkOptions {
-            threads: 2,
-            one_file_system: false,
-            excludes: None,
-            skip_caches: false,
-            silent: Default::default(),
-            databases: true,
-        };
         let entries = shelf.entries(&[one, two]).into_iter().map(Ok);
-        let differ = Differ::new(Walk::start(src.path(), options).unwrap(), entries, false, false);
+        let differ = Differ::new(walk(src.path(), 2), entries, false, false);
         let changes = differ.without(std::sync::Arc::new(gone.iter().copied().collect()));
         let name = |c| match c {
             Change::Put(seen) => String::from_utf8(seen.path).unwrap(),
@@ -516,17 +512,7 @@ fn a_file_stored_within_a_tick_of_its_change_is_read_again_and_does_not_count_as
     let (one, _) = pack(&mut shelf, src.path(), &[], || ());
     let mut entries = shelf.entries(&[one]);
     entries.iter_mut().filter(|e| e.path != b"other").for_each(|e| e.meta.ino = 0);
-    let differ = |entries: Vec<Entry>| {
-        let options = WalkOptions {
-            threads: 0,
-            one_file_system: false,
-            excludes: None,
-            skip_caches: false,
-            silent: Default::default(),
-            databases: true,
-        };
-        Differ::new(Walk::start(src.path(), options).unwrap(), entries.into_iter().map(Ok), false, false)
-    };
+    let differ = |entries: Vec<Entry>| Differ::new(walk(src.path(), 0), entries.into_iter().map(Ok), false, false);
     let mut again = differ(entries.clone());
     assert_eq!(again.by_ref().count(), 2);
     assert_eq!((again.counts.again, again.counts.changed, again.counts.new), (2, 0, 0));
@@ -540,33 +526,14 @@ fn a_file_stored_within_a_tick_of_its_change_is_read_again_and_does_not_count_as
 fn a_pack_that_is_stopped_says_so() {
     let src = tempfile::tempdir().unwrap();
     fs::write(src.path().join("large"), noise(1, 8 << 20)).unwrap();
-    let options = WalkOptions {
-        threads: 0,
-        one_file_system: false,
-        excludes: None,
-        skip_caches: false,
-        silent: Default::default(),
-        databases: true,
-    };
     let nothing = std::iter::empty::<Result<Entry, CatalogError>>();
-    let changes: Vec<_> = Differ::new(Walk::start(src.path(), options).unwrap(), nothing, false, false).collect();
+    let changes: Vec<_> = Differ::new(walk(src.path(), 0), nothing, false, false).collect();
     let mut shelf = Shelf::new(24);
     let settings = Settings::of_stored(2, 2);
     let table = shelf.table.clone();
     let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let mut packer = Packer::new(&settings, &index, &table, &[1; 256], KEY, &mut shelf).unwrap();
-    let task = Task {
-        source: SOURCE,
-        layer: LayerId([1; 16]),
-        prefix: vec![],
-        root: src.path().into(),
-        above: Vec::new(),
-        accounts: Default::default(),
-        clones: false,
-        still: false,
-        databases: None,
-        estimate: 1,
-    };
+    let task = Task { prefix: vec![], estimate: 1, ..task(src.path(), LayerId([1; 16])) };
     let progress = Progress::default();
     progress.stop.store(true, Ordering::Relaxed);
     let stopped = packer.run(&task, changes.into_iter(), 0, &progress);

@@ -16,11 +16,7 @@ use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, read_
 use self::liar::{Asked, Liar, Part, ok};
 use super::*;
 use crate::limits::{APPEND_LEN_MAX, APPENDS_IN_FLIGHT, SHORT_APPEND_LEN, WRITER_HOLD};
-use crate::server::tests::{Home, bytes, credentials, held};
-
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
-    r.err().unwrap()
-}
+use crate::server::tests::{Home, bytes, credentials, err, held};
 
 fn lies(e: &TargetError) -> bool {
     matches!(e, TargetError::Protocol { .. })

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::conformance::{self, Outcome};
 use crate::errors::Retry;
+use crate::server::tests::err;
 
 struct Home {
     dir: TempDir,
@@ -48,10 +49,6 @@ impl Home {
         w.seal(bytes.len() as u64).unwrap();
         copy
     }
-}
-
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
-    r.err().unwrap()
 }
 
 fn is_unplugged(e: &TargetError) -> bool {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_support::noise;
 use zoneward_support::s3_server::{BUCKET, Break, KEY_ID, SECRET, Server};
 
 use super::S3Target;
@@ -17,7 +18,7 @@ use crate::errors::{Retry, TargetError};
 use crate::limits::{OBJECT_LEN_MAX, PART_LEN};
 use crate::marker::Existing;
 use crate::net::served::Relay;
-use crate::server::tests::held;
+use crate::server::tests::{err, held};
 use crate::target::{NewCopy, ObjectName, Target};
 use crate::url::{S3Url, Url};
 
@@ -25,11 +26,15 @@ fn credentials() -> Credentials {
     Credentials::of([("access_key_id", KEY_ID), ("secret_access_key", SECRET)])
 }
 
-fn url(server: &Server) -> S3Url {
-    match server.url("zone one/x").replace(' ', "%20").parse().unwrap() {
+fn parsed(url: &str) -> S3Url {
+    match url.parse().unwrap() {
         Url::S3(url) => url,
         other => panic!("{other}"),
     }
+}
+
+fn url(server: &Server) -> S3Url {
+    parsed(&server.url("zone one/x").replace(' ', "%20"))
 }
 
 fn made(server: &Server) -> (TargetId, S3Target) {
@@ -39,21 +44,6 @@ fn made(server: &Server) -> (TargetId, S3Target) {
 
 fn again(server: &Server) -> S3Target {
     S3Target::open(&url(server), None, Some(&credentials())).unwrap()
-}
-
-fn bytes(seed: u64, len: usize) -> Vec<u8> {
-    let mut x = seed | 1;
-    let mut out = Vec::with_capacity(len + 8);
-    while out.len() < len {
-        x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        out.extend_from_slice(&(x ^ (x >> 29)).to_le_bytes());
-    }
-    out.truncate(len);
-    out
-}
-
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
-    r.err().unwrap()
 }
 
 fn put(target: &S3Target, alias: ZoneAlias, copy: CopyId, data: &[u8]) -> Result<(), TargetError> {
@@ -94,7 +84,7 @@ fn a_new_sector_takes_few_requests_and_leaves_no_note() {
     let ((_, target), alias) = (made(&server), ZoneAlias::random());
     // Two parts take: begin, note, both parts, complete, length, and the removal of the note.
     for (len, probe, requests) in [(5000, false, 1), (5000, true, 3), (PART_LEN as usize + 1, false, 7)] {
-        let (copy, data, before) = (CopyId::random(), bytes(1, len), server.requests.load(Ordering::SeqCst));
+        let (copy, data, before) = (CopyId::random(), noise(1, len), server.requests.load(Ordering::SeqCst));
         let writer = target.open_new(alias, copy, NewCopy { probe, ..NewCopy::default() }).unwrap();
         writer.write_at(0, &data).and_then(|()| writer.seal(len as u64)).unwrap();
         assert_eq!(server.requests.load(Ordering::SeqCst) - before, requests, "{len} bytes");
@@ -126,10 +116,7 @@ fn every_request_survives_each_passing_answer() {
 }
 
 fn url_at(port: u16) -> S3Url {
-    match format!("s3+http://127.0.0.1:{port}/{BUCKET}/zone%20one/x").parse().unwrap() {
-        Url::S3(url) => url,
-        other => panic!("{other}"),
-    }
+    parsed(&format!("s3+http://127.0.0.1:{port}/{BUCKET}/zone%20one/x"))
 }
 
 #[test]
@@ -137,7 +124,7 @@ fn a_long_sector_goes_in_parts_and_another_process_goes_on_where_it_ended() {
     let server = Server::start();
     let (_, target) = made(&server);
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
-    let data = bytes(1, (3 * PART_LEN + 1_234_567) as usize);
+    let data = noise(1, (3 * PART_LEN + 1_234_567) as usize);
     let cut = (2 * PART_LEN + 777) as usize;
     let writer = target.open(alias, copy).unwrap();
     for (i, piece) in data[..cut].chunks(999_983).enumerate() {
@@ -164,7 +151,7 @@ fn a_killed_writer_loses_only_what_filled_no_part() {
     let server = Server::start();
     let (_, target) = made(&server);
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
-    let data = bytes(2, (2 * PART_LEN + 5000) as usize);
+    let data = noise(2, (2 * PART_LEN + 5000) as usize);
     let writer = target.open(alias, copy).unwrap();
     writer.write_at(0, &data).unwrap();
     // Parts are sent behind the caller's back: both must be there before the kill.
@@ -188,7 +175,7 @@ fn a_killed_writer_loses_only_what_filled_no_part() {
 fn answers_that_are_lost_or_cut_are_asked_for_again() {
     let server = Server::start();
     let (_, target) = made(&server);
-    let (alias, data) = (ZoneAlias::random(), bytes(3, (PART_LEN + 99) as usize));
+    let (alias, data) = (ZoneAlias::random(), noise(3, (PART_LEN + 99) as usize));
     for broken in [Break::LoseAnswer, Break::Answer { status: 503, code: "SlowDown", retry_after: Some(0) }] {
         for nth in 0..14 {
             let count = AtomicU64::new(0);
@@ -296,7 +283,7 @@ fn a_missing_server_a_missing_bucket_and_another_target_are_errors() {
 fn a_malicious_store_is_noticed_and_survived() {
     let server = Server::start();
     let (_, target) = made(&server);
-    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(4, (PART_LEN + 1) as usize));
+    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), noise(4, (PART_LEN + 1) as usize));
     put(&target, alias, copy, &data).unwrap();
     let protocol = |e: &TargetError| matches!(e, TargetError::Protocol { .. });
     // Bytes without end, in every kind of answer.
@@ -362,7 +349,7 @@ fn writes_far_apart_are_refused_instead_of_held_in_memory() {
 fn a_repeated_write_into_a_part_in_flight_does_not_cost_the_last_part() {
     let server = Server::start();
     let (_, target) = made(&server);
-    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(9, PART_LEN as usize + 100));
+    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), noise(9, PART_LEN as usize + 100));
     let writer = target.open(alias, copy).unwrap();
     writer.write_at(0, &data).unwrap();
     writer.write_at(0, &data[..10]).unwrap();

@@ -151,7 +151,7 @@ fn read(target: &dyn Target, alias: ZoneAlias, copy: CopyId) -> Vec<u8> {
     buf
 }
 
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
+pub(crate) fn err<T>(r: Result<T, TargetError>) -> TargetError {
     r.err().unwrap()
 }
 

@@ -13,7 +13,7 @@ use crate::directory::DirectoryTarget;
 use crate::directory::tests::Mount;
 use crate::errors::{Retry, TargetError};
 use crate::marker::Existing;
-use crate::server::tests::held;
+use crate::server::tests::{err, held};
 use crate::target::{ObjectName, Target};
 use crate::url::{SftpUrl, Url};
 
@@ -35,8 +35,8 @@ fn url(server: &Sshd) -> SftpUrl {
     }
 }
 
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
-    r.err().unwrap()
+fn made(server: &Sshd) -> SftpTarget {
+    SftpTarget::create(&url(server), TargetId::random(), Existing::Refuse, Some(&right(server))).unwrap()
 }
 
 /// `None` where its server is not installed.
@@ -64,8 +64,7 @@ fn sftp_passes_the_conformance_suite() {
 #[test]
 fn a_directory_target_reads_what_sftp_wrote() {
     let Some(server) = Sshd::start() else { return };
-    let target =
-        SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();
+    let target = made(&server);
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
     let data: Vec<u8> = (0..3_000_000u64).map(|i| (i.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as u8).collect();
     let writer = target.open(alias, copy).unwrap();
@@ -98,8 +97,7 @@ fn a_directory_target_reads_what_sftp_wrote() {
 #[test]
 fn a_wrong_key_a_wrong_host_key_and_a_missing_server_are_errors() {
     let Some(server) = Sshd::start() else { return };
-    let target =
-        SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();
+    let target = made(&server);
     for (key, host_key, says) in [("stranger", "host.pub", "take the key"), ("user", "stranger.pub", "host key")] {
         let e = err(SftpTarget::open(&url(&server), None, Some(&credentials(&server, key, host_key))));
         assert!(matches!(&e, TargetError::Auth { reason, .. } if reason.contains(says)), "{e:?}");
@@ -143,8 +141,7 @@ fn a_target_may_lie_behind_links_and_none_is_followed_below_it() {
 #[test]
 fn no_file_is_written_or_removed_through_a_link() {
     let Some(server) = Sshd::start() else { return };
-    let target =
-        SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();
+    let target = made(&server);
     let (root, alias, copy) = (server.dir.path(), ZoneAlias::random(), CopyId([1; 16]));
     target.open(alias, copy).unwrap().seal(0).unwrap();
     let (zone, outside) = (root.join(format!("a b/target/zones/{alias}")), root.join(format!("moved/01/{copy}.zws")));

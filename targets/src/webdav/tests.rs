@@ -17,7 +17,7 @@ use crate::errors::{Retry, TargetError};
 use crate::limits::{PART_LEN, TRIES};
 use crate::marker::Existing;
 use crate::net::served::{Fault, Relay, Served, answer};
-use crate::server::tests::held;
+use crate::server::tests::{err, held};
 use crate::target::{ObjectName, Target};
 use crate::url::{Url, WebDavUrl};
 
@@ -34,10 +34,6 @@ fn folder(port: u16) -> WebDavUrl {
         Url::WebDav(url) => url,
         other => panic!("{other}"),
     }
-}
-
-fn err<T>(r: Result<T, TargetError>) -> TargetError {
-    r.err().unwrap()
 }
 
 fn bytes(len: usize) -> Vec<u8> {

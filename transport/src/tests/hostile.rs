@@ -141,12 +141,8 @@ async fn random_packets_and_hellos_do_not_disturb_members() {
 
 /// An endpoint that accepts node 1 as a client, sends a valid hello, and answers every stream with `answer`.
 async fn liar(identity: &Arc<NodeIdentity>, client: &NodeIdentity, answer: Vec<u8>) -> SocketAddr {
-    let view = MemberView::new(members_of(ZONE, 1, &[client]));
     let key: NodeKey = identity.clone();
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &view, tls::Strangers::None).unwrap());
-    config.transport_config(endpoint::transport(endpoint::Side::Serving));
-    let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
-    let addr = socket.local_addr().unwrap();
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[client]), tls::Strangers::None);
     let (node, peer) = (identity.node(), client.node());
     tokio::spawn(async move {
         let connection = socket.accept().await.unwrap().await.unwrap();

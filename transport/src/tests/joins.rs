@@ -144,11 +144,7 @@ async fn a_server_of_another_zone_gets_no_proof() {
 
 /// A relay with a key of its own, between the new node and the member. It passes on everything that both send.
 async fn relay(key: NodeKey, member: SocketAddr) -> SocketAddr {
-    let any = MemberView::new(Members::new(ZONE, 1, []).unwrap());
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, tls::Strangers::KnockOrJoin).unwrap());
-    config.transport_config(endpoint::transport(endpoint::Side::Serving));
-    let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
-    let addr = socket.local_addr().unwrap();
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::Strangers::KnockOrJoin);
     tokio::spawn(async move {
         let victim = socket.accept().await.unwrap().await.unwrap();
         let (_socket, onward) = raw(Some(&key), tls::ALPN_JOIN, member).await.unwrap();
@@ -254,11 +250,7 @@ async fn a_host_without_the_secret_is_refused() {
     // A removed node answers "welcome" to everybody. The owner's certificate is valid, but the proof is not.
     let removed = identity(5);
     let key: NodeKey = removed.clone();
-    let any = MemberView::new(Members::new(ZONE, 1, []).unwrap());
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, tls::Strangers::KnockOrJoin).unwrap());
-    config.transport_config(endpoint::transport(endpoint::Side::Serving));
-    let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
-    let addr = socket.local_addr().unwrap();
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::Strangers::KnockOrJoin);
     tokio::spawn(async move {
         let victim = socket.accept().await.unwrap().await.unwrap();
         let show = [&removed.certificate().to_bytes()[..], &ZONE.0].concat();

@@ -95,11 +95,16 @@ impl Node {
     }
 }
 
+/// Members that know no addresses.
+pub fn apart<const N: usize>() -> [Node; N] {
+    let all: [_; N] = std::array::from_fn(|n| identity(n as u8 + 1));
+    let members = members_of(ZONE, 1, &all.each_ref().map(|identity| &**identity));
+    all.map(|identity| Node::start(&identity, members.clone()))
+}
+
 /// Two members that know each other's address.
 pub fn pair() -> (Node, Node) {
-    let (a, b) = (identity(1), identity(2));
-    let members = members_of(ZONE, 1, &[&a, &b]);
-    let (a, b) = (Node::start(&a, members.clone()), Node::start(&b, members));
+    let [a, b] = apart();
     a.endpoint.set_addresses(id(2), &[b.addr()]).unwrap();
     b.endpoint.set_addresses(id(1), &[a.addr()]).unwrap();
     (a, b)
@@ -169,4 +174,14 @@ pub async fn raw(
     config.transport_config(endpoint::transport(endpoint::Side::Dialing));
     let connection = within(socket.connect_with(config, addr, tls::SERVER_NAME).unwrap()).await?;
     Ok((socket, connection))
+}
+
+/// A socket without an endpoint that accepts connections, for giving invalid answers. Also returns its address.
+fn raw_server(key: &NodeKey, members: Members, strangers: tls::Strangers) -> (quinn::Endpoint, SocketAddr) {
+    let view = MemberView::new(members);
+    let mut config = quinn::ServerConfig::with_crypto(tls::server(key, &view, strangers).unwrap());
+    config.transport_config(endpoint::transport(endpoint::Side::Serving));
+    let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
+    let addr = socket.local_addr().unwrap();
+    (socket, addr)
 }

@@ -4,13 +4,6 @@ use std::net::UdpSocket;
 
 use super::*;
 
-/// Members that know no addresses.
-fn apart<const N: usize>() -> [Node; N] {
-    let all: [_; N] = std::array::from_fn(|n| identity(n as u8 + 1));
-    let members = members_of(ZONE, 1, &all.each_ref().map(|identity| &**identity));
-    all.map(|identity| Node::start(&identity, members.clone()))
-}
-
 /// An address at which nobody answers while the socket lasts.
 fn silent() -> (UdpSocket, SocketAddr) {
     let socket = UdpSocket::bind(any_port()).unwrap();

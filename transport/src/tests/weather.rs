@@ -56,9 +56,7 @@ async fn relay(to: SocketAddr) -> SocketAddr {
 #[ignore = "slow"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_succeed_in_order_over_a_bad_network() {
-    let (a, b) = (identity(1), identity(2));
-    let members = members_of(ZONE, 1, &[&a, &b]);
-    let (a, b) = (Node::start(&a, members.clone()), Node::start(&b, members));
+    let [a, b] = apart();
     let addr = relay(b.addr()).await;
     // A dial may lose too many packets. The next one may be luckier.
     within(async { while a.endpoint.connect(id(2), addr).await.is_err() {} }).await;

@@ -94,8 +94,7 @@ mod tests {
 
     #[test]
     fn moments_keep_their_backups_for_a_week_and_their_sectors_for_the_grace_too() {
-        let mut state = State::default();
-        all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         for (n, day) in [(1, 0), (2, 5), (3, 10), (4, 14)] {
             fold(&mut state, n, day);
         }

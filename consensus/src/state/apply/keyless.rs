@@ -165,9 +165,7 @@ mod tests {
             }
         }
         v.truncate(v.len() - 2);
-        let mut state = State::default();
-        s::all_done(&mut state, &v);
-        state
+        s::state_after(&v)
     }
 
     #[test]
@@ -295,8 +293,7 @@ mod tests {
         v.extend(s::backup(1, CheckpointKind::Full, 1, true));
         v.extend(s::backup(2, CheckpointKind::Full, 2, true));
         v.extend(s::backup(3, CheckpointKind::Incremental, 1, false));
-        let mut state = State::default();
-        s::all_done(&mut state, &v);
+        let mut state = s::state_after(&v);
         // Source 2 names content in the first sector of source 1.
         state.layers.get_mut(&s::layer(2)).unwrap().refs = Some([s::sector(1)].into());
         assert!(matches!(

@@ -201,8 +201,7 @@ mod tests {
 
     /// A zone of two nodes with a running checkpoint of two sources.
     fn begun() -> State {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         let other = Command::AddNode {
             node: OTHER,
             name: "other".into(),
@@ -353,8 +352,7 @@ mod tests {
 
     #[test]
     fn a_refused_source_keeps_its_content_of_the_checkpoint_before() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         s::all_done(&mut state, &s::backup(1, CheckpointKind::Incremental, 1, true));
         s::all_done(&mut state, &[s::open_checkpoint(2, CheckpointKind::Incremental, &[1, 2])]);
         let refuse = |n| Command::RefuseTask {

@@ -308,8 +308,7 @@ mod tests {
 
     #[test]
     fn an_invite_admits_one_node_before_it_expires() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         let open = |expires_ms, name: Option<&str>| Command::OpenInvite {
             token: Digest([1; 32]),
             expires_ms,
@@ -338,8 +337,7 @@ mod tests {
 
     #[test]
     fn only_a_standby_node_without_staged_bytes_can_be_wiped_and_that_is_final() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         let me = s::node();
         let stand = |node, standing| Command::SetNode { node, name: None, standing: Some(standing) };
         let wipe = |node| Command::WipeNode { node };
@@ -378,8 +376,7 @@ mod tests {
 
     #[test]
     fn an_old_start_and_removing_the_last_node_are_refused() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         let start = |incarnation| Command::StartNode { incarnation, version: "1".into() };
         assert_eq!(try_at(&mut state, 1, start(3)), Outcome::Done);
         for old in [3, 2, 0] {

@@ -177,8 +177,7 @@ mod tests {
     }
 
     fn zone() -> State {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         s::all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
         state
     }

@@ -3,13 +3,7 @@ use zoneward_base::ids::{LayerId, SourceId};
 
 use super::*;
 use crate::model::{CheckpointKind, CheckpointState, CopyState, SectorState, TaskState, default_copies};
-use crate::samples::{self as s, all_done, hash};
-
-fn after(commands: &[Command]) -> State {
-    let mut state = State::default();
-    all_done(&mut state, commands);
-    state
-}
+use crate::samples::{self as s, all_done, hash, state_after as after};
 
 fn layers(state: &State, checkpoint: u8, source: u8) -> Vec<LayerId> {
     let task = state.checkpoints[&s::checkpoint(checkpoint)].tasks.iter().find(|t| t.source == s::source(source));

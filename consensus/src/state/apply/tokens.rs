@@ -61,8 +61,7 @@ mod tests {
 
     #[test]
     fn too_many_or_too_long_tokens_are_refused_and_expired_ones_make_room() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         let range = |o| matches!(o, Outcome::Refused(Refusal::Range(_)));
         assert!(range(try_at(&mut state, 5_000, &put(1, 5_000))));
         assert!(range(try_at(&mut state, 5_000, &put(1, 5_001 + TOKEN_MS_MAX))));
@@ -82,8 +81,7 @@ mod tests {
 
     #[test]
     fn a_token_without_scope_or_name_is_refused() {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         for (label, scopes) in [("", vec![Scope::Admin]), ("a\nb", vec![Scope::Admin]), ("ok", vec![])] {
             let command = Command::PutToken {
                 token: s::token(1),

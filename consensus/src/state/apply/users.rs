@@ -102,8 +102,7 @@ mod tests {
     }
 
     fn state() -> State {
-        let mut state = State::default();
-        s::all_done(&mut state, &s::begin());
+        let mut state = s::state_after(&s::begin());
         s::all_done(&mut state, &[s::put_source(7, b"/u/ann", 0), s::put_source(8, b"/u/bob", 5)]);
         state
     }

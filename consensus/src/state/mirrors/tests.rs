@@ -15,8 +15,7 @@ struct Two {
 
 impl Two {
     fn new() -> Self {
-        let mut state = State::default();
-        s::all_done(&mut state, &[s::create_zone(), s::add_node(1), s::add_node(2), s::add_target(1, None)]);
+        let mut state = s::state_after(&[s::create_zone(), s::add_node(1), s::add_node(2), s::add_target(1, None)]);
         let [nas, attic] = ["n1", "n2"].map(|name| state.device_called(name).unwrap());
         let source = Source::new(s::source(1), b"/srv/cloud".to_vec(), vec![nas]);
         s::all_done(&mut state, &[Command::PutSource { source }]);

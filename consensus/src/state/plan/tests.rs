@@ -4,13 +4,7 @@ use super::*;
 use crate::apply::Outcome;
 use crate::command::Command;
 use crate::model::CheckpointKind;
-use crate::samples::{self as s, all_done, hash};
-
-fn after(commands: &[Command]) -> State {
-    let mut state = State::default();
-    all_done(&mut state, commands);
-    state
-}
+use crate::samples::{self as s, all_done, hash, state_after as after};
 
 /// Carries out planned work, except on targets that do not answer. `fresh` counts the ids of new records.
 fn obey(state: &mut State, work: Work, fresh: &mut u8, dead: &[TargetId]) {

@@ -8,8 +8,7 @@ const WEEK_S: u32 = 7 * 24 * 3600;
 
 /// Disks 1, 2 and 3, and one source.
 fn zone() -> State {
-    let mut state = State::default();
-    all_done(&mut state, &s::begin());
+    let mut state = s::state_after(&s::begin());
     state.targets.values_mut().for_each(|t| t.domain = None);
     state
 }

@@ -20,8 +20,7 @@ pub fn say(state: &mut State, node: NodeId, command: &Command) {
 
 /// A zone of three devices. Each reads its own sources; all can read those of number 9.
 pub fn zone(sources: &[(u8, u8)]) -> State {
-    let mut state = State::default();
-    s::all_done(&mut state, &[s::create_zone(), s::add_target(1, None)]);
+    let mut state = s::state_after(&[s::create_zone(), s::add_target(1, None)]);
     for i in 1..=3 {
         let (name, public_key) = (format!("n{i}"), i.to_string());
         say(&mut state, n(1), &Command::AddNode { node: n(i), name, public_key, certificate: String::new() });

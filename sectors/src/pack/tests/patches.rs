@@ -116,8 +116,7 @@ impl History {
 
     /// Reads the newest version.
     fn read(&self) -> Vec<u8> {
-        let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20);
-        pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat()
+        joined(InOrder::new(Arc::new(self.sealed()), KEY, self.newest().into(), 2 << 20))
     }
 
     /// Reads each version in order, and restores it over the one before.
@@ -126,15 +125,16 @@ impl History {
         let out = tempfile::tempdir().unwrap();
         for (i, (layer, model)) in self.kept.iter().enumerate() {
             let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
-            assert!(
-                pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model,
-                "{context}: version {i}, in order"
-            );
+            assert!(joined(pieces) == *model, "{context}: version {i}, in order");
             let report = bring_back(&self.shelf, &[*layer], out.path(), i == 0);
             assert_eq!(report.failed_count, 0, "{context}: {report:?}");
             assert!(fs::read(out.path().join("src").join(self.name)).unwrap() == *model, "{context}: version {i}");
         }
     }
+}
+
+fn joined(pieces: InOrder) -> Vec<u8> {
+    pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat()
 }
 
 /// Numbers below a bound, from a seed.
@@ -329,7 +329,7 @@ fn reading_in_order_fetches_no_distant_segment_twice() {
     }
     let (distant, (layer, model)) = (Distant::of(&h.shelf), h.kept.last().unwrap());
     let pieces = InOrder::new(distant.clone(), KEY, h.extents(*layer), 32 << 20);
-    assert!(pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model);
+    assert!(joined(pieces) == *model);
     for (id, (_, _, bytes)) in &h.shelf.sectors {
         let (reads, segments) =
             (bytes.1.load(Ordering::SeqCst), distant.0[&h.shelf.table.number(*id)].layout().segments());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::{S3Target, credentials, err};
+use super::{S3Target, credentials, err, parsed};
 use crate::conformance::{self, Outcome};
 use crate::errors::TargetError;
 use crate::marker::Existing;
@@ -11,6 +11,7 @@ use crate::net::served::{Request, Served, answer};
 use crate::target::{ObjectName, Target};
 use crate::url::{S3Url, Url};
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_support::noise;
 use zoneward_support::s3_server::{BUCKET, Server};
 
 /// The bucket's requirements.
@@ -77,10 +78,7 @@ impl Ways {
 }
 
 fn url(served: &Served, folder: &str) -> S3Url {
-    match format!("s3+http://127.0.0.1:{}/{BUCKET}/{folder}", served.port).parse().unwrap() {
-        Url::S3(url) => url,
-        other => panic!("{other}"),
-    }
+    parsed(&format!("s3+http://127.0.0.1:{}/{BUCKET}/{folder}", served.port))
 }
 
 #[ignore = "slow"]
@@ -171,7 +169,7 @@ fn a_bucket_that_does_not_let_us_ask_about_its_lock_gets_a_checksum_all_the_same
     });
     let target =
         S3Target::create(&url(&served, "x"), TargetId::random(), Existing::Refuse, Some(&credentials())).unwrap();
-    super::put(&target, ZoneAlias::random(), CopyId::random(), &super::bytes(1, 9_000_000)).unwrap();
+    super::put(&target, ZoneAlias::random(), CopyId::random(), &noise(1, 9_000_000)).unwrap();
 }
 
 #[test]

@@ -5,23 +5,21 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_support::locking_server::Locking;
+use zoneward_support::noise;
 
-use super::{bytes, put, read};
+use super::{parsed, put, read};
 use crate::conformance::{self, Outcome};
 use crate::credentials::Credentials;
 use crate::limits::PART_LEN;
 use crate::marker::Existing;
 use crate::s3::S3Target;
 use crate::target::{Guarded, ObjectName, Protection, Target};
-use crate::url::{S3Url, Url};
+use crate::url::S3Url;
 
 const WEEK: u64 = 7 * 24 * 3600;
 
 fn url(server: &Locking, bucket: &str) -> S3Url {
-    match server.url(bucket).parse().unwrap() {
-        Url::S3(url) => url,
-        other => panic!("{other}"),
-    }
+    parsed(&server.url(bucket))
 }
 
 fn credentials(keys: &(String, String)) -> Credentials {
@@ -29,8 +27,11 @@ fn credentials(keys: &(String, String)) -> Credentials {
 }
 
 fn made(server: &Locking, bucket: &str) -> S3Target {
-    let credentials = credentials(&server.node);
-    S3Target::create(&url(server, bucket), TargetId::random(), Existing::Refuse, Some(&credentials)).unwrap()
+    made_by(server, bucket, &server.node)
+}
+
+fn made_by(server: &Locking, bucket: &str, keys: &(String, String)) -> S3Target {
+    S3Target::create(&url(server, bucket), TargetId::random(), Existing::Refuse, Some(&credentials(keys))).unwrap()
 }
 
 fn again(server: &Locking, bucket: &str) -> S3Target {
@@ -70,7 +71,7 @@ fn objects_are_locked_and_the_nodes_keys_cannot_delete_them_for_good() {
     let alias = ZoneAlias::random();
     let copies = [CopyId::random(), CopyId::random()];
     // One in a single request, one in parts.
-    let data = [bytes(1, 1000), bytes(2, (2 * PART_LEN + 99) as usize)];
+    let data = [noise(1, 1000), noise(2, (2 * PART_LEN + 99) as usize)];
     for (copy, data) in copies.iter().zip(&data) {
         put(&target, alias, *copy, data).unwrap();
     }
@@ -124,13 +125,7 @@ fn objects_are_locked_and_the_nodes_keys_cannot_delete_them_for_good() {
 fn locks_get_longer_and_never_shorter_and_what_the_zone_removed_goes_when_they_end() {
     let Some(server) = Locking::start() else { return };
     server.bucket("locked-a", true, true);
-    let target = S3Target::create(
-        &url(&server, "locked-a"),
-        TargetId::random(),
-        Existing::Refuse,
-        Some(&credentials(&server.owner)),
-    )
-    .unwrap();
+    let target = made_by(&server, "locked-a", &server.owner);
     let (alias, copy, gone) = (ZoneAlias::random(), CopyId::random(), CopyId::random());
     let until = |copy: CopyId| {
         let all = server.versions("locked-a", &format!("sectors/{}/{copy}", &copy.to_string()[..2]));

@@ -17,8 +17,7 @@ use crate::target::Incoming;
 const MIB: usize = 1 << 20;
 
 fn begin(server: &Sshd) -> (SftpTarget, ZoneAlias, CopyId) {
-    let target = SftpTarget::create(&url(server), TargetId::random(), Existing::Refuse, Some(&right(server))).unwrap();
-    (target, ZoneAlias::random(), CopyId::random())
+    (made(server), ZoneAlias::random(), CopyId::random())
 }
 
 #[track_caller]

@@ -42,8 +42,7 @@ fn publish(n: u8) -> Vec<Command> {
 
 /// A zone with full checkpoints 1, 2, … of source 1. None of them needs another.
 fn zone(checkpoints: u8) -> State {
-    let mut state = State::default();
-    all_done(&mut state, &s::begin());
+    let mut state = s::state_after(&s::begin());
     for n in 1..=checkpoints {
         all_done(&mut state, &s::backup(n, CheckpointKind::Full, 1, true));
         all_done(&mut state, &publish(n));
@@ -116,8 +115,7 @@ fn an_unneeded_file_stays_until_its_target_shows_a_head_that_does_not_need_it() 
 
 #[test]
 fn forgetting_keeps_sectors_that_later_layers_build_on_or_name() {
-    let mut state = State::default();
-    all_done(&mut state, &s::begin());
+    let mut state = s::state_after(&s::begin());
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
     all_done(&mut state, &s::backup(2, CheckpointKind::Incremental, 1, false));
     // A layer of source 1 names content in sector 3, where none of its own parts are.
@@ -335,8 +333,7 @@ fn whole(state: &State) -> bool {
 
 #[test]
 fn storing_a_synthetic_checkpoint_replaces_the_chains_of_all_checkpoints() {
-    let mut state = State::default();
-    all_done(&mut state, &s::begin());
+    let mut state = s::state_after(&s::begin());
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
     for n in 2..=4 {
         all_done(&mut state, &s::backup(n, CheckpointKind::Incremental, 1, false));
@@ -381,8 +378,7 @@ fn storing_a_synthetic_checkpoint_replaces_the_chains_of_all_checkpoints() {
 
 #[test]
 fn a_synthetic_checkpoint_needs_an_earlier_one_and_runs_alone() {
-    let mut state = State::default();
-    all_done(&mut state, &s::begin());
+    let mut state = s::state_after(&s::begin());
     let open = |n| Command::OpenRewrite { checkpoint: s::checkpoint(n), max_waste: None, owner: None };
     assert!(matches!(say(&mut state, open(1)), Outcome::Refused(Refusal::Unknown(_))));
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));

@@ -29,8 +29,7 @@ fn hold(epoch: u32, check: Digest) -> Command {
 
 /// A zone of this many nodes.
 fn zone(nodes: u8) -> State {
-    let mut state = State::default();
-    s::all_done(&mut state, &s::begin()[..1]);
+    let mut state = s::state_after(&s::begin()[..1]);
     for id in 1..=nodes {
         let key = id.to_string();
         let add = Command::AddNode { node: n(id), name: key.clone(), public_key: key, certificate: "Y2Vy".into() };

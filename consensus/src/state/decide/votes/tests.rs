@@ -100,8 +100,7 @@ fn only_a_long_silence_counts_as_sleep_and_no_vote_moves_to_a_silent_node() {
 #[test]
 fn votes_move_only_while_the_head_can_be_handed_over() {
     let (plain, facts) = zone("SZZ", 3);
-    let mut state = State::default();
-    s::all_done(&mut state, &s::story());
+    let mut state = s::state();
     state.nodes = plain.nodes;
     let record = state.zone.as_mut().unwrap();
     record.vouched = Some(Vouched { generation: record.generation, node: n(3), signature: String::new() });

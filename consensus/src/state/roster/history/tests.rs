@@ -9,8 +9,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// A zone with a roster and ten full checkpoints of the same size.
 fn zone() -> State {
-    let mut state = State::default();
-    s::all_done(&mut state, &s::owned_story()[..s::begin().len()]);
+    let mut state = s::state_after(&s::owned_story()[..s::begin().len()]);
     s::all_done(&mut state, &[s::set_owner_key(0)]);
     let signed = by_owner(&state, &s::owner(), s::node(), None).unwrap();
     s::all_done(&mut state, &[signed, Command::Credit { credit_ms: 100 * DAY_MS }]);
