@@ -6,14 +6,12 @@ the daemon. Then come days with one such hour each, until the week's moments and
 moments of each day come back, and they are refused in the end. Needs root, libfaketime and moto (chaos-tests/requirements/moto.txt).
 """
 
-import argparse
 import hashlib
 import json
 import os
 import platform
 import random
 import re
-import socket
 import subprocess
 import tempfile
 import time
@@ -22,18 +20,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from measuring import free_port, parser_for, run, until
+
 FAKETIME = f"/usr/lib/{platform.machine()}-linux-gnu/faketime/libfaketimeMT.so.1"
 FILES, FILE_LEN, SAVED = 200, 50_000, 5
 SECTORS_MAX = 60
 HOUR_S, DAY_S = 3600, 24 * 3600
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    limit = time.monotonic() + 300
-    while not holds():
-        if time.monotonic() > limit:
-            raise SystemExit(f"{what} did not come about")
-        time.sleep(0.5)
 
 
 def digest(folder: Path) -> dict[str, bytes]:
@@ -60,10 +52,7 @@ class Week:
         return [*clocks.split(), *rest.split(), *map(str, [self.program, "--home", self.work / "home", "--json", *args])]
 
     def run(self, *args: object) -> Any:
-        done = subprocess.run(self.command(*args), capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise SystemExit(f"{args}: {done.stdout}{done.stderr}")
-        return json.loads(done.stdout.splitlines()[-1])
+        return json.loads(run(*self.command(*args)).splitlines()[-1])
 
     def revision(self) -> int:
         return int(re.findall(r'revision"?[=:](\d+)', (self.work / "log").read_text())[-1])
@@ -79,12 +68,12 @@ class Week:
         with (self.work / "log").open("a") as log:
             daemon = subprocess.Popen(self.command("up", "--listen", "127.0.0.1:0", "--api", "off"), stdout=log, stderr=log)
         try:
-            until("the fold", lambda: not any(file.exists() for file in spent))
+            until("the fold", lambda: not any(file.exists() for file in spent), pause_s=0.5)
             # The first version is in no backup.
             numbers = self.random.sample(range(FILES), SAVED)
             for _ in range(2):
                 self.save(numbers)
-                until("a moment", lambda: self.is_newest(self.source / str(numbers[-1])))
+                until("a moment", lambda: self.is_newest(self.source / str(numbers[-1])), pause_s=0.5)
             at = datetime.fromtimestamp(time.time() + self.ahead_s, UTC).isoformat()
             # This waits until the daemon has confirmed that time.
             self.run("ls", "latest", self.source / "0", "--at", at)
@@ -118,7 +107,7 @@ def live(week: Week, hours: int, days: int, bucket: str, requests: Callable[[], 
         most = max(most, len(sectors))
         if label:
             moments.append((at, digest(week.source)))
-            listing = subprocess.run(["curl", "-sSf", bucket], capture_output=True, text=True, check=True).stdout
+            listing = run("curl", "-sSf", bucket)
             asked += 1
             in_bucket = len(set(re.findall(r"journal/(\w+)", listing)))
             print(
@@ -155,15 +144,13 @@ def live(week: Week, hours: int, days: int, bucket: str, requests: Callable[[], 
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("--hours", type=int, default=168)
     parser.add_argument("--days", type=int, default=17, help="after those hours")
     options = parser.parse_args()
     os.umask(0o077)
     os.environ["ZONEWARD_PASSPHRASE"] = "a passphrase for one week"
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     with tempfile.TemporaryDirectory() as folder:
         work = Path(folder)
         log = work / "s3.log"
@@ -174,7 +161,7 @@ def main() -> None:
             until("the S3 server", lambda: "Running on" in log.read_text())
             bucket = f"http://127.0.0.1:{port}/bucket"
             subprocess.run(["curl", "-sSf", "-o", os.devnull, "-X", "PUT", bucket], check=True)
-            live(Week(options.program.resolve(), work), options.hours, options.days, bucket, lambda: log.read_text().count("HTTP/1.1"))
+            live(Week(options.program, work), options.hours, options.days, bucket, lambda: log.read_text().count("HTTP/1.1"))
         finally:
             server.terminate()
             server.wait()

@@ -12,7 +12,6 @@ that counts requests and acts as a line of 30 ms and 500 Mbit/s. The mount needs
 import argparse
 import asyncio
 import filecmp
-import os
 import random
 import shutil
 import socket
@@ -24,6 +23,8 @@ import threading
 import time
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+
+from measuring import Zone, free_port, parser_for, running
 
 MIB, BLOCK = 1 << 20, 4096
 ONE_WAY_S, BYTES_PER_S = 0.015, 500e6 / 8
@@ -99,11 +100,10 @@ def size(folder: Path) -> int:
 
 def start_bucket(work: Path, stack: ExitStack) -> Relay:
     (work / "target/bucket").mkdir(parents=True)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     serve = ["rclone", "--config=", "serve", "s3", "--auth-key=days-key,days-secret"]
     serve += [f"--addr=127.0.0.1:{port}", str(work / "target")]
-    stack.callback(stack.enter_context(subprocess.Popen(serve, stderr=subprocess.DEVNULL)).terminate)
+    stack.enter_context(running(*serve, log=subprocess.DEVNULL))
     for _ in range(300):
         with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
             return Relay(port)
@@ -114,18 +114,16 @@ def start_bucket(work: Path, stack: ExitStack) -> Relay:
 def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
     source, dice = work / "source", random.Random(1)
     file, change = (source / "disk.img", change_image) if args.set == "image" else (source / "app.db", change_database)
-    env = {**os.environ, "ZONEWARD_HOME": str(work / "home"), "ZONEWARD_PASSPHRASE": "a passphrase for many days"}
+    zone = Zone(args.program, work)
 
     def run(*words: str | Path) -> float:
         begun = time.monotonic()
-        subprocess.run([args.program, "--quiet", *words], env=env, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([*zone.command, "--quiet", *words], check=True, stdout=subprocess.DEVNULL)
         return time.monotonic() - begun
 
     def read_mounted() -> float:
         (work / "mount").mkdir(exist_ok=True)
-        command = [args.program, "--json", "mount", work / "mount"]
-        with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as mount, ExitStack() as stack:
-            stack.callback(mount.terminate)
+        with running(*zone.command, "--json", "mount", work / "mount") as mount:
             if not mount.stdout or not mount.stdout.readline():
                 raise SystemExit("nothing was mounted")
             begun = time.monotonic()
@@ -179,8 +177,7 @@ def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program")
+    parser = parser_for(__doc__)
     parser.add_argument("folder", help="where to work")
     parser.add_argument("set", choices=["image", "database"])
     parser.add_argument("--days", type=int, default=30)

@@ -7,18 +7,17 @@ A schedule makes the first kind and `zoneward backup` the second, in turns, so e
 of the whole checkpoint, from the daemon's log. The exit code is 1 if the events take over a tenth of the scan's time.
 """
 
-import argparse
 import json
 import os
 import random
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from many_files import environment, files, name_of
+from many_files import create_files, name_of
+from measuring import Zone, parser_for
 
 WAIT_S = 600
 
@@ -39,9 +38,10 @@ def checkpoint_ms(log: Path, number: int, count: int) -> int:
 def run(program: Path, work: Path, count: int, per_folder: int, rounds: int) -> float:
     """Returns the ratio of the medians."""
     source, log, dice = work / "source", work / "log", random.Random(1)
+    zone = Zone(program, work)
 
     def zoneward(*args: str | Path) -> str:
-        return subprocess.check_output([program, "--quiet", *args], env=environment(work), text=True)
+        return zone.run("--quiet", *args)
 
     def measure(number: int, is_scheduled: bool) -> int:
         paths = [source / f"folder-{i - i % per_folder:08}" / name_of(i) for i in dice.sample(range(count), 10)]
@@ -57,37 +57,27 @@ def run(program: Path, work: Path, count: int, per_folder: int, rounds: int) -> 
             sys.exit(f"checkpoint {number} lacks a change")
         return took
 
-    for folder, name, content in files(source, count, per_folder, False):
-        file = os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=folder)
-        os.write(file, content)
-        os.close(file)
+    create_files(source, count, per_folder, distinct=False)
     os.sync()
     zoneward("init", "--target", work / "target")
     zoneward("backup", source)
-    up: list[str | Path] = [program, "up", "--listen", "127.0.0.1:0", "--api", "off", "--log-format", "json"]
-    with log.open("w") as to, subprocess.Popen(up, env=environment(work), stdout=subprocess.PIPE, stderr=to) as daemon:
-        try:
-            assert daemon.stdout is not None
-            daemon.stdout.readline()
-            print(f"the scan that begins the watch: {measure(2, False)} ms", flush=True)
-            times = [measure(3 + turn, turn % 2 == 0) for turn in range(2 * rounds)]
-        finally:
-            daemon.terminate()
+    with log.open("w") as to, zone.daemon("up", "--api", "off", "--log-format", "json", log=to):
+        print(f"the scan that begins the watch: {measure(2, False)} ms", flush=True)
+        times = [measure(3 + turn, turn % 2 == 0) for turn in range(2 * rounds)]
     for name, some in ("by events", times[0::2]), ("by a scan", times[1::2]):
         print(f"{name}: {statistics.median(some):.0f} ms, the median of {some}")
     return statistics.median(times[0::2]) / statistics.median(times[1::2])
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("scratch", type=Path, help="a folder with enough free inodes")
     parser.add_argument("count", type=int)
     parser.add_argument("--per-folder", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=5)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=args.scratch) as work:
-        ratio = run(args.program.resolve(), Path(work).resolve(), args.count, args.per_folder, args.rounds)
+        ratio = run(args.program, Path(work).resolve(), args.count, args.per_folder, args.rounds)
     print(f"ratio: {ratio:.3f}")
     return 0 if ratio <= 0.1 else 1
 

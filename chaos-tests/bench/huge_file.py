@@ -16,6 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from measuring import Zone, parser_for
+
 BLOCK = 4096
 # So many pieces differ, and the others repeat them. That keeps the target small.
 DISTINCT = 300_000
@@ -26,11 +28,11 @@ def piece(number: int) -> bytes:
 
 
 def measure(args: argparse.Namespace, work: Path) -> None:
-    env = {**os.environ, "ZONEWARD_HOME": str(work / "home"), "ZONEWARD_PASSPHRASE": "a passphrase for a huge file"}
+    zone = Zone(args.program, work)
 
     def run(*words: str | Path) -> None:
         begun = time.monotonic()
-        child = subprocess.Popen([args.program, "--quiet", *words], env=env, stdout=subprocess.DEVNULL)
+        child = subprocess.Popen([*zone.command, "--quiet", *words], stdout=subprocess.DEVNULL)
         _, status, usage = os.wait4(child.pid, 0)
         if status:
             raise SystemExit(f"{words[0]} failed")
@@ -63,8 +65,7 @@ def measure(args: argparse.Namespace, work: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program")
+    parser = parser_for(__doc__)
     parser.add_argument("folder", help="where to work")
     parser.add_argument("--tib", type=int, default=16)
     parser.add_argument("--pieces", type=int, default=1_000_000)

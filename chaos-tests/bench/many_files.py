@@ -8,7 +8,6 @@ deleted before the restore, so only one tree exists at a time. The exit code is 
 a restored file is wrong. --look N also measures ls, versions and find in N checkpoints. Needs GNU time.
 """
 
-import argparse
 import os
 import statistics
 import subprocess
@@ -17,6 +16,8 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+
+from measuring import Zone, parser_for
 
 MEMORY_MAX_MIB = 200
 
@@ -37,29 +38,23 @@ def files(root: Path, count: int, per_folder: int, distinct: bool) -> Iterator[t
         os.close(folder)
 
 
-def environment(work: Path) -> dict[str, str]:
-    return dict(os.environ, ZONEWARD_HOME=str(work / "home"), ZONEWARD_PASSPHRASE="many small files")
+def create_files(root: Path, count: int, per_folder: int, distinct: bool) -> None:
+    for folder, name, content in files(root, count, per_folder, distinct):
+        file = os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=folder)
+        os.write(file, content)
+        os.close(file)
 
 
-def measure(program: Path, work: Path, *args: str | Path) -> tuple[float, float, int]:
-    """Runs one command, and returns its wall time, CPU time and peak memory in MiB."""
-    os.sync()
-    command: list[str | Path] = ["time", "-o", work / "time", "-f", "%e %U %S %M", program, "--quiet", *args]
-    subprocess.run(command, env=environment(work), stdout=subprocess.DEVNULL, check=True)
-    wall, user, system, kib = map(float, (work / "time").read_text().split())
-    return wall, user + system, int(kib) >> 10
-
-
-def look(program: Path, work: Path, checkpoints: int) -> None:
+def look(zone: Zone, checkpoints: int) -> None:
     """Times each question after the backups, without an index, and five times more. Each checkpoint adds a file."""
-    folder = work / "source" / "folder-00000000"
+    folder = zone.source / "folder-00000000"
     for number in range(2, checkpoints):
         (folder / f"added-{number}").touch()
-        measure(program, work, "backup", work / "source")
+        zone.measure("backup", zone.source)
 
     def milliseconds(args: list[str | Path]) -> float:
         start = time.monotonic()
-        answer = subprocess.run([program, *args], env=environment(work), stdout=subprocess.PIPE, check=True)
+        answer = subprocess.run([*zone.command, *args], stdout=subprocess.PIPE, check=True)
         took = time.monotonic() - start
         if name_of(1).encode() not in answer.stdout and args[0] != "versions":
             sys.exit(f"{args[0]} did not show the file")
@@ -72,28 +67,24 @@ def look(program: Path, work: Path, checkpoints: int) -> None:
         ["find", f"*{name_of(1)[4:-3]}[tT][xX][tT]"],
     ]
     for args, at_once in [(args, milliseconds(args)) for args in questions]:
-        for index in (work / "home" / "catalogs").glob("*.idx"):
-            index.unlink()
+        zone.delete_index()
         first, *later = (milliseconds(args) for _ in range(6))
         times = f"at once {at_once:4.0f} ms, without an index {first:5.0f} ms, then {statistics.median(later):4.0f} ms"
         print(f"{args[0]:>16}  {times}  {args[-1]}", flush=True)
 
 
-def run(program: Path, work: Path, count: int, per_folder: int, distinct: bool, checkpoints: int) -> bool:
+def run(zone: Zone, count: int, per_folder: int, distinct: bool, checkpoints: int) -> bool:
     def step(name: str, *args: str | Path) -> int:
-        wall, cpu, mib = measure(program, work, *args)
+        wall, cpu, mib = zone.measure(*args)
         print(f"{count:>10,} files  {name:8}{wall:7.1f} s {cpu:7.1f} s of CPU {mib:5} MiB", flush=True)
         return mib
 
-    source, out = work / "source", work / "out"
-    for folder, name, content in files(source, count, per_folder, distinct):
-        file = os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=folder)
-        os.write(file, content)
-        os.close(file)
-    measure(program, work, "init", "--target", work / "target")
+    source, out = zone.source, zone.work / "out"
+    create_files(source, count, per_folder, distinct)
+    zone.measure("init", "--target", zone.work / "target")
     peaks = [step("first", "backup", source), step("again", "backup", source)]
     if checkpoints:
-        look(program, work, checkpoints)
+        look(zone, checkpoints)
     subprocess.run(["rm", "-r", source], check=True)
     peaks.append(step("restore", "restore", "latest", "--to", out))
     for folder, name, content in files(out / source.relative_to("/"), count, per_folder, distinct):
@@ -106,18 +97,17 @@ def run(program: Path, work: Path, count: int, per_folder: int, distinct: bool, 
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("scratch", type=Path, help="a folder with enough free inodes")
     parser.add_argument("counts", type=int, nargs="+")
     parser.add_argument("--per-folder", type=int, default=1000)
     parser.add_argument("--distinct", action="store_true")
     parser.add_argument("--look", type=int, default=0, metavar="N")
     args = parser.parse_args()
-    within, program = True, args.program.resolve()
+    within = True
     for count in args.counts:
         with tempfile.TemporaryDirectory(dir=args.scratch) as work:
-            within &= run(program, Path(work).resolve(), count, args.per_folder, args.distinct, args.look)
+            within &= run(Zone(args.program, Path(work).resolve()), count, args.per_folder, args.distinct, args.look)
     return 0 if within else 1
 
 

@@ -22,13 +22,14 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
-from many_files import environment, files, name_of
+from many_files import create_files, name_of
+from measuring import Zone, parser_for
 
 HOME_MS = 20
 PAGE_MAX = 60_000
@@ -78,43 +79,14 @@ class Console:
 Question = tuple[str, dict[str, object], str]
 
 
-class Zone:
-    def __init__(self, args: argparse.Namespace, work: Path) -> None:
-        self.program: Path = args.program.resolve()
-        self.work, self.source = work, work / "source"
-        if not (work / "home").exists():
-            self.make(args)
-
-    def make(self, args: argparse.Namespace) -> None:
-        for folder, name, content in files(self.source, args.count, args.per_folder, distinct=False):
-            file = os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=folder)
-            os.write(file, content)
-            os.close(file)
-        self.run("init", "--target", self.work / "target")
-        for number in range(1 if args.history else args.checkpoints):
-            (self.source / "folder-00000000" / name_of(1)).write_text(f"version {number}")
-            self.run("backup", self.source)
-        if args.history:
-            subprocess.run([args.history.resolve(), self.work / "home", str(args.checkpoints)], check=True)
-
-    def run(self, *args: str | Path) -> bytes:
-        command: list[str | Path] = [self.program, "--json", *args]
-        return subprocess.run(command, env=environment(self.work), stdout=subprocess.PIPE, check=True).stdout
-
-    def delete_index(self) -> None:
-        for index in (self.work / "home" / "catalogs").glob("*.idx"):
-            index.unlink()
-
-    @contextmanager
-    def console(self) -> Iterator[Console]:
-        self.delete_index()
-        up = [str(self.program), "--json", "up", "--no-discovery", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]
-        with subprocess.Popen(up, env=environment(self.work), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as d:
-            try:
-                assert d.stdout and d.stdout.readline()
-                yield Console(json.loads(self.run("ui"))["link"], d.pid)
-            finally:
-                d.terminate()
+def fill(zone: Zone, args: argparse.Namespace) -> None:
+    create_files(zone.source, args.count, args.per_folder, distinct=False)
+    zone.run("--json", "init", "--target", zone.work / "target")
+    for number in range(1 if args.history else args.checkpoints):
+        (zone.source / "folder-00000000" / name_of(1)).write_text(f"version {number}")
+        zone.run("--json", "backup", zone.source)
+    if args.history:
+        subprocess.run([args.history.resolve(), zone.work / "home", str(args.checkpoints)], check=True)
 
 
 def kinds_of(source: Path, per_folder: int) -> list[tuple[str, int, Callable[[int], Question]]]:
@@ -175,7 +147,7 @@ def ask(zone: Zone, console: Console, args: argparse.Namespace) -> bool:
     print(f"looking cost {more} MiB, goal {MORE_MEMORY_MAX_MIB} MiB; the largest page has {console.largest:,} bytes")
     changed = []
     for change in ("--add", "--remove") * 3:
-        zone.run("tag", "latest", change, "measured")
+        zone.run("--json", "tag", "latest", change, "measured")
         changed.append(console.milliseconds("", {}, str(zone.source))[1])
     print(f"Home right after a change of the zone: {statistics.median(changed):.0f} ms, goal {HOME_MS} ms")
     within &= statistics.median(changed) <= HOME_MS
@@ -183,8 +155,7 @@ def ask(zone: Zone, console: Console, args: argparse.Namespace) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("scratch", type=Path, help="a folder with enough free inodes")
     parser.add_argument("count", type=int)
     parser.add_argument("--per-folder", type=int, default=1000)
@@ -194,8 +165,12 @@ def main() -> int:
     parser.add_argument("--keep", action="store_true", help="use the zone in the scratch folder, or leave one there")
     args = parser.parse_args()
     with nullcontext(args.scratch) if args.keep else tempfile.TemporaryDirectory(dir=args.scratch) as work:
-        zone = Zone(args, Path(work).resolve())
-        with zone.console() as console:
+        zone = Zone(args.program, Path(work).resolve())
+        if not (zone.work / "home").exists():
+            fill(zone, args)
+        zone.delete_index()
+        with zone.daemon("--json", "up", "--no-discovery", "--api", "127.0.0.1:0", log=subprocess.DEVNULL) as daemon:
+            console = Console(json.loads(zone.run("--json", "ui"))["link"], daemon.pid)
             return 0 if ask(zone, console, args) else 1
 
 

@@ -8,7 +8,6 @@ a folder of the next larger one. `du` walks each source too, as a control. Every
 files then fit into 14 GiB of a RAM disk. Needs GNU time.
 """
 
-import argparse
 import os
 import shutil
 import statistics
@@ -17,7 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from many_files import measure, name_of
+from many_files import name_of
+from measuring import Zone, parser_for
 
 PER_FOLDER = 1000
 
@@ -42,26 +42,26 @@ def one_run(program: Path, scratch: Path, source: Path) -> tuple[float, float, i
     control = time.monotonic() - start
     work = scratch / "zone"
     work.mkdir()
-    measure(program, work, "init", "--target", work / "target")
-    figures = measure(program, work, "backup", source)
+    zone = Zone(program, work)
+    zone.measure("init", "--target", work / "target")
+    figures = zone.measure("backup", source)
     shutil.rmtree(work)
     return *figures, control
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("scratch", type=Path, help="a folder with enough free inodes")
     parser.add_argument("counts", type=int, nargs="+")
     parser.add_argument("--rounds", type=int, default=3)
     args = parser.parse_args()
-    program, counts = args.program.resolve(), sorted(set(args.counts))
+    counts = sorted(set(args.counts))
     with tempfile.TemporaryDirectory(dir=args.scratch) as folder:
         scratch = Path(folder).resolve()
         sources = [scratch.joinpath(*["s"] * depth) for depth in range(len(counts), 0, -1)]
         for source, fewer, count in zip(sources, [0, *counts], counts, strict=False):
             fill(source, range(fewer, count))
-        rounds = [[one_run(program, scratch, source) for source in sources] for _ in range(args.rounds)]
+        rounds = [[one_run(args.program, scratch, source) for source in sources] for _ in range(args.rounds)]
         for count, runs in zip(counts, zip(*rounds, strict=True), strict=True):
             wall, cpu, mib, control = map(statistics.median, zip(*runs, strict=True))
             each = ", ".join(f"{run[0]:.1f}" for run in runs)

@@ -22,14 +22,12 @@ import time
 from collections import deque
 from pathlib import Path
 
+from measuring import parser_for, run
+
 LIVE, FAR = "10.78.0.1", "10.78.0.2"
 THERE = ["ip", "netns", "exec", "far"]
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
 MIB = 1 << 20
-
-
-def run(*words: str | Path) -> str:
-    return subprocess.check_output(list(map(str, words)), text=True)
 
 
 def start(*words: str | Path) -> tuple[subprocess.Popen[str], str]:
@@ -120,7 +118,7 @@ def measure(args: argparse.Namespace, work: Path) -> None:
     else:
         with (source / "a.img").open("wb") as file:
             file.writelines(dice.randbytes(MIB) for _ in range(args.mib))
-    nas = [str(args.program.resolve()), "--quiet", "--home", str(work / "nas")]
+    nas = [str(args.program), "--quiet", "--home", str(work / "nas")]
     attic = [*THERE, *nas[:-1], str(work / "attic")]
     (work / "rsyncd").write_text(f"uid = 0\nreverse lookup = no\n[source]\npath = {source}\n")
     subprocess.run(["rsync", "--daemon", f"--config={work}/rsyncd", f"--address={LIVE}"], stdin=subprocess.DEVNULL, check=True)
@@ -157,8 +155,7 @@ def measure(args: argparse.Namespace, work: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=Path)
+    parser = parser_for(__doc__)
     parser.add_argument("kind", choices=["files", "image"])
     parser.add_argument("--files", type=int, default=200_000)
     parser.add_argument("--mib", type=int, default=512, help="size of the image")

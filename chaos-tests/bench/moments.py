@@ -5,7 +5,6 @@
 `kills` kills the daemon at seeded moments, and prints the seconds that the target lacks of the database and of a folder.
 """
 
-import argparse
 import contextlib
 import itertools
 import json
@@ -23,9 +22,11 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
+
+from measuring import Process, parser_for, run, running, until
 
 DATABASE = "postgres://main"
 SAVE_EVERY_S = 0.1
@@ -35,35 +36,16 @@ WAYS = ALONE, RECEIVER, PROTECTED = "alone", "pg_receivewal", "protected"
 # As long as the daemon waits between two looks.
 TURN_S = 2
 GOAL = 0.95
-Process = subprocess.Popen[str]
-
-
-def run(*words: str | Path, user: str | None = None) -> str:
-    done = subprocess.run(words, user=user, text=True, capture_output=True, check=False)
-    if done.returncode:
-        sys.exit(f"{words}: {done.stdout}{done.stderr}")
-    return done.stdout.strip()
 
 
 def sql(host: Path, query: str) -> str:
     return run("psql", "-h", host, "-XAtqc", query)
 
 
-def until(what: str, holds: Callable[[], bool]) -> None:
-    end = time.monotonic() + 300
-    while not holds():
-        if time.monotonic() > end:
-            sys.exit(f"never: {what}")
-        time.sleep(0.2)
-
-
 @contextlib.contextmanager
-def running(*words: str | Path) -> Iterator[Process]:
-    with Path("log").open("a") as log, subprocess.Popen(words, text=True, stdout=subprocess.PIPE, stderr=log) as process:
-        try:
-            yield process
-        finally:
-            process.send_signal(signal.SIGTERM)
+def logged(*words: str | Path) -> Iterator[Process]:
+    with Path("log").open("a") as log, running(*words, log=log) as process:
+        yield process
 
 
 @contextlib.contextmanager
@@ -119,7 +101,7 @@ class Zone:
 
     @contextlib.contextmanager
     def daemon(self) -> Iterator[Process]:
-        with running(*self.program, "--json", "up", "--api", "off", "--no-discovery", "--listen", "127.0.0.1:0") as process:
+        with logged(*self.program, "--json", "up", "--api", "off", "--no-discovery", "--listen", "127.0.0.1:0") as process:
             assert process.stdout and process.stdout.readline(), Path("log").read_text()
             self.catch_up()
             yield process
@@ -127,7 +109,7 @@ class Zone:
     def last_transaction(self) -> float:
         """The start of the newest transaction in a private copy, whose books must balance."""
         copy = Path("copy").resolve()
-        with running(*self.program, "--json", "start", f"latest:{DATABASE}", copy) as process:
+        with logged(*self.program, "--json", "start", f"latest:{DATABASE}", copy) as process:
             assert process.stdout and "socket" in process.stdout.readline(), Path("log").read_text()
             query = "select extract(epoch from max(mtime)) from pgbench_history"
             last = sql(copy, f"{query} having sum(delta) = (select sum(abalance) from pgbench_accounts)")
@@ -137,7 +119,7 @@ class Zone:
 
 @contextlib.contextmanager
 def receiver(host: Path) -> Iterator[Process]:
-    with tempfile.TemporaryDirectory(dir=".") as folder, running("pg_receivewal", "-h", host, "-D", folder) as process:
+    with tempfile.TemporaryDirectory(dir=".") as folder, logged("pg_receivewal", "-h", host, "-D", folder) as process:
         until("the receiver streams", lambda: sql(host, "select state from pg_stat_replication") == "streaming")
         yield process
 
@@ -229,7 +211,7 @@ def kills(program: Path, host: Path, rounds: int, dice: random.Random) -> None:
     lost: dict[str, list[float]] = {"folder": [], "pgbench": [], "pgbench, by a copy": []}
     saver = threading.Thread(target=save, args=(folder, ended), daemon=True)
     saver.start()
-    with running("pgbench", "-h", host, "-n", "--rate=20", "--time=86400"):
+    with logged("pgbench", "-h", host, "-n", "--rate=20", "--time=86400"):
         for number in range(1, rounds + 1):
             with zone.daemon() as daemon:
                 time.sleep(dice.uniform(2, 6))
@@ -249,8 +231,7 @@ def kills(program: Path, host: Path, rounds: int, dice: random.Random) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=lambda text: Path(text).resolve())
+    parser = parser_for(__doc__)
     parser.add_argument("question", choices=["cost", "kills"])
     parser.add_argument("--rounds", type=int, help="36 for cost, 100 for kills")
     parser.add_argument("--seed", type=int, default=1)
