@@ -14,6 +14,7 @@ use zoneward_consensus::reading::ReadOptions;
 use zoneward_consensus::users::{Rights, User};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SourceId, UserId, ZoneId};
+use zoneward_sectors::shown::show_path;
 use zoneward_zone::home::real;
 
 use super::UserError;
@@ -177,7 +178,7 @@ pub fn plan(state: &State, node: NodeId, offer: &Offer, asked: &Asked) -> (Plan,
         }
     }
     for path in asked.at.keys().filter(|p| !offer.sources.iter().any(|o| o.name == **p)) {
-        said.clashes.push(format!("the export holds no source {}", shown(path)));
+        said.clashes.push(format!("the export holds no source {}", show_path(path)));
     }
     nested(&sources, &mut said);
     let schedules = schedules_here(state, offer, &sources, &name, &mut said);
@@ -246,14 +247,14 @@ fn place_one(
     let place = match asked.at.get(was) {
         Some(p) => real_parent(p),
         None if names::SourceName::parse(was).has_scheme() => {
-            said.clashes.push(format!("{} needs a place here: --at {0}=PATH", shown(was)));
+            said.clashes.push(format!("{} needs a place here: --at {0}=PATH", show_path(was)));
             return None;
         }
         None => real_parent(Path::new(&OsString::from_vec(o.source.path.clone()))),
     };
-    said.clashes.extend(in_the_way(state, node, &place).map(|why| format!("{}: {why}", shown(was))));
+    said.clashes.extend(in_the_way(state, node, &place).map(|why| format!("{}: {why}", show_path(was))));
     if let Err(e) = Excludes::new(&o.source.excludes, false) {
-        said.clashes.push(format!("{}: a pattern of its excludes cannot be used: {e}", shown(was)));
+        said.clashes.push(format!("{}: a pattern of its excludes cannot be used: {e}", show_path(was)));
     }
     let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
         o.source.clone();
@@ -271,15 +272,15 @@ fn place_one(
     };
     let lowered = granted.lowered(source.clone());
     if lowered.priority != source.priority {
-        said.fewer.push(format!("{}: priority {} becomes {}", shown(was), source.priority, lowered.priority));
+        said.fewer.push(format!("{}: priority {} becomes {}", show_path(was), source.priority, lowered.priority));
     }
     let (wanted, gets) = (state.copies_wanted(&source), state.copies_wanted(&lowered));
     if wanted != gets {
-        said.fewer.push(format!("{}: {wanted} copies become {gets}", shown(was)));
+        said.fewer.push(format!("{}: {wanted} copies become {gets}", show_path(was)));
     }
     let targets = state.usable_targets().count();
     if usize::from(gets) > targets {
-        said.notes.push(format!("{}: {gets} copies are wanted, and this zone has {targets} targets", shown(was)));
+        said.notes.push(format!("{}: {gets} copies are wanted, and this zone has {targets} targets", show_path(was)));
     }
     Some(Coming { held: o.source.id, was: was.clone(), source: lowered, whole: false, files: o.files, bytes: o.bytes })
 }
@@ -319,8 +320,8 @@ fn nested(sources: &[Coming], said: &mut Said) {
             if x.starts_with(&y) || y.starts_with(&x) {
                 said.clashes.push(format!(
                     "{} and {} would lie in one another: --at gives one of them another place",
-                    shown(&a.was),
-                    shown(&b.was)
+                    show_path(&a.was),
+                    show_path(&b.was)
                 ));
             }
         }
@@ -352,10 +353,6 @@ fn schedules_here(
         out.insert(now, Schedule { sources: theirs, ..s.clone() });
     }
     out
-}
-
-fn shown(path: &[u8]) -> String {
-    zoneward_sectors::shown::show_path(path)
 }
 
 #[cfg(test)]

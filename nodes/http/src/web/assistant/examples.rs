@@ -9,15 +9,12 @@ fn computer() -> Computer {
     Computer {
         name: "desktop".into(),
         others: vec!["laptop".into()],
-        lost: Vec::new(),
         folders: vec!["/home/ann".into()],
-        inherited: Vec::new(),
         suggestions: vec!["/home/bo".into()],
         has_target: true,
-        has_kit: false,
-        is_kit_outdated: false,
         has_passphrase: true,
         runs: true,
+        ..Computer::default()
     }
 }
 

@@ -27,21 +27,13 @@ use crate::web::{Example, Page, Visit};
 
 fn empty() -> Setup {
     let daily = ScheduleView {
-        drill: None,
         important_first: true,
         name: "daily".into(),
         cron: "0 1 * * *".into(),
-        time_zone: None,
-        window: None,
-        sources: Vec::new(),
-        kind: Default::default(),
         idle_wait_minutes: 360,
-        paused: false,
-        begun: None,
         state: "next".into(),
         at: Some(hours_ago(-15.5)),
-        why: None,
-        seen: String::new(),
+        ..ScheduleView::default()
     };
     Setup {
         others_put_back: false,
