@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{Disk, Zone, rest, start, text, until};
+use crate::support::{Disk, Zone, exits, rest, start, text, until};
 
 const NAS: usize = 0;
 const LAPTOP: usize = 1;
@@ -32,8 +32,7 @@ fn is_stored(zone: &Zone, name: &str) -> bool {
 /// Asks for a backup of a source on the NAS, and expects the laptop to refuse it.
 #[track_caller]
 fn is_refused(zone: &Zone, source: &str) {
-    let o = zone.run(NAS, &["backup", source, "--node", "laptop", "--copies", "1"]);
-    assert!(o.status.code() == Some(4) && text(&o).contains("ZW-1418"), "{}", text(&o));
+    zone.fails(NAS, &["backup", source, "--node", "laptop", "--copies", "1"], 4, "ZW-1418");
 }
 
 fn allowed_here(zone: &Zone, node: usize, path: &str) -> Value {
@@ -188,8 +187,7 @@ fn a_network_share_needs_no_further_step_if_the_asking_device_has_it() {
     let mut asks = Command::new("unshare");
     asks.args(["-m", "sh", "-c", r#"mount -t ramfs nas:/other "$0" && mkdir "$0/private" && exec "$@""#]);
     asks.arg(share.path()).arg(plain.get_program()).args(plain.get_args());
-    let o = asks.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).output().unwrap();
-    assert!(o.status.success(), "{}", text(&o));
+    exits(0, asks.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))));
     assert_eq!(allowed_here(&zone, LAPTOP, &private), false);
 }
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use crate::leaving_nodes::epochs;
 use crate::support::{
-    Running, Zone, copy_all, first_line, last_json, noise, rescue_script, sector_files, settled, text, until,
-    until_or_tell, words_in,
+    Running, Zone, copy_all, ended_with, exits, first_line, last_json, noise, rescue_script, sector_files, settled,
+    text, until, until_or_tell, words_in, write_file,
 };
 
 const LAPTOP: usize = 2;
@@ -87,16 +87,14 @@ fn trouble(zone: &Zone, i: usize, kind: &str, is_there: bool) {
 /// The laptop makes a backup on each day of a trip, and the zone forgets and prunes in between. The zone then sleeps.
 fn trip() -> (Zone, Vec<String>) {
     let zone = Zone::three();
-    fs::create_dir(zone.path("source")).unwrap();
-    fs::write(zone.path("source/stays"), noise(99, 2 << 20)).unwrap();
+    write_file(&zone.path("source/stays"), noise(99, 2 << 20));
     (100..105).for_each(|day| drop(backs_up(&zone, LAPTOP, day)));
     let first: Vec<_> = sector_files(&zone.path("target"));
     let mut made = Vec::new();
     for day in 105..105 + DAYS {
         signal(&zone, &[LAPTOP], Signal::STOP);
         signal(&zone, &[0, 1], Signal::CONT);
-        fs::create_dir_all(zone.path("other")).unwrap();
-        fs::write(zone.path("other/file"), noise(day + 100, 200_000)).unwrap();
+        write_file(&zone.path("other/file"), noise(day + 100, 200_000));
         until("the zone backs up", || zone.run(0, &["backup", &path(&zone, "other")]).status.success().then_some(()));
         zone.run(0, &["find", "stays"]);
         knows(&zone, 0, &made);
@@ -144,8 +142,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
             let to = format!("{to}.rescued");
             let done =
                 script.args(["--target", &disk, "--to", &to]).args(options).env("ZONEWARD_WORDS", &words).output();
-            let done = done.unwrap();
-            assert!(done.status.success(), "{}", text(&done));
+            ended_with(0, &done.unwrap());
             is_day(&zone, day, Path::new(&to));
         }
         let mut recover = zone.command(home, &["recover", "--target", &disk, "--only-this-target", "--to", &to]);
@@ -192,8 +189,7 @@ fn a_side_backup_is_handed_over_while_its_records_are_out_of_reach() {
 
 /// A zone whose laptop made a side backup while the only voter was off. Both are off now.
 fn with_lost_laptop(prepare: impl FnOnce(&mut Zone)) -> (Zone, String) {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     backs_up(&zone, 1, 1);
     prepare(&mut zone);
     zone.kill(0);
@@ -256,8 +252,7 @@ fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
     }
     let (disk, to) = (path(&zone, "disk"), path(&zone, "fire"));
     let mut recover = zone.command(7, &["recover", "--target", &disk, "--only-this-target", "--to", &to]);
-    let done = recover.env("ZONEWARD_PASSPHRASE", words_in(&zone.home(0).join("recovery-kit.html"))).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    exits(0, recover.env("ZONEWARD_PASSPHRASE", words_in(&zone.home(0).join("recovery-kit.html"))));
     is_day(&zone, 2, Path::new(&to));
 }
 
@@ -283,8 +278,7 @@ fn after_a_fire(zone: &Zone, home: usize) -> Vec<std::path::PathBuf> {
     recover.env("ZONEWARD_PASSPHRASE", &words);
     let ways = rescue_script().map(|script| (script, rescued)).into_iter().chain([(recover, recovered)]);
     ways.map(|(mut way, to)| {
-        let done = way.arg("--target").arg(&disk).arg("--to").arg(&to).env("ZONEWARD_WORDS", &words).output().unwrap();
-        assert!(done.status.success(), "{}", text(&done));
+        exits(0, way.arg("--target").arg(&disk).arg("--to").arg(&to).env("ZONEWARD_WORDS", &words));
         to
     })
     .collect()
@@ -334,8 +328,7 @@ fn side_backups_are_adopted_before_their_target_is_removed() {
 
 #[test]
 fn a_source_that_has_moved_takes_no_side_backup_of_another_one_with_it() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let photos = folder(&zone, "photos");
     zone.ok(1, &["backup", &photos]);
     backs_up(&zone, 1, 1);
@@ -359,8 +352,7 @@ fn a_source_that_has_moved_takes_no_side_backup_of_another_one_with_it() {
 
 #[test]
 fn a_recovery_has_the_side_backups_of_a_source_that_no_head_tells_of() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let other = folder(&zone, "other");
     zone.ok(1, &["backup", &other]);
     work(&zone, 1);
@@ -377,8 +369,7 @@ fn a_recovery_has_the_side_backups_of_a_source_that_no_head_tells_of() {
 
 #[test]
 fn the_side_backups_of_a_device_that_counts_as_broken_are_found() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     backs_up(&zone, 1, 1);
     zone.kill(1);
     zone.ok(0, &["node", "mark-faulty", "laptop"]);
@@ -392,8 +383,7 @@ fn the_side_backups_of_a_device_that_counts_as_broken_are_found() {
 
 #[test]
 fn schedules_go_on_while_the_only_voter_is_off() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     zone.ok(1, &["schedule", "set", "often", "--cron", "* * * * *"]);
     backs_up(&zone, 1, 1);
     zone.kill(0);
@@ -415,8 +405,7 @@ fn schedules_go_on_while_the_only_voter_is_off() {
 fn a_fork_is_seen_on_both_sides_and_a_reunion_keeps_all_backups() {
     // The device that was put back reunites, or the one that saw more.
     for chooser in [0, 1] {
-        let mut zone = Zone::new();
-        zone.join(1, "laptop");
+        let mut zone = Zone::two("laptop");
         let mut made = vec![backs_up(&zone, 1, 1)];
         signal(&zone, &[0], Signal::STOP);
         copy_all(&zone.home(0), &zone.home(9));

@@ -27,7 +27,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{LIMIT, Running, first_line, start, text, until, until_or_tell, zoneward};
+use crate::support::{
+    LIMIT, Running, ended_with, exits, first_line, start, text, until, until_or_tell, write_file, zoneward,
+};
 
 pub(crate) struct Daemon {
     /// The first to go: it works in the folder.
@@ -87,16 +89,21 @@ impl Daemon {
         let dir = tempfile::tempdir().unwrap();
         let (home, target) = (dir.path().join("home"), dir.path().join("target"));
         let args = ["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"];
-        let made = command(&home, &args).output().unwrap();
-        assert!(made.status.success(), "{}", text(&made));
+        exits(0, &mut command(&home, &args));
         Self::start(dir.into(), "home")
     }
 
     pub fn without_target() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let made = command(&dir.path().join("home"), &["init", "--sector-min", "1MiB"]).output().unwrap();
-        assert!(made.status.success(), "{}", text(&made));
+        exits(0, &mut command(&dir.path().join("home"), &["init", "--sector-min", "1MiB"]));
         Self::start(dir.into(), "home")
+    }
+
+    /// A new daemon, and a token with these scopes.
+    fn with_token(scopes: &[&str]) -> (Self, String) {
+        let d = Self::new();
+        let token = d.token(scopes);
+        (d, token)
     }
 
     fn start(dir: std::sync::Arc<tempfile::TempDir>, home: &'static str) -> Self {
@@ -121,8 +128,7 @@ impl Daemon {
     pub fn admit(&self, name: &str, options: &[&str]) {
         let (mut stays, code) =
             first_line(command(&self.home(), &["--quiet", "node", "invite", "--name", name]).args(options));
-        let joined = command(&self.dir.path().join(name), &["join", code.trim()]).output().unwrap();
-        assert!(joined.status.success(), "{}", text(&joined));
+        exits(0, &mut command(&self.dir.path().join(name), &["join", code.trim()]));
         assert!(stays.wait().unwrap().success());
     }
 
@@ -146,8 +152,7 @@ impl Daemon {
     /// A directory that can be a source.
     fn source(&self, name: &str) -> String {
         let dir = self.dir.path().canonicalize().unwrap().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("file"), format!("the content of {name}")).unwrap();
+        write_file(&dir.join("file"), format!("the content of {name}"));
         dir.to_str().unwrap().to_owned()
     }
 
@@ -213,8 +218,7 @@ impl Daemon {
     /// Runs a command that must succeed.
     #[track_caller]
     fn ok(&self, args: &[&str]) {
-        let done = self.run(args);
-        assert!(done.status.success(), "{args:?}: {}", text(&done));
+        ended_with(0, &self.run(args));
     }
 
     fn etag(&self, token: &str, path: &str) -> String {
@@ -235,8 +239,7 @@ fn parse(all: &[u8]) -> Answer {
 
 #[test]
 fn a_source_added_over_the_api_gets_a_published_checkpoint_and_metrics() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write", "backup:run", "target:write", "node:write"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write", "backup:run", "target:write", "node:write"]);
     let path = d.source("documents");
     let made = d.post(&t, "/api/v1/sources", &json!({"path": path, "priority": 5, "excludes": ["*.tmp"]}));
     let source = made.ok(201);
@@ -314,8 +317,7 @@ fn leaks_nothing(d: &Daemon, t: &str) {
 
 #[test]
 fn lists_come_in_pages_and_reads_honour_etags_and_the_envelope() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write"]);
     for i in 0..5 {
         d.post(&t, "/api/v1/sources", &json!({"path": d.source(&format!("s{i}"))})).ok(201);
     }
@@ -353,8 +355,7 @@ fn lists_come_in_pages_and_reads_honour_etags_and_the_envelope() {
 
 #[test]
 fn a_request_needs_a_valid_token_with_the_right_scope() {
-    let d = Daemon::new();
-    let reader = d.token(&["status:read"]);
+    let (d, reader) = Daemon::with_token(&["status:read"]);
     assert_eq!(d.send("GET", "/livez", &[], None).body, b"ok");
     assert_eq!(d.send("GET", "/readyz", &[], None).body, b"ok");
     assert_eq!(d.send("GET", "/api/v1/version", &[], None).ok(200)["version"], env!("CARGO_PKG_VERSION"));
@@ -402,8 +403,7 @@ fn flipped(token: &str) -> String {
 
 #[test]
 fn a_malformed_request_gets_a_problem_with_its_own_code() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let auth = bearer(&t);
     let auth = ("Authorization", &*auth);
     for path in ["/", "/api", "/api/v1", "/api/v1/", "/api/v1/zone/", "/api/v1/%7Aone", "/api/v2/zone", "/local/state"]
@@ -574,8 +574,7 @@ fn ports_that_are_taken_stop_no_backup_and_are_told() {
 
 #[test]
 fn each_route_in_openapi_is_served_and_needs_a_token_as_described() {
-    let d = Daemon::new();
-    let t = d.token(&["metrics:read"]);
+    let (d, t) = Daemon::with_token(&["metrics:read"]);
     d.send("GET", "/api/v1/openapi.json", &[], None).problem(401, 3002);
     let doc = d.get(&t, "/api/v1/openapi.json").ok(200);
     for (path, item) in doc["paths"].as_object().unwrap() {

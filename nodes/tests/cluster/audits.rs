@@ -32,7 +32,7 @@ fn file_of(dir: &Path, sector: &Value, target: &str) -> PathBuf {
 /// A source of more than one sector.
 fn fill_sectors(b: &Bench) {
     for i in 0..6 {
-        fs::write(b.path(&format!("src/{i}")), noise(i, 400_000)).unwrap();
+        b.write(&format!("src/{i}"), noise(i, 400_000));
     }
 }
 
@@ -81,7 +81,7 @@ fn audits_find_damaged_and_lost_copies_and_the_daemon_replaces_them() {
 #[test]
 fn a_server_answers_for_all_of_a_large_copy_and_cannot_for_one_that_lacks_a_segment() {
     let b = Bench::new();
-    fs::write(b.path("src/much"), noise(9, 36 << 20)).unwrap();
+    b.write("src/much", noise(9, 36 << 20));
     let (_server, url, _) = target_server(&b);
     // The first copy is packed for the server, the second is transcoded from it.
     b.expect(0, &["init", "--target", "disk", "--sector-min", "1MiB"]);
@@ -151,7 +151,7 @@ fn sectors_lost_on_all_targets_during_an_upload_are_stored_again() {
         for n in 0..6 {
             let mut bytes = fs::read(b.path(&format!("src/{n}"))).unwrap();
             bytes.iter_mut().for_each(|x| *x = x.wrapping_mul(2 * i + 3).wrapping_add(i));
-            fs::write(b.path(&format!("src/{i}-dir/{n}")), bytes).unwrap();
+            b.write(&format!("src/{i}-dir/{n}"), bytes);
         }
     }
     let (server, url, _) = target_server(&b);

@@ -56,7 +56,7 @@ fn objects_come_back_as_files_and_as_objects_whatever_their_keys() {
     keys.iter().for_each(|key| s3.put(key, key));
     ["empty", "dir/", "a/"].iter().for_each(|key| s3.put(key, ""));
     let film = noise(1, (17 << 20) + 5);
-    fs::write(b.path("film"), &film).unwrap();
+    b.write("film", &film);
     let headers = ["-H", "content-type: video/x-film", "-H", "x-amz-meta-author: ann", "-H", "content-encoding: gzip"];
     s3.ask("2026/film", &[&headers[..], &["-T", &b.arg("film")]].concat()).unwrap();
     outlast_a_tick();
@@ -116,7 +116,7 @@ fn a_restore_in_place_keeps_each_object_that_no_backup_has() {
     let first = ["restore", "1", "dfs://photos", "--in-place"];
     assert_eq!(b.json(&[&first[..], &["--delete", "--dry-run"]].concat())["put_aside_count"], 2);
     assert_eq!(b.json(&[&first[..], &["--overwrite", "never"]].concat())["stayed"], 2);
-    assert!(b.expect(0, &["restore", "1", "--in-place"]).contains("only by itself"));
+    b.says(0, &["restore", "1", "--in-place"], "only by itself");
     assert_eq!(s3.get("{edited,saved,added}").unwrap(), "newtwonew");
 
     let done = b.json(&[&first[..], &["--delete"]].concat());
@@ -135,11 +135,11 @@ fn neither_an_unreadable_object_nor_an_empty_or_silent_bucket_loses_a_backup() {
     s3.put_unreadable("note");
     let is_whole = || assert_eq!(b.expect(0, &["cat", "latest", "dfs://photos/note"]), "first");
     for kind in [&["backup"][..], &["backup", "--full"]] {
-        assert!(b.expect(3, kind).contains("note"));
+        b.says(3, kind, "note");
         is_whole();
     }
     s3.delete("note");
-    assert!(b.expect(4, &["backup"]).contains("--allow-empty"));
+    b.says(4, &["backup"], "--allow-empty");
     drop(garage.server);
     b.expect(8, &["backup", "--allow-empty"]);
     assert!(b.json(&["doctor"]).to_string().contains("source-unopened"));
@@ -192,21 +192,18 @@ fn an_object_that_is_not_found_counts_as_deleted_only_if_the_listing_lacks_it() 
 fn wrong_keys_a_name_in_use_and_a_target_in_the_bucket_are_refused() {
     let Some((garage, b)) = mapped() else { return };
     write_credentials(&b.path("wrong.json"), &json!({"access_key_id": "a", "secret_access_key": "b"}));
-    assert!(
-        b.expect(1, &["dfs", "map", "other", &url(&garage), "--credentials-file", "wrong.json"])
-            .contains("nothing was changed")
-    );
-    assert!(b.expect(2, &["dfs", "map", "other", &url(&garage)]).contains("--credentials-file"));
-    assert!(b.expect(2, &["dfs", "map", "photos", "src"]).contains("both a folder and a bucket"));
+    b.says(1, &["dfs", "map", "other", &url(&garage), "--credentials-file", "wrong.json"], "nothing was changed");
+    b.says(2, &["dfs", "map", "other", &url(&garage)], "--credentials-file");
+    b.says(2, &["dfs", "map", "photos", "src"], "both a folder and a bucket");
     garage.bucket.put("note", "first");
     b.expect(0, &["backup"]);
     let inside = format!("{}/backups", url(&garage));
     let add = ["target", "add", &inside, "--name", "inside", "--credentials-file", "keys.json"];
-    assert!(b.expect(4, &add).contains("overlaps the source dfs://photos"));
+    b.says(4, &add, "overlaps the source dfs://photos");
     b.expect(0, &["source", "remove", "dfs://photos"]);
     b.expect(0, &add);
     for refused in [&["backup", "dfs://photos"][..], &["restore", "1", "dfs://photos", "--in-place", "--delete"]] {
-        assert!(b.expect(2, refused).contains("overlaps the target inside"));
+        b.says(2, refused, "overlaps the target inside");
     }
     garage.bucket.put("2026/a", "one");
     assert_eq!(b.json(&["backup", "dfs://photos/2026"])["sources"][0]["files"], 1);
@@ -215,7 +212,5 @@ fn wrong_keys_a_name_in_use_and_a_target_in_the_bucket_are_refused() {
         0,
         &["dfs", "map", "photos", &url(&garage).replace("//127.", "//0x7f."), "--credentials-file", "keys.json"],
     );
-    assert!(
-        b.expect(2, &["restore", "1", "dfs://photos", "--in-place", "--delete"]).contains("overlaps the target inside")
-    );
+    b.says(2, &["restore", "1", "dfs://photos", "--in-place", "--delete"], "overlaps the target inside");
 }

@@ -3,13 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::support::{Zone, assert_same, fill_round, noise, sector_files, text, until};
+use crate::support::{Zone, assert_same, ended_with, exits, fill_round, noise, sector_files, text, until};
 
 #[test]
 fn three_nodes_back_up_lose_their_leader_and_go_on() {
     let mut zone = Zone::new();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     let used = zone.join(1, "second");
     until("two nodes, one vote", || (zone.nodes(0).len() == 2 && zone.voters(0) == 1).then_some(()));
     zone.join(2, "third");
@@ -22,8 +21,7 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
     assert!(zone.ok(0, &["node", "ls"]).contains(commit));
 
     // A code lets one node in, once.
-    let again = zone.run(7, &["join", &used]);
-    assert_eq!(again.status.code(), Some(13), "{}", text(&again));
+    ended_with(13, &zone.run(7, &["join", &used]));
 
     let made = zone.json(1, &["backup", source.to_str().unwrap(), "--shared", "--copies", "1"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(1), Some(true)), "{made}");
@@ -49,8 +47,7 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
         (c["checkpoints"].as_array().unwrap().len() == 2).then_some(())
     });
     zone.restores(dead, "latest", "out2", &source);
-    let check = zone.run(dead, &["check", "--read-data"]);
-    assert!(check.status.success(), "{}", text(&check));
+    ended_with(0, &zone.run(dead, &["check", "--read-data"]));
 
     // One is taken out: nobody listens to it any more, and one vote stays.
     let out = ["", "second", "third"][if alive == 0 { 1 } else { alive }];
@@ -94,24 +91,21 @@ fn a_source_of_a_node_that_is_away_waits_and_the_others_go_on() {
     assert_eq!(zone.nodes(0).len(), 3);
     zone.ok(0, &["node", "replace", "second", "second-again"]);
     assert_eq!(zone.nodes(0).len(), 2);
-    let made = zone.json(0, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    zone.backs_up_all(0);
 }
 
 /// Two nodes and a witness: either node may die, and the witness never had a key.
 #[test]
 fn a_witness_lets_either_of_two_nodes_die() {
     let mut zone = Zone::new();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.join(1, "second");
     zone.join_as(2, "witness", &["--witness"]);
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     for file in ["secrets/zone-secret", "owner-key.json"] {
         assert!(zone.home(1).join(file).exists() && !zone.home(2).join(file).exists(), "{file}");
     }
-    let asked = zone.run(2, &["checkpoints"]);
-    assert_eq!(asked.status.code(), Some(4), "{}", text(&asked));
+    ended_with(4, &zone.run(2, &["checkpoints"]));
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--shared", "--copies", "1"]);
     // The witness may have been the one whose word made it count.
     until("the second node knows the source", || {
@@ -119,8 +113,7 @@ fn a_witness_lets_either_of_two_nodes_die() {
         (all["sources"].as_array().unwrap().len() == 1).then_some(())
     });
     zone.kill(0);
-    let made = zone.json(1, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    zone.backs_up_all(1);
 }
 
 /// A sector that lies on one node's own disk is held by the other node too before it counts, so that the other can bring
@@ -128,8 +121,7 @@ fn a_witness_lets_either_of_two_nodes_die() {
 #[test]
 fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
     let mut zone = Zone::new();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.join(1, "second");
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -166,8 +158,7 @@ fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
 #[test]
 fn a_daemon_stores_content_again_when_its_last_copy_is_lost() {
     let zone = Zone::new();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(0, &["backup", source.to_str().unwrap(), "--copies", "1"]);
     fill_round(&source, 2);
     zone.ok(0, &["backup"]);
@@ -218,8 +209,7 @@ fn an_upload_limit_slows_a_running_daemon_at_once() {
 #[test]
 fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     let mut zone = Zone::new();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.join(1, "second");
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -238,8 +228,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
         assert_eq!(o.status.code(), Some(4), "{}", text(&o));
         assert!(text(&o).contains("ZW-2053") && text(&o).contains("second"), "{}", text(&o));
     }
-    let o = zone.command(2, &recover).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
-    assert_eq!(o.status.code(), Some(12), "{}", text(&o));
+    exits(12, zone.command(2, &recover).env("ZONEWARD_PASSPHRASE", "wrong"));
     zone.ok(2, &recover);
     zone.start(2);
     fill_round(&source, 2);
@@ -264,8 +253,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
 
 #[test]
 fn daemons_delete_the_sectors_of_forgotten_checkpoints_and_keep_the_rest() {
-    let mut zone = Zone::new();
-    zone.join(1, "two");
+    let mut zone = Zone::two("two");
     zone.join(2, "three");
     let src = zone.path("shared");
     std::fs::create_dir(&src).unwrap();

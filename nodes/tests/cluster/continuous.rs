@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{
     Bench, Disk, Running, Tree, Zone, copy_all, daemon, files_below, flip_at, json_lines, noise, settled, start, text,
-    tree, until, until_or_tell,
+    tree, until, until_or_tell, write_file,
 };
 
 fn journals(place: &Path) -> Vec<PathBuf> {
@@ -23,11 +23,9 @@ fn journal_len(place: &Path) -> u64 {
 
 /// A zone whose continuous source has its first backup.
 fn bench() -> Bench {
-    let b = Bench::new();
-    b.init();
-    fs::create_dir(b.path("src/work")).unwrap();
-    fs::write(b.path("src/work/film"), noise(1, 3_000_000)).unwrap();
-    fs::write(b.path("src/note"), "first").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/work/film", noise(1, 3_000_000));
+    b.write("src/note", "first");
     b.expect(0, &["source", "add", "src", "--continuous"]);
     b.expect(0, &["backup"]);
     b
@@ -89,13 +87,13 @@ fn daemon_ahead(b: &Bench, seconds: &str) -> Option<Running> {
 /// Saves the note, and waits until it is the newest one.
 #[track_caller]
 fn save(b: &Bench, content: &str) {
-    fs::write(b.path("src/note"), content).unwrap();
+    b.write("src/note", content);
     until(content, || (b.run(&["cat", "latest", "src/note"]).stdout == content.as_bytes()).then_some(()));
 }
 
 /// Makes a new home from the target alone.
 fn burn(b: &Bench) {
-    fs::write(b.path("words"), b.words()).unwrap();
+    b.write("words", b.words());
     fs::remove_dir_all(b.path("zone")).unwrap();
     b.expect(0, &["--passphrase-file", "words", "recover", "--target", "target", "--state-only", "--api", "off"]);
 }
@@ -106,16 +104,16 @@ fn moments_outlive_the_hourly_fold_a_prune_and_a_fire() {
     let up = daemon(&b);
     let first = moment(&b);
     fs::rename(b.path("src/work"), b.path("src/moved")).unwrap();
-    fs::write(b.path("src/brief"), "in no backup").unwrap();
+    b.write("src/brief", "in no backup");
     fs::hard_link(b.path("src/brief"), b.path("src/moved/same")).unwrap();
     std::os::unix::fs::symlink("note", b.path("src/link")).unwrap();
     let second = moment(&b);
     assert!(journal_len(&b.path("zone")) < 100_000, "a renamed folder was sent again");
     fs::remove_file(b.path("src/brief")).unwrap();
     fs::remove_dir_all(b.path("src/moved")).unwrap();
-    fs::write(b.path("src/moved"), noise(2, 20_000_000)).unwrap();
+    b.write("src/moved", noise(2, 20_000_000));
     let third = moment(&b);
-    fs::write(b.path("src/moved"), "short").unwrap();
+    b.write("src/moved", "short");
     moment(&b);
     await_sending(&b);
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
@@ -125,7 +123,7 @@ fn moments_outlive_the_hourly_fold_a_prune_and_a_fire() {
     let Some(up) = daemon_ahead(&b, "+3601") else { return };
     until("the folded journal is deleted", || spent.iter().all(|file| !file.exists()).then_some(()));
     assert_eq!(spent.len(), 2);
-    assert!(b.expect(0, &["--json", "checkpoints"]).contains("zoneward-fold"));
+    b.says(0, &["--json", "checkpoints"], "zoneward-fold");
     stop(up);
     b.expect(0, &["prune", "--max-waste", "0", "--apply"]);
     b.expect(0, &["check", "--read-data"]);
@@ -138,7 +136,7 @@ fn a_gap_is_refused_and_a_quiet_source_sends_nothing() {
     let b = bench();
     let up = daemon(&b);
     let before = moment(&b);
-    fs::write(b.path("src/note"), "second").unwrap();
+    b.write("src/note", "second");
     moment(&b);
     // A machine that stalls for long has a gap to record.
     until("two looks without a record", || {
@@ -146,9 +144,9 @@ fn a_gap_is_refused_and_a_quiet_source_sends_nothing() {
         (moment(&b).0 != moment(&b).0 && len == journal_len(&b.path("zone"))).then_some(())
     });
     drop(up);
-    fs::write(b.path("src/note"), "unseen").unwrap();
+    b.write("src/note", "unseen");
     let gap = Timestamp::now().to_string();
-    fs::write(b.path("src/note"), "third").unwrap();
+    b.write("src/note", "third");
     let _up = daemon(&b);
     let after = moment(&b);
     for is_folded in [false, true] {
@@ -160,7 +158,7 @@ fn a_gap_is_refused_and_a_quiet_source_sends_nothing() {
         let (code, said, files) = restore(&b, Some(&gap));
         assert!(code != 0 && files.is_empty() && said.contains("--at"), "{said}");
     }
-    fs::write(b.path("src/note"), "on the next base").unwrap();
+    b.write("src/note", "on the next base");
     assert_come_back(&b, &[&moment(&b), &before, &after]);
     fs::remove_dir_all(b.path("src/work")).unwrap();
     fs::rename(b.path("src/note"), b.path("src/note.locked")).unwrap();
@@ -173,9 +171,9 @@ fn a_torn_record_is_completed_and_a_changed_one_is_named() {
     let b = bench();
     let up = daemon(&b);
     moment(&b);
-    fs::write(b.path("src/note"), "whole").unwrap();
+    b.write("src/note", "whole");
     let whole = moment(&b);
-    fs::write(b.path("long"), noise(3, 400_000)).unwrap();
+    b.write("long", noise(3, 400_000));
     fs::rename(b.path("long"), b.path("src/note")).unwrap();
     moment(&b);
     await_sending(&b);
@@ -188,7 +186,7 @@ fn a_torn_record_is_completed_and_a_changed_one_is_named() {
     drop(up);
 
     flip_at(&file, 200_000);
-    assert!(b.expect(5, &["check", "--read-data"]).contains("was changed"));
+    b.says(5, &["check", "--read-data"], "was changed");
     journals(&b.path("target"))
         .iter()
         .filter(|other| **other != file)
@@ -210,7 +208,7 @@ fn a_target_that_is_ahead_of_its_writer_gets_a_journal_that_stands_alone() {
     // A machine that returns to a snapshot finds such bytes.
     let file = journals(&b.path("target")).remove(0);
     std::io::Write::write_all(&mut fs::File::options().append(true).open(&file).unwrap(), &noise(4, 100_000)).unwrap();
-    fs::write(b.path("src/note"), "in another history").unwrap();
+    b.write("src/note", "in another history");
     let other_len = |place| {
         journal_len(&b.path(place))
             - journals(&b.path(place))
@@ -234,8 +232,7 @@ fn a_target_that_is_ahead_of_its_writer_gets_a_journal_that_stands_alone() {
 fn a_journal_goes_on_without_a_majority_and_only_to_chosen_targets() {
     let mut z = Zone::three();
     let (src, other) = (z.path("src"), z.path("other"));
-    fs::create_dir(&src).unwrap();
-    fs::write(src.join("note"), "first").unwrap();
+    write_file(&src.join("note"), "first");
     z.ok(0, &["target", "add", other.to_str().unwrap(), "--name", "chosen"]);
     z.ok(0, &["source", "add", src.to_str().unwrap(), "--continuous", "--target", "chosen"]);
     z.ok(0, &["backup"]);
@@ -259,15 +256,15 @@ fn a_journal_goes_on_without_a_majority_and_only_to_chosen_targets() {
 #[test]
 fn a_source_that_leaves_a_target_takes_no_other_with_it() {
     let b = bench();
-    fs::write(b.path("private"), "first").unwrap();
+    b.write("private", "first");
     b.expect(0, &["target", "add", "other", "--name", "chosen"]);
     b.expect(0, &["source", "add", "private", "--continuous"]);
     b.expect(0, &["backup"]);
-    fs::write(b.path("private"), noise(6, 100_000)).unwrap();
+    b.write("private", noise(6, 100_000));
     let _up = daemon(&b);
     until("a shared journal", || (journal_len(&b.path("target")) > 100_000).then_some(()));
     b.expect(0, &["source", "set", "private", "--target", "chosen"]);
-    fs::write(b.path("src/note"), noise(7, 400_000)).unwrap();
+    b.write("src/note", noise(7, 400_000));
     until("the other source's record", || (journal_len(&b.path("target")) > 500_000).then_some(()));
 }
 
@@ -318,9 +315,8 @@ fn a_file_that_is_too_large_is_named_unless_it_was_only_renamed() {
 
 #[test]
 fn no_plain_backup_stands_in_for_a_moment() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/note"), "first").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/note", "first");
     b.expect(0, &["backup", "src"]);
     let later = Timestamp::now().to_string();
     assert_eq!(restore(&b, Some(&later)).0, 0);
@@ -334,7 +330,7 @@ fn no_plain_backup_stands_in_for_a_moment() {
     let up = daemon(&b);
     b.expect(0, &["backup"]);
     let [forgotten, kept] = ["second", "third"].map(|content| {
-        fs::write(b.path("src/note"), content).unwrap();
+        b.write("src/note", content);
         let taken = moment(&b);
         b.expect(0, &["backup"]);
         taken
@@ -358,7 +354,7 @@ fn a_save_just_before_a_shutdown_reaches_the_target() {
     let b = bench();
     let up = daemon(&b);
     save(&b, "second");
-    fs::write(b.path("src/note"), "last").unwrap();
+    b.write("src/note", "last");
     let begun = Instant::now();
     stop(up);
     // A daemon waits no longer than that for its last look.
@@ -434,7 +430,7 @@ fn the_traces_of_a_snapshot_cause_no_fold() {
     });
     let has_folded = || b.expect(0, &["--json", "checkpoints"]).contains("zoneward-fold");
     assert!(!has_folded());
-    fs::write(b.path("src/note"), "news").unwrap();
+    b.write("src/note", "news");
     until("a fold", || has_folded().then_some(()));
 }
 

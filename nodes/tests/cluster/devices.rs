@@ -8,14 +8,13 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Running, Zone, text, until};
+use crate::support::{Running, Zone, ends, text, until, write_file};
 use crate::through::{uses_through, with_one_disk};
 
 /// A folder with one file, which is a source of this node alone.
 pub fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {
     let dir = zone.path(&format!("of{i}"));
-    fs::create_dir(&dir).unwrap();
-    fs::write(dir.join("first"), format!("of device {i}")).unwrap();
+    write_file(&dir.join("first"), format!("of device {i}"));
     zone.ok(i, &[&["source", "add", dir.to_str().unwrap(), "--copies", "1"], more].concat());
     dir
 }
@@ -49,8 +48,7 @@ pub fn held(zone: &Zone, name: &str) -> (String, PathBuf, PathBuf) {
 
 #[test]
 fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     zone.join(2, "desktop");
     let dirs: Vec<PathBuf> = (0..3).map(|i| own(&zone, i, &[])).collect();
     // A checkpoint for each device: the newest holds them all.
@@ -79,15 +77,13 @@ fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
     let made = zone.json(0, &["backup"]);
     assert_eq!(waiting(&made), [("laptop", "standby")], "{made}");
     zone.ok(0, &["node", "remove", "laptop", "--yes"]);
-    let made = zone.run(0, &["--json", "backup"]);
-    assert!(made.status.success() && text(&made).contains("nobody"), "{}", text(&made));
+    ends(&zone.run(0, &["--json", "backup"]), 0, "nobody");
     holds(&zone, 0, &dirs[1].join("travel")).unwrap();
 }
 
 #[test]
 fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     zone.join(2, "desktop");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     let (before, runs, may) = held(&zone, "hook");
@@ -104,8 +100,7 @@ fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
     // Only its open checkpoint will go on, so no backup of another kind is promised.
     let said = zone.ok(2, &["backup", "--full"]);
     assert!(said.contains("this request is not remembered") && !said.contains("when it is back"), "{said}");
-    let asked = asks.wait_with_output();
-    assert!(asked.status.success() && text(&asked).contains("laptop"), "{}", text(&asked));
+    ends(&asks.wait_with_output(), 0, "laptop");
     fs::write(&may, "").unwrap();
     zone.start(1);
     until("it is backed up by itself", || holds(&zone, 0, &laptop.join("first")));
@@ -113,8 +108,7 @@ fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
 
 #[test]
 fn a_backup_begun_during_another_holds_the_files_written_before_it() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let zone = Zone::two("laptop");
     let (before, runs, may) = held(&zone, "hook");
     let quick = own(&zone, 0, &["--priority", "20"]);
     let slow = own(&zone, 1, &["--before", &before]);
@@ -181,19 +175,16 @@ fn a_schedule_of_a_device_that_is_off_waits_and_one_of_a_device_without_a_target
 
 #[test]
 fn no_folder_is_stored_as_another_devices() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let (nas, laptop) = (own(&zone, 0, &[]), own(&zone, 1, &[]));
     let path = laptop.to_str().unwrap();
     zone.ok(0, &["backup"]);
-    let o = zone.run(0, &["backup", path, "--node", "laptop", "--dry-run"]);
-    assert!(o.status.code() == Some(4) && text(&o).contains("ZW-1423"), "{}", text(&o));
+    zone.fails(0, &["backup", path, "--node", "laptop", "--dry-run"], 4, "ZW-1423");
     fs::write(laptop.join("new"), "by name").unwrap();
     zone.ok(0, &["backup", path, "--node", "laptop"]);
     holds(&zone, 0, &laptop.join("new")).unwrap();
     zone.kill(1);
-    let o = zone.run(0, &["backup", path, "--node", "laptop"]);
-    assert!(o.status.code() == Some(3) && text(&o).contains("laptop is off"), "{}", text(&o));
+    zone.fails(0, &["backup", path, "--node", "laptop"], 3, "laptop is off");
     // Nor without a daemon, when nobody could ask the other.
     let address = zone.nodes(0).iter().find(|n| n["this"] == true).unwrap()["address"].as_str().unwrap().to_owned();
     zone.kill(0);
@@ -216,8 +207,7 @@ fn no_folder_is_stored_as_another_devices() {
 
 #[test]
 fn a_second_source_of_a_path_is_refused_while_the_other_device_cannot_confirm_its_level() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let laptop = own(&zone, 1, &[]);
     // One device alone does not raise the level.
     zone.ok(0, &["backup"]);
@@ -238,8 +228,7 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
         Some(text(&o)).filter(|said| said.contains("do not know it yet"))
     });
     assert!(said.contains("second") && said.contains("third"), "{said}");
-    let changes = zone.run(0, &["backup", dir.to_str().unwrap(), "--copies", "1"]);
-    assert!(changes.status.code() == Some(1) && text(&changes).contains("ZW-2031"), "{}", text(&changes));
+    zone.fails(0, &["backup", dir.to_str().unwrap(), "--copies", "1"], 1, "ZW-2031");
     zone.start(1);
     until("two of three are enough", || zone.run(0, &["backup"]).status.success().then_some(()));
     holds(&zone, 0, &dir.join("first")).unwrap();
@@ -247,8 +236,7 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
 
 #[test]
 fn the_finished_sources_of_a_dead_device_are_stored_when_it_is_given_up() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let (before, runs, _) = held(&zone, "hook");
     own(&zone, 1, &["--before", &before]);
     // A source that wants more copies is packed first.

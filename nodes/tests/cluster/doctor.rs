@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -11,7 +10,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::log::holds_no;
 use crate::support::{
-    Bench, Disk, PASSPHRASE, Running, Zone, daemon, last_json, target_server, text, until, write_credentials,
+    Bench, Disk, PASSPHRASE, Running, Zone, daemon, last_json, set_mode, target_server, text, until, write_credentials,
 };
 use zoneward_support::s3_server::{Break, KEY_ID, SECRET, Server};
 
@@ -41,12 +40,12 @@ fn following_the_advice_makes_a_new_zone_well() {
     let b = Bench::new();
     b.expect(10, &["doctor"]);
     b.init();
-    fs::write(b.path("src/file"), "content").unwrap();
+    b.write("src/file", "content");
     b.expect(0, &["backup", "src"]);
-    fs::set_permissions(b.path("zone"), fs::Permissions::from_mode(0o755)).unwrap();
+    set_mode(b.path("zone"), 0o755);
     let checks = doctor(&b);
     assert_eq!(open(&checks), ["no-service", "home-open", "kit-in-home", "nobody-told"]);
-    assert!(b.expect(3, &["--lang", "zh", "doctor"]).contains("注意    恢复套件仍在本机"));
+    b.says(3, &["--lang", "zh", "doctor"], "注意    恢复套件仍在本机");
 
     let chmod = find(&checks, "home-open").unwrap()["commands"][0].as_str().unwrap();
     assert!(std::process::Command::new("sh").args(["-c", chmod]).status().unwrap().success());
@@ -86,14 +85,13 @@ fn a_home_that_does_not_open_is_still_examined() {
         assert_eq!(find(&checks, "home-full").unwrap()["facts"]["largest"][0], json!(["zone.redb", 1 << 20]));
     }
     b.expect(3, &["doctor", "--bundle", "bundle.json"]);
-    assert!(b.expect(1, &["doctor", "--bundle", "bundle.json"]).contains("ZW-1710"));
+    b.says(1, &["doctor", "--bundle", "bundle.json"], "ZW-1710");
     assert!(fs::read_to_string(b.path("bundle.json")).unwrap().contains("zone-unopened"));
 }
 
 #[test]
 fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let up = daemon(&b);
     kill_process(Pid::from_child(&up), Signal::STOP).unwrap();
     let mut other = Running(b.command(&["checkpoints"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
@@ -108,8 +106,8 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
     // Hours of commands fill its queue.
     let address = SockAddr::unix(b.path("zone/zoneward.sock")).unwrap();
     while Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).unwrap().connect(&address).is_ok() {}
-    assert!(b.expect(3, &["doctor"]).contains("the daemon does not answer"));
-    assert!(b.expect(0, &["up", "--check"]).contains("can read this zone"));
+    b.says(3, &["doctor"], "the daemon does not answer");
+    b.says(0, &["up", "--check"], "can read this zone");
     kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
     let rest: Vec<String> = told.map(Result::unwrap).collect();
     assert!(other.wait().unwrap().success(), "{rest:?}");
@@ -117,8 +115,7 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
 
 #[test]
 fn a_device_that_hears_nobody_is_told_its_port() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let checks = |zone: &Zone| last_json(&zone.run(0, &["--json", "doctor"]))["checks"].as_array().unwrap().clone();
     until("both are heard", || checks(&zone).into_iter().find(|c| c["check"] == "devices" && c["verdict"] == "well"));
     zone.kill(1);
@@ -148,7 +145,7 @@ fn targets_are_really_written_and_the_bundle_holds_nothing_that_was_planted() {
         (passed(&checks), &find(&checks, "target-fails").unwrap()["subject"]["name"]),
         (2, &json!("planted-cloud"))
     );
-    assert!(b.expect(7, &["target", "test", "planted-cloud", "--size", "1MiB"]).contains("writes    FAILED"));
+    b.says(7, &["target", "test", "planted-cloud", "--size", "1MiB"], "writes    FAILED");
     s3.mend();
 
     let _up = daemon(&b);
@@ -166,7 +163,7 @@ fn targets_are_really_written_and_the_bundle_holds_nothing_that_was_planted() {
     b.expect(0, &["source", "add", "planted-mail", "--before", "echo planted password >&2; false"]);
     assert!(!b.run(&["backup"]).status.success());
     fs::rename(b.path("planted-disk"), b.path("unplugged")).unwrap();
-    assert!(b.expect(3, &["doctor", "--bundle", "bundle.json"]).contains("planted-mail"));
+    b.says(3, &["doctor", "--bundle", "bundle.json"], "planted-mail");
 
     let bundle = fs::read_to_string(b.path("bundle.json")).unwrap();
     for useful in ["device-1", "source-2", "target-3", "\"s3", "source-refused", "checkpoint done", "\"error\": 1410"] {

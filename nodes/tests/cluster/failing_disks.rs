@@ -1,11 +1,10 @@
 //! A disk that begins to fail. No test machine has one, so a script answers for `smartctl`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
 
-use crate::support::{Bench, daemon, install, until};
+use crate::support::{Bench, daemon, install, set_mode, until};
 
 #[test]
 fn doctor_and_the_daemon_name_the_disk_with_what_lies_on_it() {
@@ -17,19 +16,18 @@ fn doctor_and_the_daemon_name_the_disk_with_what_lies_on_it() {
     b.init();
     b.expect(0, &["source", "add", "src"]);
     fs::create_dir(b.path("tools")).unwrap();
-    fs::write(b.path("script"), format!("#!/bin/sh\ncat {}\nexit 8\n", b.arg("answer"))).unwrap();
-    fs::set_permissions(b.path("script"), fs::Permissions::from_mode(0o755)).unwrap();
+    b.write("script", format!("#!/bin/sh\ncat {}\nexit 8\n", b.arg("answer")));
+    set_mode(b.path("script"), 0o755);
     install(&b.path("script"), &b.path("tools/smartctl"));
     b.tools = Some(b.path("tools"));
 
     for harmless in ["", "{\"smart_status\": {\"passed\": true}}", "Device is in STANDBY mode"] {
-        fs::write(b.path("answer"), harmless).unwrap();
+        b.write("answer", harmless);
         assert!(!b.json(&["doctor"]).to_string().contains("disk-failing"));
     }
     let answer = json!({"model_name": "Model 4", "serial_number": "S17", "smart_status": {"passed": false}});
-    fs::write(b.path("answer"), answer.to_string()).unwrap();
-    let said = b.expect(3, &["doctor"]);
-    assert!(said.contains("(Model 4 S17)") && said.contains("smartctl -a /dev/"), "{said}");
+    b.write("answer", answer.to_string());
+    b.says_all(3, &["doctor"], &["(Model 4 S17)", "smartctl -a /dev/"]);
 
     let _daemon = daemon(&b);
     let holds = json!([b.arg("src"), b.arg("target"), b.arg("zone")]);

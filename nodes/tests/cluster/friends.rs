@@ -1,22 +1,17 @@
 //! `target balance` and `target prove`. One server stands for both friends' here.
 
-use std::fs;
-
 use crate::support::{Bench, daemon, flip, largest_sector, noise, target_server};
 
 #[test]
 fn a_proof_tells_right_wrong_and_silent_apart_and_the_balance_shows_both_sides() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (server, url, _) = target_server(&b);
     b.expect(0, &["target", "add", &url, "--name", "bob", "--credentials-file", "credentials"]);
-    fs::write(b.path("src/film"), noise(1, 24 << 20)).unwrap();
+    b.write("src/film", noise(1, 24 << 20));
     b.expect(0, &["backup", "src"]);
     let balance = || b.json(&["target", "balance"])["targets"][0].clone();
     assert!(balance()["given_bytes"].is_null() && balance()["proof"] == "none");
-    assert!(
-        b.expect(1, &["target", "set", "bob", "--in-return", "eve", "--data", "server"]).contains("no account eve")
-    );
+    b.says(1, &["target", "set", "bob", "--in-return", "eve", "--data", "server"], "no account eve");
     b.expect(0, &["target", "set", "bob", "--in-return", "ann", "--data", "server"]);
     b.expect(0, &["target", "set", "bob", "--quota", "1GiB"]);
     assert_eq!(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Disk, start, until, until_or_tell, zoneward};
+use crate::support::{Disk, start, until, until_or_tell, write_file, zoneward};
 
 fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
     let mut s = TcpStream::connect(address).ok()?;
@@ -38,8 +38,7 @@ fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_room() {
     let target = dir.path().join("target");
     ok(&["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"]);
     let source = dir.path().join("source");
-    fs::create_dir(&source).unwrap();
-    fs::write(source.join("file"), "content").unwrap();
+    write_file(&source.join("file"), "content");
     let mut c = zoneward();
     c.arg("--home").arg(&home).args(["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]);
     let told = dir.path().join("told");

@@ -10,7 +10,7 @@ use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::Signer as _;
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::support::{Zone, assert_same, fill_round, pointer, text, until, words_in};
+use crate::support::{Zone, assert_same, ended_with, fill_round, pointer, text, until, words_in};
 
 fn shown(target: &Path) -> Value {
     serde_json::from_slice(&fs::read(pointer(target)).unwrap()).unwrap()
@@ -56,8 +56,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     zone.join(1, "second");
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     let backup = |zone: &Zone| {
         let made = zone.json(0, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"]);
         assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
@@ -133,8 +132,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     assert_same(&source, &out.join(source.strip_prefix("/").unwrap()));
     // The new home's first head is in the name of a new generation, for which the owner's key has vouched.
     zone.ok(20, &["recover", "--finish"]);
-    let made = zone.run(20, &["backup"]);
-    assert!(made.status.success(), "{}", text(&made));
+    ended_with(0, &zone.run(20, &["backup"]));
     let p = shown(&first);
     assert_eq!((p["vouched"]["generation"].as_u64(), len(&p["vouched"]["handovers"])), (Some(2), 0), "{p}");
 }

@@ -6,8 +6,7 @@ use crate::support::{Bench, Zone, fill_round};
 
 #[test]
 fn a_house_is_noted_for_all_devices_and_taken_back() {
-    let mut zone = Zone::new();
-    zone.join(1, "attic");
+    let zone = Zone::two("attic");
     for (typed, noted) in [("parents", json!("parents")), ("site", Value::Null)] {
         zone.ok(0, &["node", "set", "attic", "--domain", typed]);
         zone.catch_up(1, 0);
@@ -18,8 +17,7 @@ fn a_house_is_noted_for_all_devices_and_taken_back() {
 
 #[test]
 fn a_supposed_loss_names_all_that_goes_and_gives_no_advice() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fill_round(&b.path("src"), 1);
     b.expect(0, &["backup", "src"]);
     let device = b.json(&["node", "ls"])["nodes"][0]["id"].as_str().unwrap().to_owned();
@@ -28,5 +26,5 @@ fn a_supposed_loss_names_all_that_goes_and_gives_no_advice() {
     assert_eq!(after["today"]["reliability"], b.status()["reliability"]["number"]);
     let said = b.expect(0, &["status", "--without", "first"]);
     assert!(said.contains("availability 6 of 7") && !said.contains("zoneward"), "{said}");
-    assert!(b.expect(1, &["status", "--without", "nobody"]).contains("no device and no target"));
+    b.says(1, &["status", "--without", "nobody"], "no device and no target");
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::support::{Bench, Running, daemon, files_below, noise, sector_files, stop_when, text, until};
+use crate::support::{Bench, Running, daemon, ended_with, files_below, noise, sector_files, stop_when, until};
 
 #[test]
 fn a_killed_backup_keeps_what_it_sent_long_ago_also_of_one_large_file() {
@@ -14,7 +14,7 @@ fn a_killed_backup_keeps_what_it_sent_long_ago_also_of_one_large_file() {
     // The file fits one sector, and a sector that is due ends at 8 MiB.
     b.expect(0, &["init", "--target", "target", "--sector-min", "64MiB"]);
     b.expect(0, &["backup", "src"]);
-    fs::write(b.path("src/film"), noise(1, LEN as usize)).unwrap();
+    b.write("src/film", noise(1, LEN as usize));
     let sealed = || sector_files(&b.path("target")).len();
     let before = sealed();
     let mut command = b.command(&["--quiet", "backup", "src"]);
@@ -32,9 +32,8 @@ fn a_killed_backup_keeps_what_it_sent_long_ago_also_of_one_large_file() {
 
 #[test]
 fn a_waiting_backup_says_that_it_is_stalled_and_goes_on_when_its_target_is_back() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/film"), noise(1, 8 << 20)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/film", noise(1, 8 << 20));
     b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "256KiB"]);
     let _up = daemon(&b);
     let mut command = b.command(&["--json", "backup", "src"]);
@@ -47,8 +46,7 @@ fn a_waiting_backup_says_that_it_is_stalled_and_goes_on_when_its_target_is_back(
     let mut told = BufReader::new(backup.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
     assert!(told.any(|line| line.contains("stalled: target first")), "it did not wait");
     fs::rename(b.path("unplugged"), b.path("target")).unwrap();
-    let done = backup.wait_with_output();
-    assert!(done.status.success(), "{}", text(&done));
+    ended_with(0, &backup.wait_with_output());
     b.restores("out", &[]);
 }
 
@@ -56,7 +54,7 @@ fn a_waiting_backup_says_that_it_is_stalled_and_goes_on_when_its_target_is_back(
 fn a_backup_that_is_done_on_another_target_does_not_wait_for_the_one_that_went() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/film"), noise(1, 4 << 20)).unwrap();
+    b.write("src/film", noise(1, 4 << 20));
     b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "128KiB"]);
     let _up = daemon(&b);
     let mut command = b.command(&["--json", "backup", "src", "--copies", "1"]);

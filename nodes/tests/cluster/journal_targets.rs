@@ -9,7 +9,7 @@ use zoneward::daemon::client::Client;
 use zoneward_sectors::crypto::sha256;
 use zoneward_zone::Zone;
 
-use crate::support::{Bench, copy_all, files_below, noise, text, until};
+use crate::support::{Bench, copy_all, files_below, noise, text, until, write_file};
 use crate::through::with_one_disk;
 
 #[test]
@@ -23,7 +23,7 @@ fn the_golden_zone_gives_its_moments_from_a_fold_and_from_a_journal() {
         files_below(top.as_ref()).iter().map(|f| (name(f), sha256(&[&fs::read(f).unwrap()]).to_string())).collect()
     };
     copy_all(&golden.join("store"), &b.path("store"));
-    fs::write(b.path("words"), text_of("words")).unwrap();
+    b.write("words", text_of("words"));
     b.expect(0, &["--passphrase-file", "words", "recover", "--target", "store", "--to", "out"]);
     assert_eq!(files("out"), moments.last().unwrap()["files"]);
     for (n, moment) in moments.iter().enumerate() {
@@ -40,7 +40,7 @@ fn files_that_are_no_journals_cost_only_their_headers() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/v3/journal");
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     copy_all(&golden.join("store"), &b.path("store"));
-    fs::write(b.path("words"), told["words"].as_str().unwrap()).unwrap();
+    b.write("words", told["words"].as_str().unwrap());
     b.expect(0, &["--passphrase-file", "words", "recover", "--target", "store", "--state-only"]);
     let journal =
         files_below(&b.path("store")).into_iter().find(|file| file.extension() == Some("zwj".as_ref())).unwrap();
@@ -69,8 +69,7 @@ fn files_that_are_no_journals_cost_only_their_headers() {
 fn a_lender_deletes_a_journal_only_after_a_backup_has_taken_its_moments() {
     let zone = with_one_disk(&["laptop"]);
     let dir = zone.path("letters");
-    fs::create_dir(&dir).unwrap();
-    fs::write(dir.join("a"), "first").unwrap();
+    write_file(&dir.join("a"), "first");
     zone.ok(1, &["source", "add", dir.to_str().unwrap(), "--copies", "1", "--continuous"]);
     zone.ok(1, &["backup"]);
     let (home, authority) = Client::connect(&zone.home(1)).unwrap().authority().unwrap();

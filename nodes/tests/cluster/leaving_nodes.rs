@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Running, Zone, fill_round, names, start, text, until};
+use crate::support::{Running, Zone, ended_with, fill_round, names, start, text, until};
 
 fn node(zone: &Zone, i: usize, name: &str) -> Option<Value> {
     zone.nodes(i).into_iter().find(|n| n["name"] == name)
@@ -19,14 +19,7 @@ fn standing(zone: &Zone, name: &str) -> String {
 
 /// Runs on node 0 and expects this exit code.
 fn expect(zone: &Zone, code: i32, args: &[&str]) -> String {
-    let o = zone.run(0, args);
-    assert_eq!(o.status.code(), Some(code), "{args:?}: {}", text(&o));
-    text(&o)
-}
-
-fn backup(zone: &Zone) {
-    let made = zone.json(0, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    ended_with(code, &zone.run(0, args))
 }
 
 /// Waits for the end of a daemon, and answers its exit code.
@@ -49,10 +42,9 @@ pub fn epochs(zone: &Zone, i: usize) -> usize {
 #[test]
 fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(1, &["source", "add", source.to_str().unwrap()]);
-    backup(&zone);
+    zone.backs_up_all(0);
 
     // Its work and its sources go over; it stays, and can still be asked.
     let said = expect(&zone, 0, &["node", "replace", "second", "third", "--keep"]);
@@ -62,7 +54,7 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     assert_eq!(sources["sources"][0]["nodes"], serde_json::json!([third]), "{sources}");
     assert_eq!(standing(&zone, "second"), "standby");
     fill_round(&source, 2);
-    backup(&zone);
+    zone.backs_up_all(0);
     zone.catch_up(1, 0);
     zone.restores(1, "latest", "from-the-old", &source);
     // Twice is as good as once, and it can be taken back.
@@ -93,7 +85,7 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
 
     // Nothing else was touched.
     fill_round(&source, 3);
-    backup(&zone);
+    zone.backs_up_all(0);
     zone.restores(0, "latest", "after", &source);
     expect(&zone, 0, &["check", "--read-data"]);
     // The folder is good for a new node.
@@ -106,10 +98,9 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
 #[test]
 fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--shared"]);
-    backup(&zone);
+    zone.backs_up_all(0);
     let home = zone.home(1);
     // It is killed in the middle, however fast it is.
     let long = home.join("catalogs/long");
@@ -131,8 +122,7 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     );
     // It is no node any more, and no new one yet.
     for args in [&["status"][..], &["restore", "latest", "--to", "x"]] {
-        let o = zone.run(1, args);
-        assert!(o.status.code() == Some(4) && text(&o).contains("ZW-2042"), "{}", text(&o));
+        zone.fails(1, args, 4, "ZW-2042");
     }
     // Killed again, and again.
     for _ in 0..3 {
@@ -157,8 +147,7 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
 #[test]
 fn a_node_is_taken_out_while_another_voter_is_dead() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--shared"]);
     zone.kill(2);
     until("the third is missed", || {
@@ -169,12 +158,12 @@ fn a_node_is_taken_out_while_another_voter_is_dead() {
     assert_eq!(node(&zone, 0, "second"), None);
     assert_eq!((zone.nodes(0).len(), standing(&zone, "third")), (2, "member".into()));
     // It decides alone, and the dead one comes back to it.
-    backup(&zone);
+    zone.backs_up_all(0);
     zone.start(2);
     until("the third is heard", || {
         node(&zone, 2, "third").filter(|_| zone.run(2, &["status"]).status.success()).map(drop)
     });
-    backup(&zone);
+    zone.backs_up_all(0);
     // A dead one on standby is only taken out.
     zone.kill(2);
     expect(&zone, 0, &["node", "standby", "third"]);

@@ -5,15 +5,10 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Zone, copy_all, fill_round, last_json, pointer, text, until, words_in, zone_of};
+use crate::support::{Bench, Zone, copy_all, ends, fill_round, last_json, pointer, text, until, words_in, zone_of};
 
 const ALONE: [&str; 4] = ["zone", "recover-quorum", "--confirm", "home"];
 const FILES: [&str; 2] = ["owner-key.json", "owner-key.2.json"];
-
-#[track_caller]
-fn ends(o: &Output, code: i32, says: &str) {
-    assert!(o.status.code() == Some(code) && text(o).contains(says), "{:?}: {}", o.status.code(), text(o));
-}
 
 fn with(zone: &Zone, i: usize, secret: &str, args: &[&str]) -> Output {
     zone.command(i, args).env("ZONEWARD_PASSPHRASE", secret).output().unwrap()
@@ -31,8 +26,7 @@ fn words(zone: &Zone) -> String {
 
 /// Two devices with one backup. The second is off from then on.
 fn two() -> Zone {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     ends(&backup(&zone, 0, 1), 0, "");
     zone.catch_up(1, 0);
     zone.kill(1);
@@ -105,8 +99,7 @@ fn the_newest_words_open_a_target_that_replaces_the_only_one_after_a_takeover() 
 
 #[test]
 fn backups_go_on_after_a_takeover_from_the_second_of_two_disks() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     zone.ok(0, &["target", "add", zone.path("disk").to_str().unwrap()]);
     let source = zone.path("source");
     let on_both = |zone: &Zone, i, round| {
@@ -159,8 +152,7 @@ fn a_device_takes_over_the_backups_and_keys_that_it_missed() {
 
 #[test]
 fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let rename = |zone: &Zone, from: &str, to: &str| fs::rename(zone.path(from), zone.path(to)).unwrap();
     zone.ok(0, &["target", "add", zone.path("disk").to_str().unwrap(), "--name", "disk"]);
     // The first backup lies on both targets, so later ones can build on it while one is away.
@@ -215,8 +207,7 @@ fn a_removed_device_is_told_so_by_the_others_or_by_the_targets() {
 
 #[test]
 fn the_daemon_of_a_removed_device_does_not_advise_to_go_on_alone() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     zone.catch_up(1, 0);
     zone.kill(1);
     zone.ok(0, &["node", "remove", "second"]);
@@ -228,14 +219,13 @@ fn the_daemon_of_a_removed_device_does_not_advise_to_go_on_alone() {
 #[test]
 fn a_home_from_a_disk_image_destroys_no_newer_key_file() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.write("src/a", "a");
+    b.init_and_back_up();
     let folder = zone_of(&b.path("target"));
     let held = || FILES.map(|file| fs::read(folder.join(file)).unwrap());
     let show = |bytes: &[u8]| FILES.iter().for_each(|file| fs::write(folder.join(file), bytes).unwrap());
     let back_up = |content: &str, more: &[&str]| {
-        fs::write(b.path("src/a"), content).unwrap();
+        b.write("src/a", content);
         b.expect(0, &[&["backup"], more].concat());
     };
     let old = held();
@@ -253,7 +243,7 @@ fn a_home_from_a_disk_image_destroys_no_newer_key_file() {
 
     fs::remove_dir_all(b.path("zone")).unwrap();
     fs::rename(b.path("image"), b.path("zone")).unwrap();
-    assert!(b.expect(4, &["key", "show-recovery"]).contains("ZW-1206"));
+    b.says(4, &["key", "show-recovery"], "ZW-1206");
     back_up("d", &["--allow-older-home"]);
     assert!(held() == [new[0].clone(), old[0].clone()]);
     let mut recover = b.command(&["recover", "--target", "target", "--to", "out"]);
@@ -261,7 +251,7 @@ fn a_home_from_a_disk_image_destroys_no_newer_key_file() {
     ends(&recover.output().unwrap(), 0, "");
     assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"d");
     // New words end the doubt.
-    assert!(b.expect(0, &["key", "show-recovery"]).contains("replace it too"));
+    b.says(0, &["key", "show-recovery"], "replace it too");
     assert!(held()[0] == held()[1]);
 }
 

@@ -4,14 +4,15 @@ mod faults;
 mod moves;
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
 use crate::json::schema::Schemas;
 use crate::support::{
-    Disk, Zone, assert_same, files_below, first_line, json_lines, names, noise, rest, text, tree, until, until_or_tell,
+    Disk, Zone, assert_same, copy_env, files_below, first_line, json_lines, names, noise, rest, set_mode, text, tree,
+    until, until_or_tell,
 };
 
 const NAS: usize = 0;
@@ -77,12 +78,6 @@ impl House {
         lines.pop().unwrap()
     }
 
-    #[track_caller]
-    fn fails(&self, i: usize, args: &[&str], code: i32, words: &str) {
-        let done = self.run(i, args);
-        assert!(done.status.code() == Some(code) && text(&done).contains(words), "{args:?}: {}", text(&done));
-    }
-
     fn add(&self, more: &[&str]) {
         self.mirror(ATTIC, &[&["add", &self.arg(NAS), "--to", &self.arg(ATTIC)], more].concat());
         self.mirror(ATTIC, &["update"]);
@@ -128,12 +123,7 @@ impl House {
     #[track_caller]
     fn types(&self, i: usize, lines: &str) {
         let (like, mut bash) = (self.command(i, &[]), std::process::Command::new("bash"));
-        for (name, value) in like.get_envs() {
-            match value {
-                Some(value) => bash.env(name, value),
-                None => bash.env_remove(name),
-            };
-        }
+        copy_env(&like, &mut bash);
         let own = Path::new(like.get_program()).parent().unwrap().display();
         bash.args(["-ec", &format!("PATH='{own}':$PATH; sudo() {{ \"$@\"; }}\n{lines}")])
             .env("ZONEWARD_HOME", self.home(i));
@@ -156,7 +146,7 @@ fn a_mirror_follows_every_kind_of_change_and_keeps_its_older_versions_as_they_we
     let inode = |path: &str| mirror.join(path).symlink_metadata().unwrap().ino();
     let outside = house.path("outside");
     fs::create_dir(&outside).unwrap();
-    let mode = |name: &str, mode| fs::set_permissions(live.join(name), fs::Permissions::from_mode(mode)).unwrap();
+    let mode = |name: &str, mode| set_mode(live.join(name), mode);
     let changes: [&dyn Fn(); 6] = [
         &|| ["turns/a", "turns/b/c", "one", "gone/d"].iter().for_each(|name| house.write(NAS, name, name)),
         &|| {

@@ -77,12 +77,10 @@ fn checked(b: &Bench, args: &[&str]) -> Vec<Value> {
 
 #[test]
 fn a_time_gives_the_last_backup_of_other_sources() {
-    let b = Bench::new();
-    b.init();
-    fs::create_dir(b.path("removed")).unwrap();
-    fs::write(b.path("removed/file"), "x").unwrap();
+    let b = Bench::with_zone();
+    b.write("removed/file", "x");
     let times = ["one", "second"].map(|content| {
-        fs::write(b.path("src/note"), content).unwrap();
+        b.write("src/note", content);
         b.expect(0, &["backup", "src"]);
         if content == "one" {
             b.expect(0, &["backup", "removed"]);
@@ -96,23 +94,22 @@ fn a_time_gives_the_last_backup_of_other_sources() {
     assert!(said.contains("src is taken from backup 1, as it was at 2"), "{said}");
     assert_eq!(fs::read(b.path("src/note")).unwrap(), b"one");
 
-    assert!(b.expect(4, &["ls", "--at", "yesterday"]).contains("ZW-1434"));
-    assert!(b.expect(2, &["ls", "1", "--at", "now"]).contains("only with latest"));
-    assert!(b.expect(1, &["ls", "yesterday"]).contains("add --at 2"));
+    b.says(4, &["ls", "--at", "yesterday"], "ZW-1434");
+    b.says(2, &["ls", "1", "--at", "now"], "only with latest");
+    b.says(1, &["ls", "yesterday"], "add --at 2");
     assert_eq!(b.expect(0, &["cat", "latest", "src/note"]), "second");
 }
 
 #[test]
 fn only_sources_that_can_be_followed_become_continuous() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let refused = |line: &str, why: &str| {
         let said = b.expect(2, &line.split(' ').collect::<Vec<_>>());
         assert!(said.contains("cannot be continuous") && said.contains(why), "{line}: {said}");
     };
     refused("source add stream://s --command true --continuous", "only folders");
     refused("source add src --continuous --write-only", "write-only");
-    assert!(b.expect(0, &["source", "add", "src", "--continuous"]).contains("zoneward up"));
+    b.says(0, &["source", "add", "src", "--continuous"], "zoneward up");
     refused("source set src --write-only", "write-only");
     refused("source set src --snapshot command --snapshot-command true", "snapshot command");
     assert_eq!(b.json(&["source", "set", "src", "--priority", "1"])["sources"][0]["continuous"], true);
@@ -128,17 +125,16 @@ fn only_sources_that_can_be_followed_become_continuous() {
 
 /// Writes a file, and returns a time whose moment holds it.
 fn saved(b: &Bench, path: &str, content: &str) -> String {
-    fs::write(b.path(path), content).unwrap();
+    b.write(path, content);
     until("the change is recorded", || (b.run(&["cat", "latest", path]).stdout == content.as_bytes()).then_some(()));
     checked(b, &["ls", "latest", path])[0]["taken"][0]["at"].as_str().unwrap().to_owned()
 }
 
 #[test]
 fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     ["src/work", "plain"].iter().for_each(|folder| fs::create_dir(b.path(folder)).unwrap());
-    ["src/note", "plain/note"].iter().for_each(|file| fs::write(b.path(file), "stored").unwrap());
+    ["src/note", "plain/note"].iter().for_each(|file| b.write(file, "stored"));
     b.expect(0, &["source", "add", "src", "--continuous"]);
     b.expect(0, &["backup", "src", "plain"]);
     let up = daemon(&b);
@@ -152,14 +148,14 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     saved(&b, "src/brief", "deleted in the gap");
     drop(up);
     fs::remove_file(b.path("src/brief")).unwrap();
-    fs::write(b.path("src/note"), "unseen").unwrap();
+    b.write("src/note", "unseen");
     let (gap, up) = (Timestamp::now().to_string(), daemon(&b));
     let later = saved(&b, "src/more", "after the gap");
     for said in [b.expect(1, &["-q", "cat", "latest:src/brief"]), b.expect(0, &["versions", "src/brief"])] {
         assert_eq!(cat_at(&b, "src/brief", after(&said, "--at ")), "deleted in the gap");
     }
-    assert!(b.expect(1, &["find", "brief"]).contains("but in a moment"));
-    assert!(b.expect(0, &["diff", "1", "latest"]).contains("lacks the newer moments"));
+    b.says(1, &["find", "brief"], "but in a moment");
+    b.says(0, &["diff", "1", "latest"], "lacks the newer moments");
     let said = b.expect(4, &["restore", "latest", "--at", &gap, "--to", "none"]);
     assert_eq!(
         ["before: --at ", "after: --at "].map(|way| cat_at(&b, "src/note", after(&said, way))),
@@ -168,7 +164,7 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     assert_eq!(b.expect(0, &["cat", after(&said, "before, write "), "src/note"]), "stored");
     assert_eq!([cat_at(&b, "plain/note", &gap), cat_at(&b, "src/more", &later)], ["stored", "after the gap"]);
     assert!(checked(&b, &["versions", "src/more"]).pop().unwrap()["covered"].as_array().unwrap().len() >= 2);
-    assert!(b.expect(0, &["versions", "src"]).contains("\na gap of "));
+    b.says(0, &["versions", "src"], "\na gap of ");
     assert!(b.status()["continuous"][0]["gaps"].as_u64() >= Some(1));
 
     let journals = |dir| files_below(&b.path(dir)).into_iter().filter(|f| f.extension().is_some_and(|e| e == "zwj"));
@@ -176,23 +172,23 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     until("the target has all", || (len("zone") == len("target")).then_some(()));
     drop(up);
     b.expect(0, &["check", "--read-data"]);
-    fs::write(b.path("words"), b.words()).unwrap();
+    b.write("words", b.words());
     let recover = ["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--to", "fire"];
-    assert!(b.expect(0, &recover).contains("its newest moment"));
+    b.says(0, &recover, "its newest moment");
     assert_eq!(fs::read(b.restored("fire").join("more")).unwrap(), b"after the gap");
     for file in journals("target") {
         let mut bytes = fs::read(&file).unwrap();
         bytes[HEADER_LEN] ^= 1;
         fs::write(file, bytes).unwrap();
     }
-    assert!(b.expect(5, &["check", "--read-data"]).contains("DAMAGED  journal"));
-    assert!(b.expect(5, &["--home", "new", "restore", "latest", "--to", "rest"]).contains("moments may be missing"));
+    b.says(5, &["check", "--read-data"], "DAMAGED  journal");
+    b.says(5, &["--home", "new", "restore", "latest", "--to", "rest"], "moments may be missing");
     assert!(b.restored("rest").join("note").exists());
 
     b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["forget", "1"]).contains("go with them: 1"));
+    b.says(0, &["forget", "1"], "go with them: 1");
     b.expect(0, &["source", "set", "src", "--continuous=no", "--write-only"]);
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("in a journal"));
+    b.says(0, &["source", "forget-keys", "src"], "in a journal");
 }
 
 fn rating(h: &mut House, kind: &str, minutes: u64) -> Option<Severity> {

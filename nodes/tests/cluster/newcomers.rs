@@ -10,7 +10,7 @@ use crate::support::{Bench, Running, Zone, assert_same, daemon, first_line, last
 #[test]
 fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
+    b.write("src/a", "a");
     b.init();
     let hold = format!("touch {}; until [ -e {} ]; do sleep 0.1; done", b.arg("begun"), b.arg("go"));
     b.expect(0, &["source", "add", "src", "--before", &hold]);
@@ -23,7 +23,7 @@ fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
     assert_eq!(ended.status.code(), Some(130), "{said}");
     assert!(said.contains("goes on by itself") && said.contains("zoneward backup --stop"), "{said}");
     assert_eq!(b.status()["running"], 1);
-    fs::write(b.path("go"), "").unwrap();
+    b.write("go", "");
     until("the backup ends", || (b.status()["checkpoints"] == 1).then_some(()));
 }
 
@@ -65,17 +65,16 @@ fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
 #[test]
 fn a_zone_begins_without_a_target_and_each_command_leads_to_the_next() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
+    b.write("src/a", "a");
     b.expect(2, &["init", "--passphrase-on-targets"]);
-    let said = b.expect(0, &["init", "--name", "home"]);
-    assert!(said.contains("recovery-kit.html") && said.contains("next: zoneward target add"), "{said}");
-    assert!(b.expect(0, &["status"]).contains("zoneward target add"));
-    assert!(b.expect(7, &["backup", "src"]).contains("zoneward target add"));
+    b.says_all(0, &["init", "--name", "home"], &["recovery-kit.html", "next: zoneward target add"]);
+    b.says(0, &["status"], "zoneward target add");
+    b.says(7, &["backup", "src"], "zoneward target add");
     let _up = daemon(&b);
-    assert!(b.expect(7, &["backup", "src"]).contains("zoneward target add"));
+    b.says(7, &["backup", "src"], "zoneward target add");
     b.expect(0, &["target", "add", "target"]);
     b.expect(0, &["backup", "src"]);
-    fs::write(b.path("words"), b.words()).unwrap();
+    b.write("words", b.words());
     b.expect(0, &["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--to", "out"]);
     assert_same(&b.path("src"), &b.restored("out"));
 }
@@ -85,33 +84,29 @@ fn a_backup_counts_its_further_copies_and_forget_the_room_that_it_frees() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     for seed in [1, 2] {
-        fs::write(b.path("src/a"), noise(seed, 512 << 10)).unwrap();
-        let said = b.expect(0, &["backup", "src", "--copies", "2", "--full"]);
-        assert!(said.contains("copies made on further targets: "), "{said}");
+        b.write("src/a", noise(seed, 512 << 10));
+        b.says(0, &["backup", "src", "--copies", "2", "--full"], "copies made on further targets: ");
     }
     // Two copies of half a MiB, and a little for headers and padding.
-    let said = b.expect(0, &["forget", "--keep-last", "1"]);
-    assert!(said.contains("frees about 1.0") && said.contains(" MiB on the targets"), "{said}");
+    b.says_all(0, &["forget", "--keep-last", "1"], &["frees about 1.0", " MiB on the targets"]);
     // A device without the catalogs and without a target still knows the whole sectors.
     for gone in ["zone/catalogs", "one", "two"] {
         fs::remove_dir_all(b.path(gone)).unwrap();
     }
-    let said = b.expect(0, &["forget", "--keep-last", "1"]);
-    assert!(said.contains("can free at least 1.0") && said.contains("the catalogs cannot be read"), "{said}");
+    b.says_all(0, &["forget", "--keep-last", "1"], &["can free at least 1.0", "the catalogs cannot be read"]);
 }
 
 #[test]
 fn advice_fits_what_was_typed() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/stays"), noise(9, 400_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/stays", noise(9, 400_000));
     for seed in [1, 2] {
-        fs::write(b.path("src/a"), noise(seed, 4096)).unwrap();
+        b.write("src/a", noise(seed, 4096));
         b.expect(0, &["backup", "src"]);
     }
     let said = b.expect(0, &["forget", "--keep-last", "1"]);
     assert!(said.contains("too little room") && !said.contains(" 0 B"), "{said}");
-    assert!(b.expect(2, &["restore", "latest"]).contains("--in-place"));
+    b.says(2, &["restore", "latest"], "--in-place");
     let said = text(&b.run(&["notify", "add", "command", "/bin/false"]));
     assert!(said.contains("exit code 0") && !said.contains("password"), "{said}");
 }

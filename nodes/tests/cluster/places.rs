@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, Lan, Zone, first_line, target_server, text, until};
+use crate::support::{Bench, Disk, Lan, Zone, first_line, target_server, text, until, write_file};
 
 #[track_caller]
 fn assert_level(status: &Value, number: u8, words: &str) {
@@ -18,8 +18,7 @@ fn only_a_copy_on_another_disk_protects_from_a_broken_disk() {
     let (Some(_own), Some(_usb)) = (Disk::small(&b.path("own"), "64m"), Disk::small(&b.path("usb"), "64m")) else {
         return;
     };
-    fs::create_dir(b.path("own/src")).unwrap();
-    fs::write(b.path("own/src/a"), "a").unwrap();
+    b.write("own/src/a", "a");
     std::os::unix::fs::symlink(b.path("own"), b.path("usb/link")).unwrap();
     b.expect(0, &["init", "--target", "usb/link/target", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "own/src"]);
@@ -29,14 +28,14 @@ fn only_a_copy_on_another_disk_protects_from_a_broken_disk() {
     assert_level(&b.status(), 3, "one device");
     fs::rename(b.path("usb/target"), b.path("usb/unplugged")).unwrap();
     assert_level(&b.status(), 3, "one device");
-    fs::write(b.path("zone/places.json"), "{damaged").unwrap();
+    b.write("zone/places.json", "{damaged");
     assert_level(&b.status(), 3, "one device");
 }
 
 #[test]
 fn a_server_on_this_device_may_share_the_disk_until_its_domain_says_otherwise() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
+    b.write("src/a", "a");
     let (_server, url, _) = target_server(&b);
     b.expect(0, &["init", "--target", &url, "--credentials-file", "credentials", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src"]);
@@ -48,11 +47,9 @@ fn a_server_on_this_device_may_share_the_disk_until_its_domain_says_otherwise() 
 
 #[test]
 fn a_node_remembers_the_findings_of_one_that_is_off() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let source = zone.path("src");
-    fs::create_dir(&source).unwrap();
-    fs::write(source.join("a"), "a").unwrap();
+    write_file(&source.join("a"), "a");
     zone.ok(1, &["backup", source.to_str().unwrap()]);
     let id = zone.json(1, &["source", "ls"])["sources"][0]["id"].as_str().unwrap().to_owned();
     until("the first node has saved where the source lies", || {
@@ -103,10 +100,8 @@ fn a_public_address_is_not_elsewhere_if_it_is_close_or_a_nodes_own() {
 
 #[test]
 fn a_folder_of_this_device_that_is_declared_elsewhere_gets_the_same_warning_from_add_and_set() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for line in ["target add second --domain office", "target set first --domain office"] {
-        let said = b.expect(0, &line.split(' ').collect::<Vec<_>>());
-        assert!(said.contains("counts as elsewhere only because of the place it was given"), "{said}");
+        b.says(0, &line.split(' ').collect::<Vec<_>>(), "counts as elsewhere only because of the place it was given");
     }
 }

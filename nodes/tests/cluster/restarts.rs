@@ -7,16 +7,12 @@ use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener, UnixStream};
 use std::process::Stdio;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use crate::support::{LIMIT, Running, Terminal, Zone, text, until};
-
-fn typed(zone: &Zone, args: &[&str]) -> Running {
-    Running(zone.command(0, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
-}
+use crate::devices::background;
+use crate::support::{LIMIT, Running, Terminal, Zone, ended_with, until, write_file};
 
 #[track_caller]
 fn ends_with(code: i32, command: Running) {
-    let done = command.wait_with_output();
-    assert_eq!(done.status.code(), Some(code), "{}", text(&done));
+    ended_with(code, &command.wait_with_output());
 }
 
 /// Waits until a command says that it misses its daemon.
@@ -33,14 +29,13 @@ fn says(command: &mut Running, words: &str) {
 fn commands_pause_while_their_daemon_is_dead_or_starting() {
     let mut zone = Zone::new();
     let (source, dir) = (zone.path("src"), zone.dir.path().display());
-    fs::create_dir(&source).unwrap();
-    fs::write(source.join("file"), "content").unwrap();
+    write_file(&source.join("file"), "content");
     let hold = format!("touch {dir}/held; while [ ! -e {dir}/go ] && [ -e {dir}/held ]; do sleep 0.05; done");
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--before", &hold]);
     let address =
         until("its address", || zone.nodes(0)[0]["address"].as_str().filter(|a| !a.is_empty()).map(str::to_owned));
     let (code, invite) = zone.invite(0, "second", &[]);
-    let mut backup = typed(&zone, &["backup"]);
+    let mut backup = background(&zone, 0, &["backup"]);
     until("the backup begins", || zone.path("held").exists().then_some(()));
     zone.kill(0);
     fs::write(zone.path("go"), "").unwrap();
@@ -48,7 +43,7 @@ fn commands_pause_while_their_daemon_is_dead_or_starting() {
     // These are the locks of an `up` that has no socket yet.
     let locks = ["up.lock", "home.lock"].map(|name| File::open(zone.home(0).join(name)).unwrap());
     locks.iter().for_each(|file| file.lock().unwrap());
-    let mut token = typed(&zone, &["token", "create", "--label", "new"]);
+    let mut token = background(&zone, 0, &["token", "create", "--label", "new"]);
     [&mut backup, &mut token].into_iter().for_each(misses_it);
     locks.iter().rev().for_each(|file| file.unlock().unwrap());
     zone.start_at(0, &address);
@@ -61,8 +56,7 @@ fn commands_pause_while_their_daemon_is_dead_or_starting() {
 
 #[test]
 fn a_command_names_the_only_voter_and_waits_while_it_restarts() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     zone.catch_up(1, 0);
     let address = zone.nodes(0).iter().find(|n| n["name"] != "second").unwrap()["address"].as_str().unwrap().to_owned();
     zone.kill(0);
@@ -75,8 +69,7 @@ fn a_command_names_the_only_voter_and_waits_while_it_restarts() {
 
 #[test]
 fn a_command_that_has_begun_waits_for_the_only_voter_too() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     zone.catch_up(1, 0);
     let address = zone.nodes(0).iter().find(|n| n["name"] != "second").unwrap()["address"].as_str().unwrap().to_owned();
     // It asks for the passphrase after it has heard the voter.
@@ -98,7 +91,7 @@ fn a_command_between_two_daemons_waits_for_another_that_took_the_home() {
     zone.kill(0);
     let other = File::open(zone.home(0).join("home.lock")).unwrap();
     other.lock().unwrap();
-    let mut command = typed(&zone, &["retention", "set", "--keep-last", "3"]);
+    let mut command = background(&zone, 0, &["retention", "set", "--keep-last", "3"]);
     says(&mut command, "another command works in this home");
     other.unlock().unwrap();
     ends_with(0, command);
@@ -178,8 +171,7 @@ fn up_check_fails_for_a_state_that_it_cannot_read_and_leaves_the_daemon_running(
     let mut zone = Zone::new();
     assert_eq!(zone.run(1, &["up", "--check"]).status.code(), Some(10));
     relay(&zone).0.send(Fault::NewerState).unwrap();
-    let refused = zone.run(0, &["up", "--check"]);
-    assert!(refused.status.code() == Some(1) && text(&refused).contains("ZW-2009"), "{}", text(&refused));
+    zone.fails(0, &["up", "--check"], 1, "ZW-2009");
     assert_eq!(zone.json(0, &["up", "--check"])["daemon"], true);
     zone.kill(0);
     fs::remove_file(zone.home(0).join("zoneward.sock")).unwrap();
@@ -190,8 +182,7 @@ fn up_check_fails_for_a_state_that_it_cannot_read_and_leaves_the_daemon_running(
 
 #[test]
 fn up_is_ready_without_a_majority_and_even_before_it_has_a_state() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let (code, invite) = zone.invite(0, "third", &[]);
     zone.ok(2, &["join", &code]);
     ends_with(0, invite);

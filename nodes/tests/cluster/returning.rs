@@ -56,8 +56,7 @@ fn image_before(zone: &mut Zone, starts: u8) {
 
 #[test]
 fn a_device_that_was_off_meets_the_one_that_replaced_all_that_it_knew() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     backs_up(&zone, 1, 1);
     let at = address(&zone, 1);
     zone.kill(1);
@@ -190,15 +189,13 @@ fn a_device_that_was_given_up_takes_no_work_again() {
         if has_daemon {
             zone.start(2);
         }
-        let refused = zone.run(2, &["node", "mark-faulty", "second", "--undo"]);
-        assert!(refused.status.code() == Some(4) && text(&refused).contains("ZW-2072"), "{}", text(&refused));
+        zone.fails(2, &["node", "mark-faulty", "second", "--undo"], 4, "ZW-2072");
     }
 }
 
 #[test]
 fn a_home_that_is_behind_or_removed_is_not_advised_to_write_over_the_zone() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     backs_up(&zone, 1, 1);
     zone.kill(1);
     fill_round(&zone.path("other"), 1);

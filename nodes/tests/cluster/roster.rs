@@ -15,7 +15,8 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::kind;
 
 use crate::support::{
-    Bench, Terminal, Zone, copy_all, fill_round, first_line, last_json, names, pointer, rest, text, until, words_in,
+    Bench, Terminal, Zone, copy_all, ends, exits, fill_round, first_line, last_json, names, pointer, rest, text, until,
+    words_in,
 };
 
 const UNCONFIRMED: &str = "in a removal that the owner never confirmed";
@@ -39,9 +40,7 @@ fn id_of(zone: &Zone, name: &str) -> NodeId {
 
 /// Runs a command as a script that never had the passphrase. It must end with 0.
 fn without_passphrase(zone: &Zone, args: &[&str]) -> String {
-    let o = zone.command(0, args).env_remove("ZONEWARD_PASSPHRASE").output().unwrap();
-    assert!(o.status.success(), "{args:?}: {}", text(&o));
-    text(&o)
+    exits(0, zone.command(0, args).env_remove("ZONEWARD_PASSPHRASE"))
 }
 
 fn back_up(zone: &Zone, i: usize, round: u8, more: &[&str]) {
@@ -62,11 +61,6 @@ fn recover(zone: &Zone, more: &[&str]) -> Output {
     let (target, home) = (zone.path("target"), (10..).find(|i| !zone.home(*i).exists()).unwrap());
     let mut c = zone.command(home, &["recover", "--state-only", "--target", target.to_str().unwrap()]);
     c.args(more).env("ZONEWARD_PASSPHRASE", words_in(&zone.home(0).join("recovery-kit.html"))).output().unwrap()
-}
-
-#[track_caller]
-fn ends(o: &Output, code: i32, says: &str) {
-    assert!(o.status.code() == Some(code) && text(o).contains(says), "{:?}: {}", o.status.code(), text(o));
 }
 
 #[test]
@@ -109,8 +103,7 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
 
 #[test]
 fn a_witness_that_asks_gets_no_secret_and_no_key_file() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     zone.join_as(2, "witness", &["--witness"]);
     let which = serde_json::json!({"epoch": 1, "check": Digest([0; 32])}).to_string();
     let first = state(&zone, 0).nodes.values().min_by_key(|n| n.joined_ms).unwrap().id;
@@ -199,8 +192,7 @@ fn a_removal_just_after_another_voter_went_off_leaves_a_majority_and_is_confirme
 
 #[test]
 fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_asked() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let first = state(&zone, 0).nodes.values().min_by_key(|n| n.joined_ms).unwrap().name.clone();
     let away = zone.path("away");
     zone.ok(0, &["target", "add", away.to_str().unwrap(), "--name", "away"]);
@@ -358,8 +350,7 @@ fn a_wipe_without_the_passphrase_cuts_off_at_once_and_happens_after_the_next_sig
 
 #[test]
 fn a_device_that_waits_for_its_wipe_is_wiped_by_a_command_on_itself_or_with_the_passphrase() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
     ask_for_wipe(&zone, 1, "second");
     ends(&zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "this home was wiped");
@@ -370,8 +361,7 @@ fn a_device_that_waits_for_its_wipe_is_wiped_by_a_command_on_itself_or_with_the_
 
     zone.join(1, "second");
     assert_eq!(state(&zone, 0).roster().unwrap().seats.len(), 2, "any signature confirms a removal");
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(1, &["source", "add", source.to_str().unwrap()]);
     ask_for_wipe(&zone, 1, "second");
     let id = format!("{:.8}", id_of(&zone, "second").to_string());

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Disk, Zone, first_line, json_lines, names, start, text, until, words_in};
+use crate::support::{Disk, Zone, copy_env, exits, first_line, json_lines, names, start, text, until, words_in};
 
 const NAS: usize = 0;
 const LAPTOP: usize = 1;
@@ -56,12 +56,7 @@ impl House {
         let mut c = Command::new("unshare");
         c.args(["-m", "sh", "-c", r#"mount --bind "$0" "$1" && shift && exec "$@""#]).arg(self.disk(i)).arg(&self.ann);
         c.arg(plain.get_program()).args(plain.get_args()).args(line.split(' ').map(|word| self.filled(word)));
-        for (name, value) in plain.get_envs() {
-            match value {
-                Some(value) => c.env(name, value),
-                None => c.env_remove(name),
-            };
-        }
+        copy_env(&plain, &mut c);
         c.stdin(Stdio::null());
         c
     }
@@ -180,8 +175,7 @@ fn export(h: &House) {
     h.ok(NAS, "user key ann --kit %/kit.html");
     h.ok(NAS, "user export ann --to %/export");
     let mut import = h.command(NAS, "user import %/export --name bob --grant --at nas:@=%/one --at laptop:@=%/two");
-    let o = import.env("ZONEWARD_USER_PASSPHRASE", words_in(&h.zone.path("kit.html"))).output().unwrap();
-    assert!(o.status.success(), "{}", text(&o));
+    exits(0, import.env("ZONEWARD_USER_PASSPHRASE", words_in(&h.zone.path("kit.html"))));
     h.has("%/one", "nas");
     h.has("%/two", "laptop");
 }
@@ -278,8 +272,7 @@ fn rescue(h: &House) {
         let mut c = Command::new(&python);
         c.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py"));
         c.arg("--target").arg(h.zone.path("target")).args(line.split(' ').map(|word| h.filled(word)));
-        let o = c.env("ZONEWARD_WORDS", words_in(&h.zone.home(NAS).join("recovery-kit.html"))).output().unwrap();
-        assert_eq!(o.status.code(), Some(code), "{}", text(&o));
+        exits(code, c.env("ZONEWARD_WORDS", words_in(&h.zone.home(NAS).join("recovery-kit.html"))));
     }
     h.has("%/all/nas:@", "nas");
     h.has("%/all/laptop:@", "laptop");

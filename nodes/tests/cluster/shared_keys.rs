@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Running, Zone, fill_round, sector_files, text, until};
+use crate::support::{Running, Zone, ended_with, exits, fill_round, sector_files, text, until};
 
 /// The secrets in a home: epoch and text of each.
 fn secrets(zone: &Zone, i: usize) -> Vec<(u64, String)> {
@@ -34,8 +34,7 @@ fn backup(zone: &Zone, i: usize, source: &Path) {
 #[test]
 fn a_removed_node_never_gets_the_new_zone_secret() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     backup(&zone, 0, &source);
     let first = secrets(&zone, 0);
     assert_eq!((first.len(), first[0].0), (1, 1));
@@ -67,8 +66,7 @@ fn a_removed_node_never_gets_the_new_zone_secret() {
         zone.catch_up(i, 1 - i);
         zone.restores(i, "latest", &format!("out{i}"), &source);
     }
-    let check = zone.run(1, &["check", "--read-data"]);
-    assert!(check.status.success(), "{}", text(&check));
+    ended_with(0, &zone.run(1, &["check", "--read-data"]));
     // It finds out by itself, says so and ends.
     let ended = until("the removed node ends", || risen.try_wait().unwrap());
     let said = fs::read_to_string(&told).unwrap();
@@ -102,8 +100,7 @@ fn a_removed_node_never_gets_the_new_zone_secret() {
 #[test]
 fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     backup(&zone, 0, &source);
     let file = |zone: &Zone, i: usize| fs::read(zone.home(i).join("owner-key.json")).unwrap();
     let first = file(&zone, 0);
@@ -111,15 +108,12 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     // Beside a daemon too, one process of a home changes keys at a time: it would print a kit for keys that are replaced.
     let held = fs::File::create(zone.home(0).join("keys.lock")).unwrap();
     held.lock().unwrap();
-    let o = zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
-    assert_eq!(o.status.code(), Some(11), "{}", text(&o));
+    exits(11, zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one"));
     held.unlock().unwrap();
     assert_eq!(file(&zone, 0), first);
     // One is away meanwhile.
     zone.kill(2);
-    let changed =
-        zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
-    assert!(changed.status.success(), "{}", text(&changed));
+    exits(0, zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one"));
     until("the other node has it", || (file(&zone, 1) == file(&zone, 0)).then_some(()));
     assert_ne!(file(&zone, 0), first);
     let fingerprint =
@@ -127,8 +121,7 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     let before = fingerprint(&zone, 1);
     assert!(zone.home(0).join("recovery-kit.html").exists(), "its words still hold");
     let rotate = ["key", "rotate", "--kit", "kit.html"];
-    let o = zone.command(1, &rotate).env("ZONEWARD_PASSPHRASE", "another one").output().unwrap();
-    assert!(o.status.success(), "{}", text(&o));
+    exits(0, zone.command(1, &rotate).env("ZONEWARD_PASSPHRASE", "another one"));
     until("the first has it", || (file(&zone, 1) == file(&zone, 0)).then_some(()));
     assert!(!zone.home(0).join("recovery-kit.html").exists(), "nobody is to print the old words");
     zone.start(2);
@@ -141,8 +134,7 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
         fill_round(&own, 10 + i as u8);
         zone.ok(i, &["source", "add", own.to_str().unwrap(), "--copies", "1"]);
     }
-    let made = zone.json(0, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    zone.backs_up_all(0);
     let new: Vec<_> = sector_files(&zone.path("target")).into_iter().filter(|p| !known.contains(p)).collect();
     assert!(new.len() >= 4, "{new:?}");
     let owner: Vec<u8> = {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Zone, assert_same, fill_round, text, until};
+use crate::support::{Zone, assert_same, ended_with, fill_round, text, until};
 
 #[test]
 fn commands_around_a_source_run_where_it_is_read_and_only_where_they_are_allowed() {
@@ -21,8 +21,7 @@ fn commands_around_a_source_run_where_it_is_read_and_only_where_they_are_allowed
     assert!(!log.exists(), "nothing ran");
     // A person on the first allows them there.
     zone.ok(0, &["source", "allow", path]);
-    let made = zone.json(0, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    zone.backs_up_all(0);
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter read\n");
     zone.catch_up(2, 0);
     zone.restores(2, "latest", "out", &source);
@@ -99,16 +98,14 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
         }
         fs::write(share.join("new"), format!("turn {turn}").repeat(30_000)).unwrap();
         zone.catch_up(i, 0);
-        let made = zone.json(i, &["backup"]);
-        assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+        zone.backs_up_all(i);
         turns.push(fs::read(share.join("new")).unwrap());
         let to = zone.path(&format!("out{turn}"));
         let restore = ["restore", "latest", "--to", to.to_str().unwrap(), "--verify"];
         // The key is the owner's on whatever node they sit; without it none of them gives anything back.
         for node in 0..3 {
             zone.catch_up(node, i);
-            let o = zone.run(node, &restore);
-            assert_eq!(o.status.code(), Some(4), "{}", text(&o));
+            ended_with(4, &zone.run(node, &restore));
         }
         zone.ok((i + 1) % 3, &[&restore[..], &["--with-owner-key"]].concat());
         assert_same(&share, &to.join(share.strip_prefix("/").unwrap()));

@@ -8,7 +8,7 @@ use zoneward::daemon::client::Client;
 use zoneward_sectors::ids::SectorId;
 
 use crate::devices::{background, held, holds, own, waiting};
-use crate::support::{Zone, noise, text, until};
+use crate::support::{Zone, ends, noise, text, until};
 
 /// The sealed sectors with content, as the first node knows them.
 fn sealed(zone: &Zone) -> BTreeSet<SectorId> {
@@ -18,8 +18,7 @@ fn sealed(zone: &Zone) -> BTreeSet<SectorId> {
 
 #[test]
 fn short_backups_end_beside_a_long_one_which_then_holds_them_all() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let zone = Zone::two("laptop");
     let (before, runs, may) = held(&zone, "hook");
     let (nas, laptop) = (own(&zone, 0, &[]), own(&zone, 1, &["--before", &before]));
     let long = background(&zone, 1, &["--json", "backup", laptop.to_str().unwrap()]);
@@ -30,8 +29,7 @@ fn short_backups_end_beside_a_long_one_which_then_holds_them_all() {
     assert!(status["running"].is_null() && status["running_all"][0]["devices"] == json!(["laptop"]), "{status}");
     assert_eq!(zone.json(0, &["backup", "--stop"])["stopped"], json!([]));
     fs::write(&may, "").unwrap();
-    let long = long.wait_with_output();
-    assert!(long.status.success() && text(&long).contains("\"seq\":3"), "{}", text(&long));
+    ends(&long.wait_with_output(), 0, "\"seq\":3");
     [&nas, &laptop].iter().for_each(|d| holds(&zone, 1, &d.join("first")).unwrap());
 
     [&may, &runs].iter().for_each(|file| fs::remove_file(file).unwrap());
@@ -44,8 +42,7 @@ fn short_backups_end_beside_a_long_one_which_then_holds_them_all() {
 
 #[test]
 fn a_killed_device_holds_up_nothing_and_goes_on_in_the_middle_of_a_file() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     let (nas, laptop) = (own(&zone, 0, &[]), own(&zone, 1, &[]));
     zone.ok(0, &["backup"]);
     let old = sealed(&zone);

@@ -90,12 +90,6 @@ impl Store {
     }
 
     #[track_caller]
-    fn fails(&self, i: usize, args: &[&str], code: i32, words: &str) {
-        let done = self.run(i, args);
-        assert!(done.status.code() == Some(code) && text(&done).contains(words), "{args:?}: {}", text(&done));
-    }
-
-    #[track_caller]
     fn shows(&self, i: usize, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let look = || {
             std::thread::sleep(std::time::Duration::from_millis(200));

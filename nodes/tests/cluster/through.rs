@@ -9,7 +9,9 @@ use zoneward_sectors::ids::ZoneAlias;
 use zoneward_targets::ObjectName;
 use zoneward_zone::Zone as Opened;
 
-use crate::support::{Disk, Running, Zone, files_below, first_line, flip, largest_sector, noise, text, until, zone_of};
+use crate::support::{
+    Disk, Running, Zone, files_below, first_line, flip, largest_sector, noise, text, until, write_file, zone_of,
+};
 
 /// A zone whose only target in use is `own0/usb`. Each device looks for it in a folder of its own.
 pub fn with_one_disk(others: &[&str]) -> Zone {
@@ -36,8 +38,7 @@ pub fn uses_through(zone: &Zone, i: usize, lender: usize) -> bool {
 /// A source of the laptop with one file.
 fn source(zone: &Zone, len: usize) -> PathBuf {
     let dir = zone.path("letters");
-    fs::create_dir(&dir).unwrap();
-    fs::write(dir.join("a"), noise(1, len)).unwrap();
+    write_file(&dir.join("a"), noise(1, len));
     zone.ok(1, &["source", "add", dir.to_str().unwrap(), "--copies", "1"]);
     dir
 }

@@ -27,8 +27,7 @@ fn vouched_voters(zone: &Zone) -> Option<usize> {
 #[test]
 fn the_device_that_stays_on_backs_up_while_two_others_sleep() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     zone.ok(2, &["backup", source.to_str().unwrap(), "--copies", "1"]);
     for (i, hours) in [(2, 0), (1, 8), (0, 8)] {
         with_past(&mut zone, i, hours);

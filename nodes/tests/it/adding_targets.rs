@@ -1,12 +1,11 @@
 //! Adding a target: one command takes what another prints, and a refusal says what to type.
 
 use std::fs::{self, File};
-use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
 use zoneward_targets::code::TargetCode;
 
-use crate::support::{Bench, PASSPHRASE, start, text};
+use crate::support::{Bench, PASSPHRASE, exits, set_mode, start, text};
 
 const ADD: [&str; 6] = ["target", "token", "add", "--data", "server", "--account"];
 
@@ -16,8 +15,8 @@ fn save_token(b: &Bench, account: &str, more: &[&str]) -> String {
     let printed = String::from_utf8(o.stdout.clone()).unwrap();
     assert!(o.status.success() && printed.lines().count() == 1, "{}", text(&o));
     assert!(!String::from_utf8_lossy(&o.stderr).contains(printed.trim()));
-    fs::write(b.path(account), &printed).unwrap();
-    fs::set_permissions(b.path(account), fs::Permissions::from_mode(0o600)).unwrap();
+    b.write(account, &printed);
+    set_mode(b.path(account), 0o600);
     printed
 }
 
@@ -33,8 +32,7 @@ fn a_token_or_a_code_is_taken_as_it_was_printed() {
     assert!(url.starts_with(&format!("zoneward://{listening}/#")), "{url}");
 
     let paste = |args: &[&str]| {
-        let o = b.command(args).stdin(File::open(b.path("ann")).unwrap()).output().unwrap();
-        assert!(o.status.success(), "{}", text(&o));
+        exits(0, b.command(args).stdin(File::open(b.path("ann")).unwrap()));
     };
     save_token(&b, "ann", &["--code"]);
     paste(&["init", "--target", "-", "--sector-min", "1MiB"]);

@@ -2,18 +2,17 @@
 
 use std::fs;
 
-use crate::support::{Bench, Zone, assert_same, noise, sector_files, text, until};
+use crate::support::{Bench, Zone, assert_same, noise, sector_files, text, until, write_file};
 
 const MIB: usize = 1 << 20;
 
 /// Both sources have one MiB in common, and `private` four more.
 fn bench() -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     b.expect(0, &["target", "add", "usb", "--name", "usb"]);
     fs::create_dir(b.path("private")).unwrap();
     for (name, seed, len) in [("src/both", 1, MIB), ("private/both", 1, MIB), ("private/diary", 2, 4 * MIB)] {
-        fs::write(b.path(name), noise(seed, len)).unwrap();
+        b.write(name, noise(seed, len));
     }
     b.expect(0, &["source", "add", "src"]);
     b
@@ -40,8 +39,8 @@ fn keep_only_the_last(b: &Bench) {
 #[test]
 fn a_source_lies_only_on_its_targets_and_shares_nothing_also_after_a_prune() {
     let b = bench();
-    assert!(b.expect(0, &["source", "add", "private", "--target", "usb"]).contains("so only 1"));
-    assert!(b.expect(0, &["source", "ls"]).contains("only on these targets: usb"));
+    b.says(0, &["source", "add", "private", "--target", "usb"], "so only 1");
+    b.says(0, &["source", "ls"], "only on these targets: usb");
     ["src", "private"].iter().for_each(|dir| fs::write(b.path(dir).join("brief"), noise(3, MIB)).unwrap());
     b.expect(0, &["backup"]);
     assert_eq!((mib(&b, "target"), mib(&b, "usb")), (2, 8));
@@ -60,9 +59,8 @@ fn a_source_lies_only_on_its_targets_and_shares_nothing_also_after_a_prune() {
 fn a_later_choice_leaves_the_shared_sectors_and_a_prune_empties_the_other_target() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);
-    let said = b.expect(0, &["source", "set", "private", "--target", "usb"]);
-    assert!(said.contains("stays on target first") && said.contains("stores that again"), "{said}");
-    assert!(b.expect(0, &["backup"]).contains("is stored again"));
+    b.says_all(0, &["source", "set", "private", "--target", "usb"], &["stays on target first", "stores that again"]);
+    b.says(0, &["backup"], "is stored again");
     assert_eq!(b.json(&["backup"])["sectors"], 0);
     b.expect(0, &["backup", "private", "--full"]);
     b.expect(0, &["backup"]);
@@ -79,7 +77,7 @@ fn its_backups_follow_a_source_to_a_new_disk_and_its_last_target_cannot_leave() 
     b.expect(0, &["backup", "private"]);
     b.expect(0, &["target", "add", "new", "--name", "new"]);
     for leave in [&["target", "evacuate", "usb"][..], &["target", "remove", "usb", "--lose-copies"]] {
-        assert!(b.expect(4, leave).contains("--target NAME"));
+        b.says(4, leave, "--target NAME");
     }
     b.expect(0, &["source", "set", "private", "--target", "new", "--target", "usb"]);
     b.expect(0, &["target", "evacuate", "usb"]);
@@ -99,12 +97,12 @@ fn without_its_target_a_source_is_refused_by_name_and_the_others_go_on() {
     let b = bench();
     b.expect(0, &["source", "add", "private", "--target", "usb"]);
     b.expect(0, &["backup"]);
-    fs::write(b.path("private/more"), noise(4, 2 * MIB)).unwrap();
-    fs::write(b.path("src/more"), "news").unwrap();
+    b.write("private/more", noise(4, 2 * MIB));
+    b.write("src/more", "news");
     fs::rename(b.path("usb"), b.path("drawer")).unwrap();
-    assert!(b.expect(7, &["backup"]).contains("none can be written to now: usb"));
+    b.says(7, &["backup"], "none can be written to now: usb");
     assert_eq!(mib(&b, "target"), 1);
-    assert!(b.expect(0, &["status"]).contains("bring back a target that the source has chosen"));
+    b.says(0, &["status"], "bring back a target that the source has chosen");
     restores_without(&b, "src", "drawer");
     fs::rename(b.path("drawer"), b.path("usb")).unwrap();
     b.expect(0, &["backup"]);
@@ -114,12 +112,10 @@ fn without_its_target_a_source_is_refused_by_name_and_the_others_go_on() {
 #[ignore = "slow"]
 #[test]
 fn a_device_writes_to_its_chosen_target_through_another_although_it_has_one_at_hand() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let zone = Zone::two("laptop");
     zone.ok(0, &["target", "add", "file:///proc/self/cwd/usb", "--name", "usb"]);
     let private = zone.path("private");
-    fs::create_dir(&private).unwrap();
-    fs::write(private.join("diary"), noise(1, MIB)).unwrap();
+    write_file(&private.join("diary"), noise(1, MIB));
     zone.catch_up(1, 0);
     zone.ok(1, &["source", "add", private.to_str().unwrap(), "--target", "usb"]);
     until("a backup through the other device", || zone.run(1, &["backup"]).status.success().then_some(()));
@@ -134,12 +130,12 @@ fn a_device_writes_to_its_chosen_target_through_another_although_it_has_one_at_h
 fn each_other_way_to_a_target_is_named_or_closed() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);
-    assert!(b.expect(0, &["source", "set", "private", "--target", "usb"]).contains("Any target may get those"));
-    assert!(b.expect(0, &["target", "add", "new", "--name", "new"]).contains("Any target may get those"));
+    b.says(0, &["source", "set", "private", "--target", "usb"], "Any target may get those");
+    b.says(0, &["target", "add", "new", "--name", "new"], "Any target may get those");
 
     b.expect(0, &["source", "remove", "private"]);
     b.expect(0, &["backup", "private"]);
-    assert!(b.expect(0, &["source", "ls"]).contains("only on these targets: usb"));
+    b.says(0, &["source", "ls"], "only on these targets: usb");
 
     fs::create_dir(b.path("src/films")).unwrap();
     let said = b.expect(0, &["source", "add", "src/films", "--target", "usb"]);

@@ -1,10 +1,9 @@
 //! The command line: wrong arguments, spellings of paths, settings, help and output.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use crate::support::{Bench, PASSPHRASE};
+use crate::support::{Bench, PASSPHRASE, set_mode};
 
 fn sources(b: &Bench) -> serde_json::Value {
     let o = b.run(&["--json", "source", "ls"]);
@@ -14,7 +13,7 @@ fn sources(b: &Bench) -> serde_json::Value {
 #[test]
 fn a_dry_run_or_refused_backup_changes_no_setting() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.init();
     b.expect(0, &["backup", "--dry-run", "src"]);
     assert_eq!(sources(&b), serde_json::json!([]), "a try made a source");
@@ -26,8 +25,7 @@ fn a_dry_run_or_refused_backup_changes_no_setting() {
     b.expect(4, &["backup", "src", "--exclude", "*.tmp"]);
     assert_eq!(sources(&b), before, "a refused backup changed a setting");
     // One of two is refused; the other keeps what was said of it.
-    fs::create_dir(b.path("other")).unwrap();
-    fs::write(b.path("other/o"), b"o").unwrap();
+    b.write("other/o", b"o");
     b.expect(4, &["backup", "src", "other", "--priority", "7"]);
     let after = sources(&b);
     let of = |name: &str| {
@@ -42,13 +40,11 @@ fn a_dry_run_or_refused_backup_changes_no_setting() {
 
 #[test]
 fn backup_refuses_source_settings_without_a_path() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     for option in [&["--exclude", "x"][..], &["--priority", "3"], &["--one-file-system"], &["--copies", "2"]] {
-        let all = b.expect(2, &[&["backup"], option].concat());
-        assert!(all.contains("PATH"), "{all}");
+        b.says(2, &[&["backup"], option].concat(), "PATH");
     }
 }
 
@@ -66,11 +62,9 @@ fn a_usage_error_is_printed_as_json_when_asked() {
 
 #[test]
 fn one_path_that_is_not_there_keeps_no_other_from_its_backup() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    let all = b.expect(1, &["backup", "nowhere"]);
-    assert!(all.contains("ZW-1403") && all.contains("help:"), "{all}");
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
+    b.says_all(1, &["backup", "nowhere"], &["ZW-1403", "help:"]);
     let o = b.run(&["--json", "backup", "nowhere", "src"]);
     assert_eq!(o.status.code(), Some(3));
     let said = String::from_utf8(o.stdout).unwrap();
@@ -84,8 +78,7 @@ fn one_path_that_is_not_there_keeps_no_other_from_its_backup() {
 
 #[test]
 fn usage_errors_have_a_number_and_say_what_helps() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let all = b.expect(2, &["restore", "latest", "--tp", "out"]);
     assert!(all.starts_with("error[ZW-1703] unexpected argument '--tp'"), "{all}");
     for name in ["../x", "-x", "a b", ""] {
@@ -95,12 +88,12 @@ fn usage_errors_have_a_number_and_say_what_helps() {
     assert!(!b.path("second").exists());
     b.expect(0, &["target", "add", "second", "--name", "disk-2"]);
     // A passphrase file is told of where others can read it, and where it is not there.
-    fs::write(b.path("pass"), PASSPHRASE).unwrap();
+    b.write("pass", PASSPHRASE);
     let sector = |file: &str| b.command(&["key", "show-recovery", "--passphrase-file", file]).output().unwrap();
     let told = |o: &std::process::Output| String::from_utf8_lossy(&o.stderr).contains("others can read");
-    fs::set_permissions(b.path("pass"), fs::Permissions::from_mode(0o644)).unwrap();
+    set_mode(b.path("pass"), 0o644);
     assert!(told(&sector("pass")));
-    fs::set_permissions(b.path("pass"), fs::Permissions::from_mode(0o600)).unwrap();
+    set_mode(b.path("pass"), 0o600);
     assert!(!told(&sector("pass")));
     let gone = String::from_utf8(sector("gone").stderr).unwrap();
     assert!(gone.contains("ZW-1102") && gone.contains("help:"), "{gone}");
@@ -108,10 +101,8 @@ fn usage_errors_have_a_number_and_say_what_helps() {
 
 #[test]
 fn names_are_found_however_they_are_spelled() {
-    let b = Bench::new();
-    b.init();
-    fs::create_dir(b.path("src/d")).unwrap();
-    fs::write(b.path("src/d/a"), b"content").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/d/a", b"content");
     b.expect(0, &["backup", "src"]);
     for name in ["src/d/a", "./src/./d//a", "src/d/../d/a"] {
         assert!(b.expect(0, &["ls", "latest", name]).contains("src/d/a"), "{name}");
@@ -124,8 +115,7 @@ fn names_are_found_however_they_are_spelled() {
 
 #[test]
 fn unwritable_output_causes_no_crash() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let full = || fs::File::options().write(true).open("/dev/full").unwrap();
     for args in [&[][..], &["no-such-command"], &["--json", "nonsense"], &["completions", "bash"]] {
         let code = b.command(args).stdout(Stdio::null()).stderr(full()).status().unwrap().code();
@@ -138,8 +128,7 @@ fn unwritable_output_causes_no_crash() {
 #[ignore = "slow"]
 #[test]
 fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for name in ["one", "two"] {
         fs::create_dir(b.path(name)).unwrap();
         fs::write(b.path(name).join("file"), name).unwrap();
@@ -149,7 +138,7 @@ fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
     assert_eq!(sources(&b).as_array().unwrap().len(), 1);
     let file = b.path("one/file");
     let file = file.to_str().unwrap();
-    assert!(b.expect(0, &["checkpoints"]).contains("one"));
+    b.says(0, &["checkpoints"], "one");
     assert_eq!(b.expect(0, &["cat", "1", file]), "one");
     assert!(b.expect(0, &["find", "file"]).contains(file));
     fs::remove_dir_all(b.path("one")).unwrap();
@@ -160,8 +149,7 @@ fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
     let back = b.path("out").join(file.trim_start_matches('/'));
     assert_eq!(fs::read(back).unwrap(), b"one");
     // A source of that name is a new one.
-    fs::create_dir(b.path("one")).unwrap();
-    fs::write(b.path("one/file"), b"again").unwrap();
+    b.write("one/file", b"again");
     b.expect(0, &["backup", "one"]);
     assert_eq!(b.expect(0, &["cat", "1", file]), "one");
     assert_eq!(b.expect(0, &["cat", "latest", file]), "again");
@@ -169,26 +157,24 @@ fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
 
 #[test]
 fn diff_shows_new_content_under_each_name_of_a_file() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     fs::hard_link(b.path("src/a"), b.path("src/b")).unwrap();
     b.expect(0, &["backup", "src"]);
-    fs::write(b.path("src/a"), b"b").unwrap();
+    b.write("src/a", b"b");
     b.expect(0, &["backup"]);
     assert_eq!(b.expect(0, &["diff", "1", "2"]).matches("M content").count(), 2);
 }
 
 #[test]
 fn a_path_that_neither_checkpoint_holds_is_an_error_of_diff_too() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
-    fs::write(b.path("src/a"), b"b").unwrap();
+    b.write("src/a", b"b");
     b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["diff", "1", "2", "src/a"]).contains("1 changed"));
-    assert!(b.expect(0, &["diff", "1", "2", "src"]).contains("1 changed"));
+    b.says(0, &["diff", "1", "2", "src/a"], "1 changed");
+    b.says(0, &["diff", "1", "2", "src"], "1 changed");
     for args in [&["diff", "1", "2", "src/typo"][..], &["ls", "1", "/typo"]] {
         let o = b.run(&[&["--json"], args].concat());
         assert_eq!(o.status.code(), Some(1));
@@ -227,7 +213,7 @@ fn every_command_answers_help_and_the_pages_are_made() {
     }
     b.expect(0, &["man", "--dir", "man"]);
     assert!(fs::read_dir(b.path("man")).unwrap().count() >= all.len());
-    assert!(b.expect(0, &["completions", "bash"]).contains("zoneward"));
+    b.says(0, &["completions", "bash"], "zoneward");
     assert!(b.expect(2, &[]).lines().count() <= 25);
 }
 
@@ -235,7 +221,7 @@ fn every_command_answers_help_and_the_pages_are_made() {
 fn paths_that_are_not_utf8_work_and_give_valid_json() {
     use std::os::unix::ffi::OsStringExt;
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     let odd = |name: &[u8]| b.dir.path().join(std::ffi::OsString::from_vec(name.to_vec()));
     let run = |args: &[&std::ffi::OsStr]| {
         let o = b.command(&["--json", "--home"]).arg(odd(b"h\xff")).args(args).output().unwrap();

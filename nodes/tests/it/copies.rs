@@ -36,8 +36,7 @@ fn a_source_does_not_share_content_that_has_fewer_copies_than_it_needs() {
         assert_eq!(tree(&back), tree(&b.path("high")));
     }
     // The other way round the same content need not be stored again.
-    fs::create_dir(b.path("lowest")).unwrap();
-    fs::write(b.path("lowest/b"), noise(1, 1_000_000)).unwrap();
+    b.write("lowest/b", noise(1, 1_000_000));
     let said = b.expect(0, &["--json", "backup", "lowest", "--priority", "-50"]);
     let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert_eq!(summary["sources"][0]["new_bytes"], 0, "{said}");
@@ -46,9 +45,9 @@ fn a_source_does_not_share_content_that_has_fewer_copies_than_it_needs() {
 #[test]
 fn a_source_that_asks_for_more_copies_gets_them_of_what_is_stored() {
     let b = two();
-    fs::write(b.path("src/a"), noise(2, 1_000_000)).unwrap();
+    b.write("src/a", noise(2, 1_000_000));
     b.expect(0, &["backup", "src", "--copies", "1"]);
-    fs::write(b.path("src/b"), noise(3, 1_000_000)).unwrap();
+    b.write("src/b", noise(3, 1_000_000));
     b.expect(0, &["backup"]);
     let few = |b: &Bench| {
         let content = b.sectors().into_iter().filter(|s| s["system"] == false);
@@ -67,9 +66,8 @@ fn a_source_that_asks_for_more_copies_gets_them_of_what_is_stored() {
 
 #[test]
 fn a_missing_copy_that_is_put_back_counts_again() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), noise(4, 1_000_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", noise(4, 1_000_000));
     b.expect(0, &["backup", "src"]);
     let largest = largest_sector(&b.path("target"));
     fs::rename(&largest, b.path("taken")).unwrap();
@@ -82,9 +80,8 @@ fn a_missing_copy_that_is_put_back_counts_again() {
 
 #[test]
 fn a_lost_system_sector_fails_no_check_once_it_is_replaced() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), noise(5, 1_000_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", noise(5, 1_000_000));
     let of_system = |b: &Bench| -> Vec<String> {
         let all = b.sectors();
         let systems = all.iter().filter(|s| s["system"] == true);
@@ -116,7 +113,7 @@ fn one_damaged_copy_holds_up_no_other() {
     for known in [false, true] {
         let b = Bench::new();
         b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-        fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+        b.write("src/a", noise(1, 600_000));
         b.expect(0, &["backup", "--copies", "2", "src"]);
         for target in ["target", "second"] {
             let sectors = data_sectors(&b.path(target));
@@ -142,20 +139,18 @@ fn one_damaged_copy_holds_up_no_other() {
 
 #[test]
 fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", noise(1, 600_000));
     settled(&b.path("src/a"));
     b.expect(0, &["backup", "src"]);
     for sector in data_sectors(&b.path("target")) {
         fs::write(sector, b"").unwrap();
     }
-    assert!(b.expect(5, &["check"]).contains("stores the files again"));
+    b.says(5, &["check"], "stores the files again");
     // The source has it still: it is read again, and that is said.
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains("no whole copy is left") && said.contains("stored again"), "{said}");
+    let said = b.says_all(0, &["backup"], &["no whole copy is left", "stored again"]);
     assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
-    assert!(b.expect(5, &["check"]).contains("the newest backup is not affected"));
+    b.says(5, &["check"], "the newest backup is not affected");
     b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     assert!(!b.expect(0, &["backup"]).contains("no whole copy"));
@@ -166,7 +161,7 @@ fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
 fn check_ignores_a_lost_copy_once_it_is_replaced() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    b.write("src/a", noise(1, 600_000));
     b.expect(0, &["backup", "--copies", "2", "src"]);
     let sectors = data_sectors(&b.path("second"));
     fs::remove_file(&sectors[0]).unwrap();
@@ -181,7 +176,7 @@ fn check_ignores_a_lost_copy_once_it_is_replaced() {
 fn a_target_that_takes_nothing_gives_way_to_another() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    b.write("src/a", noise(1, 600_000));
     b.expect(0, &["backup", "src"]);
     // A file in the place of the folder: whoever runs this, nothing can be begun there.
     for (n, target) in ["target", "second"].into_iter().enumerate() {
@@ -191,7 +186,7 @@ fn a_target_that_takes_nothing_gives_way_to_another() {
             fs::rename(&incoming, &aside).unwrap();
         }
         fs::write(&incoming, b"").unwrap();
-        fs::write(b.path(&format!("src/{n}")), noise(n as u64 + 7, 600_000)).unwrap();
+        b.write(&format!("src/{n}"), noise(n as u64 + 7, 600_000));
         let said = b.expect(3, &["backup"]);
         assert!(said.contains("still to be made") || said.contains("incoming"), "{said}");
         let o = b.run(&["cat", "latest", b.path(&format!("src/{n}")).to_str().unwrap()]);
@@ -206,15 +201,14 @@ fn a_target_that_takes_nothing_gives_way_to_another() {
 
 #[test]
 fn a_write_that_the_only_target_refuses_is_reported_as_its_error() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     let zone = fs::read_dir(b.path("target/zones")).unwrap().next().unwrap().unwrap().path();
     let _ = fs::remove_dir(zone.join("incoming"));
     fs::write(zone.join("incoming"), b"").unwrap();
-    fs::write(b.path("src/b"), b"b").unwrap();
-    assert!(b.expect(4, &["backup"]).contains("ZW-1315"));
+    b.write("src/b", b"b");
+    b.says(4, &["backup"], "ZW-1315");
 }
 
 #[test]
@@ -230,7 +224,7 @@ fn copies_lie_on_different_targets_and_stand_in_for_each_other() {
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.restored("out")), tree(&b.path("src")));
     // The lost target is named, and the rest goes on.
-    fs::write(b.path("src/more"), b"more").unwrap();
+    b.write("src/more", b"more");
     b.expect(3, &["backup"]);
     b.expect(0, &["restore", "latest", "--to", "out2"]);
     assert_eq!(tree(&b.restored("out2")), tree(&b.path("src")));

@@ -273,7 +273,7 @@ fn one_wrong_byte_in_the_only_copy_takes_its_neighbours_and_nothing_more() {
     for d in 0..60 {
         fs::create_dir(b.path(&format!("src/{d:02}"))).unwrap();
         for f in 0..n / 60 {
-            fs::write(b.path(&format!("src/{d:02}/{f:04}")), noise(d * 1000 + f, 1000)).unwrap();
+            b.write(&format!("src/{d:02}/{f:04}"), noise(d * 1000 + f, 1000));
         }
     }
     b.expect(0, &["init", "--target", "target", "--sector-min", "256MiB"]);
@@ -294,12 +294,11 @@ fn one_wrong_byte_in_the_only_copy_takes_its_neighbours_and_nothing_more() {
 #[test]
 fn check_names_a_changed_reserve_and_its_advice_helps() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.write("src/a", "a");
+    b.init_and_back_up();
     let reserve = b.path("target/zoneward-reserve");
     flip_at(&reserve, 77);
-    assert!(b.expect(7, &["check", "--read-data"]).contains("WARNING  target first: zoneward-reserve has changed"));
+    b.says(7, &["check", "--read-data"], "WARNING  target first: zoneward-reserve has changed");
     fs::remove_file(&reserve).unwrap();
     b.expect(0, &["backup"]);
     assert!(reserve.exists());

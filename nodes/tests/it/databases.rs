@@ -72,8 +72,7 @@ fn killed(work: &Path, to: &Path, mode: &str) {
 #[test]
 fn a_database_that_is_always_written_to_is_whole_in_each_backup_and_never_goes_back() {
     for mode in ["wal", "delete"] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         let path = b.path("src/app.db");
         let db = make(&path, mode, 6000);
         let (stop, done) = (AtomicBool::new(false), AtomicI64::new(0));
@@ -129,8 +128,7 @@ fn beside_requests(b: &Bench, backups: usize, mut request: impl FnMut(i64) + Sen
 #[ignore = "slow"]
 #[test]
 fn a_database_that_is_opened_for_each_request_is_whole() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let path = b.path("src/app.db");
     drop(make(&path, "wal", 20_000));
     let said = beside_requests(&b, 4, |n| {
@@ -147,8 +145,7 @@ fn a_database_that_is_opened_for_each_request_is_whole() {
 
 #[test]
 fn no_write_of_a_program_that_never_waits_fails_unless_the_backup_says_so() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = make(&b.path("src/app.db"), "delete", 20_000);
     db.busy_timeout(Duration::ZERO).unwrap();
     let failed = &AtomicBool::new(false);
@@ -160,8 +157,7 @@ fn no_write_of_a_program_that_never_waits_fails_unless_the_backup_says_so() {
 
 #[test]
 fn a_database_whose_program_pauses_in_a_change_is_copied_without_a_lock() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = make(&b.path("src/app.db"), "delete", 1000);
     commit(&db, 1);
     db.execute_batch("BEGIN IMMEDIATE").unwrap();
@@ -174,8 +170,7 @@ fn a_database_whose_program_pauses_in_a_change_is_copied_without_a_lock() {
 #[ignore = "slow"]
 #[test]
 fn one_commit_and_nothing_else_is_in_the_next_backup_which_stores_little() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     // More than four times the longest chunk: each zone cuts files at other places.
     let db = make(&b.path("src/app.db"), "wal", 60_000);
     db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
@@ -203,8 +198,7 @@ fn one_commit_and_nothing_else_is_in_the_next_backup_which_stores_little() {
 #[test]
 fn the_database_of_a_killed_program_is_stored_whole_and_not_changed() {
     for (mode, lost) in [("wal", None), ("wal", Some("app.db-shm")), ("delete", None), ("persist", None)] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         killed(&b.path("work"), &b.path("src"), mode);
         if let Some(name) = lost {
             fs::remove_file(b.path("src").join(name)).unwrap();
@@ -226,8 +220,7 @@ fn the_database_of_a_killed_program_is_stored_whole_and_not_changed() {
 #[test]
 fn a_database_that_its_program_keeps_locked_is_whole_if_it_stands_still() {
     for mode in ["wal", "delete"] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         let db = make(&b.path("src/app.db"), mode, 1000);
         db.execute_batch("PRAGMA locking_mode=EXCLUSIVE; PRAGMA wal_autocheckpoint=0").unwrap();
         commit(&db, 1);
@@ -243,17 +236,15 @@ fn a_database_that_its_program_keeps_locked_is_whole_if_it_stands_still() {
 
 #[test]
 fn a_file_that_is_only_called_like_a_log_is_stored() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for name in ["notes", "notes-wal", "notes-shm", "notes-journal", "alone-wal", "app.db-wal"] {
         fs::write(b.path("src").join(name), name).unwrap();
     }
     let mut claims = b"SQLite format 3\0".to_vec();
     claims.resize(8192, 7);
-    fs::write(b.path("src/odd"), &claims).unwrap();
-    fs::write(b.path("src/odd-wal"), "no log").unwrap();
-    let said = b.expect(3, &["backup", "src"]);
-    assert!(said.contains("odd") && said.contains("its copy may not open"), "{said}");
+    b.write("src/odd", &claims);
+    b.write("src/odd-wal", "no log");
+    b.says_all(3, &["backup", "src"], &["odd", "its copy may not open"]);
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), names(&b.path("src")));
     assert_eq!(fs::read(b.restored("out").join("odd")).unwrap(), claims);
@@ -261,10 +252,9 @@ fn a_file_that_is_only_called_like_a_log_is_stored() {
 
 #[test]
 fn a_diary_that_is_called_like_the_journal_of_a_database_is_stored() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     drop(make(&b.path("src/travel"), "delete", 1));
-    fs::write(b.path("src/travel-journal"), "Day 1: the sea").unwrap();
+    b.write("src/travel-journal", "Day 1: the sea");
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("travel-journal")).unwrap(), b"Day 1: the sea");
@@ -272,13 +262,11 @@ fn a_diary_that_is_called_like_the_journal_of_a_database_is_stored() {
 
 #[test]
 fn a_database_without_room_for_a_copy_is_stored_with_its_log_and_named() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     killed(&b.path("work"), &b.path("src"), "wal");
     // A folder for copies that is none.
-    fs::write(b.path("zone/databases"), "").unwrap();
-    let said = b.expect(3, &["backup", "src"]);
-    assert!(said.contains("app.db: this database is in use, and its copy may not open"), "{said}");
+    b.write("zone/databases", "");
+    b.says(3, &["backup", "src"], "app.db: this database is in use, and its copy may not open");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
@@ -292,12 +280,11 @@ fn a_database_without_room_for_a_copy_is_stored_with_its_log_and_named() {
 #[test]
 fn the_data_of_a_database_server_that_is_read_live_gets_one_line() {
     for (file, of) in [("data/PG_VERSION", "PG_VERSION"), ("ibdata1", "ibdata1")] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         fs::create_dir_all(b.path("src/data/base/1")).unwrap();
         fs::write(b.path("src").join(file), "15").unwrap();
         if of == "PG_VERSION" {
-            fs::write(b.path("src/data/base/1/PG_VERSION"), "15").unwrap();
+            b.write("src/data/base/1/PG_VERSION", "15");
         }
         for _ in 0..2 {
             let said = b.expect(0, &["backup", "src"]);
@@ -330,8 +317,7 @@ fn newer_than_its_backup(b: &Bench, mode: &str, source: &str) {
 #[test]
 fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
     for mode in ["wal", "delete"] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         newer_than_its_backup(&b, mode, "src");
         let log = if mode == "wal" { "app.db-wal" } else { "app.db-journal" };
         let args = ["restore", "latest", &b.path("src").display().to_string(), "--in-place"];
@@ -348,8 +334,7 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
 
 #[test]
 fn a_log_beside_a_database_that_is_right_already_is_put_aside() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     newer_than_its_backup(&b, "wal", "src");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     // The log of a commit that reached nothing else.
@@ -365,8 +350,7 @@ fn a_log_beside_a_database_that_is_right_already_is_put_aside() {
 
 #[test]
 fn a_program_that_has_the_database_open_is_named_and_nothing_is_touched() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = make(&b.path("src/app.db"), "wal", 1000);
     b.expect(0, &["backup", "src"]);
     commit(&db, 1);
@@ -381,15 +365,13 @@ fn a_program_that_has_the_database_open_is_named_and_nothing_is_touched() {
 
 #[test]
 fn a_database_from_a_snapshot_is_restored_with_its_log_and_without_its_index() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir(b.path("shot")).unwrap();
     killed(&b.path("work"), &b.path("shot"), "wal");
     let shot = format!("echo {}", b.path("shot").display());
     b.expect(0, &["source", "add", "src", "--snapshot", "command", "--snapshot-command", &shot]);
     b.expect(0, &["backup", "src"]);
-    let listed = b.expect(0, &["ls", "latest"]);
-    assert!(listed.contains("app.db-wal"), "{listed}");
+    b.says(0, &["ls", "latest"], "app.db-wal");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
@@ -415,10 +397,9 @@ fn with_its_log(b: &Bench, path: &str) -> Connection {
 
 #[test]
 fn an_older_log_of_the_source_around_a_database_is_not_restored() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = with_its_log(&b, "src");
-    fs::write(b.path("src/app.db-journal"), "a diary").unwrap();
+    b.write("src/app.db-journal", "a diary");
     b.expect(0, &["backup", "src"]);
     fs::remove_file(b.path("src/app.db-journal")).unwrap();
     commit(&db, 4);
@@ -436,8 +417,7 @@ fn an_older_log_of_the_source_around_a_database_is_not_restored() {
 
 #[test]
 fn a_log_that_is_a_source_beside_its_database_undoes_no_commit() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = in_use(&b);
     b.expect(0, &["backup", "src/app.db", "src/app.db-wal"]);
     commit(&db, 2);
@@ -455,8 +435,7 @@ fn a_log_that_is_a_source_beside_its_database_undoes_no_commit() {
 
 #[test]
 fn a_database_that_is_a_source_by_itself_is_whole_from_a_snapshot() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let _db = with_its_log(&b, "src/app.db");
     b.expect(0, &["backup"]);
     b.expect(0, &["restore", "latest", "--to", "out"]);
@@ -467,8 +446,7 @@ fn a_database_that_is_a_source_by_itself_is_whole_from_a_snapshot() {
 #[test]
 fn a_rollback_of_a_database_alone_takes_its_log_aside_and_back() {
     for mode in ["wal", "delete"] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         newer_than_its_backup(&b, mode, "src/app.db");
         b.expect(0, &["rollback", "1", "--apply"]);
         assert_eq!(names(&b.path("src")).iter().filter(|n| n.starts_with("app.db")).count(), 1, "{mode}");
@@ -488,14 +466,12 @@ fn in_use(b: &Bench) -> Connection {
 
 #[test]
 fn the_log_of_an_excluded_database_is_never_laid_beside_it() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let db = in_use(&b);
     b.expect(0, &["backup", "src", "--exclude", "*.db"]);
     commit(&db, 2);
     drop(db);
-    let said = b.expect(3, &["restore", "1", "--in-place"]);
-    assert!(said.contains("app.db-wal: it is an SQLite log"), "{said}");
+    b.says(3, &["restore", "1", "--in-place"], "app.db-wal: it is an SQLite log");
     assert_eq!(count(&b.path("src/app.db")), 2);
     b.expect(0, &["backup", "src/app.db"]);
     b.expect(0, &["restore", "2", "--to", "out"]);
@@ -514,8 +490,7 @@ fn the_log_of_an_excluded_database_is_never_laid_beside_it() {
 
 #[test]
 fn an_excluded_log_goes_aside_with_its_database_in_a_rollback() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     b.expect(0, &["source", "add", "src", "--exclude", "*-wal", "--exclude", "*-shm"]);
     newer_than_its_backup(&b, "wal", "src");
     b.expect(0, &["rollback", "1", "--apply"]);
@@ -527,8 +502,7 @@ fn an_excluded_log_goes_aside_with_its_database_in_a_rollback() {
 #[test]
 fn a_log_that_was_backed_up_alone_is_not_laid_over_an_older_database() {
     for first in ["src", "src/app.db"] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         drop(make(&b.path("src/app.db"), "wal", 3000));
         b.expect(0, &["backup", first]);
         let db = Connection::open(b.path("src/app.db")).unwrap();

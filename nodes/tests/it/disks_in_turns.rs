@@ -36,7 +36,7 @@ fn swap(b: &Bench, out: &str, back: &str) {
 }
 
 fn write(b: &Bench, name: &str, content: &[u8]) {
-    fs::write(b.path(name), content).unwrap();
+    b.write(name, content);
     settled(&b.path(name));
 }
 
@@ -130,12 +130,12 @@ fn a_prune_merges_the_small_sectors_of_one_disk_and_leaves_the_other_whole() {
     swap(&b, "a", "b");
     (2..20).for_each(day);
     let before = b.data_sectors().len();
-    assert!(b.expect(0, &["prune"]).contains("only merged"));
+    b.says(0, &["prune"], "only merged");
     b.expect(0, &["prune", "--apply", "--owner"]);
     assert!(b.data_sectors().len() < before - 15, "{before} sectors became {}", b.data_sectors().len());
     restores_alone(&b, "b", &[], "fire-b");
     swap(&b, "b", "a");
-    assert!(b.expect(0, &["status"]).contains("target a alone restores backup 2 "));
+    b.says(0, &["status"], "target a alone restores backup 2 ");
     day(20);
     restores_alone(&b, "a", &[], "fire-a");
     assert!(!b.rescue("a", "rescued") || tree(&b.restored("rescued")) == tree(&b.path("src")));
@@ -152,13 +152,11 @@ fn without_a_setting_each_disk_restores_alone_and_stores_each_change_once() {
         for (week, (here, away)) in [("b", "a"), ("a", "b"), ("b", "a")].into_iter().enumerate() {
             swap(&b, away, here);
             write(&b, &format!("src/week-{week}"), &noise(week as u64, MIB));
-            let said = b.expect(3, &["backup"]);
-            assert!(said.contains(&format!("zoneward target set {away} --swap-every 7d")), "{said}");
+            b.says(3, &["backup"], &format!("zoneward target set {away} --swap-every 7d"));
             restores_alone(&b, here, &[], &format!("fire-{week}"));
             assert!(stored(&b.path(here)) < (week + 6) * MIB, "{}", stored(&b.path(here)));
         }
-        let kept = b.expect(0, &["forget", "--keep-last", "1"]);
-        assert!(kept.contains("last on a target"), "{kept}");
+        b.says(0, &["forget", "--keep-last", "1"], "last on a target");
     }
 }
 
@@ -226,10 +224,9 @@ fn a_disk_without_room_for_all_takes_the_changes_and_says_so() {
     b.expect(0, &["target", "set", "first", "--swap-every", "7d"]);
     unplug(&b, "target");
     write(&b, "src/letter", b"new");
-    let said = b.expect(3, &["backup"]);
-    assert!(said.contains("no room here") && said.contains("lies only on target first"), "{said}");
+    b.says_all(3, &["backup"], &["no room here", "lies only on target first"]);
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "new");
-    assert!(b.expect(0, &["status"]).contains("target small restores nothing without other targets"));
+    b.says(0, &["status"], "target small restores nothing without other targets");
 }
 
 #[ignore = "slow"]
@@ -288,8 +285,7 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     fs::write(largest_sector(&b.path("lost")), b"").unwrap();
     files_below(&b.path("zone/catalogs")).iter().for_each(|part| fs::remove_file(part).unwrap());
     write(&b, "src/letter", b"newest");
-    let said = b.expect(5, &["backup"]);
-    assert!(said.contains("videos cannot be read") && said.contains("zoneward backup --full"), "{said}");
+    b.says_all(5, &["backup"], &["videos cannot be read", "zoneward backup --full"]);
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "newest");
     b.expect(0, &["backup", "--full", "src/videos"]);
     b.restores("back", &[]);
@@ -375,8 +371,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     unplug(&b, "a");
     b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-    let status = b.expect(0, &["status"]);
-    assert!(status.contains("target a is as it was on 2"), "{status}");
+    b.says(0, &["status"], "target a is as it was on 2");
 }
 
 #[test]
@@ -409,7 +404,7 @@ fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
     fs::remove_dir_all(b.path("zone")).unwrap();
     b.expect(0, &["recover", "--target", "a", "--state-only"]);
     b.expect(0, &["recover", "--finish"]);
-    assert!(b.expect(0, &["status"]).contains("target a alone restores backup 1"));
+    b.says(0, &["status"], "target a alone restores backup 1");
     (0..3).for_each(|_| drop(b.expect(3, &["backup"])));
     swap(&b, "a", "b");
     let head = fs::read(pointer(&b.path("b"))).unwrap();

@@ -5,15 +5,14 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{Bench, Running, Tree, fill, noise, stop_when, tree};
+use crate::support::{Bench, Running, Tree, ended_with, exits, fill, noise, stop_when, tree, write_file};
 
 /// A zone with two checkpoints, the tree of the first, and the new bytes of the second.
 fn backed_up_twice() -> (Bench, Tree, u64) {
     let b = Bench::new();
     let src = b.path("src");
     fill(&src);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let first = tree(&src);
     let mut large = fs::read(src.join("a/b/large")).unwrap();
     large.splice(4_000_000..4_000_000, *b"inserted");
@@ -52,12 +51,10 @@ fn two_checkpoints_share_chunks_and_each_restores_its_own_tree() {
 fn a_changed_byte_is_named_and_never_restored() {
     let b = Bench::new();
     fill(&b.path("src"));
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     b.damage_largest_sector();
     b.expect(0, &["check"]);
-    let said = b.expect(5, &["check", "--read-data"]);
-    assert!(said.contains("DAMAGED") && said.contains("holds") && said.contains("a/b/large"), "{said}");
+    b.says_all(5, &["check", "--read-data"], &["DAMAGED", "holds", "a/b/large"]);
     let status = b.status();
     assert_eq!(
         (&status["reliability"]["number"], &status["availability"]["number"]),
@@ -65,8 +62,7 @@ fn a_changed_byte_is_named_and_never_restored() {
         "{status}"
     );
     assert_eq!(status["reliability"]["commands"][0], "zoneward backup", "{status}");
-    let said = b.expect(5, &["restore", "latest", "--to", "out"]);
-    assert!(said.contains("NOT restored"), "{said}");
+    b.says(5, &["restore", "latest", "--to", "out"], "NOT restored");
     for (path, .., content) in tree(&b.restored("out")).into_iter().filter(|e| !e.5.is_empty()) {
         let original = b.path("src").join(&path);
         let original = match fs::symlink_metadata(&original).unwrap().is_symlink() {
@@ -93,15 +89,14 @@ fn safety_rules_refuse_with_their_own_codes() {
     b.init();
     b.expect(4, &["init", "--target", "other"]);
     b.expect(2, &["backup"]);
-    fs::write(b.path("src/file"), b"content").unwrap();
+    b.write("src/file", b"content");
     b.expect(0, &["backup", "src"]);
     fs::remove_file(b.path("src/file")).unwrap();
     b.expect(4, &["backup"]);
     b.expect(0, &["backup", "--allow-empty"]);
     b.expect(1, &["restore", "99", "--to", "out"]);
     assert!(!b.path("out").exists());
-    let o = b.command(&["key", "passphrase"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
-    assert_eq!(o.status.code(), Some(12));
+    exits(12, b.command(&["key", "passphrase"]).env("ZONEWARD_PASSPHRASE", "wrong"));
     for name in ["secrets/zone-secret", "secrets/node-identity", "owner-key.json", "zone.redb", "recovery-kit.html"] {
         let mode = fs::metadata(b.path("zone").join(name)).unwrap().mode();
         assert_eq!(mode & 0o077, 0, "{name} can be read by others");
@@ -135,10 +130,9 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     assert!(String::from_utf8_lossy(&cut.stderr).contains("error[ZW-1900] interrupted"));
     // It tidied up behind itself: nothing waits half written on the target.
     assert_eq!(waiting(), 0);
-    assert!(b.expect(0, &["backup", "src"]).contains("finished what was cut"));
+    b.says(0, &["backup", "src"], "finished what was cut");
     let begun = || b.restored("out").join("0").exists();
-    let cut = interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::TERM, begun);
-    assert_eq!(cut.status.code(), Some(130), "{}", String::from_utf8_lossy(&cut.stderr));
+    ended_with(130, &interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::TERM, begun));
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     // Files that were put aside by then are named.
@@ -170,8 +164,7 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
     b.expect(0, &["target", "add", far.to_str().unwrap(), "--domain", "uncle"]);
     b.expect(0, &["backup"]);
     assert_eq!(number("reliability"), 1, "a copy lies at another place");
-    let english = b.expect(0, &["--lang", "en", "status"]);
-    assert!(english.contains("reliability 1 of 7  safe: even the loss of the whole site"), "{english}");
+    let english = b.says(0, &["--lang", "en", "status"], "reliability 1 of 7  safe: even the loss of the whole site");
     assert!(english.contains("zoneward node invite"), "{english}");
     let chinese =
         b.command(&["status"]).env_remove("LC_ALL").env_remove("LC_MESSAGES").env("LANG", "zh_CN.UTF-8").output();
@@ -195,11 +188,9 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
 fn a_target_out_of_reach_is_told_from_damage() {
     let b = Bench::new();
     fill(&b.path("src"));
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::rename(b.path("target"), b.path("unplugged")).unwrap();
-    let all = b.expect(7, &["restore", "latest", "--to", "out"]);
-    assert!(all.contains("NOT restored"), "{all}");
+    b.says(7, &["restore", "latest", "--to", "out"], "NOT restored");
     fs::rename(b.path("unplugged"), b.path("target")).unwrap();
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
@@ -220,8 +211,7 @@ fn a_command_whose_output_cannot_be_written_finishes_and_exits_with_an_error() {
     assert_eq!(o.status.code(), Some(1), "{}", String::from_utf8_lossy(&o.stderr));
     assert!(String::from_utf8_lossy(&o.stderr).contains("ZW-1702"));
     assert_eq!(full(&["--json", "status"]).status.code(), Some(1));
-    let restored = full(&["restore", "latest", "--to", "out"]);
-    assert_eq!(restored.status.code(), Some(1));
+    ended_with(1, &full(&["restore", "latest", "--to", "out"]));
     let back = b.path("out").join(b.path("src/a").strip_prefix("/").unwrap());
     assert_eq!(fs::read(back).unwrap().len(), 300_000, "the restore goes on to its end");
     // Damage stays damage.
@@ -239,14 +229,12 @@ fn a_command_whose_output_cannot_be_written_finishes_and_exits_with_an_error() {
 #[test]
 fn a_source_without_its_files_is_refused_until_a_person_says_so() {
     let b = Bench::new();
-    fs::create_dir(b.path("src/d")).unwrap();
-    fs::write(b.path("src/d/a"), b"a").unwrap();
+    b.write("src/d/a", b"a");
     b.expect(0, &["init", "--target", "target"]);
     b.expect(0, &["backup", "src", "--copies", "1"]);
     fs::remove_file(b.path("src/d/a")).unwrap();
     symlink("x", b.path("src/link")).unwrap();
-    let o = b.command(&["backup"]).output().unwrap();
-    assert_eq!(o.status.code(), Some(4), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(4, &mut b.command(&["backup"]));
     b.expect(0, &["backup", "--allow-empty"]);
 }
 
@@ -254,7 +242,7 @@ fn a_source_without_its_files_is_refused_until_a_person_says_so() {
 #[test]
 fn an_owner_key_that_is_gone_from_a_target_comes_back() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.expect(0, &["init", "--target", "target"]);
     b.expect(0, &["backup", "src", "--copies", "1"]);
     let found = Command::new("find").arg(b.path("target")).args(["-name", "owner-key.json"]).output().unwrap();
@@ -265,7 +253,7 @@ fn an_owner_key_that_is_gone_from_a_target_comes_back() {
             None => fs::remove_file(&path).unwrap(),
             Some(bytes) => fs::write(&path, bytes).unwrap(),
         }
-        fs::write(b.path("src/a"), format!("{spoil:?}")).unwrap();
+        b.write("src/a", format!("{spoil:?}"));
         b.expect(0, &["backup"]);
         assert_eq!(fs::read(&path).unwrap(), kept);
     }
@@ -296,8 +284,7 @@ fn hard_links_are_restored_as_hard_links() {
         assert_eq!(fs::read(top.join(dirs[0]).join("file")).unwrap(), noise(1, 100_000));
         assert_eq!(fs::read_link(top.join(dirs[0]).join("link")).unwrap(), PathBuf::from("nowhere"));
     };
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     b.expect(0, &["restore", "latest", "--to", "all"]);
     same(&b.restored("all"), &["a", "b", "c"]);
     assert_eq!(tree(&b.restored("all")), tree(&src));
@@ -313,13 +300,11 @@ fn hard_links_are_restored_as_hard_links() {
     for to in ["taken", "freed"] {
         for name in ["file", "link", "fifo"] {
             let taken = b.restored(to).join("a").join(name);
-            fs::create_dir_all(&taken).unwrap();
-            fs::write(taken.join("mine"), b"mine").unwrap();
+            write_file(&taken.join("mine"), b"mine");
         }
     }
     let before = mine("taken");
-    let said = b.expect(0, &["restore", "latest", "--to", "taken", "--overwrite", "never"]);
-    assert!(said.contains("left as they are: 3 entries"), "{said}");
+    b.says(0, &["restore", "latest", "--to", "taken", "--overwrite", "never"], "left as they are: 3 entries");
     assert_eq!(mine("taken"), before);
     same(&b.restored("taken"), &["b", "c"]);
     b.expect(0, &["restore", "latest", "--to", "freed"]);
@@ -335,8 +320,7 @@ fn holes_of_a_sparse_file_take_no_room_in_sectors_or_after_a_restore() {
     let sparse = b.path("src/sparse");
     fs::write(&sparse, noise(3, 300_000)).unwrap();
     fs::File::options().write(true).open(&sparse).unwrap().set_len(8 << 30).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let o = b.run(&["--json", "sector", "ls"]);
     let all: serde_json::Value = serde_json::from_slice(&o.stdout).unwrap();
     let largest = all["sectors"].as_array().unwrap().iter().map(|s| s["class_bytes"].as_u64().unwrap()).max();
@@ -353,8 +337,7 @@ fn a_hard_link_to_a_damaged_file_is_reported_as_damaged() {
     let src = b.path("src");
     fs::write(src.join("a"), noise(2, 3_000_000)).unwrap();
     fs::hard_link(src.join("a"), src.join("b")).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     b.damage_largest_sector();
     let o = b.run(&["--json", "restore", "latest", "--to", "out"]);
     assert_eq!(o.status.code(), Some(5));
@@ -365,8 +348,7 @@ fn a_hard_link_to_a_damaged_file_is_reported_as_damaged() {
 
 #[test]
 fn a_resumed_backup_counts_what_was_stored_before_the_cut() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let write = |name: String, seed| fs::write(b.path("src").join(name), noise(seed, 100 << 10)).unwrap();
     (0..30).for_each(|i| write(format!("{i:02}"), i));
     b.expect(0, &["backup", "src"]);
@@ -387,9 +369,8 @@ fn a_resumed_backup_counts_what_was_stored_before_the_cut() {
 
 #[test]
 fn status_calls_a_backup_cut_only_if_nobody_works_in_the_home() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), "a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", "a");
     b.command(&["backup", "src"]).env("ZONEWARD_POINT", "seal:before:1").output().unwrap();
     let is_cut = || b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "backup-cut");
     assert!(is_cut());

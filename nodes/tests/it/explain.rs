@@ -16,8 +16,7 @@ fn an_error_is_explained_however_its_number_is_written_and_without_a_home() {
         assert!(done.status.success() && said.starts_with("ZW-1403  a source cannot be read\n"), "{said}");
         assert!(said.contains("exit code     1\n") && said.contains("zoneward source remove PATH"), "{said}");
     }
-    let chinese = b.expect(0, &["--lang", "zh", "explain", "1655"]);
-    assert!(chinese.contains("该备份无法完整恢复") && chinese.contains("退出码        5, 7, 1\n"), "{chinese}");
+    b.says_all(0, &["--lang", "zh", "explain", "1655"], &["该备份无法完整恢复", "退出码        5, 7, 1\n"]);
     let error = &b.json(&["--lang", "zh", "explain", "1312"])["errors"][0];
     assert_eq!([&error["code"], &error["exits"]], [&json!("ZW-1312"), &json!([7])]);
     assert_eq!([&error["meaning"], &error["cause"]], [&json!("a target is full"), &json!(null)]);
@@ -30,8 +29,7 @@ fn all_errors_are_listed_and_an_unknown_number_is_refused() {
     assert!(table::ALL.iter().all(|kind| list.contains(&format!("\n  ZW-{}  ", kind.number))), "{list}");
     assert_eq!(b.json(&["explain"])["errors"].as_array().unwrap().len(), table::ALL.len());
     for typed in ["9999", "ZW-", "", "restore", "ZW-66939"] {
-        let said = b.expect(2, &["explain", typed]);
-        assert!(said.contains(&format!("error[ZW-1704] {typed:?} is no error number")), "{said}");
+        b.says(2, &["explain", typed], &format!("error[ZW-1704] {typed:?} is no error number"));
     }
 }
 
@@ -51,6 +49,5 @@ fn help_answers_as_the_option_does() {
     for words in [&[][..], &["restore"], &["snapshots"], &["target", "token", "add"], &["node", "--lang", "zh"]] {
         assert_eq!(b.expect(0, &[&["help"], words].concat()), b.expect(0, &[words, &["--help"]].concat()));
     }
-    let said = b.expect(2, &["help", "target", "ad"]);
-    assert!(said.contains("ZW-1703") && said.contains("'add'"), "{said}");
+    b.says_all(2, &["help", "target", "ad"], &["ZW-1703", "'add'"]);
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, give, noise, start, text, until};
+use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, exits, give, noise, start, text, until};
 
 /// A workplace that belongs to a user who is not root, with the program where they can run it. None where this is not root.
 fn anns() -> Option<Bench> {
@@ -18,20 +18,18 @@ fn anns() -> Option<Bench> {
 }
 
 fn by_ann(b: &Bench, code: i32, args: &[&str]) -> String {
-    let o = as_ann(b, args).output().unwrap();
-    assert_eq!(o.status.code(), Some(code), "{args:?}: {}", text(&o));
-    text(&o)
+    exits(code, &mut as_ann(b, args))
 }
 
 #[test]
 fn a_zone_that_was_used_with_sudo_is_still_its_users() {
     let Some(b) = anns() else { return };
     let ann = |args: &[&str]| by_ann(&b, 0, args);
-    fs::write(b.path("src/a"), "1").unwrap();
+    b.write("src/a", "1");
     ann(&["init", "--target", "target", "--sector-min", "1MiB"]);
     ann(&["backup", "src"]);
     // Each of these makes files: in the home, on the target, and a target.
-    fs::write(b.path("src/b"), noise(1, 2_000_000)).unwrap();
+    b.write("src/b", noise(1, 2_000_000));
     b.expect(0, &["backup"]);
     b.expect(0, &["target", "add", "disk/second"]);
     b.expect(0, &["backup", "--copies", "2", "src"]);
@@ -42,7 +40,7 @@ fn a_zone_that_was_used_with_sudo_is_still_its_users() {
             assert_eq!(path.symlink_metadata().unwrap().uid(), ANN, "{}", path.display());
         }
     }
-    fs::write(b.path("src/c"), "3").unwrap();
+    b.write("src/c", "3");
     ann(&["backup"]);
     ann(&["ls"]);
     ann(&["restore", "latest", "--to", "out"]);
@@ -70,8 +68,7 @@ fn the_keys_of_a_zone_that_root_makes_in_somebodys_folder_stay_roots() {
 
 #[test]
 fn a_second_daemon_is_told_who_serves_the_zone() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let mut c = b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]);
     c.stderr(Stdio::null());
     let (up, ready) = start(c);
@@ -85,9 +82,8 @@ fn a_second_daemon_is_told_who_serves_the_zone() {
 
 #[test]
 fn a_failed_init_leaves_nothing_and_the_next_one_works() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), "a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", "a");
     b.expect(0, &["backup", "src"]);
     fs::rename(b.path("zone"), b.path("burnt")).unwrap();
     // The old zone's target: its owner is told how to get it back.
@@ -98,8 +94,7 @@ fn a_failed_init_leaves_nothing_and_the_next_one_works() {
     assert!(!b.path("zone").exists() && !b.path("new").exists(), "a refused init left something");
     assert_eq!(all_below(&b.path("target")), before);
     // A kit that cannot be written comes last, when all else is made.
-    fs::create_dir(b.path("mine")).unwrap();
-    fs::write(b.path("mine/letter"), "stays").unwrap();
+    b.write("mine/letter", "stays");
     b.expect(1, &["init", "--target", "mine", "--kit", "no/such/folder/kit.html"]);
     assert!(!b.path("zone").exists());
     assert_eq!(all_below(&b.path("mine")).len(), 2, "{:?}", all_below(&b.path("mine")));
@@ -109,25 +104,22 @@ fn a_failed_init_leaves_nothing_and_the_next_one_works() {
 
 #[test]
 fn a_home_that_is_gone_leads_to_recover() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), "a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", "a");
     b.expect(0, &["backup", "src"]);
     let words = b.words();
     fs::remove_dir_all(b.path("zone")).unwrap();
     for args in
         [&["restore", "latest", "--to", "out"][..], &["status"], &["up", "--listen", "127.0.0.1:0", "--api", "off"]]
     {
-        let said = b.expect(10, args);
-        assert!(said.contains("zoneward recover --target"), "{said}");
+        b.says(10, args, "zoneward recover --target");
     }
     // The disk is named, and the target is a folder on it; or a folder in the target is.
     fs::create_dir_all(b.path("disk/photos")).unwrap();
     fs::rename(b.path("target"), b.path("disk/backup")).unwrap();
     for (home, named) in [("one", "disk"), ("two", "disk/backup/zones")] {
         let mut c = b.command(&["--home", home, "recover", "--target", named, "--to", &format!("out-{home}")]);
-        let o = c.env("ZONEWARD_PASSPHRASE", &words).output().unwrap();
-        assert!(o.status.success(), "{}", text(&o));
+        exits(0, c.env("ZONEWARD_PASSPHRASE", &words));
         assert_eq!(fs::read(b.restored(&format!("out-{home}")).join("a")).unwrap(), b"a");
         // From then on it knows where its target lies.
         b.expect(0, &["--home", home, "recover", "--finish"]);
@@ -136,8 +128,7 @@ fn a_home_that_is_gone_leads_to_recover() {
     let said = b.expect(7, &["recover", "--target", "disk/photos", "--to", "out"]);
     assert!(said.contains("ZW-1311") && said.contains("zoneward-target.json and zones/"), "{said}");
     b.expect(0, &["--home", "other", "init", "--target", "disk/other", "--sector-min", "1MiB"]);
-    let said = b.expect(2, &["recover", "--target", "disk", "--to", "out"]);
-    assert!(said.contains("disk/backup") && said.contains("disk/other"), "{said}");
+    b.says_all(2, &["recover", "--target", "disk", "--to", "out"], &["disk/backup", "disk/other"]);
 }
 
 #[ignore = "slow"]
@@ -155,55 +146,51 @@ fn the_error_for_a_missing_or_wrong_passphrase_names_its_variable() {
 
 #[test]
 fn files_come_back_while_a_backup_runs() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), "a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", "a");
     b.expect(0, &["backup", "src"]);
     // The backup waits until it is let go on.
     let gate = b.path("gate");
     let before =
         format!("touch {0}.there; while [ ! -e {0} ] && [ -e {0}.there ]; do sleep 0.05; done", gate.display());
     b.expect(0, &["source", "set", "src", "--before", &before]);
-    fs::write(b.path("src/b"), "b").unwrap();
+    b.write("src/b", "b");
     let mut running = Running(b.command(&["-q", "backup"]).stdout(Stdio::null()).spawn().unwrap());
     until("the backup is under way", || b.path("gate.there").exists().then_some(()));
-    assert!(b.expect(0, &["ls"]).contains("src/a"));
+    b.says(0, &["ls"], "src/a");
     assert_eq!(b.expect(0, &["cat", "latest", "src/a"]), "a");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"a");
     assert!(b.expect(0, &["status"]).contains(&running.id().to_string()), "it names the process that works");
     assert_eq!(b.status()["checkpoints"], 1);
-    assert!(b.expect(11, &["source", "remove", "src"]).contains("ZW-1003"));
+    b.says(11, &["source", "remove", "src"], "ZW-1003");
     fs::write(&gate, "").unwrap();
     assert!(running.0.wait().unwrap().success());
-    assert!(b.expect(0, &["ls"]).contains("src/b"));
+    b.says(0, &["ls"], "src/b");
 }
 
 #[test]
 fn files_come_back_from_a_home_that_can_only_be_read() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), "a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", "a");
     b.expect(0, &["backup", "src"]);
     let home = b.path("zone");
     let Some(_again) = Disk::bind(&home, &home) else { return };
     assert!(Command::new("mount").args(["-o", "remount,bind,ro"]).arg(&home).status().unwrap().success());
     b.expect(0, &["checkpoints"]);
-    assert!(b.expect(0, &["ls"]).contains("src/a"));
+    b.says(0, &["ls"], "src/a");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"a");
-    let said = b.expect(1, &["backup"]);
-    assert!(said.contains("ZW-1004") && said.contains("zoneward restore"), "{said}");
+    b.says_all(1, &["backup"], &["ZW-1004", "zoneward restore"]);
 }
 
 #[test]
 fn ls_shows_dates_before_1970_and_a_closed_pipe_is_no_error() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let old = fs::File::create(b.path("src/old")).unwrap();
     let time = std::time::SystemTime::UNIX_EPOCH - std::time::Duration::from_secs(157_766_400);
     old.set_modified(time).unwrap();
-    fs::write(b.path("src/big"), noise(1, 3_000_000)).unwrap();
+    b.write("src/big", noise(1, 3_000_000));
     b.expect(0, &["backup", "src"]);
     let o = b.command(&["ls", "-l"]).env("TZ", "UTC").output().unwrap();
     assert!(text(&o).lines().any(|l| l.contains(" 1965-01-01 00:00:00 ") && l.ends_with("src/old")), "{}", text(&o));
@@ -225,7 +212,7 @@ fn a_person_can_read_their_own_files_that_root_restored_into_their_folder_and_no
         fs::create_dir_all(b.path(folder)).unwrap();
     }
     for file in ["src/ann/letters/one", "src/roots", "second/two"] {
-        fs::write(b.path(file), "dear").unwrap();
+        b.write(file, "dear");
     }
     ["src/ann", "ann", "second"].iter().for_each(|folder| give(&b.path(folder), ANN));
     b.init();

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Tree, file_of_copy, fill, noise, sector_files, tree};
+use crate::support::{Bench, Tree, exits, file_of_copy, fill, noise, sector_files, tree};
 
 /// Numbers of the checkpoints that are listed.
 fn listed(b: &Bench, more: &[&str]) -> Vec<u64> {
@@ -66,8 +66,7 @@ fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
     let was = many(&b, 24);
     let before = stored(&b);
     // Only shown at first.
-    let shown = b.expect(0, &["forget", "--keep-last", "4"]);
-    assert!(shown.contains("would forget") && shown.contains("--apply"), "{shown}");
+    b.says_all(0, &["forget", "--keep-last", "4"], &["would forget", "--apply"]);
     assert_eq!(listed(&b, &[]).len(), 24);
     b.expect(0, &["forget", "--keep-last", "4", "--apply", "--owner"]);
     assert_eq!(listed(&b, &[]), [21, 22, 23, 24]);
@@ -107,10 +106,9 @@ fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
 
 #[test]
 fn the_preview_counts_sectors_that_are_needed_in_part_as_prune_does() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/stays"), noise(1, 200_000)).unwrap();
-    fs::write(b.path("src/goes"), noise(2, 400_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/stays", noise(1, 200_000));
+    b.write("src/goes", noise(2, 400_000));
     b.expect(0, &["backup", "src"]);
     fs::remove_file(b.path("src/goes")).unwrap();
     b.expect(0, &["backup", "src"]);
@@ -129,12 +127,7 @@ fn a_lost_zone_comes_back_after_pruning() {
     b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
     let words = b.words();
     fs::remove_dir_all(b.path("zone")).unwrap();
-    let o = b
-        .command(&["recover", "--target", "target", "--state-only"])
-        .env("ZONEWARD_PASSPHRASE", words)
-        .output()
-        .unwrap();
-    assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, b.command(&["recover", "--target", "target", "--state-only"]).env("ZONEWARD_PASSPHRASE", words));
     assert_eq!(listed(&b, &[]), [4, 5, 6, 7]);
     assert_restores(&b, &was, &[4, 5, 6]);
 }
@@ -146,8 +139,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
     let was = many(&b, 5);
     let away = b.path("elsewhere");
     fs::rename(b.path("src"), &away).unwrap();
-    let text = b.expect(0, &["backup", "--synthetic", "--tag", "whole"]);
-    assert!(text.contains("synthetic"), "{text}");
+    b.says(0, &["backup", "--synthetic", "--tag", "whole"], "synthetic");
     assert_eq!(listed(&b, &["--tag", "whole"]), [6]);
     // It is no news of the source.
     let last = b.status()["last_checkpoint"].clone();
@@ -160,8 +152,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
     assert_restores(&b, &was, &[1, 3, 5]);
     fs::rename(&away, b.path("src")).unwrap();
     // The next backup builds on it, and finds nothing new.
-    let text = b.expect(0, &["backup", "src"]);
-    assert!(text.contains("0 new") && text.contains("0 gone; 0 B of new content"), "{text}");
+    b.says_all(0, &["backup", "src"], &["0 new", "0 gone; 0 B of new content"]);
 }
 
 #[ignore = "slow"]
@@ -173,20 +164,18 @@ fn the_owner_is_asked_where_much_would_go_and_the_newest_stays() {
     for _ in 0..3 {
         b.expect(0, &["backup", "src", "--full"]);
     }
-    assert!(b.expect(4, &["forget", "3", "--apply"]).contains("ZW-1622"));
-    assert!(b.expect(4, &["forget", "1", "2", "--apply"]).contains("ZW-1623"));
-    assert!(b.expect(2, &["forget"]).contains("ZW-1621"));
-    assert!(b.expect(1, &["undelete", "1"]).contains("ZW-1624"));
-    assert!(b.expect(2, &["backup", "src", "--tag", "a,b"]).contains("ZW-1625"));
-    assert!(b.expect(4, &["retention", "set", "--grace", "1h"]).contains("ZW-1626"));
+    b.says(4, &["forget", "3", "--apply"], "ZW-1622");
+    b.says(4, &["forget", "1", "2", "--apply"], "ZW-1623");
+    b.says(2, &["forget"], "ZW-1621");
+    b.says(1, &["undelete", "1"], "ZW-1624");
+    b.says(2, &["backup", "src", "--tag", "a,b"], "ZW-1625");
+    b.says(4, &["retention", "set", "--grace", "1h"], "ZW-1626");
     // With a wrong passphrase nothing is done.
-    let o =
-        b.command(&["forget", "1", "2", "--apply", "--owner"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
-    assert_eq!(o.status.code(), Some(12));
+    exits(12, b.command(&["forget", "1", "2", "--apply", "--owner"]).env("ZONEWARD_PASSPHRASE", "wrong"));
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
     b.expect(0, &["forget", "1", "2", "--apply", "--owner"]);
     assert_eq!(listed(&b, &[]), [3]);
-    assert!(b.expect(4, &["forget", "1", "--apply"]).contains("backup 1 is forgotten already"));
+    b.says(4, &["forget", "1", "--apply"], "backup 1 is forgotten already");
     b.expect(0, &["undelete", "1", "2"]);
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
 }
@@ -208,7 +197,7 @@ fn the_zones_own_rules_are_applied_after_each_backup() {
     change(&b, 6);
     b.expect(0, &["backup", "src"]);
     assert_eq!(listed(&b, &[]), [5, 6]);
-    assert!(b.expect(0, &["retention", "show"]).contains("2 last"));
+    b.says(0, &["retention", "show"], "2 last");
     b.expect(0, &["retention", "clear"]);
     change(&b, 7);
     b.expect(0, &["backup", "src"]);
@@ -230,9 +219,8 @@ fn spoil(b: &Bench, sector: &Value) {
 fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     let b = Bench::new();
     // The first in the first sector: where a file is cut into chunks, and what lies beside them, differs from zone to zone.
-    fs::create_dir_all(b.path("src/a")).unwrap();
-    fs::write(b.path("src/a/a"), noise(77, 1_000_000)).unwrap();
-    fs::write(b.path("src/a/aa"), noise(78, 1_000_000)).unwrap();
+    b.write("src/a/a", noise(77, 1_000_000));
+    b.write("src/a/aa", noise(78, 1_000_000));
     many(&b, 4);
     fs::remove_file(b.path("src/a/aa")).unwrap();
     b.expect(0, &["backup", "src"]);
@@ -241,8 +229,7 @@ fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     let sectors = || b.json(&["sector", "ls"])["sectors"].as_array().unwrap().clone();
     let first = sectors()[0].clone();
     spoil(&b, &first);
-    let said = b.expect(3, &["prune", "--apply", "--owner", "--max-waste", "0"]);
-    assert!(said.contains("could not be moved"), "{said}");
+    b.says(3, &["prune", "--apply", "--owner", "--max-waste", "0"], "could not be moved");
     assert!(sectors().iter().any(|s| s["id"] == first["id"]), "what is left in it would be lost for good");
     // Files in other sectors are intact.
     b.expect(5, &["restore", "5", "--to", "five"]);
@@ -263,7 +250,7 @@ fn a_backup_after_prune_stores_only_changed_chunks() {
     b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
     let mut large = fs::read(b.path("src/a/b/large")).unwrap();
     large[5_000_000..5_000_010].copy_from_slice(b"0123456789");
-    fs::write(b.path("src/a/b/large"), large).unwrap();
+    b.write("src/a/b/large", large);
     let told = b.json(&["backup", "src"]);
     let new = told["sources"][0]["new_bytes"].as_u64().unwrap();
     assert!(new > 0 && new < 5_000_000, "{new} of 9,000,000 bytes were stored anew");
@@ -271,10 +258,9 @@ fn a_backup_after_prune_stores_only_changed_chunks() {
 
 #[test]
 fn that_was_me_ends_the_alarm_of_one_sudden_change_and_frees_nothing() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for content in ["plain", "sorted anew", "encrypted by a stranger"] {
-        (0..30).for_each(|i| fs::write(b.path(&format!("src/{i}")), content).unwrap());
+        (0..30).for_each(|i| b.write(&format!("src/{i}"), content));
         b.expect(0, &["backup", "src"]);
     }
     let alarms = || {
@@ -287,6 +273,6 @@ fn that_was_me_ends_the_alarm_of_one_sudden_change_and_frees_nothing() {
     assert_eq!(alarms(), before[1..]);
     b.expect(0, &["tag", "3", "--add", "that-was-me"]);
     assert!(alarms().is_empty());
-    assert!(b.expect(4, &["forget", "1", "--apply"]).contains("the owner must confirm"));
+    b.says(4, &["forget", "1", "--apply"], "the owner must confirm");
     assert!(b.json(&["forget", "2"])["needs_owner"].is_string());
 }

@@ -7,14 +7,14 @@ use serde_json::Value;
 use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::store::Store;
 
-use crate::support::{Bench, copy_all, daemon, file_of_copy, flip, noise, text, until};
+use crate::support::{Bench, copy_all, daemon, exits, file_of_copy, flip, noise, text, until};
 
 const FILM_LEN: usize = 17 << 20;
 
 /// A zone with the targets `one` and `two`, and a film to back up.
 fn zone() -> Bench {
     let b = Bench::new();
-    fs::write(b.path("src/film"), noise(1, FILM_LEN)).unwrap();
+    b.write("src/film", noise(1, FILM_LEN));
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "32MiB"]);
     b.expect(0, &["source", "add", "src", "--copies", "2"]);
     b
@@ -50,8 +50,7 @@ fn recover(b: &Bench, target: &str) {
     let words = b.words();
     fs::rename(b.path("zone"), b.path("burnt")).unwrap();
     let mut recover = b.command(&["recover", "--target", target, "--to", "out", "--verify"]);
-    let done = recover.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    exits(0, recover.env("ZONEWARD_PASSPHRASE", words));
 }
 
 #[test]
@@ -79,14 +78,14 @@ fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
 fn a_zone_of_the_first_release_spares_none_until_its_owner_confirms() {
     let b = zone();
     // A killed `init` may leave the mark of another zone. The first release leaves none.
-    fs::write(b.path("zone/new-zone"), "7".repeat(32)).unwrap();
+    b.write("zone/new-zone", "7".repeat(32));
     b.expect(0, &["backup"]);
     let before = copies(&b);
     assert!(!state(&b).spares_hashes() && has_plain_leaves(&b, &before[0]));
     assert!(before.iter().all(|c| c.stored_id.is_some()));
     b.expect(0, &["node", "confirm"]);
     // Fingerprints stay as they were: only the second film is new.
-    fs::write(b.path("src/sequel"), noise(2, FILM_LEN)).unwrap();
+    b.write("src/sequel", noise(2, FILM_LEN));
     fs::copy(b.path("src/film"), b.path("src/the same")).unwrap();
     b.expect(0, &["backup"]);
     let new = copies(&b).into_iter().find(|c| c.sector != before[0].sector).unwrap();
@@ -98,7 +97,7 @@ fn a_zone_of_the_first_release_spares_none_until_its_owner_confirms() {
 #[test]
 fn a_short_backup_leaves_a_new_zone_open_to_the_first_release() {
     let b = zone();
-    fs::write(b.path("src/film"), noise(1, 3 << 20)).unwrap();
+    b.write("src/film", noise(1, 3 << 20));
     b.expect(0, &["backup"]);
     assert!(!state(&b).spares_hashes());
 }
@@ -125,12 +124,11 @@ fn turned_write_only() -> Bench {
 fn forgetting_keys_reads_each_copy_and_waits_for_a_disk_that_is_away() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();
-    let said = b.expect(0, &["source", "forget-keys", "src"]);
-    assert!(said.contains("target target-2 could not be read") && said.contains("command again"), "{said}");
+    b.says_all(0, &["source", "forget-keys", "src"], &["target target-2 could not be read", "command again"]);
     assert!(copies(&b).iter().all(|c| !c.is_keyless()));
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
     assert!(text(&b.run(&["status"])).contains("source forget-keys has read their copies"));
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
     assert!(copies(&b).iter().all(Copy::is_keyless));
     // The ids alone verify the copies, and a lost one is relayed.
     fs::remove_dir_all(b.path("zone/pieces")).unwrap();
@@ -147,8 +145,7 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
     let b = turned_write_only();
     let victim = second(&b);
     flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
-    let said = b.expect(0, &["source", "forget-keys", "src"]);
-    assert!(said.contains("on target target-2 is bad") && said.contains("until their copies are made"), "{said}");
+    b.says_all(0, &["source", "forget-keys", "src"], &["on target target-2 is bad", "until their copies are made"]);
     let marked = state(&b).copies[&victim.id].clone();
     assert_eq!((marked.state, marked.stored_id), (CopyState::Damaged, None));
     b.expect(0, &["backup"]);
@@ -166,7 +163,7 @@ fn a_copy_that_was_lost_when_the_keys_went_does_not_count_again() {
     b.expect(0, &["target", "add", "three", "--name", "three"]);
     b.expect(0, &["target", "pause", "target-2"]);
     b.run(&["backup"]);
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
     fs::rename(b.path("aside"), &file).unwrap();
     b.expect(0, &["target", "resume", "target-2"]);
     b.expect(0, &["check", "--read-data", "--with-owner-key"]);
@@ -179,14 +176,14 @@ fn a_recovery_before_all_copies_were_read_gives_their_keys_back() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();
     b.expect(0, &["source", "forget-keys", "src"]);
-    fs::write(b.path("src/letter"), "new").unwrap();
+    b.write("src/letter", "new");
     b.expect(3, &["backup"]);
     recover(&b, "one");
     b.expect(0, &["recover", "--finish"]);
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
     assert!(!copies(&b).iter().any(Copy::is_unverifiable));
     b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    b.says(0, &["source", "forget-keys", "src"], "its keys are forgotten");
     b.expect(0, &["check", "--read-data"]);
 }
 
@@ -214,8 +211,7 @@ pub fn recover_golden(name: &str) -> (Bench, Value) {
     let text_of = |key: &str| told[key].as_str().unwrap();
     copy_all(&golden.join("store"), &b.path("store"));
     let mut recover = b.command(&["recover", "--target", "store", "--to", "out"]);
-    let done = recover.env("ZONEWARD_PASSPHRASE", text_of("words")).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    exits(0, recover.env("ZONEWARD_PASSPHRASE", text_of("words")));
     let content = fs::read(b.arg("out") + text_of("path")).unwrap();
     assert_eq!(zoneward_sectors::crypto::sha256(&[&content]).to_string(), text_of("sha256"));
     b.expect(0, &["recover", "--finish"]);

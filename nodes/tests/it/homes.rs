@@ -5,18 +5,17 @@ use std::fs;
 use zoneward_actors::node::wipe;
 use zoneward_zone::home::files::{self, Wipe};
 
-use crate::support::{Bench, Zone, copy_all, fill_round, names, start};
+use crate::support::{Bench, Zone, copy_all, fill_round, names, set_mode, start};
 
 #[test]
 fn init_refuses_a_home_that_still_has_keys() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (state, key) = (b.path("zone/zone.redb"), b.path("zone/owner-key.json"));
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     fs::rename(&state, b.path("moved")).unwrap();
     let before = fs::read(&key).unwrap();
-    assert!(b.expect(4, &["init", "--target", "other"]).contains("ZW-1008"));
+    b.says(4, &["init", "--target", "other"], "ZW-1008");
     assert_eq!(fs::read(&key).unwrap(), before);
     fs::rename(b.path("moved"), &state).unwrap();
     b.expect(0, &["check"]);
@@ -24,14 +23,13 @@ fn init_refuses_a_home_that_still_has_keys() {
 
 #[test]
 fn an_init_that_was_cut_can_be_run_again_on_its_target() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     // As if it had been cut before the state got its name, with the owner's key on the target already.
     fs::rename(b.path("zone/zone.redb"), b.path("zone/zone.redb.new")).unwrap();
     let unfinished: Vec<_> = fs::read_dir(b.path("zone")).unwrap().map(|e| e.unwrap().file_name()).collect();
     fs::remove_file(b.path("zone/recovery-kit.html")).unwrap();
     b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     // A target that holds backups is never taken for one that was not used.
     assert!(b.expect(4, &["--home", "other", "init", "--target", "target"]).contains("ZW-1315"), "{unfinished:?}");
@@ -39,52 +37,48 @@ fn an_init_that_was_cut_can_be_run_again_on_its_target() {
 
 #[test]
 fn a_restore_into_a_target_or_the_home_is_refused() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     for to in ["target/out", "target", "zone/out"] {
-        assert!(b.expect(4, &["restore", "latest", "--to", to]).contains("ZW-1605"));
+        b.says(4, &["restore", "latest", "--to", to], "ZW-1605");
     }
     assert!(!b.path("target/out").exists() && !b.path("zone/out").exists());
-    assert!(
-        b.expect(1, &["restore", "latest", "--to", "out", "--include", "nothing-is-called-so"]).contains("ZW-1602")
-    );
+    b.says(1, &["restore", "latest", "--to", "out", "--include", "nothing-is-called-so"], "ZW-1602");
 }
 
 #[test]
 fn a_home_that_was_put_back_does_not_write_over_what_came_after() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     let copy = |from: &str, to: &str| copy_all(&b.path(from), &b.path(to));
     copy("zone", "old");
-    fs::write(b.path("src/precious"), b"precious").unwrap();
+    b.write("src/precious", b"precious");
     b.expect(0, &["backup"]);
     copy("zone", "new");
     copy("old", "zone");
-    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
-    assert!(b.expect(4, &["backup", "--dry-run"]).contains("ZW-1206"));
+    b.says(4, &["backup"], "ZW-1206");
+    b.says(4, &["backup", "--dry-run"], "ZW-1206");
     // The newer home is untouched by that.
     copy("new", "zone");
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["find", "precious"]).contains("precious"));
+    b.says(0, &["find", "precious"], "precious");
     // The owner may go on with the older one; then the newer one is the one that is refused.
     copy("old", "zone");
     b.expect(0, &["backup", "--allow-older-home"]);
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["backup"]);
     copy("new", "zone");
-    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
+    b.says(4, &["backup"], "ZW-1206");
 }
 
 #[test]
 fn a_target_that_overlaps_the_home_or_another_target_is_refused() {
     let b = Bench::new();
-    assert!(b.expect(4, &["init", "--target", "zone/target"]).contains("ZW-1007"));
-    assert!(b.expect(4, &["init", "--target", "t", "--target", "t/inner"]).contains("ZW-1324"));
+    b.says(4, &["init", "--target", "zone/target"], "ZW-1007");
+    b.says(4, &["init", "--target", "t", "--target", "t/inner"], "ZW-1324");
     assert!(!b.path("t").exists());
     b.init();
     for url in ["target/zones", "."] {
@@ -96,25 +90,20 @@ fn a_target_that_overlaps_the_home_or_another_target_is_refused() {
 
 #[test]
 fn a_second_process_is_refused_and_told_who_works() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let lock = fs::OpenOptions::new().read(true).write(true).open(b.path("zone/home.lock")).unwrap();
     lock.lock().unwrap();
-    let said = b.expect(11, &["check"]);
-    assert!(said.contains("ZW-1003"), "{said}");
+    b.says(11, &["check"], "ZW-1003");
     lock.unlock().unwrap();
     b.expect(0, &["status"]);
 }
 
 #[test]
 fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
-    use std::os::unix::fs::PermissionsExt;
-
     let b = Bench::new();
     // As on FAT: the file is open to all, and that cannot be changed.
-    fs::create_dir(b.path("zone")).unwrap();
-    fs::write(b.path("zone/home.lock"), "").unwrap();
-    fs::set_permissions(b.path("zone/home.lock"), fs::Permissions::from_mode(0o755)).unwrap();
+    b.write("zone/home.lock", "");
+    set_mode(b.path("zone/home.lock"), 0o755);
     let mut init = std::process::Command::new("strace");
     init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM", env!("CARGO_BIN_EXE_zoneward")]);
     init.args(["--home", "zone", "--lang", "en", "init", "--target", "target"]).current_dir(b.path(""));
@@ -128,10 +117,8 @@ fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
 #[ignore = "slow"]
 #[test]
 fn every_file_of_a_well_used_home_is_in_the_table_and_is_wiped() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let mut zone = Zone::two("second");
+    let source = zone.filled_source();
     let (path, kit) = (source.to_str().unwrap(), zone.path("kit.html"));
     zone.ok(0, &["source", "add", path, "--before", "true"]);
     zone.ok(0, &["backup"]);

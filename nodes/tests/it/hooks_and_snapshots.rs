@@ -8,12 +8,12 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Bench, Disk, install, last_json, noise, settled, until};
+use crate::support::{Bench, Disk, install, last_json, noise, settled, until, write_file};
 
 /// A zone, and a folder with one file that is no source yet.
 fn zone() -> Bench {
     let b = Bench::new();
-    fs::write(b.path("src/file"), b"one").unwrap();
+    b.write("src/file", b"one");
     b.init();
     b
 }
@@ -35,7 +35,7 @@ fn tool(b: &mut Bench, name: &str, text: &str) {
     let dir = b.path("tools");
     fs::create_dir_all(&dir).unwrap();
     let log = format!("#!/bin/sh\necho \"{name} $*\" >> '{}'\n{text}\n", b.arg("calls"));
-    fs::write(b.path("script"), log).unwrap();
+    b.write("script", log);
     install(&b.path("script"), &dir.join(name));
     b.tools = Some(dir);
 }
@@ -53,8 +53,7 @@ fn sh(text: &str) {
 #[test]
 fn a_command_that_fails_stops_its_source_and_no_other() {
     let b = zone();
-    fs::create_dir(b.path("db")).unwrap();
-    fs::write(b.path("db/data"), b"data").unwrap();
+    b.write("db/data", b"data");
     let log = b.arg("log");
     b.expect(0, &["source", "add", "src"]);
     let before = format!("echo before >> {log}; echo locked >&2; exit 5");
@@ -94,8 +93,7 @@ fn a_node_runs_only_what_was_allowed_on_it() {
     let b = zone();
     b.expect(0, &["source", "add", "src", "--before", "true"]);
     fs::remove_file(b.path("zone/allowed-commands")).unwrap();
-    let said = b.expect(4, &["backup"]);
-    assert!(said.contains("ZW-1412") && said.contains("zoneward source allow"), "{said}");
+    b.says_all(4, &["backup"], &["ZW-1412", "zoneward source allow"]);
     b.expect(0, &["source", "allow", "src"]);
     b.expect(0, &["backup"]);
     b.expect(2, &["source", "set", "src", "--snapshot", "command"]);
@@ -131,8 +129,7 @@ fn a_snapshot_command_names_the_folder_to_read_and_the_sources_path_is_stored() 
 #[test]
 fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
     let b = zone();
-    fs::create_dir_all(b.path("mnt/photos")).unwrap();
-    fs::write(b.path("mnt/photos/one"), b"one").unwrap();
+    b.write("mnt/photos/one", b"one");
     b.expect(2, &["source", "add", "dfs://media/photos"]);
     b.expect(2, &["dfs", "map", "me dia", "mnt"]);
     b.expect(0, &["dfs", "map", "dfs://media", "mnt"]);
@@ -141,7 +138,7 @@ fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
     b.expect(0, &["source", "add", "dfs://media//photos/", "--exclude", "*.tmp"]);
     b.expect(0, &["source", "set", "dfs://media/photos/", "--hook-limit", "60"]);
     b.expect(0, &["source", "add", "dfs://media/photos", "--exclude", "*.tmp"]);
-    fs::write(b.path("mnt/photos/x.tmp"), b"x").unwrap();
+    b.write("mnt/photos/x.tmp", b"x");
     assert_eq!(backup(&b).0, 0);
     let listed = b.expect(0, &["ls", "latest"]);
     assert!(
@@ -153,8 +150,7 @@ fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
     assert_eq!(fs::read(b.path("back/dfs:/media/photos/one")).unwrap(), b"one");
     // The share is mounted elsewhere now.
     fs::rename(b.path("mnt"), b.path("srv")).unwrap();
-    let said = b.expect(1, &["backup"]);
-    assert!(said.contains("ZW-1403"), "{said}");
+    b.says(1, &["backup"], "ZW-1403");
     let nodes: serde_json::Value = serde_json::from_slice(&b.run(&["--json", "node", "ls"]).stdout).unwrap();
     let node = nodes["nodes"][0]["name"].as_str().unwrap();
     b.expect(0, &["dfs", "map", "media", "srv", "--node", node]);
@@ -166,7 +162,7 @@ fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
         (0, Some("dfs://media/photos"), Some(0), Some(0)),
         "{said}"
     );
-    fs::write(b.path("srv/photos/one"), b"spoiled").unwrap();
+    b.write("srv/photos/one", b"spoiled");
     b.expect(0, &["restore", "latest", "--in-place"]);
     assert_eq!(fs::read(b.path("srv/photos/one")).unwrap(), b"one");
     assert!(!Path::new("/dfs:").exists());
@@ -218,15 +214,13 @@ fn a_btrfs_source_is_read_from_a_snapshot_that_is_removed() {
     assert!(!b.expect(0, &["ls", "latest"]).contains("zoneward-snapshot"));
     // If a snapshot would miss files, auto reads the live tree and says so, and an explicit kind refuses.
     sh(&format!("btrfs subvolume create {0}/nested; echo in > {0}/nested/file", data.display()));
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains("no snapshot could be made, so the live tree was read") && said.contains("nested"), "{said}");
+    b.says_all(0, &["backup"], &["no snapshot could be made, so the live tree was read", "nested"]);
     assert_eq!(cat(&b, &data.join("nested/file")), b"in\n");
     b.expect(0, &["source", "set", data.to_str().unwrap(), "--snapshot", "btrfs"]);
     assert_eq!(backup(&b).0, 3);
     b.expect(0, &["source", "set", data.to_str().unwrap(), "--one-file-system"]);
     tool(&mut b, "btrfs", "echo no space left >&2; exit 1");
-    let said = b.expect(3, &["backup"]);
-    assert!(said.contains("ZW-1411") && said.contains("no space left"), "{said}");
+    b.says_all(3, &["backup"], &["ZW-1411", "no space left"]);
 }
 
 #[test]
@@ -234,8 +228,7 @@ fn files_of_an_xfs_source_are_read_through_clones() {
     let b = zone();
     let Some(xfs) = Disk::image("xfs", &b.path("mounted")) else { return };
     let (data, large) = (xfs.path().join("data"), xfs.path().join("data/large"));
-    fs::create_dir(&data).unwrap();
-    fs::write(data.join("small"), b"small").unwrap();
+    write_file(&data.join("small"), b"small");
     let len = 96u64 << 20;
     fs::write(&large, noise(1, len as usize)).unwrap();
     b.expect(0, &["source", "add", data.to_str().unwrap(), "--snapshot", "reflink"]);
@@ -334,9 +327,8 @@ fn an_lvm_snapshot_is_made_read_and_removed() {
 
 #[test]
 fn the_command_after_a_killed_backup_runs_once() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/file"), "x").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/file", "x");
     let after = format!("echo $ZONEWARD_OUTCOME >>{}", b.arg("ran"));
     b.expect(0, &["source", "add", "src", "--before", "kill -9 $PPID", "--after", &after]);
     assert_eq!(b.run(&["backup"]).status.code(), None);

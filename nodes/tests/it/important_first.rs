@@ -8,11 +8,10 @@ use serde_json::Value;
 use crate::support::{Bench, Running, assert_same, json_lines, noise, sector_files, start, stop_when, until};
 
 fn bench(films: u64) -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir(b.path("films")).unwrap();
-    (0..films).for_each(|n| fs::write(b.path(&format!("films/{n}")), noise(n + 1, 1 << 20)).unwrap());
-    fs::write(b.path("src/letter"), "dear").unwrap();
+    (0..films).for_each(|n| b.write(&format!("films/{n}"), noise(n + 1, 1 << 20)));
+    b.write("src/letter", "dear");
     b.expect(0, &["source", "add", "src"]);
     b.expect(0, &["source", "add", "films", "--priority", "-20"]);
     b
@@ -42,8 +41,7 @@ fn a_typed_backup_makes_two_which_count_as_one_for_the_rules() {
     restores_both(&b);
 
     fs::remove_file(b.path("src/letter")).unwrap();
-    let said = b.expect(4, &["backup", "--important-first"]);
-    assert!(said.contains("--allow-empty") && said.contains("films: 1 file"), "{said}");
+    b.says_all(4, &["backup", "--important-first"], &["--allow-empty", "films: 1 file"]);
 }
 
 #[test]
@@ -77,9 +75,8 @@ fn a_daemon_leaves_a_long_minor_backup_for_an_important_one_and_then_goes_on() {
 
 #[test]
 fn the_preset_adds_the_folders_that_are_there_and_changes_no_known_source() {
-    let b = Bench::new();
-    b.init();
-    assert!(b.expect(2, &["source", "add", "--preset", "buckyos"]).contains("zoneward dfs map"));
+    let b = Bench::with_zone();
+    b.says(2, &["source", "add", "--preset", "buckyos"], "zoneward dfs map");
     for (name, folder) in [("library", "library/photos"), ("appcache", "appcache"), ("homes", "homes")] {
         fs::create_dir_all(b.path(folder)).unwrap();
         b.expect(0, &["dfs", "map", name, &b.arg(name)]);

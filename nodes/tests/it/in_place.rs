@@ -1,13 +1,14 @@
 //! Restoring over what is there, with the real program: nothing is lost, and only what was asked for is touched.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
 use crate::support::{
-    Bench, Disk, Seen, furnish, furnished, json_lines, kept_folders, noise, replace_by_link, text, tree, words_in,
+    Bench, Disk, Seen, furnish, furnished, json_lines, kept_folders, noise, replace_by_link, set_mode, text, tree,
+    words_in, write_file,
 };
 
 fn lines(b: &Bench, args: &[&str]) -> Vec<Value> {
@@ -18,18 +19,13 @@ fn mode(path: &Path) -> u32 {
     fs::symlink_metadata(path).unwrap().mode() & 0o7777
 }
 
-fn close(path: &Path, mode: u32) {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-}
-
 #[test]
 fn a_restore_puts_a_file_aside_only_if_its_content_is_not_stored() {
     let b = Bench::new();
     let (src, note) = (b.path("src"), b.path("src/d/note"));
     fs::create_dir(src.join("d")).unwrap();
     fs::write(&note, "first").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::write(&note, "the second").unwrap();
     b.expect(0, &["backup", "src"]);
     let note_text = note.to_str().unwrap();
@@ -39,8 +35,7 @@ fn a_restore_puts_a_file_aside_only_if_its_content_is_not_stored() {
     b.expect(0, &["restore", "1", note_text, "--in-place"]);
     assert_eq!((fs::read(&note).unwrap(), kept_folders(&src).len()), (b"first".to_vec(), 0));
     fs::write(&note, "work of today").unwrap();
-    let said = b.expect(0, &["restore", "latest", note_text, "--in-place", "-n"]);
-    assert!(said.contains("replaces, newer here: will be kept in"), "{said}");
+    b.says(0, &["restore", "latest", note_text, "--in-place", "-n"], "replaces, newer here: will be kept in");
     assert_eq!(fs::read(&note).unwrap(), b"work of today");
     let summary = lines(&b, &["restore", "latest", note_text, "--in-place"]).pop().unwrap();
     let to = PathBuf::from(summary["put_aside"][0]["kept"].as_str().unwrap());
@@ -62,12 +57,11 @@ fn folders_above_stay_as_they_are_and_missing_ones_come_back_as_they_were() {
     for d in ["open/private", "gone/private"] {
         fs::create_dir_all(src.join(d)).unwrap();
         fs::write(src.join(d).join("a"), "a").unwrap();
-        close(&src.join(d), 0o750);
+        set_mode(src.join(d), 0o750);
     }
-    b.init();
-    b.expect(0, &["backup", "src"]);
-    close(&src, 0o711);
-    close(&src.join("open/private"), 0o700);
+    b.init_and_back_up();
+    set_mode(&src, 0o711);
+    set_mode(src.join("open/private"), 0o700);
     fs::remove_file(src.join("open/private/a")).unwrap();
     fs::remove_dir_all(src.join("gone")).unwrap();
     for d in ["open", "gone"] {
@@ -90,15 +84,14 @@ fn folders_above_stay_as_they_are_and_missing_ones_come_back_as_they_were() {
 fn folders_above_a_source_come_back_on_a_new_disk_also_after_a_rewrite_and_a_fire() {
     let b = Bench::new();
     let (data, www, site) = (b.path("data"), b.path("data/www"), b.path("data/www/site"));
-    fs::create_dir_all(&site).unwrap();
-    fs::write(site.join("page"), "first").unwrap();
+    write_file(&site.join("page"), "first");
     b.init();
     b.expect(0, &["backup", "data/www/site"]);
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::chown(&www, Some(33), Some(34)).unwrap();
     }
-    close(&data, 0o711);
-    close(&www, 0o2750);
+    set_mode(&data, 0o711);
+    set_mode(&www, 0o2750);
     fs::write(site.join("page"), "second").unwrap();
     b.expect(0, &["backup"]);
     let seen = || [&data, &www].map(|d| fs::metadata(d).map(|m| (m.mode(), m.uid(), m.gid())).unwrap());
@@ -111,8 +104,8 @@ fn folders_above_a_source_come_back_on_a_new_disk_also_after_a_rewrite_and_a_fir
     comes_back(&["restore", "latest", "--in-place"]);
     b.expect(0, &["backup", "--synthetic"]);
     comes_back(&["restore", "latest", "--in-place"]);
-    fs::write(b.path("words"), words_in(&b.path("zone/recovery-kit.html"))).unwrap();
-    close(&b.path("words"), 0o600);
+    b.write("words", words_in(&b.path("zone/recovery-kit.html")));
+    set_mode(b.path("words"), 0o600);
     fs::remove_dir_all(b.path("zone")).unwrap();
     comes_back(&["--passphrase-file", "words", "recover", "--target", "target", "--in-place"]);
 }
@@ -126,9 +119,8 @@ fn a_link_to_a_folder_stands_for_it_unless_a_stranger_may_have_made_it() {
         fs::write(src.join(d).join("photos/1"), "1").unwrap();
         fs::write(src.join(d).join("photos/2"), "2").unwrap();
     }
-    close(&src.join("shared"), 0o1777);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    set_mode(src.join("shared"), 0o1777);
+    b.init_and_back_up();
     for d in ["mine", "shared"] {
         let (at, disk) = (src.join(d).join("photos"), b.path(&format!("disk-{d}")));
         fs::rename(&at, &disk).unwrap();
@@ -147,8 +139,7 @@ fn a_link_does_not_lead_one_stored_folder_into_another() {
     let src = b.path("src");
     furnish(&src, &["a", "b"]);
     symlink("a", src.join("way")).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     b.expect(0, &["restore", "latest", "--to", "out"]);
     let out = b.restored("out");
     for to in ["a", "way", ".."] {
@@ -235,8 +226,7 @@ fn delete_leaves_what_links_lead_to() {
 fn files_outside_the_checkpoint_stay_until_delete_puts_them_aside() {
     let b = Bench::new();
     let src = b.path("src");
-    fs::create_dir_all(src.join("d")).unwrap();
-    fs::write(src.join("d/stored"), "stored").unwrap();
+    write_file(&src.join("d/stored"), "stored");
     b.init();
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
     fs::write(src.join("d/later"), "later").unwrap();
@@ -293,8 +283,7 @@ fn delete_leaves_what_no_backup_would_have_read() {
 /// A source that only the owner can read is not restored, so `--delete` leaves all of its files.
 #[test]
 fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (src, docs) = (b.path("src"), b.path("src/docs"));
     fs::create_dir(&docs).unwrap();
     fs::write(src.join("secret"), noise(1, 5000)).unwrap();
@@ -316,8 +305,7 @@ fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
 /// The zone's own folders are not moved, whatever was once in their place.
 #[test]
 fn a_folder_that_holds_the_home_is_not_put_aside_for_a_link() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let bk = b.path("src/bk");
     symlink("../elsewhere", &bk).unwrap();
     b.expect(0, &["backup", "src"]);
@@ -338,8 +326,7 @@ fn a_folder_that_holds_the_home_is_not_put_aside_for_a_link() {
 
 #[test]
 fn one_file_comes_back_though_the_catalog_of_another_source_cannot_be_read() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (closed, secret, file) = (b.path("closed"), b.path("closed/secret"), b.path("src/a"));
     fs::create_dir(&closed).unwrap();
     fs::write(&secret, noise(1, 5000)).unwrap();
@@ -349,15 +336,14 @@ fn one_file_comes_back_though_the_catalog_of_another_source_cannot_be_read() {
     b.expect(0, &["backup", "src"]);
     // Names can be looked at as long as they are kept here.
     let args = ["restore", "latest", secret.to_str().unwrap(), "--to", "out"];
-    let said = b.expect(0, &[&args[..], &["-n"]].concat());
-    assert!(said.contains("closed/secret: cannot: ") && said.contains("1 entry of 4.88 KiB"), "{said}");
+    b.says_all(0, &[&args[..], &["-n"]].concat(), &["closed/secret: cannot: ", "1 entry of 4.88 KiB"]);
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
     fs::create_dir(b.path("zone/catalogs")).unwrap();
     fs::remove_file(&file).unwrap();
     b.expect(0, &["restore", "latest", file.to_str().unwrap(), "--in-place"]);
     assert_eq!(fs::read(&file).unwrap(), noise(2, 5000));
     b.expect(0, &["cat", "latest", file.to_str().unwrap()]);
-    assert!(b.expect(4, &args).contains("ZW-1691"));
+    b.says(4, &args, "ZW-1691");
     assert!(!b.path("out").exists(), "nothing was restored, and nothing made");
 }
 
@@ -366,8 +352,7 @@ fn a_stored_folder_is_known_where_it_is_mounted_too() {
     let b = Bench::new();
     let (src, again) = (b.path("src"), b.path("again"));
     furnish(&src, &["a", "b"]);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let Some(_mounted) = Disk::bind(&src.join("a"), &again) else { return };
     replace_by_link(&src.join("b"), &again);
     b.expect(0, &["restore", "latest", "--in-place"]);
@@ -416,8 +401,7 @@ fn a_restore_that_cannot_read_what_is_stored_leaves_what_is_there() {
     let (large, small) = (b.path("src/large"), b.path("src/small"));
     fs::write(&large, noise(1, 3_000_000)).unwrap();
     fs::write(&small, "small").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::write(&large, "another large one").unwrap();
     b.damage_largest_sector();
     b.expect(5, &["restore", "latest", large.to_str().unwrap(), "--in-place"]);
@@ -428,15 +412,14 @@ fn a_restore_that_cannot_read_what_is_stored_leaves_what_is_there() {
 
 #[test]
 fn further_names_of_a_file_outside_keep_their_mode() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"content").unwrap();
-    fs::set_permissions(b.path("src/a"), fs::Permissions::from_mode(0o600)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"content");
+    set_mode(b.path("src/a"), 0o600);
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["restore", "latest", "--to", "out"]);
     let (inside, outside) = (b.restored("out").join("a"), b.path("elsewhere"));
     fs::hard_link(&inside, &outside).unwrap();
-    fs::set_permissions(&outside, fs::Permissions::from_mode(0o644)).unwrap();
+    set_mode(&outside, 0o644);
     b.expect(0, &["restore", "latest", "--to", "out"]);
     let (i, o) = (fs::metadata(&inside).unwrap(), fs::metadata(&outside).unwrap());
     assert_eq!((i.mode() & 0o777, o.mode() & 0o777), (0o600, 0o644));

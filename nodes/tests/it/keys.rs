@@ -3,45 +3,40 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
 
-use crate::support::{Bench, PASSPHRASE, fill, text, tree};
+use crate::support::{Bench, PASSPHRASE, exits, fill, set_mode, text, tree};
 
 #[test]
 fn keys_are_kept_away_from_targets() {
     let b = Bench::new();
     let home = b.path("zone");
-    let all = b.expect(4, &["init", "--target", home.parent().unwrap().to_str().unwrap()]);
-    assert!(all.contains("ZW-1007"), "{all}");
-    let all = b.expect(4, &["init", "--target", "target", "--kit", "target/kit.html"]);
-    assert!(all.contains("ZW-1112"), "{all}");
+    b.says(4, &["init", "--target", home.parent().unwrap().to_str().unwrap()], "ZW-1007");
+    b.says(4, &["init", "--target", "target", "--kit", "target/kit.html"], "ZW-1112");
     assert!(!home.exists() && !b.path("target").exists(), "a refused init left something");
     b.init();
     let kit = b.path("target/kit.html");
     let all = b.expect(4, &["key", "show-recovery", "--kit", kit.to_str().unwrap()]);
     assert!(all.contains("ZW-1112") && !kit.exists(), "{all}");
-    let all = b.expect(4, &["target", "add", home.to_str().unwrap()]);
-    assert!(all.contains("ZW-1007"), "{all}");
+    b.says(4, &["target", "add", home.to_str().unwrap()], "ZW-1007");
 }
 
 #[test]
 fn a_check_looks_at_the_owners_files_at_home() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["check"]);
     let kit = b.path("zone/recovery-kit.html");
-    fs::set_permissions(&kit, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(b.expect(5, &["check"]).contains("chmod 600"));
+    set_mode(&kit, 0o644);
+    b.says(5, &["check"], "chmod 600");
     fs::remove_file(&kit).unwrap();
     b.expect(0, &["check"]);
     fs::remove_file(b.path("zone/owner-key.json")).unwrap();
-    assert!(b.expect(5, &["check"]).contains("owner-key.json"));
+    b.says(5, &["check"], "owner-key.json");
 }
 
 /// Types at a question on a terminal; answers the exit code and what the terminal showed.
@@ -86,8 +81,7 @@ fn typed_in_turn(b: &Bench, args: &[&str], answers: &[(&str, &[u8])]) -> (Option
 
 #[test]
 fn a_question_leaves_the_terminal_as_it_was() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let kit = b.path("kit.html");
     let args = ["key", "show-recovery", "--kit", kit.to_str().unwrap()];
     let (code, shown) = typed(&b, &args, b"half a secr\x03");
@@ -100,8 +94,7 @@ fn a_question_leaves_the_terminal_as_it_was() {
 
 #[test]
 fn a_slip_in_the_24_words_is_named_and_they_are_asked_for_again() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let words = b.words();
     let slip = format!("{} xyzzy\r", words.rsplit_once(' ').unwrap().0);
     let right = format!("{words}\r");
@@ -138,11 +131,11 @@ fn a_kit_is_written_over_nothing_but_a_kit_of_its_zone() {
     let thesis = b.path("thesis.txt");
     fs::write(&thesis, "my thesis").unwrap();
     let over = thesis.to_str().unwrap();
-    assert!(b.expect(4, &["init", "--target", "target", "--kit", over]).contains("ZW-1113"));
+    b.says(4, &["init", "--target", "target", "--kit", over], "ZW-1113");
     b.init();
     std::os::unix::fs::symlink(&thesis, b.path("link")).unwrap();
     for (path, command) in [(over, "show-recovery"), ("link", "show-recovery"), ("/dev/full", "rotate")] {
-        assert!(b.expect(4, &["key", command, "--kit", path]).contains("ZW-1113"));
+        b.says(4, &["key", command, "--kit", path], "ZW-1113");
     }
     assert_eq!(fs::read_to_string(&thesis).unwrap(), "my thesis");
     assert!(fs::symlink_metadata(b.path("link")).unwrap().is_symlink());
@@ -154,8 +147,7 @@ fn a_kit_is_written_over_nothing_but_a_kit_of_its_zone() {
 #[ignore = "slow"]
 #[test]
 fn the_24_words_set_a_new_passphrase() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let words = b.words();
     let with_words = |args: &[&str]| {
         let mut c = b.command(args);
@@ -168,23 +160,18 @@ fn the_24_words_set_a_new_passphrase() {
     };
     assert_eq!(with_words(&["key", "passphrase"]), Some(0));
     b.expect(12, &["key", "show-recovery"]);
-    fs::write(b.path("new"), "another one\n").unwrap();
+    b.write("new", "another one\n");
     b.expect(0, &["--passphrase-file", "new", "key", "show-recovery"]);
     assert_ne!(PASSPHRASE, "another one");
 }
 
 #[test]
 fn the_24_words_make_new_keys_with_a_new_passphrase_or_with_none() {
-    let b = Bench::new();
-    b.init();
-    let with_words = |args: &[&str]| {
-        let o = b.command(args).env("ZONEWARD_PASSPHRASE", b.words()).output().unwrap();
-        assert!(o.status.success(), "{args:?}: {}", text(&o));
-        text(&o)
-    };
+    let b = Bench::with_zone();
+    let with_words = |args: &[&str]| exits(0, b.command(args).env("ZONEWARD_PASSPHRASE", b.words()));
     assert!(with_words(&["key", "show-recovery"]).contains("zoneward key passphrase sets a passphrase"));
-    assert!(b.expect(1, &["node", "confirm"]).contains("give the 24 words"));
-    fs::write(b.path("new"), PASSPHRASE).unwrap();
+    b.says(1, &["node", "confirm"], "give the 24 words");
+    b.write("new", PASSPHRASE);
     assert!(!with_words(&["key", "rotate", "--new-passphrase-file", "new"]).contains("words alone"));
     b.expect(0, &["node", "confirm"]);
 }
@@ -206,19 +193,16 @@ fn new_words_need_a_passphrase_where_it_opens_the_targets() {
 fn the_passphrase_changes_and_keys_rotate_without_touching_sectors() {
     let b = Bench::new();
     fill(&b.path("src"));
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let sectors = tree(&b.path("target")).into_iter().filter(|e| e.0.to_string_lossy().ends_with(".zws")).count();
-    let o = b.command(&["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
-    assert!(o.status.success());
+    exits(0, b.command(&["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one"));
     b.expect(12, &["key", "rotate"]);
-    let o = b.command(&["key", "rotate"]).env("ZONEWARD_PASSPHRASE", "another one").output().unwrap();
-    assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, b.command(&["key", "rotate"]).env("ZONEWARD_PASSPHRASE", "another one"));
     assert_eq!(
         tree(&b.path("target")).into_iter().filter(|e| e.0.to_string_lossy().ends_with(".zws")).count(),
         sectors
     );
-    fs::write(b.path("src/new"), b"under the new key").unwrap();
+    b.write("src/new", b"under the new key");
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["restore", "1", "--to", "old"]);

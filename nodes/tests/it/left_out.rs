@@ -12,9 +12,8 @@ fn excludes(b: &Bench, i: usize) -> Vec<String> {
 
 #[test]
 fn a_malformed_pattern_is_refused_and_changes_no_setting() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/f"), "f").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/f", "f");
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
     for slip in ["[old", "!keep", "~/x", "a//b", "../x"] {
         for args in [
@@ -35,8 +34,7 @@ fn a_malformed_pattern_is_refused_and_changes_no_setting() {
 
 #[test]
 fn patterns_are_added_taken_back_and_shown() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     b.expect(0, &["source", "add", "src", "--exclude", "a", "--exclude", "b", "--exclude-caches", "--one-file-system"]);
     let told = b.expect(0, &["source", "ls"]);
     for part in ["leaves out: a", "leaves out: b", "--exclude-caches", "--one-file-system"] {
@@ -48,20 +46,18 @@ fn patterns_are_added_taken_back_and_shown() {
     let source = b.json(&["source", "ls"])["sources"][0].clone();
     assert_eq!((&source["exclude_caches"], &source["one_file_system"]), (&false.into(), &false.into()));
     assert_eq!(excludes(&b, 0), ["b", "c"], "what is not named stays");
-    let told = b.expect(0, &["source", "set", "src", "--exclude", "c"]);
-    assert!(told.contains("no longer left out: b"), "{told}");
+    b.says(0, &["source", "set", "src", "--exclude", "c"], "no longer left out: b");
     b.expect(0, &["source", "set", "src", "--exclude", ""]);
     assert_eq!(excludes(&b, 0), [""; 0]);
 }
 
 #[test]
 fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir_all(b.path("src/cache/in")).unwrap();
     fs::write(b.path("src/cache/in/large"), vec![1; 5000]).unwrap();
-    fs::write(b.path("src/a.tmp"), "tmp").unwrap();
-    fs::write(b.path("src/f"), "f").unwrap();
+    b.write("src/a.tmp", "tmp");
+    b.write("src/f", "f");
     let args = ["backup", "-n", "src", "--exclude", "cache", "--exclude", "*.tmp", "--exclude", "*.old"];
     let told = b.expect(0, &args);
     for part in
@@ -74,15 +70,12 @@ fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
 
 #[test]
 fn an_absolute_pattern_means_what_the_person_saw_through_a_link() {
-    let b = Bench::new();
-    b.init();
-    fs::create_dir_all(b.path("src/docs/secret")).unwrap();
-    fs::write(b.path("src/docs/secret/key"), "key").unwrap();
-    fs::write(b.path("src/docs/f"), "f").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/docs/secret/key", "key");
+    b.write("src/docs/f", "f");
     symlink("src", b.path("link")).unwrap();
     // A link in the source is stored as a link: what it leads to is another entry.
-    fs::create_dir_all(b.path("src/docs/2026-12-17")).unwrap();
-    fs::write(b.path("src/docs/2026-12-17/day"), "day").unwrap();
+    b.write("src/docs/2026-12-17/day", "day");
     symlink("2026-12-17", b.path("src/docs/latest")).unwrap();
     let pattern = |name: &str| b.path("").join(name).to_str().unwrap().to_owned();
     let (secret, latest) = (pattern("link/docs/secret"), pattern("src/docs/latest/"));
@@ -107,7 +100,7 @@ fn homes_and_kits_are_not_stored_and_a_living_home_stays_as_it_is() {
     fs::create_dir_all(b.path("src/bob")).unwrap();
     run("src/bob/.zoneward", 0, &["init", "--target", "bobs", "--sector-min", "1MiB"]);
     run("src/.zoneward", 0, &["init", "--target", "target", "--sector-min", "1MiB", "--kit", "src/papers.html"]);
-    fs::write(b.path("src/doc"), "1").unwrap();
+    b.write("src/doc", "1");
     run("src/.zoneward", 0, &["backup", "src"]);
     let told = run("src/.zoneward", 0, &["ls", "latest"]);
     assert!(told.contains("src/doc") && told.contains("src/.zoneward") && told.contains("src/bob/.zoneward"), "{told}");
@@ -115,7 +108,7 @@ fn homes_and_kits_are_not_stored_and_a_living_home_stays_as_it_is() {
         assert!(!told.contains(secret), "{secret}: {told}");
     }
     let bobs = tree(&b.path("src/bob/.zoneward"));
-    fs::write(b.path("src/doc"), "2").unwrap();
+    b.write("src/doc", "2");
     run("src/.zoneward", 0, &["backup"]);
     run("src/.zoneward", 0, &["restore", "1", "--in-place"]);
     assert_eq!(fs::read_to_string(b.path("src/doc")).unwrap(), "1");
@@ -129,18 +122,17 @@ fn homes_and_kits_are_not_stored_and_a_living_home_stays_as_it_is() {
         assert!(run("src/.zoneward", 4, &["source", "add", own]).contains("ZW-1417"));
     }
     // A file that has the kit's name by now is no kit.
-    fs::write(b.path("src/papers.html"), "a recipe").unwrap();
+    b.write("src/papers.html", "a recipe");
     run("src/.zoneward", 0, &["backup"]);
     assert!(run("src/.zoneward", 0, &["ls", "latest"]).contains("papers.html"));
 }
 
 #[test]
 fn a_pattern_that_fits_nothing_says_how_it_would() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir_all(b.path("src/proj/secret")).unwrap();
     for file in ["src/proj/secret/key", "src/proj/f"] {
-        fs::write(b.path(file), "text").unwrap();
+        b.write(file, "text");
     }
     symlink("src", b.path("lnk")).unwrap();
     let path = |name: &str| b.path(name).to_str().unwrap().to_owned();
@@ -166,44 +158,39 @@ fn a_pattern_that_fits_nothing_says_how_it_would() {
 
 #[test]
 fn a_pattern_that_leaves_out_everything_is_named_and_changes_nothing() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for file in ["a.txt", "b.txt"] {
         fs::write(b.path("src").join(file), file).unwrap();
     }
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
-    let told = b.expect(4, &["backup", "src", "--exclude", "*.txt"]);
-    assert!(told.contains("ZW-1416") && told.contains("*.txt"), "{told}");
+    let told = b.says_all(4, &["backup", "src", "--exclude", "*.txt"], &["ZW-1416", "*.txt"]);
     assert!(!told.contains("--allow-empty") && !told.contains("no longer left out"), "{told}");
     assert_eq!(excludes(&b, 0), ["*.tmp"]);
     // Set before, it is named too, with what takes it away.
     b.expect(0, &["source", "set", "src", "--exclude", "*.txt"]);
-    let told = b.expect(4, &["backup"]);
-    assert!(told.contains("*.txt") && told.contains("--no-exclude"), "{told}");
+    b.says_all(4, &["backup"], &["*.txt", "--no-exclude"]);
     // Files that are gone are another matter.
     b.expect(0, &["source", "set", "src", "--exclude", "*.tmp"]);
     b.expect(0, &["backup"]);
     for file in ["a.txt", "b.txt"] {
         fs::remove_file(b.path("src").join(file)).unwrap();
     }
-    fs::write(b.path("src/x.tmp"), "tmp").unwrap();
-    assert!(b.expect(4, &["backup"]).contains("ZW-1401"));
+    b.write("src/x.tmp", "tmp");
+    b.says(4, &["backup"], "ZW-1401");
 }
 
 #[test]
 fn a_dropped_pattern_is_reported_by_a_backup_and_not_by_a_dry_run() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/f"), "f").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/f", "f");
     b.expect(0, &["backup", "src", "--exclude", "a", "--exclude", "b"]);
     assert!(!b.expect(0, &["backup", "-n", "src", "--exclude", "a"]).contains("no longer left out"));
-    assert!(b.expect(0, &["backup", "src", "--exclude", "a"]).contains("no longer left out: b"));
+    b.says(0, &["backup", "src", "--exclude", "a"], "no longer left out: b");
 }
 
 #[test]
 fn only_zonewards_own_is_left_out_and_it_is_named() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for dir in ["looks/like", ".zoneward-rollback-notes", ".zoneward-rollback-7"] {
         fs::create_dir_all(b.path("src").join(dir)).unwrap();
         fs::write(b.path("src").join(dir).join("text"), "mine").unwrap();
@@ -220,7 +207,6 @@ fn only_zonewards_own_is_left_out_and_it_is_named() {
     // A home that somebody copied, to keep it: its keys open a zone.
     let copied = std::process::Command::new("cp").arg("-r").arg(b.path("zone")).arg(b.path("src/old home")).status();
     assert!(copied.unwrap().success());
-    let told = b.expect(0, &["backup"]);
-    assert!(told.contains("left out as Zoneward's own: 1 (old home)"), "{told}");
+    b.says(0, &["backup"], "left out as Zoneward's own: 1 (old home)");
     assert!(!b.expect(0, &["ls"]).contains("old home/"));
 }

@@ -9,8 +9,8 @@ use crate::support::Bench;
 fn linked() -> Bench {
     let b = Bench::new();
     fs::create_dir_all(b.path("src/17/docs")).unwrap();
-    fs::write(b.path("src/17/f"), "f").unwrap();
-    fs::write(b.path("src/17/docs/t"), "t").unwrap();
+    b.write("src/17/f", "f");
+    b.write("src/17/docs/t", "t");
     symlink("17", b.path("src/current")).unwrap();
     symlink("src", b.path("way")).unwrap();
     b.init();
@@ -33,7 +33,7 @@ fn every_way_to_a_source_finds_what_is_stored() {
         let restored = b.restored(&out).join("current");
         assert!(restored.join("docs/t").exists() && !restored.join("f").exists(), "{top}");
     }
-    assert!(b.expect(1, &["ls", "latest", "src/17/other"]).contains("holds no"));
+    b.says(1, &["ls", "latest", "src/17/other"], "holds no");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn deleted_files_are_found_by_the_path_behind_a_sources_link() {
     let b = linked();
     fs::remove_file(b.path("src/17/f")).unwrap();
     b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["diff", "1", "2", "src/17"]).contains("current/f"));
+    b.says(0, &["diff", "1", "2", "src/17"], "current/f");
     // Also once nobody backs the source up any more.
     b.expect(0, &["source", "remove", "src/17"]);
     assert_eq!(b.expect(0, &["cat", "1", "src/17/f"]), "f");

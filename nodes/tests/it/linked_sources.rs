@@ -1,10 +1,10 @@
 //! Sources that are links: each backup goes where they lead. With the real program.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use crate::support::Bench;
+use crate::support::{Bench, set_mode};
 
 /// Leads a link elsewhere.
 fn lead(link: &Path, to: &str) {
@@ -46,7 +46,7 @@ fn a_source_that_is_a_link_is_followed_at_each_backup() {
     assert!(told.contains(arg(&current)) && told.lines().count() == 1, "{told}");
     // A link to nothing is a source that is not there.
     lead(&current, "19");
-    assert!(b.expect(1, &["backup"]).contains("ZW-1403"));
+    b.says(1, &["backup"], "ZW-1403");
     assert_eq!(stored("f"), "18");
 }
 
@@ -56,10 +56,10 @@ fn restore_and_rollback_write_behind_a_sources_link_and_keep_the_link() {
     let current = days(&b);
     b.expect(0, &["backup", "src/current"]);
     let is_back = || (fs::read(b.path("src/17/f")).unwrap(), current.is_symlink()) == (b"17".to_vec(), true);
-    fs::write(b.path("src/17/f"), "of today").unwrap();
+    b.write("src/17/f", "of today");
     b.expect(0, &["restore", "latest", "--in-place"]);
     assert!(is_back());
-    fs::write(b.path("src/17/f"), "of today").unwrap();
+    b.write("src/17/f", "of today");
     let told = b.expect(0, &["rollback", "latest"]);
     assert!(told.contains("it is a link") && told.contains(arg(&b.path("src/17"))), "{told}");
     b.expect(0, &["rollback", "latest", "--apply"]);
@@ -70,8 +70,7 @@ fn restore_and_rollback_write_behind_a_sources_link_and_keep_the_link() {
 
 #[test]
 fn a_link_to_a_file_is_followed_too() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for day in ["1", "2"] {
         fs::write(b.path("src").join(format!("dump-{day}.sql")), day).unwrap();
     }
@@ -88,8 +87,7 @@ fn a_folder_that_is_a_source_already_stays_that_source() {
     let b = Bench::new();
     let current = days(&b);
     b.expect(0, &["backup", "src/17", "--exclude", "only-*"]);
-    let told = b.expect(0, &["backup", "src/current"]);
-    assert!(told.contains("source remove"), "{told}");
+    b.says(0, &["backup", "src/current"], "source remove");
     let told = b.expect(0, &["source", "ls"]);
     assert!(told.contains(arg(&b.path("src/17"))) && !told.contains(arg(&current)), "{told}");
 }
@@ -102,14 +100,12 @@ fn a_link_that_other_users_can_change_is_not_followed() {
     fs::create_dir(&open).unwrap();
     lead(&open.join("day"), "../src/17");
     b.expect(0, &["backup", "open/day"]);
-    fs::set_permissions(&open, fs::Permissions::from_mode(0o777)).unwrap();
+    set_mode(&open, 0o777);
     lead(&open.join("day"), "../src/18");
-    let told = b.expect(1, &["backup"]);
-    assert!(told.contains("ZW-1403") && told.contains("others may change the link"), "{told}");
+    b.says_all(1, &["backup"], &["ZW-1403", "others may change the link"]);
     // Typed now, the folder itself becomes the source.
     lead(&open.join("other"), "../src/18");
-    let told = b.expect(0, &["backup", "open/other"]);
-    assert!(told.contains("others may change the link"), "{told}");
+    b.says(0, &["backup", "open/other"], "others may change the link");
     assert!(b.expect(0, &["source", "ls"]).contains(arg(&b.path("src/18"))));
 }
 
@@ -118,8 +114,7 @@ fn a_link_that_other_users_can_change_is_not_followed() {
 fn a_source_inside_what_a_link_leads_to_is_one_by_itself() {
     let b = Bench::new();
     let current = days(&b);
-    fs::create_dir(b.path("src/17/docs")).unwrap();
-    fs::write(b.path("src/17/docs/t"), "t").unwrap();
+    b.write("src/17/docs/t", "t");
     b.expect(0, &["backup", "src/current", "src/17/docs"]);
     for path in [current.join("docs/t"), b.path("src/17/docs/t")] {
         assert_eq!(b.expect(0, &["cat", "latest", arg(&path)]), "t");

@@ -36,8 +36,8 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     assert!(o.status.success(), "{}", text(&o));
     let listed = last_json(&o)["targets"][0]["protection"].clone();
     assert_eq!((&listed["versions"], &listed["locks"]), (&json!(true), &json!(true)), "{listed}");
-    assert!(b.expect(0, &["target", "ls"]).contains("locks its data against deletion"));
-    assert!(b.expect(0, &["target", "test", "first"]).contains("locks its data against"));
+    b.says(0, &["target", "ls"], "locks its data against deletion");
+    b.says(0, &["target", "test", "first"], "locks its data against");
     // Twice the grace, for all that has to live, and for nothing that is on its way.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let all = server.versions(BUCKET, "");
@@ -63,7 +63,7 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     b.expect(0, &["--home", "new", "recover", "--target", &url, "--credentials-file", "key", "--to", "again"]);
     assert_same(&b.path("src"), &b.restored("again"));
     // The next backup finds it too, and what it writes is locked.
-    fs::write(b.path("src/new"), "new").unwrap();
+    b.write("src/new", "new");
     let said = text(&b.run(&["backup"]));
     assert!(said.contains("somebody else uses its credentials"), "{said}");
     b.expect(0, &["backup"]);

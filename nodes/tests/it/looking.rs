@@ -16,8 +16,7 @@ fn indexes(b: &Bench) -> Vec<PathBuf> {
 }
 
 fn backed_up() -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     furnish(&b.path("src"), &["a", "Müller 1", "Müller 2"]);
     b.expect(0, &["backup", "src", "--copies", "1"]);
     b
@@ -47,8 +46,8 @@ fn versions_follow_edits_deletions_full_backups_forget_and_prune() {
     for path in ["src/note", "link/note"] {
         assert_eq!(versions(&b, path), ["2-3 one", "4-4 two", "5-5 ", "6-6 one"]);
     }
-    assert!(b.expect(1, &["versions", "src/never"]).contains("zoneward find"));
-    assert!(b.expect(1, &["restore", "5:src/note", "--to", "out"]).contains("zoneward restore 6:"));
+    b.says(1, &["versions", "src/never"], "zoneward find");
+    b.says(1, &["restore", "5:src/note", "--to", "out"], "zoneward restore 6:");
 
     b.expect(0, &["forget", "1", "2", "4", "--apply", "--now"]);
     let said = b.expect(0, &["versions", "src/note"]);
@@ -123,7 +122,7 @@ fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
         Running(b.command(&["--quiet", "backup", "src", "--copies", "1", "--tag", "kept"]).spawn().unwrap());
     stop_when(&mut backup, || !indexes(&b).is_empty());
     b.expect(0, &["tag", "latest", "--add", "second"]);
-    assert!(b.expect(0, &["checkpoints"]).contains("kept"));
+    b.says(0, &["checkpoints"], "kept");
     kill_process(Pid::from_child(&backup), Signal::CONT).unwrap();
     assert!(backup.wait().unwrap().success());
     let first = all_indexed().unwrap();
@@ -133,13 +132,13 @@ fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
     let _up = daemon(&b);
     b.expect(0, &["backup", "--full"]);
     assert!(until("the second catalog has its index", all_indexed) > first);
-    assert!(b.expect(0, &["find", "4999"]).contains("/4999"));
+    b.says(0, &["find", "4999"], "/4999");
 }
 
 #[test]
 fn a_listing_that_waits_for_its_reader_keeps_no_backup_out() {
     let b = backed_up();
-    (0..600).for_each(|i| fs::write(b.path(&format!("src/{i:0250}")), "").unwrap());
+    (0..600).for_each(|i| b.write(&format!("src/{i:0250}"), ""));
     b.expect(0, &["backup"]);
     let mut ls = b.command(&["ls"]).stdout(Stdio::piped()).spawn().unwrap();
     // The listing is longer than a pipe holds.
@@ -163,5 +162,5 @@ fn names_of_a_write_only_source_are_not_saved_in_a_home_without_its_catalogs() {
         assert!(text(&b.run(args)).contains("ZW-1691"), "{args:?}");
     }
     b.expect(0, &["backup"]);
-    assert!(b.expect(3, &["versions", "src/a/f"]).contains("--with-owner-key"));
+    b.says(3, &["versions", "src/a/f"], "--with-owner-key");
 }

@@ -13,14 +13,15 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags}
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::{Bench, Running, daemon, fill, first_line, noise, text, until, until_or_tell, xattrs};
+use crate::support::{
+    Bench, Running, daemon, fill, first_line, noise, set_mode, text, until, until_or_tell, write_file, xattrs,
+};
 
 /// A workplace for who may mount and make devices. Anybody else is told that nothing was tried.
 fn bench() -> Option<Bench> {
     if rustix::process::geteuid().is_root() {
         assert!(Path::new("/dev/fuse").exists(), "these tests need /dev/fuse: modprobe fuse");
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         return Some(b);
     }
     zoneward_support::skip("tests of mount need root");
@@ -139,7 +140,7 @@ fn awkward(src: &Path) {
     fs::create_dir_all(src.join(vec!["deep"; 60].join("/"))).unwrap();
     fs::write(src.join(vec!["deep"; 60].join("/")).join("down here"), b"here").unwrap();
     fs::create_dir(src.join("empty")).unwrap();
-    fs::set_permissions(src.join("empty"), fs::Permissions::from_mode(0o1777)).unwrap();
+    set_mode(src.join("empty"), 0o1777);
     fs::create_dir(src.join("many")).unwrap();
     for i in 0..3000 {
         File::create(src.join(format!("many/{i}"))).unwrap();
@@ -161,7 +162,7 @@ fn awkward(src: &Path) {
     rustix::fs::mknodat(CWD, src.join("device"), FileType::BlockDevice, mode, device).expect("root may make devices");
     let owned = src.join("a/one");
     std::os::unix::fs::chown(&owned, Some(12_345), Some(4_000_000_000)).unwrap();
-    fs::set_permissions(&owned, fs::Permissions::from_mode(0o6751)).unwrap();
+    set_mode(&owned, 0o6751);
     rustix::fs::setxattr(&owned, "user.color", b"red\0\xff", XattrFlags::empty()).expect("files take attributes");
     rustix::fs::setxattr(src.join("many"), "user.empty", b"", XattrFlags::empty()).unwrap();
     // A version, then tag, rights and id: the owner, user 777, the group, the mask, others.
@@ -184,7 +185,7 @@ fn a_mount_shows_content_and_attributes_as_they_were_stored() {
     let Some(b) = bench() else { return };
     awkward(&b.path("src"));
     // One source in another, and one that is a single file.
-    fs::write(b.path("alone"), b"a file that is a source").unwrap();
+    b.write("alone", b"a file that is a source");
     b.expect(0, &["backup", "src", "src/a", "alone"]);
     let m = mount(&b, "mnt", &[]);
     let shown = m.latest(&b.path("src"));
@@ -261,7 +262,7 @@ fn a_mount_refuses_every_write() {
 fn any_place_of_a_large_file_can_be_read() {
     let Some(b) = bench() else { return };
     let content = noise(9, 90_000_001);
-    fs::write(b.path("src/film"), &content).unwrap();
+    b.write("src/film", &content);
     b.expect(0, &["backup", "src"]);
     let m = mount(&b, "mnt", &["--checkpoint", "latest"]);
     let film = File::open(m.at.join(b.path("src/film").strip_prefix("/").unwrap())).unwrap();
@@ -314,8 +315,7 @@ fn a_patched_image_with_a_hole_is_read_in_order() {
 fn older_checkpoints_show_what_was_then_and_backups_go_on() {
     let Some(b) = bench() else { return };
     let src = b.path("src");
-    fs::create_dir(src.join("d")).unwrap();
-    fs::write(src.join("d/changes"), b"before").unwrap();
+    write_file(&src.join("d/changes"), b"before");
     fs::write(src.join("goes"), b"gone soon").unwrap();
     fs::hard_link(src.join("goes"), src.join("stays")).unwrap();
     b.expect(0, &["backup", "src"]);
@@ -347,7 +347,7 @@ fn older_checkpoints_show_what_was_then_and_backups_go_on() {
 fn damaged_bytes_are_never_shown() {
     let Some(b) = bench() else { return };
     for i in 0..40u64 {
-        fs::write(b.path(&format!("src/{i}")), noise(i, 100_000 + 13_000 * i as usize)).unwrap();
+        b.write(&format!("src/{i}"), noise(i, 100_000 + 13_000 * i as usize));
     }
     b.expect(0, &["backup", "src"]);
     b.damage_largest_sector();
@@ -406,7 +406,7 @@ fn another_copy_is_read_when_a_target_is_away() {
 #[test]
 fn a_mount_ends_on_an_interrupt_or_umount() {
     let Some(b) = bench() else { return };
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     let mut m = mount(&b, "mnt", &[]);
     assert!(m.is_mounted());
@@ -428,7 +428,7 @@ fn a_mount_ends_on_an_interrupt_or_umount() {
 #[test]
 fn a_missing_used_or_protected_mount_point_is_refused() {
     let Some(b) = bench() else { return };
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     fs::create_dir(b.path("mnt")).unwrap();
     assert!(b.expect(1, &["mount", "mnt"]).contains("ZW-1601"), "there is no checkpoint yet");
     b.expect(0, &["backup", "src"]);
@@ -444,10 +444,9 @@ fn a_missing_used_or_protected_mount_point_is_refused() {
         }
         assert!(b.expect(code, &["mount", dir]).contains(number), "{dir}");
     }
-    assert!(b.expect(1, &["mount", "mnt", "--checkpoint", "77"]).contains("ZW-1601"));
+    b.says(1, &["mount", "mnt", "--checkpoint", "77"], "ZW-1601");
     let m = mount(&b, "mnt", &[]);
-    let said = b.expect(4, &["mount", "mnt"]);
-    assert!(said.contains("ZW-1642"), "{said}");
+    b.says(4, &["mount", "mnt"], "ZW-1642");
     drop(m);
 }
 
@@ -474,9 +473,8 @@ fn a_mount_works_beside_a_daemon_and_in_a_recovered_home() {
 #[test]
 fn a_mount_lists_write_only_files_and_reads_them_only_with_the_owners_key() {
     let Some(b) = bench() else { return };
-    fs::write(b.path("src/secret"), noise(1, 300_000)).unwrap();
-    fs::create_dir(b.path("open")).unwrap();
-    fs::write(b.path("open/file"), noise(2, 300_000)).unwrap();
+    b.write("src/secret", noise(1, 300_000));
+    b.write("open/file", noise(2, 300_000));
     b.expect(0, &["source", "add", "src", "--write-only"]);
     b.expect(0, &["source", "add", "open"]);
     b.expect(0, &["backup"]);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_sectors::glob::Excludes;
 
-use crate::support::{Bench, kept_folders, noise, words_in};
+use crate::support::{Bench, exits, kept_folders, noise, words_in, write_file};
 
 /// Files by their path below the source around all others.
 type Files = BTreeMap<String, String>;
@@ -166,8 +166,7 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
             assert_eq!(files(&w.b.restored("rescued")), want, "seed {seed}: rescue.py");
         }
         // Nothing differs from itself, however it is divided among sources.
-        let told = w.b.expect(0, &["diff", "latest", "latest"]);
-        assert!(told.contains("0 new, 0 changed, 0 gone"), "{told}");
+        w.b.says(0, &["diff", "latest", "latest"], "0 new, 0 changed, 0 gone");
         (0..5).for_each(|_| w.edit());
         if seed % 2 == 1 {
             // Without patterns nothing stays behind.
@@ -190,13 +189,11 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
 /// The folder that leads to the inner source came to be after the outer one was read: nothing that is stored tells of it.
 #[test]
 fn delete_spares_an_inner_source_and_puts_its_changed_files_aside_in_it() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (src, inner) = (b.path("src"), b.path("src/later/inner"));
     fs::write(src.join("f"), "f").unwrap();
     b.expect(0, &["backup", "src"]);
-    fs::create_dir_all(&inner).unwrap();
-    fs::write(inner.join("g"), "g").unwrap();
+    write_file(&inner.join("g"), "g");
     b.expect(0, &["backup", inner.to_str().unwrap()]);
     fs::write(inner.join("g"), "of today").unwrap();
     fs::write(src.join("stray"), "later").unwrap();
@@ -208,8 +205,7 @@ fn delete_spares_an_inner_source_and_puts_its_changed_files_aside_in_it() {
 
 #[test]
 fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (src, inner) = (b.path("src"), b.path("src/docs/thesis"));
     fs::create_dir_all(&inner).unwrap();
     fs::write(src.join("f"), "f").unwrap();
@@ -221,8 +217,7 @@ fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
     fs::write(inner.join("t"), "t").unwrap();
     b.expect(0, &["backup"]);
     // There only one of the two can be: nothing is left out unsaid.
-    let said = b.expect(3, &["restore", "latest", "--to", "out"]);
-    assert!(said.contains("src/docs: the backup has both a link here"), "{said}");
+    b.says(3, &["restore", "latest", "--to", "out"], "src/docs: the backup has both a link here");
     let want = [("docs", "a folder"), ("docs/thesis", "a folder"), ("docs/thesis/t", "t"), ("f", "f")];
     assert_eq!(files(&b.restored("out")), want.map(|(p, text)| (p.into(), text.into())).into());
     // In place there is room for both.
@@ -240,8 +235,7 @@ fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
 /// The folder that holds the inner source was moved to another disk: what both hold goes there, through its link.
 #[test]
 fn an_inner_source_goes_through_the_link_that_its_folder_is_now() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (src, docs, inner) = (b.path("src"), b.path("src/docs"), b.path("src/docs/thesis"));
     fs::create_dir_all(&inner).unwrap();
     let write = |text: [&str; 2]| {
@@ -268,15 +262,14 @@ fn an_inner_source_goes_through_the_link_that_its_folder_is_now() {
 /// An export holds the files that every command shows, though the user's source was read before another one.
 #[test]
 fn an_export_holds_the_newest_state_of_a_users_source() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir(b.path("src/ann")).unwrap();
     let (src, ann) = (b.path("src"), b.path("src/ann"));
     let (src, ann) = (src.to_str().unwrap(), ann.to_str().unwrap());
-    fs::write(b.path("src/ann/thesis"), "old").unwrap();
-    fs::write(b.path("src/ann/gone"), "old").unwrap();
+    b.write("src/ann/thesis", "old");
+    b.write("src/ann/gone", "old");
     b.expect(0, &["backup", ann]);
-    fs::write(b.path("src/ann/thesis"), "newer").unwrap();
+    b.write("src/ann/thesis", "newer");
     fs::remove_file(b.path("src/ann/gone")).unwrap();
     b.expect(0, &["backup", src]);
     b.expect(0, &["user", "add", "ann", "--source", ann]);
@@ -285,16 +278,14 @@ fn an_export_holds_the_newest_state_of_a_users_source() {
 
     let mut c = b.command(&["--home", "hers", "recover", "--target", "taken", "--to", "out"]);
     c.env("ZONEWARD_PASSPHRASE", words_in(&b.path("ann.html")));
-    let o = c.output().unwrap();
-    assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, &mut c);
     let out = b.restored("out").join("ann");
     assert_eq!(files(&out), Files::from([("thesis".into(), "newer".into())]));
 }
 
 #[test]
 fn a_source_keeps_what_a_refused_one_inside_it_holds() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let (src, inner) = (b.path("src"), b.path("src/disk/photos"));
     fs::create_dir_all(&inner).unwrap();
     for file in [src.join("f"), inner.join("a"), inner.join("b")] {
@@ -309,8 +300,7 @@ fn a_source_keeps_what_a_refused_one_inside_it_holds() {
     fs::create_dir(&inner).unwrap();
     fs::write(src.join("f"), "of today").unwrap();
     for args in [&["backup"][..], &["backup", "--full"]] {
-        let told = b.expect(4, args);
-        assert!(told.contains("ZW-1401") && told.contains("disk/photos: cannot check it for changes"), "{told}");
+        b.says_all(4, args, &["ZW-1401", "disk/photos: cannot check it for changes"]);
         assert_eq!(listed(), 2, "{args:?}");
     }
     fs::remove_dir(&inner).unwrap();

@@ -6,12 +6,11 @@ use crate::support::{Bench, Terminal, kept_folders};
 
 /// `Tax-2026.ods` is in the backups 1 and 2, with another content in each. `1`, `7` and `notes` are in all three.
 fn bench() -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir_all(b.path("docs")).unwrap();
-    ["docs/notes", "docs/1", "docs/7"].iter().for_each(|name| fs::write(b.path(name), "stored").unwrap());
+    ["docs/notes", "docs/1", "docs/7"].iter().for_each(|name| b.write(name, "stored"));
     for content in ["first", "the second"] {
-        fs::write(b.path("docs/Tax-2026.ods"), content).unwrap();
+        b.write("docs/Tax-2026.ods", content);
         b.expect(0, &["backup", "docs"]);
     }
     fs::remove_file(b.path("docs/Tax-2026.ods")).unwrap();
@@ -27,10 +26,10 @@ fn a_file_alone_comes_from_the_newest_backup_that_has_it_and_a_backups_name_stay
     b.expect(0, &["restore", "docs/Tax-2026.ods", "-n"]);
     b.expect(0, &["restore", &b.arg("docs/Tax-2026.ods"), "--to", "out"]);
     assert!(read("out/Tax-2026.ods") == "the second" && !b.path("docs/Tax-2026.ods").exists());
-    assert!(b.expect(0, &["restore", "docs/Tax-2026.ods"]).contains("the newest backup that has it is 2"));
+    b.says(0, &["restore", "docs/Tax-2026.ods"], "the newest backup that has it is 2");
     assert_eq!(read("docs/Tax-2026.ods"), "the second");
 
-    fs::write(b.path("docs/notes"), "today's work").unwrap();
+    b.write("docs/notes", "today's work");
     assert!(b.expect(2, &["restore", "docs"]).contains("--in-place"), "a folder is not replaced unasked");
     assert_eq!([in_docs(&["restore", "1"]), in_docs(&["restore", "latest"])], [Some(2); 2]);
     assert_eq!(in_docs(&["restore", "7", "--in-place"]), Some(1));

@@ -1,14 +1,13 @@
 //! The program with a target behind an S3 server: a real binary, a real server in this process.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use zoneward_support::s3_server::{KEY_ID, SECRET, Server};
 
-use crate::support::{Bench, noise, until, write_credentials};
+use crate::support::{Bench, noise, set_mode, until, write_credentials};
 
 const WRONG: &str = "a-secret-of-somebody-else";
 
@@ -33,9 +32,9 @@ fn contains(dir: &Path, text: &[u8]) -> bool {
 fn a_zone_lives_behind_s3_and_one_small_file_costs_little() {
     let (b, server) = (with_credentials(), Server::start());
     for i in 0..6 {
-        fs::write(b.path(&format!("src/large-{i}")), noise(i, 8_000_000)).unwrap();
+        b.write(&format!("src/large-{i}"), noise(i, 8_000_000));
     }
-    fs::write(b.path("src/small"), noise(99, 10 << 10)).unwrap();
+    b.write("src/small", noise(99, 10 << 10));
     let url = server.url("z");
     b.expect(0, &["init", "--target", &url, "--sector-min", "64MiB", "--credentials-file", "right"]);
     b.expect(0, &["backup", "src"]);
@@ -59,7 +58,7 @@ fn a_zone_lives_behind_s3_and_one_small_file_costs_little() {
     // Fewer would mean that nothing was counted.
     assert!((10 << 10..8 << 20).contains(&moved), "restoring 10 KiB moved {moved} bytes");
     // A second checkpoint, and a second target that gets its copies from the first.
-    fs::write(b.path("src/later"), b"later").unwrap();
+    b.write("src/later", b"later");
     b.expect(0, &["target", "add", "disk", "--name", "disk"]);
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["check", "--read-data"]);
@@ -105,7 +104,7 @@ fn restore_check_and_copy_read_each_byte_once_in_few_requests() {
 #[test]
 fn a_buckets_ways_are_kept_in_the_home() {
     let (b, server) = (with_credentials(), Server::start());
-    fs::write(b.path("src/x"), b"x").unwrap();
+    b.write("src/x", b"x");
     b.expect(0, &["init", "--target", &server.url("z"), "--credentials-file", "right"]);
     let kept = || crate::support::files_below(&b.path("zone/lessons"));
     let mut first = true;
@@ -136,12 +135,11 @@ fn a_buckets_ways_are_kept_in_the_home() {
 fn credentials_are_asked_for_tried_and_never_shown() {
     let (b, server) = (with_credentials(), Server::start());
     let url = server.url("z");
-    let text = b.expect(2, &["init", "--target", &url]);
-    assert!(text.contains("ZW-1320") && text.contains("--credentials-file"), "{text}");
-    fs::write(b.path("open"), "{}").unwrap();
-    fs::set_permissions(b.path("open"), fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(b.expect(2, &["init", "--target", &url, "--credentials-file", "open"]).contains("ZW-1321"));
-    assert!(b.expect(7, &["init", "--target", &url, "--credentials-file", "wrong"]).contains("ZW-1316"));
+    b.says_all(2, &["init", "--target", &url], &["ZW-1320", "--credentials-file"]);
+    b.write("open", "{}");
+    set_mode(b.path("open"), 0o644);
+    b.says(2, &["init", "--target", &url, "--credentials-file", "open"], "ZW-1321");
+    b.says(7, &["init", "--target", &url, "--credentials-file", "wrong"], "ZW-1316");
     b.expect(0, &["init", "--target", "disk", "--sector-min", "1MiB"]);
     b.expect(0, &["target", "add", &url, "--name", "cloud", "--credentials-file", "right"]);
     let text = b.expect(7, &["target", "credentials", "cloud", "--credentials-file", "wrong"]);
@@ -149,7 +147,7 @@ fn credentials_are_asked_for_tried_and_never_shown() {
         assert!(text.contains(told), "{text}");
     }
     // The refused commands changed nothing.
-    fs::write(b.path("src/x"), b"x").unwrap();
+    b.write("src/x", b"x");
     b.expect(0, &["backup", "src", "--copies", "2"]);
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["target", "credentials", "cloud", "--credentials-file", "right"]);
@@ -160,7 +158,7 @@ fn credentials_are_asked_for_tried_and_never_shown() {
     let held = tokio::net::TcpSocket::new_v4().unwrap();
     held.set_reuseaddr(true).unwrap();
     until("the port is free", || held.bind((std::net::Ipv4Addr::LOCALHOST, port).into()).ok());
-    assert!(b.expect(0, &["target", "ls"]).contains("NOT REACHABLE"));
+    b.says(0, &["target", "ls"], "NOT REACHABLE");
     b.expect(0, &["restore", "latest", "--to", "back"]);
 }
 
@@ -168,7 +166,7 @@ fn credentials_are_asked_for_tried_and_never_shown() {
 #[test]
 fn archived_copies_are_named_never_given_up_and_count_again_when_thawed() {
     let (b, server) = (with_credentials(), Server::start());
-    fs::write(b.path("src/x"), b"x").unwrap();
+    b.write("src/x", b"x");
     b.expect(0, &["init", "--target", &server.url("z"), "--sector-min", "1MiB", "--credentials-file", "right"]);
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["target", "add", "disk", "--name", "disk"]);
@@ -178,12 +176,11 @@ fn archived_copies_are_named_never_given_up_and_count_again_when_thawed() {
     for finds_it in [&["restore", "latest", "--to", "none"][..], &["check"]] {
         let refusal = refusal.clone();
         server.rule(move |method, path| (method == "GET" && path.contains(".zws")).then(|| refusal.clone()));
-        let said = b.expect(7, finds_it);
-        assert!(said.contains("moved it to its archive") && said.contains("zoneward check"), "{said}");
+        b.says_all(7, finds_it, &["moved it to its archive", "zoneward check"]);
         let status = b.expect(0, &["status"]);
         let (to_do, details) = status.split_once("details:").unwrap();
         assert!(to_do.contains("to its archive") && !details.contains("newest backups can be restored"), "{status}");
-        assert!(b.expect(4, &["target", "remove", &cloud]).contains("ZW-1326"));
+        b.says(4, &["target", "remove", &cloud], "ZW-1326");
 
         server.mend();
         b.restores(finds_it[0], &[]);

@@ -4,15 +4,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::{Bench, PASSPHRASE, target_server, text, zone_of};
+use crate::support::{Bench, PASSPHRASE, ended_with, exits, target_server, text, zone_of};
 
 const FILES: [&str; 2] = ["owner-key.json", "owner-key.2.json"];
 
 fn zone() -> (Bench, String, PathBuf) {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.write("src/a", b"a");
+    b.init_and_back_up();
     let (words, folder) = (b.words(), zone_of(&b.path("target")));
     (b, words, folder)
 }
@@ -62,7 +61,7 @@ fn a_key_file_that_is_lost_or_damaged_costs_nothing_and_is_put_right() {
             assert!(code == 0 && all.contains("one bit"), "{all}");
         }
         // The next backup of the living zone puts both right.
-        fs::write(b.path("src/a"), format!("{i}")).unwrap();
+        b.write("src/a", format!("{i}"));
         b.expect(0, &["backup"]);
         for file in FILES {
             assert_eq!(fs::read(folder.join(file)).unwrap(), good, "{i} {file}");
@@ -90,7 +89,7 @@ fn keys_that_were_changed_after_the_last_backup_count_in_the_recovered_zone() {
         assert!(o.as_ref().unwrap().status.success(), "{}", text(&o.unwrap()));
         assert_eq!(b.status()["owner_fingerprint"], key, "{change}");
         FILES.iter().for_each(|file| fs::remove_file(folder.join(file)).unwrap());
-        fs::write(b.path("src/a"), b"after the fire").unwrap();
+        b.write("src/a", b"after the fire");
         b.expect(0, &["backup"]);
         assert!(FILES.iter().all(|file| fs::read(folder.join(file)).unwrap() == newest), "{change}");
         b.expect(0, &["check"]);
@@ -100,13 +99,12 @@ fn keys_that_were_changed_after_the_last_backup_count_in_the_recovered_zone() {
 #[test]
 fn no_head_of_a_recovered_zone_names_an_older_backup() {
     let (b, words, _) = zone();
-    fs::write(b.path("src/a"), b"the second").unwrap();
+    b.write("src/a", b"the second");
     b.expect(0, &["backup"]);
     assert_eq!(recover(&b, &words, "new", &["--target", "target"]).0, 0);
     let mut again = b.command(&["backup", "--full"]);
     again.env("ZONEWARD_HOME", b.path("new")).env("ZONEWARD_POINT", "publish:after:1");
-    let finish = b.command(&["recover", "--in-place"]).env("ZONEWARD_HOME", b.path("new")).output().unwrap();
-    assert!(finish.status.success(), "{}", text(&finish));
+    exits(0, b.command(&["recover", "--in-place"]).env("ZONEWARD_HOME", b.path("new")));
     assert!(!again.output().unwrap().status.success(), "it was not cut after its first head");
     assert_eq!(recover(&b, &words, "last", &["--target", "target"]).0, 0);
     let held = b.command(&["cat", "latest", &b.arg("src/a")]).env("ZONEWARD_HOME", b.path("last")).output().unwrap();
@@ -116,7 +114,7 @@ fn no_head_of_a_recovered_zone_names_an_older_backup() {
 #[test]
 fn without_any_key_file_the_third_sheet_and_the_words_bring_the_zone_back() {
     let (b, words, folder) = zone();
-    fs::write(b.path("sheet"), sheet(&b.path("zone/recovery-kit.html"))).unwrap();
+    b.write("sheet", sheet(&b.path("zone/recovery-kit.html")));
     FILES.iter().for_each(|file| fs::remove_file(folder.join(file)).unwrap());
     let (code, all) = recover(&b, &words, "no", &["--target", "target"]);
     assert!(code == 1 && all.contains("ZW-1615"), "{all}");
@@ -133,13 +131,13 @@ fn without_any_key_file_the_third_sheet_and_the_words_bring_the_zone_back() {
 fn a_sheet_without_its_retired_keys_takes_no_whole_file_from_a_target() {
     let (b, _, folder) = zone();
     b.expect(0, &["key", "rotate"]);
-    fs::write(b.path("src/a"), b"b").unwrap();
+    b.write("src/a", b"b");
     b.expect(0, &["backup"]);
     let (words, good) = (b.words(), FILES.map(|file| fs::read(folder.join(file)).unwrap()));
     let codes = sheets(&b.path("zone/recovery-kit.html"));
     assert_eq!(codes.len(), 2);
-    fs::write(b.path("one"), &codes[0]).unwrap();
-    fs::write(b.path("all"), codes.join("\nZWK1\n")).unwrap();
+    b.write("one", &codes[0]);
+    b.write("all", codes.join("\nZWK1\n"));
     let (code, all) = recover(&b, &words, "first", &["--target", "target", "--key", "one"]);
     assert!(code == 0 && all.contains("a code for each key"), "{all}");
     assert!(FILES.map(|file| fs::read(folder.join(file)).unwrap()) == good);
@@ -151,7 +149,7 @@ fn a_sheet_without_its_retired_keys_takes_no_whole_file_from_a_target() {
 fn the_kit_is_printed_again_with_the_same_words() {
     let (b, words, folder) = zone();
     let key = fs::read(folder.join(FILES[0])).unwrap();
-    assert!(b.expect(0, &["target", "add", "two"]).contains("--same-words"));
+    b.says(0, &["target", "add", "two"], "--same-words");
     let again = |secret: &str| {
         let args = ["key", "show-recovery", "--same-words", "--kit", "kit.html"];
         b.command(&args).env("ZONEWARD_PASSPHRASE", secret).output().unwrap()
@@ -159,8 +157,7 @@ fn the_kit_is_printed_again_with_the_same_words() {
     assert_eq!(again(PASSPHRASE).status.code(), Some(12));
     assert_eq!(again("zoo ".repeat(23).as_str()).status.code(), Some(12));
     assert!(!b.path("kit.html").exists());
-    let o = again(&words);
-    assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
+    ended_with(0, &again(&words));
     let page = fs::read_to_string(b.path("kit.html")).unwrap();
     assert!(page.contains(b.path("two").to_str().unwrap()) && !sheet(&b.path("kit.html")).is_empty());
     assert_eq!(fs::read(folder.join(FILES[0])).unwrap(), key, "nothing is changed");
@@ -172,7 +169,7 @@ fn the_kit_is_printed_again_with_the_same_words() {
 #[test]
 fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     let (_server, url, token) = target_server(&b);
     let url = url.as_str();
     b.expect(0, &["init", "--target", url, "--credentials-file", "credentials", "--sector-min", "1MiB"]);
@@ -191,8 +188,7 @@ fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     assert!(code == 0 && all.contains("was replaced"), "{all}");
     // That has its price.
     b.expect(0, &["backup", "--full"]);
-    let said = b.expect(0, &["key", "show-recovery"]);
-    assert!(said.contains("the old words still open the old key"), "{said}");
+    b.says(0, &["key", "show-recovery"], "the old words still open the old key");
     assert_eq!(recover(&b, &words, "old", &["--target", url, "--credentials-file", "credentials"]).0, 0);
 }
 
@@ -206,13 +202,12 @@ fn the_rescue_script_reads_the_third_sheet_too() {
         return;
     }
     let (b, words, folder) = zone();
-    fs::write(b.path("sheet"), sheet(&b.path("zone/recovery-kit.html"))).unwrap();
+    b.write("sheet", sheet(&b.path("zone/recovery-kit.html")));
     FILES.iter().for_each(|file| fs::remove_file(folder.join(file)).unwrap());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py");
     let mut c = Command::new("python3");
     c.arg(script).args(["--target", "target", "--words", "--key", "sheet", "--list"]).current_dir(b.path(""));
-    let o = c.env("ZONEWARD_WORDS", &words).output().unwrap();
-    assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, c.env("ZONEWARD_WORDS", &words));
 }
 
 #[test]

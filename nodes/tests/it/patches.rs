@@ -10,8 +10,8 @@ use rustix::fs::{FallocateFlags, fallocate};
 use crate::hashing::recover_golden;
 use crate::retention::{level, mend, trouble};
 use crate::support::{
-    Bench, Disk, Zone, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled, text, tree,
-    until,
+    Bench, Disk, Zone, exits, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled,
+    text, tree, until,
 };
 
 const LEN: usize = 24 << 20;
@@ -20,7 +20,7 @@ const WRITES: usize = 48;
 
 fn with_image() -> Bench {
     let b = Bench::new();
-    fs::write(b.path("src/disk.img"), noise(0, LEN)).unwrap();
+    b.write("src/disk.img", noise(0, LEN));
     settled(&b.path("src/disk.img"));
     b.expect(0, &["init", "--target", "target"]);
     b
@@ -117,7 +117,7 @@ fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
     let b = with_image();
     // The second release marks its zones with their id alone.
     let mark = fs::read_to_string(b.path("zone/new-zone")).unwrap();
-    fs::write(b.path("zone/new-zone"), mark.split(' ').next().unwrap()).unwrap();
+    b.write("zone/new-zone", mark.split(' ').next().unwrap());
     b.expect(0, &["backup", "src"]);
     assert_eq!(trouble(&b, "patches-off"), None);
     assert!(day(&b, 1) > 30.0);
@@ -130,7 +130,7 @@ fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
 #[test]
 fn a_home_that_cannot_keep_block_hashes_still_backs_up() {
     let b = with_image();
-    fs::write(b.path("zone/blocks"), "not a folder").unwrap();
+    b.write("zone/blocks", "not a folder");
     b.expect(0, &["backup", "src"]);
     day(&b, 1);
     b.restores("out", &[]);
@@ -142,8 +142,7 @@ fn block_hashes_do_not_take_the_last_room_of_the_home_and_a_backup_says_so() {
     let Some(disk) = Disk::small(&b.path("zone/blocks"), "8m") else { return };
     b.expect(0, &["backup", "src"]);
     fs::File::options().write(true).open(b.path("src/disk.img")).unwrap().write_all_at(b"news", 1 << 20).unwrap();
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains("cannot keep their block hashes: No space left"), "{said}");
+    b.says(0, &["backup"], "cannot keep their block hashes: No space left");
     assert_eq!(files_below(disk.path()).len(), 0);
 }
 
@@ -177,25 +176,23 @@ fn a_restore_does_not_hold_all_files_open_whose_content_lies_in_several_places()
     limited.args(["-c", &format!(r#"ulimit -n 512 && exec taskset -c "{core}" "$@""#), "sh"]);
     limited.arg(plain.get_program()).args(plain.get_args());
     limited.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(b.dir.path());
-    let done = limited.output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    exits(0, &mut limited);
     assert_eq!(files_below(&b.restored("out")).len(), 600);
 }
 
 #[ignore = "slow"]
 #[test]
 fn a_prune_merges_no_sector_that_is_lost() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for n in 0..18 {
-        fs::write(b.path(&format!("src/{n}")), noise(n, if n == 5 { 150_000 } else { 100_000 })).unwrap();
+        b.write(&format!("src/{n}"), noise(n, if n == 5 { 150_000 } else { 100_000 }));
         settled(&b.path(&format!("src/{n}")));
         b.expect(0, &["backup", "src"]);
     }
     fs::remove_file(largest_sector(&b.path("target"))).unwrap();
     b.expect(5, &["check"]);
     b.run(&["backup"]);
-    assert!(b.expect(0, &["prune"]).contains("of them are only merged"));
+    b.says(0, &["prune"], "of them are only merged");
     assert!(!text(&b.run(&["prune", "--apply"])).contains("could not be moved"));
     b.restores("out", &[]);
 }
@@ -299,7 +296,7 @@ fn every_version_survives_backups_and_prunes_that_are_killed() {
 #[test]
 fn a_rollback_fetches_only_what_the_current_files_lack() {
     let b = with_image();
-    fs::write(b.path("src/note"), "a file of one extent").unwrap();
+    b.write("src/note", "a file of one extent");
     b.expect(0, &["backup", "src"]);
     let first = largest_sector(&b.path("target"));
     day(&b, 1);
@@ -315,8 +312,7 @@ fn a_rollback_fetches_only_what_the_current_files_lack() {
 #[ignore = "slow"]
 #[test]
 fn patches_of_a_side_backup_and_of_another_device_are_read_by_all() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
+    let mut zone = Zone::two("laptop");
     zone.ok(0, &["zone", "upgrade"]);
     let (source, path) = (zone.path("source"), zone.path("source/disk.img"));
     fs::create_dir(&source).unwrap();

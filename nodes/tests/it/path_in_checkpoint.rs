@@ -3,9 +3,9 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 
-use crate::support::{Bench, furnish, kept_folders, names, text};
+use crate::support::{Bench, furnish, kept_folders, names, set_mode, text};
 
 fn read(b: &Bench, path: &str) -> String {
     fs::read_to_string(b.path(path)).unwrap()
@@ -13,14 +13,13 @@ fn read(b: &Bench, path: &str) -> String {
 
 /// Checkpoint 1 holds `src`. In 2, `src/docs/in` is a source too, and newer.
 fn nested() -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     furnish(&b.path("src"), &["a", "docs", "docs/in", "12:30", "target"]);
     fs::hard_link(b.path("src/a/f"), b.path("src/docs/linked")).unwrap();
     fs::write(b.path("src").join(OsStr::from_bytes(b"\xff")), "odd").unwrap();
-    fs::set_permissions(b.path("src/docs"), fs::Permissions::from_mode(0o750)).unwrap();
+    set_mode(b.path("src/docs"), 0o750);
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
-    fs::write(b.path("src/docs/in/f"), "newer").unwrap();
+    b.write("src/docs/in/f", "newer");
     b.expect(0, &["backup", "src/docs/in"]);
     b
 }
@@ -40,7 +39,7 @@ fn a_folders_content_or_a_file_lands_directly_in_the_destination() {
     assert_eq!(names(&b.path("above/src/docs")), ["in"]);
 
     // A destination that exists keeps its mode, and all that is in no backup.
-    fs::set_permissions(b.path("out"), fs::Permissions::from_mode(0o711)).unwrap();
+    set_mode(b.path("out"), 0o711);
     for name in ["f", "stray", "x.tmp"] {
         fs::write(b.path("out").join(name), "mine").unwrap();
     }
@@ -90,11 +89,11 @@ fn a_dry_run_sees_through_another_file_of_the_same_size_and_time() {
     let time = b.path("src/docs/f").metadata().unwrap().modified().unwrap();
     fs::create_dir(b.path("out")).unwrap();
     for (file, place) in [("out/f", "--to=out"), ("src/docs/f", "--in-place")] {
-        fs::write(b.path(file), "DOCS").unwrap();
+        b.write(file, "DOCS");
         fs::File::open(b.path(file)).unwrap().set_modified(time).unwrap();
         let restore = ["restore", "latest:src/docs/f", place, "-n"];
         assert_eq!(b.json(&restore)["put_aside_count"], 1);
         assert_eq!(b.json(&restore[..3])["put_aside_count"], 1);
-        assert!(b.expect(0, &restore).contains("f: same"));
+        b.says(0, &restore, "f: same");
     }
 }

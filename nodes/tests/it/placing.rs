@@ -3,13 +3,13 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use crate::support::{
-    ANN, Bench, Disk, admit_ann, assert_same, fill, furnish, furnished, give, kept_folders, last_json, names,
-    replace_by_link, text,
+    ANN, Bench, Disk, admit_ann, assert_same, copy_env, ended_with, exits, fill, furnish, furnished, give,
+    kept_folders, last_json, names, replace_by_link, set_mode, text,
 };
 
 /// Runs a command of the bench through another program, which gets it as its last arguments.
@@ -22,12 +22,7 @@ fn through(b: &Bench, wrapper: &[&str], args: &[&str]) -> Output {
 
 /// Gives a command the surroundings of another.
 fn like(model: &Command, mut command: Command) -> Command {
-    for (name, value) in model.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    copy_env(model, &mut command);
     command.current_dir(model.get_current_dir().unwrap()).stdin(Stdio::null());
     command
 }
@@ -40,19 +35,12 @@ fn works(wrapper: &[&str]) -> bool {
     works
 }
 
-#[track_caller]
-fn ends(code: i32, o: Output) -> String {
-    assert_eq!(o.status.code(), Some(code), "{}", text(&o));
-    text(&o)
-}
-
 /// In checkpoint 1 `src/x` is a link to `outside`, in checkpoint 2 a folder.
 fn link_then_folder() -> Bench {
     let b = Bench::new();
     furnish(&b.path(""), &["outside"]);
     symlink(b.path("outside"), b.path("src/x")).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::remove_file(b.path("src/x")).unwrap();
     furnish(&b.path("src"), &["x", "x/deep"]);
     b.expect(0, &["backup"]);
@@ -96,8 +84,7 @@ fn a_source_behind_a_link_that_a_restore_made_stays_as_it_is() {
     b.expect(0, &["source", "remove", &b.arg("src")]);
     b.expect(0, &["backup", "src/x/deep"]);
     b.expect(0, &["restore", "1", "--in-place"]);
-    let said = b.expect(3, &["restore", "latest", "--in-place"]);
-    assert!(said.contains("a restore made the link"), "{said}");
+    b.says(3, &["restore", "latest", "--in-place"], "a restore made the link");
     let said = text(&b.run(&["rollback", "latest", "--apply"]));
     assert!(said.contains("a restore made the link"), "{said}");
     assert_untouched(&b);
@@ -108,8 +95,7 @@ fn a_copied_link_in_a_source_still_stands_for_its_folder() {
     let b = Bench::new();
     furnish(&b.path("src"), &["x"]);
     fs::create_dir(b.path("disk")).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     replace_by_link(&b.path("src/x"), b.path("disk"));
     assert!(Command::new("touch").args(["-hd", "2020-01-01", &b.arg("src/x")]).status().unwrap().success());
     b.expect(0, &["restore", "latest", "--in-place"]);
@@ -122,8 +108,8 @@ fn owners_keep_their_numbers_with_a_warning_or_follow_their_names() {
     let script = r#"mount --bind "$0.users" /etc/passwd && mount --bind "$0.groups" /etc/group && exec "$@""#;
     for (system, ann, ben, staff) in [("old", 7001, 7002, 7050), ("new", 7002, 7001, 7060)] {
         let users = format!("root:x:0:0::/:\nann:x:{ann}:1::/:\nben:x:{ben}:1::/:\n");
-        fs::write(b.path(&format!("{system}.users")), users).unwrap();
-        fs::write(b.path(&format!("{system}.groups")), format!("root:x:0:\nstaff:x:{staff}:\n")).unwrap();
+        b.write(&format!("{system}.users"), users);
+        b.write(&format!("{system}.groups"), format!("root:x:0:\nstaff:x:{staff}:\n"));
     }
     if !works(&["unshare", "-m", "sh", "-c", script, &b.arg("old")]) {
         return;
@@ -133,11 +119,11 @@ fn owners_keep_their_numbers_with_a_warning_or_follow_their_names() {
     furnish(&b.path("src"), &["a"]);
     chown(b.path("src/a/f"), Some(7001), Some(7050)).unwrap();
     b.init();
-    ends(0, on("old", &["backup", "src"]));
-    assert!(!ends(0, on("old", &["restore", "latest", "--to", "out"])).contains("warning"));
+    ended_with(0, &on("old", &["backup", "src"]));
+    assert!(!ended_with(0, &on("old", &["restore", "latest", "--to", "out"])).contains("warning"));
 
     for args in [&["restore", "latest", "--to", "out", "-n"][..], &["restore", "latest", "--to", "out"]] {
-        let said = ends(0, on("new", args));
+        let said = ended_with(0, &on("new", args));
         assert!(said.contains("ann has the number 7002 here") && said.contains("go to the user ben"), "{said}");
         assert!(said.contains("group staff") && said.contains("--owners-by-name"), "{said}");
     }
@@ -147,12 +133,12 @@ fn owners_keep_their_numbers_with_a_warning_or_follow_their_names() {
     assert!(kept_folders(&b.path("out")).is_empty());
 
     // The names outlive a layer that is written anew, and the home.
-    ends(0, on("new", &["backup", "--synthetic"]));
-    fs::write(b.path("words"), b.words()).unwrap();
+    ended_with(0, &on("new", &["backup", "--synthetic"]));
+    b.write("words", b.words());
     let recover = ["--home", "new-home", "--passphrase-file", "words", "recover", "--target", "target"];
-    ends(0, on("new", &[&recover[..], &["--to", "back", "--owners-by-name"]].concat()));
+    ended_with(0, &on("new", &[&recover[..], &["--to", "back", "--owners-by-name"]].concat()));
     assert_eq!(owner(&b.restored("back")), (7002, 7060));
-    assert!(ends(0, on("new", &["rollback", "1", "--apply"])).contains("ann has the number 7002 here"));
+    assert!(ended_with(0, &on("new", &["rollback", "1", "--apply"])).contains("ann has the number 7002 here"));
 }
 
 #[test]
@@ -162,13 +148,11 @@ fn after_sudo_a_new_folder_is_the_callers_if_the_files_are_and_else_it_is_named(
     furnish(&b.path("src"), &["hers", "roots"]);
     give(&b.path("src/hers"), ANN);
     fs::create_dir(b.path("common")).unwrap();
-    fs::set_permissions(b.path("common"), fs::Permissions::from_mode(0o1777)).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    set_mode(b.path("common"), 0o1777);
+    b.init_and_back_up();
     for (path, to, owner) in [("src/hers", "common/one", ANN), ("src", "common/all", 0)] {
         let mut restore = b.command(&["restore", "latest", &b.arg(path), "--to", to]);
-        let said =
-            ends(0, restore.envs(["SUDO_UID", "SUDO_GID"].map(|name| (name, ANN.to_string()))).output().unwrap());
+        let said = exits(0, restore.envs(["SUDO_UID", "SUDO_GID"].map(|name| (name, ANN.to_string()))));
         let way = b.restored(to);
         let owners: Vec<_> =
             [&b.path(to), &*way.parent().unwrap().to_owned()].map(|p| p.metadata().unwrap().uid()).into();
@@ -179,11 +163,11 @@ fn after_sudo_a_new_folder_is_the_callers_if_the_files_are_and_else_it_is_named(
 /// Runs a command that fails, and then the one in its help as a shell does. Answers the output of that.
 #[track_caller]
 fn follow_help(b: &Bench, args: &[&OsStr]) -> String {
-    let said = ends(1, b.command(&[]).args(args).output().unwrap());
+    let said = exits(1, b.command(&[]).args(args));
     let line = said.split_once("to get it from there: ").unwrap_or_else(|| panic!("{said}")).1;
     let mut shell = Command::new("bash");
     shell.arg("-c").arg(format!(r#"zoneward() {{ "$0" "$@"; }}; {line}"#)).arg(env!("CARGO_BIN_EXE_zoneward"));
-    ends(0, like(&b.command(&[]), shell).output().unwrap())
+    exits(0, &mut like(&b.command(&[]), shell))
 }
 
 #[test]
@@ -193,8 +177,7 @@ fn the_answer_to_a_deleted_path_is_the_command_that_brings_its_last_version() {
         (b.path("src").join(OsStr::from_bytes(b"it's \xff\n")), b.path("src/a b"), b.path("src/kept"));
     furnish(&b.path("src"), &["a b", "kept"]);
     fs::write(&odd, "draft").unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::remove_dir_all(&folder).unwrap();
     fs::write(&odd, "final").unwrap();
     b.expect(0, &["backup"]);
@@ -214,7 +197,7 @@ fn the_answer_to_a_deleted_path_is_the_command_that_brings_its_last_version() {
     );
     assert_eq!(furnished(&b.path("src"), ["a b", "kept"]), ["a b", "kept"]);
     assert_eq!(fs::read(&odd).unwrap(), b"final");
-    assert!(b.expect(1, &["cat", "latest", "src/never"]).contains("zoneward find"));
+    b.says(1, &["cat", "latest", "src/never"], "zoneward find");
 }
 
 #[test]
@@ -254,7 +237,7 @@ fn round_trip_through(wrapper: &[&str]) {
         return;
     }
     let b = Bench::new();
-    let run = |code, args: &[&str]| ends(code, through(&b, wrapper, args));
+    let run = |code, args: &[&str]| ended_with(code, &through(&b, wrapper, args));
     let disk = Disk::named("/old", &b.path("disk"));
     fill(&b.path("src"));
     furnish(&b.path(""), &["disk"]);
@@ -303,15 +286,12 @@ fn a_call_is_not_tried_on_a_kernel_from_before_its_time() {
 
 #[test]
 fn a_restored_link_is_not_followed_when_it_is_named_as_the_place() {
-    let b = Bench::new();
-    b.init();
-    fs::create_dir(b.path("outside")).unwrap();
-    fs::write(b.path("outside/f"), "precious").unwrap();
+    let b = Bench::with_zone();
+    b.write("outside/f", "precious");
     std::os::unix::fs::symlink(b.path("outside"), b.path("src/d")).unwrap();
     b.expect(0, &["backup", "src"]);
     fs::remove_file(b.path("src/d")).unwrap();
-    fs::create_dir(b.path("src/d")).unwrap();
-    fs::write(b.path("src/d/f"), "new").unwrap();
+    b.write("src/d/f", "new");
     b.expect(0, &["backup"]);
     b.expect(0, &["restore", &format!("1:{}", b.arg("src")), "--to", "mirror"]);
     for to in ["mirror/d", "mirror/d/"] {

@@ -68,8 +68,7 @@ fn each_promise_of_the_readme_has_a_row() {
 fn a_target_holds_no_name_and_no_content_in_the_clear() {
     // Noise does not shrink, so only encryption hides it.
     let (b, content) = (Bench::new(), noise(1, 100_000));
-    fs::create_dir(b.path("private-folder")).unwrap();
-    fs::write(b.path("private-folder/private-letter"), &content).unwrap();
+    b.write("private-folder/private-letter", &content);
     b.expect(0, &["init", "--target", &b.arg("store"), "--name", "private-zone", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", &b.arg("private-folder")]);
     let stored = files_below(&b.path("store"));

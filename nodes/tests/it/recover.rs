@@ -10,7 +10,7 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::stream::{Layout, RecordKeys};
 
 use crate::support::{
-    Bench, PASSPHRASE, Terminal, copy_all, daemon, file_of_copy, pointer, sector_files, text, tree, until,
+    Bench, PASSPHRASE, Terminal, copy_all, daemon, exits, file_of_copy, pointer, sector_files, text, tree, until,
 };
 
 /// A lost zone's owner: a workplace, and the words.
@@ -24,8 +24,8 @@ impl Owner {
     fn new() -> Self {
         let b = Bench::new();
         fs::create_dir(b.path("photos")).unwrap();
-        fs::write(b.path("src/a"), b"first").unwrap();
-        fs::write(b.path("src/empty"), b"").unwrap();
+        b.write("src/a", b"first");
+        b.write("src/empty", b"");
         fs::write(b.path("photos/p"), vec![7u8; 300_000]).unwrap();
         b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
         b.expect(0, &["backup", "src", "photos", "--copies", "2"]);
@@ -99,7 +99,7 @@ fn a_passphrase_is_asked_for_only_where_one_opens_the_keys() {
 #[test]
 fn one_target_and_the_words_bring_all_of_it_back() {
     let o = Owner::new();
-    fs::write(o.b.path("src/b"), b"second").unwrap();
+    o.b.write("src/b", b"second");
     o.b.expect(0, &["backup"]);
     copy_all(&o.b.path("zone"), &o.b.path("burnt"));
     o.lose();
@@ -115,16 +115,16 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     }
     // Until its owner says that the files are back, nothing is backed up over them.
     for refused in [&["backup"][..], &["up", "--listen", "127.0.0.1:0", "--api", "off"]] {
-        assert!(o.b.expect(4, refused).contains("ZW-1612"));
+        o.b.says(4, refused, "ZW-1612");
     }
-    assert!(o.b.expect(0, &["ls", "latest"]).contains("src/b"));
+    o.b.says(0, &["ls", "latest"], "src/b");
     let trouble = |kind: &str| o.b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned();
     assert_eq!(trouble("recovery-unfinished").unwrap()["commands"][1], "zoneward recover --finish");
-    assert!(o.b.expect(0, &["status"]).contains("the recovery is unfinished"));
+    o.b.says(0, &["status"], "the recovery is unfinished");
     o.b.expect(0, &["recover", "--finish"]);
     assert_eq!(trouble("recovery-unfinished"), None);
     assert_eq!(trouble("secret-stale").unwrap()["commands"][0], "zoneward backup");
-    assert!(o.b.expect(4, &["recover", "--finish"]).contains("ZW-1613"));
+    o.b.says(4, &["recover", "--finish"], "ZW-1613");
     // It goes on as the same zone: numbers, sources, what is stored.
     let said = o.b.run(&["--json", "backup"]);
     let said = String::from_utf8(said.stdout).unwrap();
@@ -139,12 +139,11 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     // The old machine's home must not write as if nothing had happened.
     copy_all(&o.b.path("zone"), &o.b.path("new"));
     copy_all(&o.b.path("burnt"), &o.b.path("zone"));
-    assert!(o.b.expect(4, &["backup"]).contains("ZW-1206"));
+    o.b.says(4, &["backup"], "ZW-1206");
     // The words still open it, and set a passphrase for this home.
     copy_all(&o.b.path("new"), &o.b.path("zone"));
     let mut c = o.b.command(&["key", "passphrase"]);
-    let set = c.env("ZONEWARD_PASSPHRASE", &o.words).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
-    assert_eq!(set.status.code(), Some(0), "{}", String::from_utf8_lossy(&set.stderr));
+    exits(0, c.env("ZONEWARD_PASSPHRASE", &o.words).env("ZONEWARD_NEW_PASSPHRASE", "another one"));
 }
 
 #[test]
@@ -159,7 +158,7 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
     for target in ["one", "two"] {
         copy_all(&o.b.path(target), &o.b.path(&format!("{target}-then")));
     }
-    fs::write(o.b.path("src/b"), b"second").unwrap();
+    o.b.write("src/b", b"second");
     o.b.expect(0, &["backup"]);
     let second = head();
     assert_ne!(first, second);
@@ -221,7 +220,7 @@ fn recover_in_place_blocks_backups_until_all_files_are_back() {
 fn the_newest_state_of_all_targets_counts_and_older_ones_are_named() {
     let o = Owner::new();
     o.away("two");
-    fs::write(o.b.path("src/b"), b"second").unwrap();
+    o.b.write("src/b", b"second");
     o.b.run(&["backup"]);
     o.back("two");
     o.lose();
@@ -314,14 +313,13 @@ fn heads_that_nobody_certified_are_not_believed() {
 fn a_target_that_was_set_back_is_named_before_it_gets_the_newest_head() {
     let o = Owner::new();
     let old = fs::read(pointer(&o.b.path("two"))).unwrap();
-    fs::write(o.b.path("src/a"), b"second").unwrap();
+    o.b.write("src/a", b"second");
     o.b.expect(0, &["backup"]);
     fs::write(pointer(&o.b.path("two")), old).unwrap();
-    fs::write(o.b.path("src/a"), b"third").unwrap();
-    let said = o.b.expect(3, &["backup"]);
-    assert!(said.contains("target-2 showed head 1, older than the head 2"), "{said}");
-    assert!(o.b.expect(0, &["target", "ls"]).contains("it showed head 1"));
-    assert!(o.b.expect(0, &["status"]).contains("the target was rolled back, or lost data"));
+    o.b.write("src/a", b"third");
+    o.b.says(3, &["backup"], "target-2 showed head 1, older than the head 2");
+    o.b.says(0, &["target", "ls"], "it showed head 1");
+    o.b.says(0, &["status"], "the target was rolled back, or lost data");
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&o.b.path("two"))).unwrap()).unwrap();
     assert!(shown["payload"].as_str().unwrap().contains("\"n\":3"), "{shown}");
     o.b.expect(0, &["backup"]);
@@ -334,7 +332,7 @@ fn recover_refuses_two_histories_until_the_owner_chooses_a_target() {
     copy_all(&o.b.path("zone"), &o.b.path("twin"));
     for (target, home, text) in [("two", "zone", "in one"), ("one", "twin", "in two")] {
         o.away(target);
-        fs::write(o.b.path("src/which"), text).unwrap();
+        o.b.write("src/which", text);
         let mut c = o.b.command(&["backup"]);
         c.env("ZONEWARD_HOME", o.b.path(home)).output().unwrap();
         o.back(target);
@@ -353,7 +351,7 @@ fn recover_refuses_two_histories_until_the_owner_chooses_a_target() {
 #[test]
 fn system_data_that_is_damaged_here_is_taken_from_elsewhere_or_an_older_one_is_and_that_is_said() {
     let o = Owner::new();
-    fs::write(o.b.path("src/b"), b"second").unwrap();
+    o.b.write("src/b", b"second");
     o.b.expect(0, &["backup"]);
     let all: Value = serde_json::from_slice(&o.b.run(&["--json", "sector", "ls"]).stdout).unwrap();
     let newest = all["sectors"].as_array().unwrap().iter().rfind(|s| s["system"] == true).unwrap().clone();
@@ -373,7 +371,7 @@ fn system_data_that_is_damaged_here_is_taken_from_elsewhere_or_an_older_one_is_a
     let all = o.recover(3, &["--to", "again"]);
     assert!(all.contains("from an older state") && !all.contains("all files are back"), "{all}");
     o.b.expect(0, &["recover", "--finish"]);
-    assert!(o.b.expect(4, &["backup"]).contains("ZW-1206"));
+    o.b.says(4, &["backup"], "ZW-1206");
     // Two copies are wanted and one target is there: done, but not complete.
     o.b.expect(3, &["backup", "--allow-older-home"]);
 }
@@ -385,12 +383,12 @@ fn a_recovery_that_was_cut_before_its_state_counted_stops_nothing() {
     let cut = || {
         fs::create_dir_all(o.b.path("zone")).unwrap();
         let note = r#"{"format":1,"checkpoint":1,"begun_ms":1}"#;
-        fs::write(o.b.path("zone/recovery.json"), note).unwrap();
+        o.b.write("zone/recovery.json", note);
     };
     cut();
     assert!(o.recover(2, &["--in-place"]).contains("ZW-1611"));
     o.recover(0, &["--target", "one", "--state-only"]);
-    assert!(o.b.expect(4, &["backup"]).contains("ZW-1612"));
+    o.b.says(4, &["backup"], "ZW-1612");
     // Nor does it make a new zone read-only.
     o.lose();
     cut();
@@ -420,7 +418,7 @@ fn list_shows_what_can_be_recovered_and_writes_nothing() {
 fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() {
     let o = Owner::new();
     let before = o.b.data_sectors();
-    fs::write(o.b.path("src/a"), b"second").unwrap();
+    o.b.write("src/a", b"second");
     o.b.expect(0, &["backup"]);
     let newer = o.b.data_sectors().into_iter().filter(|s| before.iter().all(|old| old["id"] != s["id"]));
     for copy in newer.flat_map(|s| s["copies"].as_array().unwrap().clone()).filter(|c| c["target"] == "first") {
@@ -440,9 +438,8 @@ fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() 
 #[ignore = "slow"]
 #[test]
 fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
     b.expect(0, &["backup", "src"]);
     let system = b.sectors().into_iter().find(|s| s["system"] == true).unwrap();
     fs::remove_file(file_of_copy(&b.path("target"), system["copies"][0]["id"].as_str().unwrap())).unwrap();

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
 use crate::support::{
-    ANN, Bench, Disk, Running, admit_ann, as_ann, give, json_lines, kept_folders, noise, stop_when, text, tree,
+    ANN, Bench, Disk, Running, admit_ann, as_ann, ended_with, give, json_lines, kept_folders, noise, set_mode,
+    stop_when, text, tree, write_file,
 };
 
 const KEPT: &str = ".zoneward-kept-";
@@ -34,9 +35,7 @@ impl Ann {
     }
 
     fn expects(&self, code: i32, args: &[&str]) -> String {
-        let o = self.runs(args);
-        assert_eq!(o.status.code(), Some(code), "{args:?}: {}", text(&o));
-        text(&o)
+        ended_with(code, &self.runs(args))
     }
 }
 
@@ -65,8 +64,7 @@ fn inside(kept: &Value) -> String {
 fn a_dry_run_names_a_file_or_link_that_stands_where_a_folder_must_be() {
     let b = Bench::new();
     let docs = b.path("src/work/docs");
-    fs::create_dir_all(docs.join("inner")).unwrap();
-    fs::write(docs.join("inner/note"), "stored").unwrap();
+    write_file(&docs.join("inner/note"), "stored");
     b.init();
     b.expect(0, &["backup", docs.to_str().unwrap()]);
     let (note, src) = (docs.join("inner/note"), b.path("src"));
@@ -104,8 +102,7 @@ fn a_dry_run_names_a_file_or_link_that_stands_where_a_folder_must_be() {
     fs::remove_dir_all(src.join("work")).unwrap();
     fs::write(src.join("work"), "of today").unwrap();
     let args = ["restore", "latest", "--in-place", "--overwrite", "never"];
-    let said = b.expect(0, &[&args[..], &["-n"]].concat());
-    assert!(said.contains("src/work: stays") && said.contains("note: cannot: "), "{said}");
+    b.says_all(0, &[&args[..], &["-n"]].concat(), &["src/work: stays", "note: cannot: "]);
     let said = b.expect(3, &args);
     assert!(said.contains(&format!("warning: {}: ", src.join("work").display())), "{said}");
     assert_eq!(fs::read(src.join("work")).unwrap(), b"of today");
@@ -117,15 +114,14 @@ fn a_dry_run_and_a_restore_agree_on_a_file_that_cannot_be_read() {
     let file = b.path("src/file");
     fs::write(&file, "stored").unwrap();
     let time = file.metadata().unwrap().modified().unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let Some(ann) = Ann::takes_over(b) else { return };
     give(&ann.b.path("src"), ANN);
     // Of the same size and time, and nobody but root can read it.
     fs::write(&file, "others").unwrap();
     fs::File::open(&file).unwrap().set_modified(time).unwrap();
     chown(&file, Some(0), Some(0)).unwrap();
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    set_mode(&file, 0o600);
     let args = ["--json", "restore", "latest", file.to_str().unwrap(), "--in-place"];
     let rule = [&args[..], &["--overwrite", "if-changed"]].concat();
     let look = json_lines(&ann.runs(&[&rule[..], &["-n"]].concat()));
@@ -147,8 +143,7 @@ fn a_folder_that_cannot_be_listed_is_named_and_the_rest_is_done() {
         fs::create_dir_all(src.join(name).parent().unwrap()).unwrap();
         fs::write(src.join(name), name).unwrap();
     }
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let Some(ann) = Ann::takes_over(b) else { return };
     give(&src, ANN);
     give(&src.join("shut"), 0);
@@ -156,7 +151,7 @@ fn a_folder_that_cannot_be_listed_is_named_and_the_rest_is_done() {
         fs::write(src.join(name), "of today").unwrap();
     }
     let shut = src.join("shut");
-    fs::set_permissions(&shut, fs::Permissions::from_mode(0o711)).unwrap();
+    set_mode(&shut, 0o711);
     let args = ["--json", "restore", "latest", "--in-place", "--delete"];
     let look = ann.runs(&[&args[..], &["-n"]].concat());
     let cannot: Vec<Value> = json_lines(&look).into_iter().filter(|l| l["action"] == "cannot").collect();
@@ -177,8 +172,7 @@ fn the_next_restore_names_the_files_that_a_killed_one_put_aside() {
     for i in 0..24 {
         fs::write(b.path("src").join(format!("{i}")), noise(i, 8 << 20)).unwrap();
     }
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     for i in 0..24 {
         fs::write(b.path("src").join(format!("{i}")), "work of somebody").unwrap();
     }
@@ -215,8 +209,7 @@ fn failures_of_a_restore_in_place_have_absolute_paths() {
     let b = Bench::new();
     let large = b.path("src/large");
     fs::write(&large, noise(1, 3_000_000)).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     fs::remove_file(&large).unwrap();
     b.damage_largest_sector();
     let said = b.expect(5, &["restore", "latest", "--in-place"]);
@@ -232,8 +225,7 @@ fn an_ordinary_user_hears_once_that_the_files_are_theirs_now() {
         fs::write(b.path("src").join(format!("file-{i}")), format!("{i}")).unwrap();
     }
     let before = tree(&b.path("src"));
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let Some(ann) = Ann::takes_over(b) else { return };
     let said = ann.expects(0, &["restore", "latest", "--to", "first"]);
     let told: Vec<&str> = said.lines().filter(|l| l.starts_with("warning: ")).collect();
@@ -260,8 +252,7 @@ fn a_second_name_on_another_disk_gets_a_copy() {
     }
     fs::write(src.join("a/one"), noise(1, 300_000)).unwrap();
     fs::hard_link(src.join("a/one"), src.join("b/two")).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let at = b.restored("out").join("b");
     let Some(_disk) = Disk::named("memory", &at) else { return };
     let said = b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
@@ -269,8 +260,7 @@ fn a_second_name_on_another_disk_gets_a_copy() {
     assert_eq!(fs::read(at.join("two")).unwrap(), noise(1, 300_000));
     // It is right as it is, and a look says so.
     let made = at.join("two").metadata().unwrap().ino();
-    let look = b.expect(0, &["restore", "latest", "--to", "out", "-n"]);
-    assert!(look.contains("b/two: same"), "{look}");
+    b.says(0, &["restore", "latest", "--to", "out", "-n"], "b/two: same");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(at.join("two").metadata().unwrap().ino(), made);
 }
@@ -278,10 +268,9 @@ fn a_second_name_on_another_disk_gets_a_copy() {
 #[test]
 fn the_progress_of_a_partial_restore_counts_only_the_wanted_files() {
     let b = Bench::new();
-    fs::write(b.path("src/wanted"), noise(1, 5000)).unwrap();
-    fs::write(b.path("src/other"), noise(2, 70_000)).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.write("src/wanted", noise(1, 5000));
+    b.write("src/other", noise(2, 70_000));
+    b.init_and_back_up();
     // The restore stands still at its last step, for as long as the test takes.
     let restore = b.command(&["--json", "restore", "latest", "--to", "out", "--include", "wanted"]);
     let mut held = Command::new("strace");

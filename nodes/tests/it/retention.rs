@@ -4,19 +4,18 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, Terminal, Zone, daemon, noise, sector_files, text, until};
+use crate::support::{Bench, Disk, Terminal, Zone, daemon, exits, noise, sector_files, text, until};
 
 /// A zone with so many backups. Each has a new mailbox, and a photo that stays in the same sector.
 fn with_nights(n: u64) -> Bench {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     (1..=n).for_each(|n| drop(night(&b, n, &[])));
     b
 }
 
 fn change(b: &Bench, n: u64) {
-    fs::write(b.path("src/mailbox"), noise(n, 300_000 + n as usize)).unwrap();
-    fs::write(b.path(&format!("src/photo-{n}")), noise(1000 + n, 10_000)).unwrap();
+    b.write("src/mailbox", noise(n, 300_000 + n as usize));
+    b.write(&format!("src/photo-{n}"), noise(1000 + n, 10_000));
 }
 
 fn night(b: &Bench, n: u64, more: &[&str]) -> String {
@@ -63,7 +62,7 @@ fn new_rules_name_those_that_they_replace_and_what_is_forgotten_already() {
     assert!(said.contains("no longer count: --keep-within 36h --keep-tag=tax."), "{said}");
     let said = follow(&b, &said, "keep them too: ");
     assert!(said.contains("2 daily, 3 yearly, all within 36 h, tag tax") && !said.contains("no longer"), "{said}");
-    assert!(b.expect(0, &["retention", "set", "--keep-daily", "0", "--grace", "8d"]).contains("stay as they were"));
+    b.says(0, &["retention", "set", "--keep-daily", "0", "--grace", "8d"], "stay as they were");
 
     b.expect(0, &["forget", "1", "2", "--apply"]);
     follow(&b, &b.expect(0, &["retention", "set", "--keep-last", "2"]), "To keep them: ");
@@ -77,7 +76,7 @@ fn a_tag_of_the_rules_and_undelete_bring_a_checkpoint_back_for_good() {
     let b = with_nights(3);
     b.expect(0, &["retention", "set", "--keep-last", "1", "--keep-tag", "keep"]);
     night(&b, 4, &[]);
-    assert!(b.expect(0, &["tag", "1", "--add", "keep"]).contains("kept again"));
+    b.says(0, &["tag", "1", "--add", "keep"], "kept again");
     let said = b.expect(0, &["-q", "tag", "2", "--add", "Keep", "--remove", "none"]);
     assert!(said.contains("keep the tag keep, but not Keep") && said.contains("has the tag none"), "{said}");
     let said = follow(&b, &said, "does not keep it: ");
@@ -121,8 +120,7 @@ fn schedules_limits_and_sources_name_what_a_change_drops() {
 #[test]
 fn status_asks_for_a_prune_until_it_is_made() {
     let b = with_nights(5);
-    let said = b.expect(0, &["status"]);
-    assert!(said.contains("every backup is kept") && said.contains("is full after about"), "{said}");
+    b.says_all(0, &["status"], &["every backup is kept", "is full after about"]);
     b.expect(0, &["forget", "1", "--apply"]);
     assert_eq!(trouble(&b, "prune-due"), None, "nothing is dead within the grace");
     b.expect(0, &["forget", "--keep-last", "2", "--apply", "--now"]);
@@ -137,7 +135,7 @@ fn status_asks_for_a_prune_until_it_is_made() {
 fn no_prune_is_due_while_all_data_is_still_needed() {
     let b = with_nights(0);
     for n in 1..=3 {
-        fs::write(b.path(&format!("src/{n}")), noise(n, 300_000)).unwrap();
+        b.write(&format!("src/{n}"), noise(n, 300_000));
         b.expect(0, &["backup", "src"]);
     }
     b.expect(0, &["forget", "1", "2", "--apply", "--now"]);
@@ -203,9 +201,7 @@ fn faketime() -> String {
 fn hours_ago(b: &Bench, hours: u64, args: &[&str]) -> String {
     let mut command = b.command(args);
     command.env("LD_PRELOAD", faketime()).env("FAKETIME", format!("-{hours}h"));
-    let done = command.envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
-    text(&done)
+    exits(0, command.envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]))
 }
 
 #[test]
@@ -218,7 +214,7 @@ fn small_sectors_of_a_day_ago_call_for_one_prune_with_and_without_a_daemon() {
     hours_ago(&b, 99, &["retention", "set", "--prune", "auto"]);
     hours_ago(&b, 99, &["schedule", "set", "daily", "--pause"]);
     let merges = |hours: u64, len: usize| {
-        fs::write(b.path(&format!("src/{hours}")), noise(hours, len)).unwrap();
+        b.write(&format!("src/{hours}"), noise(hours, len));
         hours_ago(&b, hours, &["backup", "src"]).contains("merged small sectors")
     };
     assert!(!(80..96).rev().any(|hours| merges(hours, 200_000)));
@@ -239,7 +235,7 @@ fn small_sectors_of_a_day_ago_call_for_one_prune_with_and_without_a_daemon() {
 fn the_short_sectors_of_one_slow_backup_are_not_merged() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "target", "--sector-min", "16MiB"]);
-    fs::write(b.path("src/film"), noise(1, 100 << 20)).unwrap();
+    b.write("src/film", noise(1, 100 << 20));
     let done = b.command(&["backup", "src"]).env("ZONEWARD_TEST_SECTOR_MS", "1").output().unwrap();
     assert!(done.status.success() && b.data_sectors().len() > 16, "{}", text(&done));
     assert_eq!(b.json(&["prune"])["rewritten_sectors"], 0);
@@ -247,8 +243,7 @@ fn the_short_sectors_of_one_slow_backup_are_not_merged() {
 
 #[test]
 fn a_zone_of_several_devices_reaches_level_3_and_lets_further_ones_in() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let mut zone = Zone::two("second");
     let auto = ["retention", "set", "--prune", "auto"];
     until("the second device is heard", || zone.run(0, &auto).status.success().then_some(()));
     zone.join(2, "third");
@@ -262,8 +257,8 @@ fn the_advice_of_a_full_target_frees_room_today() {
     b.init();
     // Each sector keeps a large part that has to be moved.
     let full = (1..20).find_map(|n| {
-        fs::write(b.path("src/mailbox"), noise(n, 700_000 + n as usize)).unwrap();
-        fs::write(b.path(&format!("src/photo-{n}")), noise(1000 + n, 400_000)).unwrap();
+        b.write("src/mailbox", noise(n, 700_000 + n as usize));
+        b.write(&format!("src/photo-{n}"), noise(1000 + n, 400_000));
         Some(b.run(&["backup", "src"])).filter(|o| !o.status.success())
     });
     let said = text(&full.unwrap());

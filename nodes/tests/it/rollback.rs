@@ -1,7 +1,7 @@
 //! Rolling back with the real program: to a checkpoint and back without a difference, cut, undone, released.
 
 use std::fs;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::{
     ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, furnished, give, noise,
-    replace_by_link, stop_when, text, tree, until,
+    replace_by_link, set_mode, stop_when, text, tree, until, write_file,
 };
 
 const FOLDER: &str = ".zoneward-rollback-1";
@@ -33,10 +33,9 @@ fn first(b: &Bench) -> Tree {
     let sparse = fs::File::create(src.join("sparse")).unwrap();
     sparse.set_len(50 << 20).unwrap();
     sparse.write_all_at(b"in the middle", 20 << 20).unwrap();
-    fs::create_dir(src.join("closed-dir")).unwrap();
-    fs::write(src.join("closed-dir/in"), "in").unwrap();
-    fs::set_permissions(src.join("closed-dir"), fs::Permissions::from_mode(0o555)).unwrap();
-    fs::set_permissions(&src, fs::Permissions::from_mode(0o751)).unwrap();
+    write_file(&src.join("closed-dir/in"), "in");
+    set_mode(src.join("closed-dir"), 0o555);
+    set_mode(&src, 0o751);
     live_tree(&src)
 }
 
@@ -47,11 +46,10 @@ fn second(b: &Bench) -> Tree {
     fs::write(src.join("a/one"), "locked by a stranger").unwrap();
     fs::remove_file(src.join("link")).unwrap();
     symlink("elsewhere", src.join("link")).unwrap();
-    fs::create_dir_all(src.join("new/deep")).unwrap();
-    fs::write(src.join("new/deep/file"), noise(9, 100_000)).unwrap();
+    write_file(&src.join("new/deep/file"), noise(9, 100_000));
     fs::write(src.join("READ ME"), "pay").unwrap();
     fs::remove_file(src.join("sparse")).unwrap();
-    fs::set_permissions(&src, fs::Permissions::from_mode(0o700)).unwrap();
+    set_mode(&src, 0o700);
     live_tree(&src)
 }
 
@@ -61,22 +59,19 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let now = second(&b);
     assert!(was != now);
 
     // Only shown at first.
-    let told = b.expect(0, &["rollback", "1"]);
-    assert!(told.contains("goes back to") && told.contains("--apply does it"), "{told}");
+    b.says_all(0, &["rollback", "1"], &["goes back to", "--apply does it"]);
     let told = b.json(&["rollback", "1"]);
     assert_eq!((told["applied"].as_bool(), told["room"].as_bool()), (Some(false), Some(true)), "{told}");
     assert_eq!(told["sources"][0]["files"], 307);
     assert!(live_tree(&src) == now && !src.join(FOLDER).exists());
     assert_eq!(phase(&b), None);
 
-    let told = b.expect(0, &["rollback", "1", "--apply"]);
-    assert!(told.contains("1 source put back") && told.contains("backups go on"), "{told}");
+    b.says_all(0, &["rollback", "1", "--apply"], &["1 source put back", "backups go on"]);
     assert!(live_tree(&src) == was, "what the checkpoint holds");
     let ino = |p: &str| fs::metadata(src.join(p)).unwrap().ino();
     assert_eq!(ino("a/one"), ino("hard"));
@@ -84,24 +79,23 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     assert_eq!(fs::metadata(src.join(FOLDER)).unwrap().mode() & 0o777, 0o700);
     assert_eq!(fs::read(src.join(FOLDER).join("old/a/one")).unwrap(), b"locked by a stranger");
     assert_eq!(phase(&b).as_deref(), Some("swapped"));
-    let status = b.expect(0, &["status"]);
-    assert!(status.contains("rollback to backup 1 is done; the replaced files are kept"), "{status}");
+    b.says(0, &["status"], "rollback to backup 1 is done; the replaced files are kept");
 
     // Kept files are not backed up, and not mixed with those of another rollback.
     b.expect(0, &["backup"]);
     assert!(!b.expect(0, &["ls", "latest"]).contains("zoneward-rollback"));
-    assert!(b.expect(4, &["rollback", "2", "--apply"]).contains("ZW-1651"));
-    assert!(b.expect(1, &["rollback", "--apply"]).contains("ZW-1652"));
+    b.says(4, &["rollback", "2", "--apply"], "ZW-1651");
+    b.says(1, &["rollback", "--apply"], "ZW-1652");
 
     b.expect(0, &["rollback", "--undo"]);
     assert!(live_tree(&src) == now, "what was there before");
     assert_eq!(phase(&b).as_deref(), Some("undone"));
-    assert!(b.expect(1, &["rollback", "--undo"]).contains("ZW-1652"));
+    b.says(1, &["rollback", "--undo"], "ZW-1652");
     let told = b.expect(0, &["rollback", "--release"]);
     assert!(told.contains("would be deleted") && src.join(FOLDER).exists(), "{told}");
     b.expect(0, &["rollback", "--release", "--apply"]);
     assert!(tree(&src) == now, "not even a trace");
-    assert!(b.expect(1, &["rollback", "--release", "--apply"]).contains("ZW-1652"));
+    b.says(1, &["rollback", "--release", "--apply"], "ZW-1652");
 
     // And once more, for good.
     b.expect(0, &["rollback", "1", "--apply"]);
@@ -117,23 +111,21 @@ fn a_rollback_to_a_damaged_checkpoint_is_refused_and_changes_nothing() {
     let b = Bench::new();
     let src = b.path("src");
     first(&b);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let now = second(&b);
     b.damage_largest_sector();
-    let told = b.expect(5, &["rollback", "1", "--apply"]);
-    assert!(told.contains("ZW-1655") && told.contains("a/b/large") && told.contains("nothing was changed"), "{told}");
+    b.says_all(5, &["rollback", "1", "--apply"], &["ZW-1655", "a/b/large", "nothing was changed"]);
     assert!(tree(&src) == now, "not even a trace");
     assert_eq!(phase(&b), None);
     assert_eq!(b.status()["maintenance"], serde_json::json!([]));
     b.expect(0, &["backup"]);
-    assert!(b.expect(1, &["rollback", "7"]).contains("ZW-1601"));
+    b.says(1, &["rollback", "7"], "ZW-1601");
     // A journal that cannot be read is not guessed at.
-    fs::write(b.path("zone/rollback.json"), "{\"format\": 2}").unwrap();
+    b.write("zone/rollback.json", "{\"format\": 2}");
     for args in [&["rollback"][..], &["rollback", "1", "--apply"], &["rollback", "--undo"], &["backup"]] {
         assert!(b.expect(5, args).contains("ZW-1659"), "{args:?}");
     }
-    assert!(b.expect(0, &["status"]).contains("the journal of a rollback"));
+    b.says(0, &["status"], "the journal of a rollback");
 }
 
 #[test]
@@ -141,25 +133,21 @@ fn backups_are_refused_while_a_rollback_is_under_way() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let now = second(&b);
     b.expect(0, &["rollback", "1", "--apply"]);
     // A disk that is not mounted: the undoing begins and cannot go on.
     fs::rename(src.join(FOLDER), b.path("away")).unwrap();
-    let told = b.expect(1, &["rollback", "--undo"]);
-    assert!(told.contains("ZW-1657") && told.contains("is the right disk mounted"), "{told}");
+    b.says_all(1, &["rollback", "--undo"], &["ZW-1657", "is the right disk mounted"]);
     assert!(live_tree(&src)[1..] == was[1..], "nothing was moved");
     for args in [&["backup"][..], &["backup", "--synthetic"]] {
-        let said = b.expect(4, args);
-        assert!(said.contains("ZW-1656") && said.contains("a rollback to checkpoint 1"), "{said}");
+        b.says_all(4, args, &["ZW-1656", "a rollback to checkpoint 1"]);
     }
-    let status = b.expect(0, &["status"]);
-    assert!(status.contains("is being undone, nothing is backed up"), "{status}");
+    b.says(0, &["status"], "is being undone, nothing is backed up");
     assert_eq!(b.status()["maintenance"][0]["reason"], "a rollback to checkpoint 1");
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
-    assert!(b.expect(4, &["rollback", "1", "--apply"]).contains("ZW-1651"));
-    assert!(b.expect(4, &["rollback", "--release", "--apply"]).contains("ZW-1651"));
+    b.says(4, &["rollback", "1", "--apply"], "ZW-1651");
+    b.says(4, &["rollback", "--release", "--apply"], "ZW-1651");
     fs::rename(b.path("away"), src.join(FOLDER)).unwrap();
     b.expect(0, &["rollback", "--undo"]);
     assert!(live_tree(&src) == now);
@@ -172,8 +160,7 @@ fn a_rollback_killed_at_any_moment_can_be_resumed_or_undone() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let now = second(&b);
     let mut under_way = 0;
     for i in 0..6u64 {
@@ -229,23 +216,19 @@ fn a_rollback_killed_at_any_moment_can_be_resumed_or_undone() {
 fn files_and_folders_that_are_gone_come_back_too() {
     let b = Bench::new();
     fill(&b.path("src"));
-    fs::create_dir(b.path("etc")).unwrap();
-    fs::write(b.path("etc/one"), "as it was").unwrap();
-    fs::write(b.path("etc/neighbour"), "nobody's").unwrap();
-    fs::set_permissions(b.path("etc/one"), fs::Permissions::from_mode(0o640)).unwrap();
+    b.write("etc/one", "as it was");
+    b.write("etc/neighbour", "nobody's");
+    set_mode(b.path("etc/one"), 0o640);
     let was = (live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec());
     b.init();
     b.expect(0, &["backup", "src", "etc/one"]);
     // A source of which the checkpoint knows nothing stays.
-    fs::create_dir(b.path("later")).unwrap();
-    fs::write(b.path("later/file"), "later").unwrap();
+    b.write("later/file", "later");
     b.expect(0, &["source", "add", "later"]);
     fs::remove_dir_all(b.path("src")).unwrap();
     fs::remove_file(b.path("etc/one")).unwrap();
-    fs::create_dir(b.path("etc/one")).unwrap();
-    fs::write(b.path("etc/one/odd"), "a folder where a file was").unwrap();
-    let told = b.expect(0, &["rollback", "1", "--apply"]);
-    assert!(told.contains("later stays as it is: backup 1 does not hold it"), "{told}");
+    b.write("etc/one/odd", "a folder where a file was");
+    b.says(0, &["rollback", "1", "--apply"], "later stays as it is: backup 1 does not hold it");
     assert!((live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec()) == was);
     assert_eq!(fs::read(b.path("later/file")).unwrap(), b"later");
     b.expect(0, &["rollback", "--undo"]);
@@ -260,8 +243,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let b = Bench::new();
     fill(&b.path("src/data"));
     fs::create_dir_all(b.path("src/cache")).unwrap();
-    fs::create_dir_all(b.path("deep/er")).unwrap();
-    fs::write(b.path("deep/er/file"), "1").unwrap();
+    b.write("deep/er/file", "1");
     let own = |args: &[&str]| {
         let o = b.command(args).env("ZONEWARD_HOME", b.path("deep/er/zone")).output().unwrap();
         (o.status.code(), text(&o))
@@ -277,11 +259,10 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let (code, said) = run(&["backup", "src", "--exclude", "cache", "--exclude", "zone"]);
     assert_eq!(code, Some(0), "{said}");
     let was = live_tree(&b.path("src/data"));
-    fs::write(b.path("src/cache/made"), "since").unwrap();
+    b.write("src/cache/made", "since");
     fs::remove_dir_all(b.path("src/data/a")).unwrap();
     // A source inside of another goes with it.
-    fs::create_dir(b.path("src/data/a")).unwrap();
-    fs::write(b.path("src/data/a/x"), "x").unwrap();
+    b.write("src/data/a/x", "x");
     let (code, said) = run(&["backup", "src/data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);
@@ -310,8 +291,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
 #[ignore = "slow"]
 #[test]
 fn each_node_puts_its_own_sources_back_and_only_those_wait() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
+    let zone = Zone::two("second");
     let (shared, mine, theirs) = (zone.path("shared"), zone.path("mine"), zone.path("theirs"));
     for (dir, round) in [(&shared, 1), (&mine, 2), (&theirs, 3)] {
         fill_round(dir, round);
@@ -321,8 +301,7 @@ fn each_node_puts_its_own_sources_back_and_only_those_wait() {
     zone.ok(0, &["source", "add", &p(&mine), "--copies", "1"]);
     zone.ok(1, &["source", "add", &p(&theirs), "--copies", "1"]);
     // Each node's sources are in a checkpoint of their own, and the newest one holds all.
-    let made = zone.json(0, &["backup"]);
-    assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    let made = zone.backs_up_all(0);
     let was: Vec<Tree> = [&shared, &mine, &theirs].map(|d| live_tree(d)).into();
     for d in [&shared, &mine, &theirs] {
         fs::write(d.join("locked"), "pay").unwrap();
@@ -514,9 +493,8 @@ fn a_rollback_by_an_ordinary_user_warns_of_lost_owners_and_succeeds() {
     for i in 0..50 {
         fs::write(b.path("src").join(format!("file-{i}")), format!("{i}")).unwrap();
     }
-    b.init();
-    b.expect(0, &["backup", "src"]);
-    fs::write(b.path("src/file-1"), "of today").unwrap();
+    b.init_and_back_up();
+    b.write("src/file-1", "of today");
     ["zone", "target", "src"].iter().for_each(|name| give(&b.path(name), ANN));
     let mut c = as_ann(&b, &["--json", "rollback", "1", "--apply"]);
     let o = c.env("HOME", b.path("src")).current_dir(b.path("src")).output().unwrap();

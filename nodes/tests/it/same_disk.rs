@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::{Bench, Disk};
+use crate::support::{Bench, Disk, copy_env};
 
 /// The exit code and the words of a backup that sees no `/dev/disk`, after `mounts`.
 fn backup_after(b: &Bench, mounts: &str) -> (Option<i32>, String) {
@@ -11,12 +11,7 @@ fn backup_after(b: &Bench, mounts: &str) -> (Option<i32>, String) {
     let script = format!(r#"if [ -d /dev/disk ]; then mount -t tmpfs none /dev/disk; fi; {mounts}; exec "$@""#);
     let mut c = Command::new("unshare");
     c.args(["-m", "sh", "-ec", &script, "sh"]).arg(plain.get_program()).args(plain.get_args()).current_dir(b.path(""));
-    for (name, value) in plain.get_envs() {
-        match value {
-            Some(value) => c.env(name, value),
-            None => c.env_remove(name),
-        };
-    }
+    copy_env(&plain, &mut c);
     let out = c.output().unwrap();
     (out.status.code(), String::from_utf8_lossy(&out.stderr).into_owned())
 }

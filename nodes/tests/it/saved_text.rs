@@ -1,9 +1,8 @@
 //! Files with passphrases, words and patterns, as editors and people save them.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
-use crate::support::{Bench, text};
+use crate::support::{Bench, set_mode, text};
 
 /// One text in UTF-8, as Notepad and PowerShell save it, and with no end to its last line.
 fn as_saved(text: &str) -> Vec<Vec<u8>> {
@@ -13,8 +12,8 @@ fn as_saved(text: &str) -> Vec<Vec<u8>> {
 }
 
 fn with_file(b: &Bench, bytes: &[u8], line: &[&str]) -> (Option<i32>, String) {
-    fs::write(b.path("secret"), bytes).unwrap();
-    fs::set_permissions(b.path("secret"), fs::Permissions::from_mode(0o600)).unwrap();
+    b.write("secret", bytes);
+    set_mode(b.path("secret"), 0o600);
     let done = b.run(&[&["--passphrase-file", "secret"], line].concat());
     (done.status.code(), text(&done))
 }
@@ -58,17 +57,16 @@ fn what_nobody_sees_in_a_new_passphrase_is_named() {
 
 #[test]
 fn a_file_of_patterns_leaves_out_the_same_however_it_was_saved() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for name in ["kept", "a.tmp", "Caf\u{e9}", "Cafe\u{301}"] {
         fs::write(b.path("src").join(name), name).unwrap();
     }
     for saved in as_saved("*.tmp\n# from the Mac\nCaf\u{e9}").into_iter().chain([b"*.tmp\rCaf*\r".to_vec()]) {
-        fs::write(b.path("patterns"), &saved).unwrap();
+        b.write("patterns", &saved);
         b.expect(0, &["backup", "src", "--exclude-from", "patterns"]);
         let listed = b.expect(0, &["ls", "latest", &b.arg("src")]);
         assert!(listed.contains("kept") && !listed.contains("Caf") && !listed.contains("a.tmp"), "{saved:?}: {listed}");
     }
-    fs::write(b.path("patterns"), b"*.tmp\nCaf\xe9").unwrap();
+    b.write("patterns", b"*.tmp\nCaf\xe9");
     assert!(text(&b.run(&["backup", "src", "--exclude-from", "patterns"])).contains("line 2 is not UTF-8"));
 }

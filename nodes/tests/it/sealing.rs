@@ -1,10 +1,9 @@
 //! Secrets that are sealed to a TPM: the real `systemd-creds`, with a software TPM in the place of the chip.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use crate::support::{Bench, Terminal, copy_all, start, text};
+use crate::support::{Bench, Terminal, copy_all, exits, set_mode, start, text};
 
 /// Starts the TPM for each call, because only the kernel's driver would free its sessions. It runs on a copy of the
 /// chip, which would otherwise count each end as a power cut, and lock.
@@ -30,12 +29,12 @@ fn machine() -> Option<Bench> {
     }
     let mut b = Bench::new();
     fs::create_dir_all(b.path("tools/chip")).unwrap();
-    fs::write(b.path("script"), WITH_TPM).unwrap();
+    b.write("script", WITH_TPM);
     // Another thread's child could still hold a file open that this process wrote, and it would not run.
     assert!(Command::new("cp").arg(b.path("script")).arg(b.path("tools/systemd-creds")).status().unwrap().success());
-    fs::set_permissions(b.path("tools/systemd-creds"), fs::Permissions::from_mode(0o755)).unwrap();
+    set_mode(b.path("tools/systemd-creds"), 0o755);
     b.tools = Some(b.path("tools"));
-    fs::write(b.path("src/a"), "a").unwrap();
+    b.write("src/a", "a");
     Some(b)
 }
 
@@ -55,7 +54,7 @@ fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
     b.expect(0, &["notify", "add", "command", "/bin/sh", "--", "-c", &format!("cat >>{}", told.display())]);
     b.expect(0, &["key", "seal"]);
     assert!(secrets(&b).iter().all(|file| file.starts_with(b"zwsealed")));
-    assert!(b.expect(0, &["status"]).contains("sealed to this machine, but the recovery kit"));
+    b.says(0, &["status"], "sealed to this machine, but the recovery kit");
     b.expect(0, &["key", "rotate"]);
     let (up, _) = start(b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]));
     b.expect(0, &["backup", "src"]);
@@ -69,21 +68,19 @@ fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
     assert!(open.env("PATH", format!(":{}", std::env::var("PATH").unwrap())).status().unwrap().success());
 
     exchange_board(&b);
-    let given = b.command(&["backup"]).env("CREDENTIALS_DIRECTORY", b.path("given")).output().unwrap();
-    assert!(given.status.success(), "{}", text(&given));
+    exits(0, b.command(&["backup"]).env("CREDENTIALS_DIRECTORY", b.path("given")));
     fs::write(&told, "").unwrap();
     for args in [&["up", "--listen", "127.0.0.1:0", "--api", "off"][..], &["backup"], &["ls", "latest"]] {
         assert!(b.expect(1, args).contains("ZW-1116"), "{args:?}");
     }
     let notices = fs::read_to_string(&told).unwrap();
     assert!(notices.contains("ZW-1116") && notices.matches("zoneward.notice/1").count() == 1, "{notices}");
-    let wrong = b.command(&["key", "unseal"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
-    assert_eq!(wrong.status.code(), Some(12), "{}", text(&wrong));
+    exits(12, b.command(&["key", "unseal"]).env("ZONEWARD_PASSPHRASE", "wrong"));
     b.expect(0, &["key", "unseal"]);
     assert!(secrets(&b) == plain && b.status()["home_sealed"] == false);
 
     fs::remove_dir_all(b.path("tools/chip")).unwrap();
-    assert!(b.expect(1, &["key", "seal"]).contains("ZW-1114"));
+    b.says(1, &["key", "seal"], "ZW-1114");
     assert!(secrets(&b) == plain && !b.path("zone/secrets/machine-key").exists());
 }
 
@@ -125,8 +122,7 @@ fn sealing_and_unsealing_that_are_killed_at_any_call_lose_nothing() {
 #[test]
 fn a_person_is_offered_the_seal_and_a_new_secret_stays_under_it() {
     let Some(b) = machine() else { return };
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let words = b.words();
     fs::remove_dir_all(b.path("zone")).unwrap();
     let mut recover = b.command(&["recover", "--target", "target", "--in-place"]);

@@ -9,8 +9,7 @@ use crate::support::{Bench, Terminal, start, text};
 
 #[test]
 fn a_daemon_that_crashes_leaves_no_core_dump() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let plain = b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
     let mut up = Command::new("sh");
     up.args(["-c", r#"ulimit -c "$(ulimit -Hc)" && exec "$@""#, "sh"]).arg(plain.get_program()).args(plain.get_args());
@@ -40,8 +39,7 @@ fn a_script_may_set_a_weak_passphrase_and_gets_one_warning() {
 
 #[test]
 fn a_person_is_offered_random_words_and_may_keep_a_weak_passphrase() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let mut old = crate::support::PASSPHRASE.to_owned();
     for takes_offer in [true, false] {
         let mut change = b.command(&["key", "passphrase"]);
@@ -61,8 +59,7 @@ fn a_person_is_offered_random_words_and_may_keep_a_weak_passphrase() {
 
 #[test]
 fn status_says_what_a_stolen_disk_gives_away() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let said = match b.json(&["status"]).get("home_encrypted").unwrap().as_bool() {
         Some(true) => "keys lie on an encrypted disk",
         Some(false) => "keys lie on a disk without encryption",

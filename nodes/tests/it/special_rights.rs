@@ -1,13 +1,13 @@
 //! Set-uid programs, capabilities and devices come back only on the device that stored them, or on request.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, makedev, mknodat, setxattr};
 use serde_json::{Value, json};
 
-use crate::support::{ANN, Bench, Zone, last_json, rest, start, text, until, xattrs};
+use crate::support::{ANN, Bench, Zone, exits, last_json, rest, set_mode, start, text, until, xattrs};
 
 /// A file capability of version 2: `cap_net_raw`, permitted.
 const CAPABILITY: [u8; 20] = [0, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -24,7 +24,7 @@ fn plant(top: &Path) -> Rights {
     if mknodat(CWD, top.join("null"), FileType::CharacterDevice, Mode::RUSR, makedev(1, 3)).is_ok() {
         fs::hard_link(top.join("null"), top.join("null2")).unwrap();
     }
-    fs::set_permissions(&tool, fs::Permissions::from_mode(0o6755)).unwrap();
+    set_mode(&tool, 0o6755);
     rights(top)
 }
 
@@ -102,8 +102,7 @@ fn files_of_another_device_lose_their_special_rights_unless_asked() {
 #[ignore = "slow"]
 #[test]
 fn an_import_brings_no_special_rights_and_no_foreign_owner_unless_asked() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let stored = plant(&b.path("src"));
     let ok = |home: &str, args: &[&str]| {
         let mut c = b.command(args);
@@ -127,16 +126,13 @@ fn an_import_brings_no_special_rights_and_no_foreign_owner_unless_asked() {
 
 #[test]
 fn a_recovered_device_gets_its_own_files_back_whole() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     let stored = plant(&b.path("src"));
     b.expect(0, &["backup", "src"]);
     let words = crate::support::words_in(&b.path("zone/recovery-kit.html"));
     fs::remove_dir_all(b.path("zone")).unwrap();
     fs::remove_dir_all(b.path("src")).unwrap();
-    let o =
-        b.command(&["recover", "--target", "target", "--in-place"]).env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    assert!(o.status.success(), "{}", text(&o));
+    exits(0, b.command(&["recover", "--target", "target", "--in-place"]).env("ZONEWARD_PASSPHRASE", words));
     assert_eq!(rights(&b.path("src")), stored);
     b.expect(0, &["backup"]);
 }

@@ -10,36 +10,33 @@ use crate::support::{Bench, Disk, names, noise, target_server};
 
 #[test]
 fn a_device_pipe_or_socket_is_no_source() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/f"), "f").unwrap();
+    let b = Bench::with_zone();
+    b.write("src/f", "f");
     mknodat(CWD, b.path("pipe"), FileType::Fifo, 0o600.into(), 0).unwrap();
     drop(UnixListener::bind(b.path("socket")).unwrap());
     symlink("pipe", b.path("link")).unwrap();
     for path in ["pipe", "socket", "link", "/dev/null"] {
         for args in [&["backup", path][..], &["source", "add", path]] {
-            let said = b.expect(1, args);
-            assert!(said.contains("ZW-1403") && said.contains("only files and folders are stored"), "{said}");
+            b.says_all(1, args, &["ZW-1403", "only files and folders are stored"]);
         }
     }
-    assert!(b.expect(3, &["backup", "src", "pipe"]).contains("pipe cannot be a source"));
+    b.says(3, &["backup", "src", "pipe"], "pipe cannot be a source");
     assert_eq!(b.json(&["source", "ls"])["sources"].as_array().unwrap().len(), 1);
     // A source whose link leads to one later.
     symlink("src/f", b.path("current")).unwrap();
     b.expect(0, &["backup", "current"]);
     fs::remove_file(b.path("current")).unwrap();
     symlink("pipe", b.path("current")).unwrap();
-    assert!(b.expect(3, &["backup", "--allow-empty"]).contains("only files and folders are stored"));
+    b.says(3, &["backup", "--allow-empty"], "only files and folders are stored");
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("current")]), "f");
 }
 
 #[test]
 fn the_advice_for_an_emptied_source_empties_no_other() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir(b.path("ann's mail")).unwrap();
     for file in ["ann's mail/f", "src/f"] {
-        fs::write(b.path(file), "f").unwrap();
+        b.write(file, "f");
     }
     b.expect(0, &["backup", "ann's mail", "src"]);
     fs::remove_file(b.path("ann's mail/f")).unwrap();
@@ -50,21 +47,19 @@ fn the_advice_for_an_emptied_source_empties_no_other() {
     fs::remove_file(b.path("src/f")).unwrap();
     b.expect(0, &["backup"].into_iter().chain(words.lines()).collect::<Vec<_>>());
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/f")]), "f");
-    let said = b.expect(0, &["backup", "--allow-empty"]);
-    assert!(said.contains("src: most stored files are gone: 1 of 1"), "{said}");
+    b.says(0, &["backup", "--allow-empty"], "src: most stored files are gone: 1 of 1");
 }
 
 #[test]
 fn stored_files_that_drop_out_are_named_once_with_the_reason() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for folder in ["src/cache", "src/old", "src/photos"] {
         fs::create_dir(b.path(folder)).unwrap();
         fs::write(b.path(folder).join("f"), "f").unwrap();
     }
-    fs::write(b.path("src/f"), "f").unwrap();
+    b.write("src/f", "f");
     b.expect(0, &["backup", "src", "--exclude-caches", "--one-file-system"]);
-    fs::write(b.path("src/cache/CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55").unwrap();
+    b.write("src/cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55");
     let disk = Disk::small(&b.path("src/photos"), "1m");
     let said = b.expect(0, &["-q", "backup", "src", "--exclude", "old"]);
     let mounted = disk.as_ref().map(|_| "(photos): another file system");
@@ -76,16 +71,15 @@ fn stored_files_that_drop_out_are_named_once_with_the_reason() {
 
 #[test]
 fn stored_files_that_a_new_mount_hides_are_named() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     fs::create_dir(b.path("src/photos")).unwrap();
     for file in ["src/f", "src/photos/p"] {
-        fs::write(b.path(file), "f").unwrap();
+        b.write(file, "f");
     }
     b.expect(0, &["backup", "src"]);
     let Some(_disk) = Disk::small(&b.path("src/photos"), "1m") else { return };
-    fs::write(b.path("src/photos/q"), "q").unwrap();
-    assert!(b.expect(0, &["backup"]).contains("1 (photos): a file system that was mounted there"));
+    b.write("src/photos/q", "q");
+    b.says(0, &["backup"], "1 (photos): a file system that was mounted there");
     fs::remove_file(b.path("src/photos/q")).unwrap();
     assert!(!b.expect(0, &["backup"]).contains("no longer backed up"), "this one was deleted");
 }
@@ -94,11 +88,10 @@ fn stored_files_that_a_new_mount_hides_are_named() {
 #[test]
 fn files_that_vanish_at_once_raise_an_alarm_and_the_rules_spare_them() {
     for (excluded, kind) in [(false, "--tag=t"), (false, "--full"), (true, "--exclude=*.mp3")] {
-        let b = Bench::new();
-        b.init();
+        let b = Bench::with_zone();
         let songs: Vec<_> = (0..30).map(|i| b.path(&format!("src/{i}.mp3"))).collect();
         songs.iter().for_each(|song| fs::write(song, "la").unwrap());
-        fs::write(b.path("src/note"), noise(1, 100_000)).unwrap();
+        b.write("src/note", noise(1, 100_000));
         b.expect(0, &["backup", "src"]);
         songs.iter().filter(|_| !excluded).for_each(|song| fs::remove_file(song).unwrap());
         let said = b.expect(0, &["-q", "backup", "src", kind]);
@@ -112,18 +105,16 @@ fn files_that_vanish_at_once_raise_an_alarm_and_the_rules_spare_them() {
 
 #[test]
 fn the_backups_of_the_zone_are_left_out_wherever_they_lie() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/f"), noise(1, 100_000)).unwrap();
+    let b = Bench::with_zone();
+    b.write("src/f", noise(1, 100_000));
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["target", "add", "src/disk"]);
     b.expect(0, &["backup"]);
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains("left out as Zoneward's own: 1 (disk/zones/"), "{said}");
+    b.says(0, &["backup"], "left out as Zoneward's own: 1 (disk/zones/");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out").join("disk/zones")), [""; 0]);
     let store = format!("src/disk/zones/{}", names(&b.path("src/disk/zones"))[0]);
-    assert!(b.expect(4, &["backup", &store]).contains("it holds the backups of this zone"));
+    b.says(4, &["backup", &store], "it holds the backups of this zone");
     // Those of another zone are files like all others.
     b.expect(0, &["--home", "other", "init", "--target", "src/friend", "--sector-min", "1MiB"]);
     b.expect(0, &["--home", "other", "backup", "src/f"]);
@@ -139,7 +130,7 @@ fn the_backups_in_the_data_of_a_server_are_left_out_and_never_deleted() {
     b.expect(0, &["init", "--target", &url, "--credentials-file", "credentials", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "server"]);
     let alias = &names(&b.path("server/zones"))[0];
-    assert!(b.expect(0, &["backup"]).contains(&format!("zones/{alias}")));
+    b.says(0, &["backup"], &format!("zones/{alias}"));
     assert!(!b.expect(0, &["ls", "latest"]).contains(alias));
     let said = b.expect(0, &["restore", "latest", "--in-place", "--delete", "-n"]);
     assert!(!said.contains(alias), "{said}");
@@ -147,13 +138,12 @@ fn the_backups_in_the_data_of_a_server_are_left_out_and_never_deleted() {
 
 #[test]
 fn settings_and_tags_outlast_a_cut_and_a_dry_run_changes_none() {
-    let b = Bench::new();
-    b.init();
+    let b = Bench::with_zone();
     for name in ["src/f", "src/thesis.doc"] {
-        fs::write(b.path(name), name).unwrap();
+        b.write(name, name);
     }
     b.expect(0, &["backup", "src", "--exclude", "*.doc"]);
-    fs::write(b.path("src/g"), "g").unwrap();
+    b.write("src/g", "g");
     fs::rename(b.path("target"), b.path("away")).unwrap();
     assert!(!b.run(&["backup", "--tag", "first"]).status.success());
     fs::rename(b.path("away"), b.path("target")).unwrap();
@@ -163,7 +153,7 @@ fn settings_and_tags_outlast_a_cut_and_a_dry_run_changes_none() {
     };
     let before = settings();
     b.expect(0, &["backup", "-n", "src", "--exclude", "g"]);
-    assert!(b.expect(4, &["backup", "src", "--exclude", "*"]).contains("the source keeps what it had"));
+    b.says(4, &["backup", "src", "--exclude", "*"], "the source keeps what it had");
     assert_eq!(settings(), before);
     let said = b.expect(0, &["backup", "src", "--exclude", "", "--priority", "3", "--tag", "second"]);
     assert!(said.contains("finished what was cut") && said.contains("no longer left out: *.doc"), "{said}");

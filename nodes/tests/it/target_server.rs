@@ -11,7 +11,7 @@ use zoneward_sectors::ids::{CopyId, ZoneAlias};
 use zoneward_targets::limits::{APPEND_LEN_MAX, APPENDS_IN_FLIGHT, SHORT_APPEND_LEN};
 use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Target, Url};
 
-use crate::support::{Disk, Running, noise, start, text, write_credentials, zoneward};
+use crate::support::{Disk, Running, exits, noise, start, text, write_credentials, write_file, zoneward};
 
 const APPEND: usize = APPEND_LEN_MAX as usize;
 /// Bytes that a writer may have sent without an acknowledgement.
@@ -118,8 +118,7 @@ fn a_zone_on_a_served_disk_is_visible_only_once_an_account_is_given_it() {
     fs::create_dir(&source).unwrap();
     fs::write(source.join("a"), vec![7u8; 300_000]).unwrap();
     let run = |args: &[&str]| {
-        let o = command(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse").output().unwrap();
-        assert!(o.status.success(), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
+        exits(0, command(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse"));
     };
     run(&["init", "--target", data.to_str().unwrap(), "--sector-min", "1MiB"]);
     run(&["backup", source.to_str().unwrap()]);
@@ -237,8 +236,7 @@ fn a_server_tells_its_price_its_quota_and_when_its_token_ends_until_a_person_say
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().canonicalize().unwrap();
     let (data, source) = (data_of(&root), dir.join("source"));
-    fs::create_dir(&source).unwrap();
-    fs::write(source.join("a"), b"a").unwrap();
+    write_file(&source.join("a"), b"a");
     let key = dir.join("key");
     let token = token(&data, &["--days", "10", "--quota", "3GiB"]);
     write_credentials(&key, &serde_json::json!({"token": token}));
@@ -312,8 +310,7 @@ fn another_zone_takes_a_target_from_its_code() {
     let key_file = ["--credentials-file", key.to_str().unwrap()];
     run("one", 0, &[&["init", "--target", &url, "--sector-min", "1MiB"], &key_file[..]].concat(), "");
     // It is in use.
-    fs::create_dir(dir.join("source")).unwrap();
-    fs::write(dir.join("source/a"), b"a").unwrap();
+    write_file(&dir.join("source/a"), b"a");
     run("one", 0, &["backup", dir.join("source").to_str().unwrap()], "");
     let [plain, told] = run("one", 0, &["target", "qr", "first"], "");
     let text = plain.lines().next().unwrap().to_owned();

@@ -40,7 +40,7 @@ fn named<'a>(all: &'a [Value], name: &str) -> &'a Value {
 #[test]
 fn a_disk_that_is_mounted_elsewhere_is_found_again_and_no_other_is_taken_for_it() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src"]);
     fs::rename(b.path("one"), b.path("moved")).unwrap();
@@ -74,7 +74,7 @@ fn an_evacuated_target_is_removed_without_loss() {
     }
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src", "--copies", "2"]);
-    assert!(b.expect(1, &["target", "remove", "no-such"]).contains("ZW-1304"));
+    b.says(1, &["target", "remove", "no-such"], "ZW-1304");
     // Two copies are wanted, and there are two targets: the third comes first.
     b.expect(0, &["target", "evacuate", "first"]);
     assert!(b.expect(0, &["status"]).contains("is evacuated"), "all of it lies on the other one too");
@@ -83,8 +83,8 @@ fn an_evacuated_target_is_removed_without_loss() {
     b.expect(0, &["target", "evacuate", "first"]);
     let left = named(&targets(&b), "first")["left_to_copy"].as_u64().unwrap();
     assert!(left > 0);
-    assert!(b.expect(0, &["status"]).contains("is being evacuated"));
-    fs::write(b.path("src/new"), b"new").unwrap();
+    b.says(0, &["status"], "is being evacuated");
+    b.write("src/new", b"new");
     b.expect(0, &["backup"]);
     let all = targets(&b);
     assert_eq!(named(&all, "first")["left_to_copy"], 0);
@@ -103,14 +103,14 @@ fn an_evacuated_target_is_removed_without_loss() {
 #[test]
 fn a_target_with_the_only_copy_cannot_be_removed() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
+    b.write("src/a", b"a");
     b.init();
     b.expect(0, &["backup", "src", "--copies", "1"]);
-    assert!(b.expect(4, &["target", "remove", "first"]).contains("ZW-1326"));
+    b.says(4, &["target", "remove", "first"], "ZW-1326");
     b.expect(0, &["target", "add", "two", "--name", "second"]);
-    assert!(b.expect(4, &["target", "remove", "first"]).contains("ZW-1326"));
+    b.says(4, &["target", "remove", "first"], "ZW-1326");
     b.expect(0, &["target", "remove", "second"]);
-    assert!(b.expect(4, &["target", "remove", "first", "--lose-copies"]).contains("ZW-1327"));
+    b.says(4, &["target", "remove", "first", "--lose-copies"], "ZW-1327");
     b.expect(0, &["check", "--read-data"]);
 }
 
@@ -118,8 +118,7 @@ fn a_target_with_the_only_copy_cannot_be_removed() {
 fn a_target_is_tried_and_nothing_is_left_behind() {
     let b = Bench::new();
     fs::write(b.path("src/a"), vec![3u8; 500_000]).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let files = || {
         let o = std::process::Command::new("find").arg(b.path("target")).arg("-type").arg("f").output().unwrap();
         String::from_utf8(o.stdout).unwrap().lines().count()
@@ -131,15 +130,14 @@ fn a_target_is_tried_and_nothing_is_left_behind() {
     }
     assert_eq!(files(), before);
     fs::rename(b.path("target"), b.path("away")).unwrap();
-    assert!(b.expect(7, &["target", "test", "first"]).contains("ZW-1302"));
+    b.says(7, &["target", "test", "first"], "ZW-1302");
 }
 
 #[test]
 fn price_room_and_time_of_a_target_are_set_and_told() {
     let b = Bench::new();
     fs::write(b.path("src/a"), vec![3u8; 500_000]).unwrap();
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let t = targets(&b)[0].clone();
     for nothing in ["price", "cost_per_month", "paid_until", "renew_in_days", "quota_bytes", "growth_bytes_per_day"] {
         assert!(t.as_object().unwrap().contains_key(nothing) && t[nothing].is_null(), "{nothing}: {t}");
@@ -169,7 +167,7 @@ fn price_room_and_time_of_a_target_are_set_and_told() {
     for part in ["quota 2.00 TiB", "5.49 EUR/TiB/month: 0.01 EUR a month at this size", "WAS PAID UNTIL 2020-03-01"] {
         assert!(said.contains(part), "{part} in {said}");
     }
-    assert!(b.expect(0, &["status"]).contains("target first was paid until 2020-03-01"));
+    b.says(0, &["status"], "target first was paid until 2020-03-01");
     // Other settings leave it, and it leaves them.
     b.expect(0, &["target", "set", "first", "--name", "cellar", "--paid-until", "2100-01-01"]);
     let t = targets(&b)[0].clone();
@@ -192,16 +190,16 @@ fn price_room_and_time_of_a_target_are_set_and_told() {
 #[test]
 fn sectors_are_no_longer_than_any_target_takes_that_gets_copies() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), noise(1, 24_000_000)).unwrap();
+    b.write("src/a", noise(1, 24_000_000));
     in_order(&b, ["one", "two"]);
     // As a disk whose files end early says. No sector is shorter than the longest piece of a file.
-    fs::write(b.path("two/zoneward-limits.json"), r#"{"format":1,"max_class_log2":22}"#).unwrap();
+    b.write("two/zoneward-limits.json", r#"{"format":1,"max_class_log2":22}"#);
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src", "--copies", "2"]);
     assert!(longest(&b.path("one")) < 8 << 20 && longest(&b.path("two")) < 8 << 20);
     // Also of what is stored while it is away.
     fs::rename(b.path("two"), b.path("away")).unwrap();
-    fs::write(b.path("src/b"), noise(2, 24_000_000)).unwrap();
+    b.write("src/b", noise(2, 24_000_000));
     b.expect(3, &["backup"]);
     assert!(longest(&b.path("one")) < 8 << 20);
     fs::rename(b.path("away"), b.path("two")).unwrap();
@@ -215,19 +213,19 @@ fn sectors_are_no_longer_than_any_target_takes_that_gets_copies() {
 #[test]
 fn a_target_whose_files_end_before_older_sectors_gets_all_that_is_short_and_is_named() {
     let b = Bench::new();
-    fs::write(b.path("src/a"), noise(1, 24_000_000)).unwrap();
+    b.write("src/a", noise(1, 24_000_000));
     in_order(&b, ["one", "two"]);
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src", "--copies", "1"]);
     assert!(longest(&b.path("one")) > 8 << 20);
     // Well above the longest piece of a file, which no sector can be shorter than.
-    fs::write(b.path("two/zoneward-limits.json"), r#"{"format":1,"max_class_log2":22}"#).unwrap();
+    b.write("two/zoneward-limits.json", r#"{"format":1,"max_class_log2":22}"#);
     b.expect(0, &["source", "set", "src", "--copies", "2"]);
-    fs::write(b.path("src/b"), "b").unwrap();
-    assert!(b.expect(3, &["backup"]).contains("takes no files as long"));
+    b.write("src/b", "b");
+    b.says(3, &["backup"], "takes no files as long");
     assert!(show_the_same(&b), "{:?}", targets(&b));
     // As it says.
-    assert!(b.expect(3, &["backup", "--full"]).contains("takes no files as long"));
+    b.says(3, &["backup", "--full"], "takes no files as long");
     b.expect(0, &["forget", "1", "2", "--apply", "--now"]);
     b.expect(0, &["backup"]);
     fs::rename(b.path("one"), b.path("away")).unwrap();
@@ -242,7 +240,7 @@ fn a_full_target_gets_the_newest_head_and_is_freed_by_what_is_forgotten() {
     in_order(&b, ["one", "two"]);
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     let night = |n, code| {
-        fs::write(b.path("src/a"), noise(n, 6_000_000)).unwrap();
+        b.write("src/a", noise(n, 6_000_000));
         b.expect(code, &["backup", "src", "--copies", "2", "--full"])
     };
     night(1, 0);
@@ -263,7 +261,7 @@ fn a_disk_that_is_full_to_the_last_byte_can_be_pruned() {
     let Some(disk) = Disk::small(&b.path("target"), "24m") else { return };
     b.init();
     for n in 1..=4 {
-        fs::write(b.path("src/a"), noise(n, 5_000_000)).unwrap();
+        b.write("src/a", noise(n, 5_000_000));
         b.expect(0, &["backup", "src"]);
     }
     b.expect(0, &["forget", "--keep-last", "1", "--apply", "--now"]);

@@ -109,9 +109,9 @@ fn a_trial_whose_devices_die_claims_nothing_more() {
 #[test]
 fn the_zone_of_a_trial_takes_no_folder_of_the_user() {
     let b = Bench::new();
-    assert!(b.expect(2, &["try", "--zone", "src"]).contains("--zone"));
-    fs::write(b.path("src/mine"), "mine").unwrap();
-    assert!(b.expect(4, &["try", "--zone", "--work", "src"]).contains("ZW-1802"));
+    b.says(2, &["try", "--zone", "src"], "--zone");
+    b.write("src/mine", "mine");
+    b.says(4, &["try", "--zone", "--work", "src"], "ZW-1802");
     assert_eq!(fs::read_dir(b.path("src")).unwrap().count(), 1);
 }
 
@@ -119,7 +119,7 @@ fn the_zone_of_a_trial_takes_no_folder_of_the_user() {
 fn the_commands_that_a_trial_prints_work_in_a_folder_with_an_odd_name() {
     let b = Bench::new();
     fs::create_dir(b.path("my")).unwrap();
-    fs::write(b.path("src/letter"), "Dear Ann").unwrap();
+    b.write("src/letter", "Dear Ann");
     let said = b.expect(0, &["try", "src", "--work", "my own's $HOME"]);
     for label in ["what the target sees:", "clean up:"] {
         let line = said.lines().find_map(|line| line.strip_prefix(label)).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use zoneward_sectors::keyfile::Words;
 use zoneward_targets::{Target, Url};
 
 use crate::support::{
-    Bench, PASSPHRASE, Running, fill, flip, largest_sector, noise, stop_when, text, tree, words_in, xattrs,
+    Bench, PASSPHRASE, Running, exits, fill, flip, largest_sector, noise, set_mode, stop_when, text, tree, words_in,
+    xattrs,
 };
 
 /// All of an entry that has to come back.
@@ -92,7 +93,7 @@ fn awkward(src: &Path) {
     for (path, mode) in
         [("a/small-1", 0o4755), ("empty", 0o1777), ("a/small-2", 0o604), ("closed-dir", 0o555), ("", 0o751)]
     {
-        fs::set_permissions(src.join(path), fs::Permissions::from_mode(mode)).unwrap();
+        set_mode(src.join(path), mode);
     }
     let old = std::time::SystemTime::UNIX_EPOCH + Duration::new(1_234_567_890, 987_654_321);
     for path in ["a/small-4", "empty"] {
@@ -122,8 +123,7 @@ impl Two {
     fn new(fill: impl Fn(&Path)) -> Self {
         let b = Bench::new();
         fill(&b.path("src"));
-        fs::create_dir(b.path("bob")).unwrap();
-        fs::write(b.path("bob/diary"), "of bob alone").unwrap();
+        b.write("bob/diary", "of bob alone");
         b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--name", "aquarium"]);
         b.expect(0, &["backup", "src", "--priority", "5", "--exclude", "*.tmp", "--tag", "spring"]);
         b.expect(0, &["backup", "bob"]);
@@ -179,7 +179,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     assert!(said.contains("commands around") && !said.contains("hunter2"), "{said}");
     assert!(!b.path("zone/exports").exists() || fs::read_dir(b.path("zone/exports")).unwrap().next().is_none());
     // Nothing is written over, an export neither.
-    assert!(b.expect(4, &["user", "export", "ann", "--to", "export"]).contains("ZW-1315"));
+    b.says(4, &["user", "export", "ann", "--to", "export"], "ZW-1315");
 
     // The dry run compares the user's old and new rights, and changes nothing.
     let at = two.at("new");
@@ -229,8 +229,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     two.there(0, &["user", "export", "ann", "--to", "export-2"]);
     let on = format!("{}={}", b.path("new").display(), b.path("third").display());
     let mut c = two.command(&["user", "import", "export-2", "--name", "anna", "--grant", "--as-stored", "--at", &on]);
-    let o = c.env("ZONEWARD_HOME", b.path("zone")).output().unwrap();
-    assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, c.env("ZONEWARD_HOME", b.path("zone")));
     same(&was, &deep(&b.path("third")));
 }
 
@@ -324,8 +323,7 @@ fn recover_opens_an_export_with_the_users_words_only() {
     assert!(said.contains("it is an export of the user") && !said.contains("voters"), "{said}");
     same(&kept(&b.path("src")), &deep(&out));
     let mut c = two.command(&["check", "--read-data"]);
-    let o = c.env("ZONEWARD_HOME", b.path("third")).output().unwrap();
-    assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stdout));
+    exits(0, c.env("ZONEWARD_HOME", b.path("third")));
     // Its sectors are whole tars again, with folders and links in them.
     let o = two.command(&["--json", "sector", "ls"]).env("ZONEWARD_HOME", b.path("third")).output().unwrap();
     let all: Value = serde_json::from_slice(&o.stdout).unwrap();
@@ -364,8 +362,7 @@ fn import_and_export_name_damage_and_put_nothing_in_place() {
     two.there(5, &import);
     flip(&sector);
     let mut c = two.command(&import);
-    let o = c.env_remove("ZONEWARD_USER_PASSPHRASE").output().unwrap();
-    assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, c.env_remove("ZONEWARD_USER_PASSPHRASE"));
     assert!(tree(&b.path("new")) == was);
 
     // A head that is cut, forged, or speaks of what is not there: it is no whole export.
@@ -388,8 +385,7 @@ fn import_and_export_name_damage_and_put_nothing_in_place() {
 
     // And what is damaged in the zone is not exported as if it were whole.
     b.damage_largest_sector();
-    let said = b.expect(5, &["user", "export", "ann", "--to", "second"]);
-    assert!(said.contains("ZW-1679") && said.contains("a/b/"), "{said}");
+    b.says_all(5, &["user", "export", "ann", "--to", "second"], &["ZW-1679", "a/b/"]);
     b.expect(0, &["backup", "--full"]);
     b.expect(4, &["user", "export", "ann", "--to", "second"]);
     b.expect(0, &["user", "export", "ann", "--to", "whole"]);
@@ -506,22 +502,22 @@ fn an_import_that_was_begun_goes_on_as_it_was_begun_and_not_otherwise() {
 fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     let two = Two::new(|src| fs::write(src.join("file"), "content").unwrap());
     let b = &two.b;
-    assert!(b.expect(4, &["source", "set", "src", "--priority", "8"]).contains("for the source's user"));
+    b.says(4, &["source", "set", "src", "--priority", "8"], "for the source's user");
     b.expect(0, &["source", "set", "src", "--priority", "7"]);
-    assert!(b.expect(4, &["user", "set", "ann", "--max-priority", "3"]).contains("ZW-1674"));
-    assert!(b.expect(4, &["user", "set", "ann", "--source", "bob"]).contains("ZW-1673"));
-    assert!(b.expect(4, &["user", "add", "ann"]).contains("ZW-1672"));
-    assert!(b.expect(2, &["user", "add", "a/b"]).contains("ZW-1672"));
-    assert!(b.expect(1, &["user", "set", "nobody", "--max-copies", "1"]).contains("ZW-1671"));
-    assert!(b.expect(4, &["user", "key", "ann", "--kit", "again.html"]).contains("ZW-1676"));
-    assert!(b.expect(4, &["user", "key", "bob", "--kit", "target/bob.html"]).contains("ZW-1112"));
-    assert!(b.expect(4, &["user", "export", "bob", "--to", "bobs"]).contains("ZW-1677"));
+    b.says(4, &["user", "set", "ann", "--max-priority", "3"], "ZW-1674");
+    b.says(4, &["user", "set", "ann", "--source", "bob"], "ZW-1673");
+    b.says(4, &["user", "add", "ann"], "ZW-1672");
+    b.says(2, &["user", "add", "a/b"], "ZW-1672");
+    b.says(1, &["user", "set", "nobody", "--max-copies", "1"], "ZW-1671");
+    b.says(4, &["user", "key", "ann", "--kit", "again.html"], "ZW-1676");
+    b.says(4, &["user", "key", "bob", "--kit", "target/bob.html"], "ZW-1112");
+    b.says(4, &["user", "export", "bob", "--to", "bobs"], "ZW-1677");
     // A kit may be the only place of its words, and is not written over, nor backed up.
     let kit = fs::read(b.path("ann.html")).unwrap();
-    assert!(b.expect(4, &["user", "key", "ann", "--kit", "ann.html", "--new"]).contains("ZW-1113"));
+    b.says(4, &["user", "key", "ann", "--kit", "ann.html", "--new"], "ZW-1113");
     assert_eq!(fs::read(b.path("ann.html")).unwrap(), kit);
-    assert!(b.expect(4, &["user", "key", "bob", "--kit", "bob/kit.html"]).contains("in the next backup of"));
-    assert!(b.expect(4, &["user", "export", "ann", "--to", "src/inside"]).contains("ZW-1668"));
+    b.says(4, &["user", "key", "bob", "--kit", "bob/kit.html"], "in the next backup of");
+    b.says(4, &["user", "export", "ann", "--to", "src/inside"], "ZW-1668");
     assert!(!b.path("bob/kit.html").exists() && !b.path("src/inside").exists());
     b.expect(0, &["user", "lock", "ann"]);
     for refused in [
@@ -533,7 +529,7 @@ fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     ] {
         b.expect(4, refused);
     }
-    fs::write(b.path("src/file"), "changed").unwrap();
+    b.write("src/file", "changed");
     b.expect(0, &["backup"]);
     b.expect(0, &["user", "lock", "ann", "--undo"]);
     b.expect(0, &["user", "set", "ann", "--quota", "1GiB", "--max-copies", "2"]);
@@ -554,7 +550,6 @@ fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     b.expect(0, &["user", "export", "bob", "--to", "bobs"]);
     let at = format!("{}={}", b.path("bob").display(), b.path("bob-there").display());
     let mut c = two.command(&["user", "import", "bobs", "--at", &at]);
-    let o = c.env("ZONEWARD_USER_PASSPHRASE", "a phrase of bob").output().unwrap();
-    assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
+    exits(0, c.env("ZONEWARD_USER_PASSPHRASE", "a phrase of bob"));
     assert_eq!(fs::read(b.path("bob-there/diary")).unwrap(), b"of bob alone");
 }

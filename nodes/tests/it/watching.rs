@@ -69,7 +69,7 @@ impl<'b> Watched<'b> {
 
     /// Waits first: a file that has only just changed would be read by the next backup too, without any event.
     fn back_up(&mut self, is_fold: bool) -> SourceReport {
-        fs::write(self.b.path("clock"), "").unwrap();
+        self.b.write("clock", "");
         settled(&self.b.path("clock"));
         self.begin(is_fold);
         self.run(false).unwrap()
@@ -78,7 +78,7 @@ impl<'b> Watched<'b> {
 
 /// Makes a file in the source with a second name outside. A write through that name raises no event in the source.
 fn silent_file(b: &Bench, name: &str) -> PathBuf {
-    fs::write(b.path(name), "old").unwrap();
+    b.write(name, "old");
     fs::hard_link(b.path(name), b.path("src").join(name)).unwrap();
     b.path(name)
 }
@@ -166,7 +166,7 @@ fn a_backup_by_events_finds_its_entries_in_a_long_catalog_and_keeps_all_block_ha
     let file = |number: u32| b.path(&format!("src/{number:0>240}"));
     (0..12_000).for_each(|number| fs::write(file(number), "").unwrap());
     let (silent, mut image) = (silent_file(&b, "silent"), noise(1, 9 << 20));
-    fs::write(b.path("src/image"), &image).unwrap();
+    b.write("src/image", &image);
     let mut w = Watched::new(&b, &["src"]);
     w.back_up(false);
     assert!(w.zone.state().layers.values().any(|layer| layer.parts.len() > 1));
@@ -199,7 +199,7 @@ fn a_backup_scans_whenever_the_events_are_in_doubt() {
     };
 
     unheard(&mut w);
-    fs::write(b.path("fail"), "").unwrap();
+    b.write("fail", "");
     w.begin(true);
     assert!(matches!(w.run(false), Err(ZoneError::Hook { .. })));
     fs::remove_file(b.path("fail")).unwrap();
@@ -230,7 +230,7 @@ fn a_backup_scans_whenever_the_events_are_in_doubt() {
 fn a_backup_by_events_has_the_output_of_its_command_and_the_writes_through_a_map() {
     let b = Bench::new();
     let silent = silent_file(&b, "silent");
-    fs::write(b.path("src/mapped"), "old").unwrap();
+    b.write("src/mapped", "old");
     let script = "import mmap\nf = open('src/mapped', 'r+b')\nm = mmap.mmap(f.fileno(), 0)\nm[:] = b'new'\nprint(flush=True)\ninput()";
     let mut w = Watched::new(&b, &["src", "--before", &format!("echo line >> {}", b.arg("src/dump"))]);
     w.back_up(false);
@@ -250,7 +250,7 @@ fn a_change_just_after_a_snapshot_is_in_the_next_backup() {
     let after = format!("mktemp -p {}", b.arg("disk/data"));
     let mut w = Watched::new(&b, &["disk/data", "--snapshot", "btrfs", "--after", &after]);
     w.back_up(false);
-    fs::write(b.path("disk/silent"), "").unwrap();
+    b.write("disk/silent", "");
     for files in [2, 3] {
         let stored = w.back_up(true).counts;
         assert_eq!((stored.files, stored.new, stored.bytes), (files, 1, 4));
@@ -276,7 +276,7 @@ fn our_own_work_in_a_source_raises_no_hints() {
 #[test]
 fn a_backup_leaves_the_locks_of_a_followers_copy_alone() {
     let b = Bench::new();
-    fs::write(b.path("src/db"), "pages").unwrap();
+    b.write("src/db", "pages");
     let mut w = Watched::new(&b, &["src"]);
     let file = fs::File::open(b.path("src/db")).unwrap();
     let key = file.metadata().map(|meta| (meta.dev(), meta.ino())).unwrap();
@@ -294,15 +294,15 @@ fn a_backup_leaves_the_locks_of_a_followers_copy_alone() {
 #[test]
 fn a_source_that_is_one_file_is_heard_with_its_log() {
     let b = Bench::new();
-    fs::write(b.path("src/db"), "").unwrap();
+    b.write("src/db", "");
     let w = Watched::new(&b, &["src/db"]);
     let mut hints = w.hints();
-    fs::write(b.path("src/next"), "").unwrap();
+    b.write("src/next", "");
     assert!(hints.take().is_empty());
     fs::rename(b.path("src/next"), b.path("src/db")).unwrap();
     assert!(hints.take().holds(b""));
     for name in ["src/db", "src/db-wal"] {
-        fs::write(b.path(name), "more").unwrap();
+        b.write(name, "more");
         assert!(hints.take().holds(b""), "{name}");
     }
 }
@@ -316,7 +316,7 @@ fn another_folder_or_mount_hints_at_everything_and_is_watched_from_then_on() {
     let mut hints = w.hints();
     let mut begins_anew = |why: &str| {
         assert!(hints.take().is_all(), "{why}");
-        fs::write(b.path("link/inner/note"), why).unwrap();
+        b.write("link/inner/note", why);
         let heard = hints.take();
         assert!(heard.holds(b"inner/note") && !heard.holds(b"inner/other") && hints.blind().is_none(), "{why}");
     };

@@ -8,7 +8,7 @@ use serde_json::Value;
 use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::store::Store;
 
-use crate::support::{Bench, daemon, files_below, fill, flip, noise, text, tree, until};
+use crate::support::{Bench, daemon, exits, files_below, fill, flip, noise, text, tree, until};
 
 /// A zone with two targets, `one` and `two`, and a write-only source.
 fn zone() -> Bench {
@@ -57,8 +57,7 @@ fn contains(all: &[u8], part: &[u8]) -> bool {
 #[test]
 fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     let b = zone();
-    fs::create_dir(b.path("open")).unwrap();
-    fs::write(b.path("open/readable"), noise(77, 400_000)).unwrap();
+    b.write("open/readable", noise(77, 400_000));
     fs::copy(b.path("open/readable"), b.path("src/same")).unwrap();
     b.expect(0, &["source", "add", "open", "--copies", "2"]);
     // As long as a copy waits for its target, the zone needs the keys, and keeps them to itself.
@@ -92,11 +91,9 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     }
     // The zone's secret alone brings nothing back; what is readable comes all the same.
     let src = b.path("src");
-    let said = b.expect(4, &["restore", "latest", src.to_str().unwrap(), "--to", "no"]);
-    assert!(said.contains("ZW-1691") && said.contains("--with-owner-key"), "{said}");
+    b.says_all(4, &["restore", "latest", src.to_str().unwrap(), "--to", "no"], &["ZW-1691", "--with-owner-key"]);
     assert!(!b.restored("no").join("same").exists());
-    let said = b.expect(3, &["restore", "latest", "--to", "some"]);
-    assert!(said.contains("only the owner's opens it"), "{said}");
+    b.says(3, &["restore", "latest", "--to", "some"], "only the owner's opens it");
     let open = b.path("some").join(b.path("open").strip_prefix("/").unwrap());
     assert_eq!(tree(&open), tree(&b.path("open")));
     let wrong =
@@ -111,14 +108,14 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     assert_eq!(by_words.unwrap().status.code(), Some(0));
     assert_eq!(tree(&b.restored("words")), tree(&b.path("src")));
     // Names are listed from what this node keeps; content is not.
-    assert!(b.expect(0, &["ls", "latest"]).contains("a/b/large"));
+    b.says(0, &["ls", "latest"], "a/b/large");
     let file = b.path("src/a/one");
-    assert!(b.expect(4, &["cat", "latest", file.to_str().unwrap()]).contains("ZW-1691"));
+    b.says(4, &["cat", "latest", file.to_str().unwrap()], "ZW-1691");
     let cat = b.run(&["cat", "latest", file.to_str().unwrap(), "--with-owner-key"]);
     assert_eq!((cat.status.code(), &cat.stdout[..]), (Some(0), &b"one"[..]));
-    assert!(b.expect(0, &["status"]).contains("1 write-only source"));
+    b.says(0, &["status"], "1 write-only source");
     // Incremental, on top of what cannot be read.
-    fs::write(b.path("src/new"), noise(5, 700_000)).unwrap();
+    b.write("src/new", noise(5, 700_000));
     fs::remove_file(b.path("src/closed")).unwrap();
     let said = b.run(&["--json", "backup", "src"]);
     let said = String::from_utf8(said.stdout).unwrap();
@@ -130,7 +127,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     fs::create_dir(b.path("zone/catalogs")).unwrap();
     fs::remove_dir_all(b.path("zone/index")).unwrap();
     fs::create_dir(b.path("zone/index")).unwrap();
-    fs::write(b.path("src/newer"), b"newer").unwrap();
+    b.write("src/newer", b"newer");
     let said = b.run(&["backup", "src"]);
     let said = text(&said);
     assert!(said.contains("all of it was stored again"), "{said}");
@@ -150,10 +147,9 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
     fill(&b.path("src"));
     b.expect(0, &["init", "--target", "one", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src", "--copies", "1"]);
-    assert!(b.expect(4, &["source", "forget-keys", "src"]).contains("ZW-1692"));
-    let said = b.expect(0, &["source", "set", "src", "--write-only"]);
-    assert!(said.contains("source forget-keys"), "{said}");
-    fs::write(b.path("src/second"), noise(9, 500_000)).unwrap();
+    b.says(4, &["source", "forget-keys", "src"], "ZW-1692");
+    b.says(0, &["source", "set", "src", "--write-only"], "source forget-keys");
+    b.write("src/second", noise(9, 500_000));
     b.expect(0, &["backup"]);
     let open = |b: &Bench| {
         let s = state(b);
@@ -164,7 +160,7 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
         before > 0 && before < data_copies(&state(&b)).len(),
         "what came after is forgotten, what was before is not"
     );
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("only the owner's key opens"));
+    b.says(0, &["source", "forget-keys", "src"], "only the owner's key opens");
     assert_eq!(open(&b), 0);
     // System data of before, which held those keys, cannot be opened by the zone either once it is replaced.
     let s = state(&b);
@@ -172,18 +168,16 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
     let with_keys = |s: &State| s.copies.values().filter(|c| systems.contains(&c.sector) && !c.is_keyless()).count();
     assert!(with_keys(&s) > 0);
     for i in 0..3 {
-        fs::write(b.path("src/more"), noise(i, 1000)).unwrap();
+        b.write("src/more", noise(i, 1000));
         b.expect(0, &["backup"]);
     }
     assert_eq!(with_keys(&state(&b)), 0);
-    assert!(b.expect(0, &["prune"]).contains("only the owner can read"));
+    b.says(0, &["prune"], "only the owner can read");
     b.restores("all", &["--with-owner-key"]);
     // Nothing of it goes back in place without the owner's key, and that is said before anything is touched.
     let here = tree(&b.path("src"));
-    let said = b.expect(0, &["rollback", "1"]);
-    assert!(said.contains("--with-owner-key"), "{said}");
-    let said = b.expect(4, &["rollback", "1", "--apply"]);
-    assert!(said.contains("ZW-1653") && said.contains("--with-owner-key"), "{said}");
+    b.says(0, &["rollback", "1"], "--with-owner-key");
+    b.says_all(4, &["rollback", "1", "--apply"], &["ZW-1653", "--with-owner-key"]);
     assert_eq!(tree(&b.path("src")), here);
     b.expect(0, &["rollback", "1", "--apply", "--with-owner-key"]);
     assert!(!b.path("src/second").exists());
@@ -191,12 +185,11 @@ fn forget_keys_makes_older_sectors_write_only_for_good() {
     b.expect(0, &["rollback", "--release", "--apply"]);
     assert_eq!(tree(&b.path("src")), here);
     // Back again: only what comes from now on.
-    let said = b.expect(0, &["source", "set", "src", "--zone-readable"]);
-    assert!(said.contains("stays as it is"), "{said}");
+    b.says(0, &["source", "set", "src", "--zone-readable"], "stays as it is");
     b.expect(0, &["backup", "--full"]);
     b.expect(0, &["restore", "latest", "--to", "readable"]);
     assert_eq!(tree(&b.restored("readable")), tree(&b.path("src")));
-    assert!(b.expect(4, &["restore", "1", "--to", "no"]).contains("ZW-1691"));
+    b.says(4, &["restore", "1", "--to", "no"], "ZW-1691");
 }
 
 /// The longest file that is being written on a target.
@@ -209,8 +202,8 @@ fn incoming(dir: &Path) -> Option<(PathBuf, u64)> {
 #[test]
 fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
     let b = Bench::new();
-    fs::write(b.path("src/large"), noise(3, 12_000_000)).unwrap();
-    fs::write(b.path("src/small"), b"small").unwrap();
+    b.write("src/large", noise(3, 12_000_000));
+    b.write("src/small", b"small");
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "16MiB"]);
     b.expect(0, &["source", "add", "src", "--write-only", "--copies", "2"]);
     b.expect(0, &["backup"]);
@@ -262,8 +255,7 @@ fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
     let words = b.words();
     fs::rename(b.path("zone"), b.path("burnt")).unwrap();
     let mut c = b.command(&["recover", "--target", "two", "--to", "out", "--verify"]);
-    let done = c.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    assert_eq!(done.status.code(), Some(0), "{}", String::from_utf8_lossy(&done.stderr));
+    exits(0, c.env("ZONEWARD_PASSPHRASE", words));
     assert_eq!(tree(&b.restored("out")), tree(&b.path("src")));
     let adopted = state(&b);
     let c = &adopted.copies[&begun.id];
@@ -313,7 +305,7 @@ fn a_damaged_copy_is_marked_and_never_relayed() {
         let mut bytes = fs::read(&victim).unwrap();
         bytes[4096 + 100] ^= 1;
         fs::write(&victim, &bytes).unwrap();
-        assert!(b.expect(5, &["check", "--read-data"]).contains("piece 1 of its stored bytes"));
+        b.says(5, &["check", "--read-data"], "piece 1 of its stored bytes");
     }
 }
 

@@ -2,13 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Zone, fill_round, http, rest, start, until};
+use crate::support::{Zone, http, rest, start, until};
 
 #[test]
 fn a_backup_that_a_program_asks_of_one_device_is_found_in_the_console_of_another() {
     let mut zone = Zone::three();
-    let source = zone.path("source");
-    fill_round(&source, 1);
+    let source = zone.filled_source();
     std::fs::write(source.join("thesis.txt"), "Chapter 1").unwrap();
     zone.ok(0, &["source", "add", source.to_str().unwrap()]);
     let token = zone.json(0, &["token", "create", "--label", "walk", "--scope", "admin"])["token"].clone();

@@ -7,7 +7,8 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 
 use crate::support::{
-    PASSPHRASE, Running, flip, largest_sector, last_json, start, text, tree, words_in, write_credentials, zoneward,
+    PASSPHRASE, Running, flip, largest_sector, last_json, start, text, tree, words_in, write_credentials, write_file,
+    zoneward,
 };
 
 pub struct Bench {
@@ -21,6 +22,13 @@ pub struct Bench {
 impl Bench {
     pub fn new() -> Self {
         Self::at(tempfile::tempdir())
+    }
+
+    /// With the zone that [`Bench::init`] makes.
+    pub fn with_zone() -> Self {
+        let b = Self::new();
+        b.init();
+        b
     }
 
     /// On a RAM disk, where there is one with room: some disks take minutes to delete many files.
@@ -44,6 +52,12 @@ impl Bench {
     /// Like [`Bench::path`], as text for a command line.
     pub fn arg(&self, name: &str) -> String {
         self.path(name).to_str().unwrap().to_owned()
+    }
+
+    /// Writes a file, and makes the folders above it.
+    #[track_caller]
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        write_file(&self.path(name), content);
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
@@ -70,8 +84,30 @@ impl Bench {
         all
     }
 
+    /// Like [`Bench::expect`], and expects these words in what was printed.
+    #[track_caller]
+    pub fn says(&self, code: i32, args: &[&str], words: &str) -> String {
+        self.says_all(code, args, &[words])
+    }
+
+    #[track_caller]
+    pub fn says_all(&self, code: i32, args: &[&str], parts: &[&str]) -> String {
+        let said = self.expect(code, args);
+        for part in parts {
+            assert!(said.contains(part), "{args:?} does not say {part:?}: {said}");
+        }
+        said
+    }
+
     pub fn init(&self) {
         self.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
+    }
+
+    /// Makes the zone and its first backup, of `src`.
+    #[track_caller]
+    pub fn init_and_back_up(&self) {
+        self.init();
+        self.expect(0, &["backup", "src"]);
     }
 
     /// Changes one byte in the middle of the largest stored sector.

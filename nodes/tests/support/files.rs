@@ -63,6 +63,18 @@ pub fn tree(dir: &Path) -> Vec<Seen> {
     out
 }
 
+/// Writes a file, and makes the folders above it.
+#[track_caller]
+pub fn write_file(path: &Path, content: impl AsRef<[u8]>) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, content).unwrap();
+}
+
+#[track_caller]
+pub fn set_mode(path: impl AsRef<Path>, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
 /// Makes a source with large and small files, links and a closed file.
 pub fn fill(src: &Path) {
     fs::create_dir_all(src.join("a/b")).unwrap();

@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Running, assert_same, first_line, text, until, zoneward};
+use crate::support::{Running, assert_same, ends, fill_round, first_line, text, until, zoneward};
 
 pub struct Zone {
     pub dir: tempfile::TempDir,
@@ -31,10 +31,16 @@ impl Zone {
         zone
     }
 
+    /// Two nodes, up. The second has this name.
+    pub fn two(name: &str) -> Self {
+        let mut zone = Self::new();
+        zone.join(1, name);
+        zone
+    }
+
     /// Three nodes that all vote.
     pub fn three() -> Self {
-        let mut zone = Self::new();
-        zone.join(1, "second");
+        let mut zone = Self::two("second");
         zone.join(2, "third");
         until("three votes", || (zone.voters(0) == 3).then_some(()));
         zone
@@ -52,6 +58,13 @@ impl Zone {
 
     pub fn home(&self, i: usize) -> PathBuf {
         self.path(&format!("home{i}"))
+    }
+
+    /// The folder `source`, with the files of the first round.
+    pub fn filled_source(&self) -> PathBuf {
+        let source = self.path("source");
+        fill_round(&source, 1);
+        source
     }
 
     pub fn command(&self, i: usize, args: &[&str]) -> Command {
@@ -75,6 +88,20 @@ impl Zone {
         let o = self.run(i, args);
         assert!(o.status.success(), "{args:?} on node {i}: {}", text(&o));
         String::from_utf8(o.stdout).unwrap()
+    }
+
+    /// Runs on node `i`, and expects this exit code and these words.
+    #[track_caller]
+    pub fn fails(&self, i: usize, args: &[&str], code: i32, words: &str) {
+        ends(&self.run(i, args), code, words);
+    }
+
+    /// Backs up all sources from node `i`, and expects that nothing is missing.
+    #[track_caller]
+    pub fn backs_up_all(&self, i: usize) -> Value {
+        let made = self.json(i, &["backup"]);
+        assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+        made
     }
 
     pub fn json(&self, i: usize, args: &[&str]) -> Value {

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::support::{Running, text, until};
+use crate::support::{Running, copy_env, text, until};
 
 /// A network namespace, held by a process that ends when its input does.
 pub struct Device(Running);
@@ -21,12 +21,7 @@ impl Device {
     pub fn runs(&self, command: &Command) -> Command {
         let mut c = Command::new("nsenter");
         c.arg(format!("--net=/proc/{}/ns/net", self.0.id())).arg(command.get_program()).args(command.get_args());
-        for (name, value) in command.get_envs() {
-            match value {
-                Some(value) => c.env(name, value),
-                None => c.env_remove(name),
-            };
-        }
+        copy_env(command, &mut c);
         c.stdin(Stdio::null());
         c
     }

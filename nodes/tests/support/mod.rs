@@ -25,7 +25,7 @@ pub use bench::{Bench, daemon, target_server};
 pub use disk::Disk;
 pub use files::{
     Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, furnished, install,
-    kept_folders, names, replace_by_link, tree, xattrs,
+    kept_folders, names, replace_by_link, set_mode, tree, write_file, xattrs,
 };
 pub use fleet::Zone;
 pub use garage::{Garage, S3, free_address, has_garage};
@@ -33,7 +33,8 @@ pub use json::{is_progress, lasting, parsed};
 pub use lan::Lan;
 pub use process::{Running, first_line, start, stop_when, take_seat};
 pub use program::{
-    PASSPHRASE, json_lines, last_json, rescue_script, text, words_in, write_credentials, zoneward, zoneward_at,
+    PASSPHRASE, copy_env, ended_with, ends, exits, json_lines, last_json, rescue_script, text, words_in,
+    write_credentials, zoneward, zoneward_at,
 };
 pub use rest::{http, rest};
 pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};

@@ -39,6 +39,40 @@ pub fn text(o: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
 }
 
+/// Runs a command and expects this exit code; answers what was printed.
+#[track_caller]
+pub fn exits(code: i32, command: &mut Command) -> String {
+    let o = command.output().unwrap();
+    let said = text(&o);
+    assert_eq!(o.status.code(), Some(code), "{:?}: {said}", command.get_args().collect::<Vec<_>>());
+    said
+}
+
+/// Expects this exit code; answers what was printed.
+#[track_caller]
+pub fn ended_with(code: i32, o: &Output) -> String {
+    let said = text(o);
+    assert_eq!(o.status.code(), Some(code), "{said}");
+    said
+}
+
+/// Expects this exit code and these words.
+#[track_caller]
+pub fn ends(o: &Output, code: i32, words: &str) {
+    let said = ended_with(code, o);
+    assert!(said.contains(words), "{words:?} is not in: {said}");
+}
+
+/// Sets and removes the same variables as `model`.
+pub fn copy_env(model: &Command, command: &mut Command) {
+    for (name, value) in model.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+}
+
 /// Each line of standard output as JSON.
 pub fn json_lines(o: &Output) -> Vec<Value> {
     String::from_utf8_lossy(&o.stdout).lines().map(|l| serde_json::from_str(l).unwrap()).collect()

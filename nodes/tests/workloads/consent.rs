@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::servers::{REDIS, Server};
 use crate::shell::Shell;
-use crate::support::{Running, Zone, http, rest, start, text, until};
+use crate::support::{Running, Zone, exits, http, rest, start, text, until};
 
 const NAS: usize = 0;
 const LAPTOP: usize = 1;
@@ -208,8 +208,7 @@ fn a_recovery_consents_only_to_folders_as_they_were_stored() {
     asked.zone.kill(NAS);
     let words = crate::support::words_in(&asked.zone.home(NAS).join("recovery-kit.html"));
     let recover = ["recover", "--target", &asked.path("target"), "--state-only"];
-    let done = asked.zone.command(NEW, &recover).env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    exits(0, asked.zone.command(NEW, &recover).env("ZONEWARD_PASSPHRASE", words));
     asked.zone.ok(NEW, &["recover", "--finish"]);
     asked.backup_refuses(NEW);
     asked.only_the_allowed_is_read(NEW);

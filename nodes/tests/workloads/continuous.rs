@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::servers::{Kind, MARIADB, NEWER_POSTGRES, POSTGRES, Server};
 use crate::shell::{Shell, descendants, parent, signal};
-use crate::support::{daemon, first_line, names, rescue_script, text, until, until_or_tell};
+use crate::support::{daemon, ends, first_line, names, rescue_script, text, until, until_or_tell};
 
 const SUM: &str = "sql shop 'select sum(n) from t'";
 const SLOTS: &str = "sql postgres 'select count(*) from pg_replication_slots'";
@@ -165,8 +165,7 @@ fn outlives_a_crash_a_mistake_and_a_fire(kind: Kind) {
     std::fs::write(shell.path("words"), shell.words()).unwrap();
     if let Some(mut rescue) = rescue_script() {
         rescue.current_dir(shell.path("")).args(["--target", "target", "--words-file", "words", "--to", "by-script"]);
-        let done = rescue.args(["--at", &in_journal]).output().unwrap();
-        assert!(done.status.success() && text(&done).contains("the moment of"), "{}", text(&done));
+        ends(&rescue.args(["--at", &in_journal]).output().unwrap(), 0, "the moment of");
         shell.types(&format!("zoneward restore latest --at {in_journal} --to own; diff -r own by-script"));
     }
     shell.types("rm -r zone; zoneward --passphrase-file words recover --target target --state-only --api off");

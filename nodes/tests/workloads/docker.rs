@@ -5,7 +5,7 @@ use zoneward_sectors::ids::SourceId;
 
 use crate::servers::{MARIADB, MONGODB, POSTGRES, REDIS, Server};
 use crate::shell::{Shell, descendants, signal};
-use crate::support::{Disk, Running, daemon, text, until};
+use crate::support::{Disk, Running, daemon, ended_with, text, until};
 
 /// The image, containers and volumes of one test.
 struct Docker<'a> {
@@ -190,8 +190,7 @@ fn what_ran_runs_again_after_the_engine_or_the_container_has_died() {
     docker.runs();
     let backup = docker.stopping_backup();
     docker.types("docker kill $(running); rm outside/hold");
-    let done = backup.wait_with_output();
-    assert!(done.status.success(), "{}", text(&done));
+    ended_with(0, &backup.wait_with_output());
     docker.runs();
     docker.stored_count();
 }

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::ops::Deref;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::{Bench, Running, text};
+use crate::support::{Bench, Running, copy_env, set_mode, text};
 
 pub const PASSWORD: &str = r#"p$ss "w#rd` 7731"#;
 
@@ -30,21 +29,16 @@ impl Shell {
         bench.tools = tools;
         bench.secrets.push(PASSWORD);
         // The users of servers must get through.
-        fs::set_permissions(bench.path(""), fs::Permissions::from_mode(0o755)).unwrap();
+        set_mode(bench.path(""), 0o755);
         fs::write(bench.path("password"), format!("\u{feff}{PASSWORD}\r\n")).unwrap();
-        fs::set_permissions(bench.path("password"), fs::Permissions::from_mode(0o600)).unwrap();
+        set_mode(bench.path("password"), 0o600);
         bench.init();
         Self(bench)
     }
 
     pub fn script(&self, lines: &str) -> Command {
         let (like, mut bash) = (self.command(&[]), Command::new("bash"));
-        for (name, value) in like.get_envs() {
-            match value {
-                Some(value) => bash.env(name, value),
-                None => bash.env_remove(name),
-            };
-        }
+        copy_env(&like, &mut bash);
         let own = Path::new(like.get_program()).parent().unwrap().display();
         bash.args(["-eo", "pipefail", "-c", &format!("PATH='{own}':$PATH:/usr/sbin\n{lines}")]);
         bash.env("PASSWORD", PASSWORD).current_dir(self.path("")).stdin(Stdio::null());
@@ -61,13 +55,6 @@ impl Shell {
 
     pub fn succeeds(&self, lines: &str) -> bool {
         self.script(lines).output().unwrap().status.success()
-    }
-
-    /// Runs `zoneward`, and expects this exit code and these words.
-    #[track_caller]
-    pub fn says(&self, code: i32, args: &[&str], words: &str) {
-        let said = self.expect(code, args);
-        assert!(said.contains(words), "{args:?}: {said}");
     }
 
     pub fn begin(&self, args: &[&str]) -> Running {

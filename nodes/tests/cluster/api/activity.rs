@@ -7,8 +7,7 @@ use crate::support::{last_json, text};
 
 #[test]
 fn the_overview_asks_for_the_same_things_as_status() {
-    let d = Daemon::new();
-    let token = d.token(&["status:read"]);
+    let (d, token) = Daemon::with_token(&["status:read"]);
     let before = d.get(&token, "/api/v1/zone/overview").ok(200);
     assert_eq!((&before["empty"], &before["to_do"][0]["kind"]), (&json!(true), &json!("no-sources")));
     assert!(text(&d.run(&["status"])).starts_with("Nothing is backed up yet\n"));

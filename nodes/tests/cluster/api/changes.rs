@@ -4,12 +4,11 @@ use serde_json::{Value, json};
 
 use super::{Daemon, bearer};
 
-use crate::support::{text, until};
+use crate::support::{ended_with, until};
 
 #[test]
 fn of_concurrent_changes_with_one_etag_exactly_one_succeeds() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let made = d.post(&t, "/api/v1/sources", &json!({"path": d.source("shared")}));
     let at = made.header("location").unwrap().to_owned();
     let tag = made.header("etag").unwrap().to_owned();
@@ -62,8 +61,7 @@ fn of_concurrent_changes_with_one_etag_exactly_one_succeeds() {
 
 #[test]
 fn price_and_quota_of_a_target_appear_in_the_api_and_in_metrics() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "metrics:read"]);
+    let (d, t) = Daemon::with_token(&["status:read", "metrics:read"]);
     let target = || d.get(&t, "/api/v1/targets").ok(200)["items"][0].clone();
     let metrics = || String::from_utf8(d.get(&t, "/metrics").body).unwrap();
     // The node has looked at its targets soon after its start.
@@ -77,8 +75,7 @@ fn price_and_quota_of_a_target_appear_in_the_api_and_in_metrics() {
     let at = format!("/api/v1/targets/{}", before["id"].as_str().unwrap());
     let seen = d.etag(&t, &at);
     let set = ["target", "set", "first", "--price", "4.99EUR/month", "--paid-until", "2100-01-01", "--quota", "1MiB"];
-    let set = d.run(&set);
-    assert!(set.status.success(), "{}", text(&set));
+    ended_with(0, &d.run(&set));
     let after = d.get(&t, &at).ok(200);
     assert_eq!(after["price"], json!({"amount": "4.99", "currency": "EUR", "per": "month"}));
     assert_eq!(after["cost_per_month"], json!({"amount": "4.99", "currency": "EUR"}));
@@ -101,8 +98,7 @@ fn price_and_quota_of_a_target_appear_in_the_api_and_in_metrics() {
 
 #[test]
 fn a_source_may_have_a_name_that_lies_elsewhere_on_each_node() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let new = |path: &str| d.post(&t, "/api/v1/sources", &json!({"path": path}));
     new("dfs://media/photos").problem(422, 3010);
     let place = d.source("mnt");
@@ -117,8 +113,7 @@ fn a_source_may_have_a_name_that_lies_elsewhere_on_each_node() {
 
 #[test]
 fn a_source_that_is_a_link_is_followed_at_each_backup() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let days = ["17", "18"].map(|day| d.source(day));
     std::fs::write(format!("{}/more", days[1]), "more").unwrap();
     let beside = |name: &str| days[0].strip_suffix("17").unwrap().to_owned() + name;
@@ -149,8 +144,7 @@ fn a_source_that_is_a_link_is_followed_at_each_backup() {
 
 #[test]
 fn patterns_that_fit_nothing_are_told() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let path = d.source("documents");
     let ask = json!({"path": path, "excludes": ["*.tmp", "/secret", "file"]}).to_string();
     let key = [("Authorization", &*bearer(&t)), ("Idempotency-Key", "first")];

@@ -50,8 +50,7 @@ impl Events {
 
 #[test]
 fn an_event_stream_resumes_at_its_last_id_and_ends_with_its_token() {
-    let d = Daemon::new();
-    let admin = d.token(&["admin"]);
+    let (d, admin) = Daemon::with_token(&["admin"]);
     let reader = d.token(&["status:read"]);
     let mut first = Events::open(&d, &reader, "?topics=sources", None);
     assert_eq!(first.status(), 200);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Daemon, bearer};
 
-use crate::support::{noise, text, until};
+use crate::support::{ended_with, noise, text, until};
 
 /// Makes a checkpoint and waits until it is published; its path.
 fn backup(d: &Daemon, t: &str, kind: &str) -> String {
@@ -34,8 +34,7 @@ fn four(d: &Daemon, t: &str) -> Vec<String> {
 
 #[test]
 fn a_token_can_forget_and_undelete_but_large_deletions_need_the_owner() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let all = four(&d, &t);
     let [first, second, third, newest] = &all[..] else { unreachable!() };
     let act = |t: &str, at: &str, what: &str| d.change("POST", t, &format!("{at}/{what}"), &d.etag(t, at), None);
@@ -77,16 +76,14 @@ fn a_token_can_forget_and_undelete_but_large_deletions_need_the_owner() {
     let body = json!({"now": true, "owner": {"expires_ms": 1, "signature": "AAAA"}});
     d.change("POST", &t, &path, &d.etag(&t, third), Some(&body)).problem(403, 3050);
     assert!(d.get(&t, third).ok(200)["forgotten"].is_null());
-    let said = d.run(&["forget", "3", "--apply", "--owner"]);
-    assert!(said.status.success(), "{}", text(&said));
+    ended_with(0, &d.run(&["forget", "3", "--apply", "--owner"]));
     assert!(d.get(&t, third).ok(200)["forgotten"].is_string());
     assert!(d.get(&t, first).ok(200)["forgotten"].is_string());
 }
 
 #[test]
 fn tags_and_retention_are_settings_and_the_grace_grows_only() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write", "backup:run"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write", "backup:run"]);
     let all = four(&d, &t);
     let at = &all[0];
     let tags =
@@ -134,8 +131,7 @@ fn tags_and_retention_are_settings_and_the_grace_grows_only() {
 
 #[test]
 fn pruning_stays_as_it_is_unless_named_and_what_is_taken_back_stays() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     let all = four(&d, &t);
     let path = "/api/v1/retention";
     let put = |v: Value| d.change("PUT", &t, path, &d.etag(&t, path), Some(&v)).ok(200);

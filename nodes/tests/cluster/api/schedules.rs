@@ -8,8 +8,7 @@ use crate::support::{until, until_or_tell};
 
 #[test]
 fn schedules_are_made_changed_and_forgotten() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write"]);
     let listed = d.get(&t, "/api/v1/schedules").ok(200);
     assert_eq!((listed["items"].as_array().unwrap().len(), &listed["items"][0]["name"]), (1, &json!("daily")));
     let source = d.post(&t, "/api/v1/sources", &json!({"path": d.source("photos")})).ok(201);
@@ -61,8 +60,7 @@ fn schedules_are_made_changed_and_forgotten() {
 
 #[test]
 fn of_concurrent_creations_of_one_schedule_exactly_one_succeeds() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write"]);
     let start = std::sync::Barrier::new(6);
     let codes: Vec<u16> = std::thread::scope(|s| {
         let racer = |i: i32| {
@@ -86,8 +84,7 @@ fn of_concurrent_creations_of_one_schedule_exactly_one_succeeds() {
 
 #[test]
 fn conditions_and_limits_are_set_as_a_whole() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write"]);
     let at = "/api/v1/conditions";
     let tag = d.etag(&t, at);
     let set = json!({"on_battery": true, "on_metered": false, "idle_load_percent": 30, "idle_io_percent": 5});
@@ -116,8 +113,7 @@ fn conditions_and_limits_are_set_as_a_whole() {
 
 #[test]
 fn levels_are_those_of_status_and_come_as_metrics() {
-    let d = Daemon::new();
-    let t = d.token(&["status:read", "config:write", "metrics:read"]);
+    let (d, t) = Daemon::with_token(&["status:read", "config:write", "metrics:read"]);
     let levels = |d: &Daemon| d.get(&t, "/api/v1/zone/levels").ok(200);
     let status = |d: &Daemon| -> Value { serde_json::from_slice(&d.run(&["--json", "status"]).stdout).unwrap() };
     let metric = |d: &Daemon, name: &str| {

@@ -22,8 +22,7 @@ fn times(value: &Value, schema: &Value) -> usize {
 
 #[test]
 fn times_have_their_format_and_each_bound_is_the_last_value_that_is_taken() {
-    let d = Daemon::new();
-    let t = d.token(&["admin"]);
+    let (d, t) = Daemon::with_token(&["admin"]);
     d.ok(&["backup", &d.source("a")]);
     d.ok(&["schedule", "set", "s", "--cron", "0 3 * * *"]);
     d.restore(&t, &json!({"checkpoint": "1", "to": d.source("out")}));

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::Daemon;
-use crate::support::{Bench, files_below, last_json, target_server, text, until};
+use crate::support::{Bench, ends, files_below, last_json, target_server, text, until};
 
 impl Daemon {
     fn setup_token(&self) -> String {
@@ -189,8 +189,7 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     let again = d.tested(&t, &format!("{usb}/test"), &json!({}));
     assert!(again["lines"][6]["bytes_per_second"].as_u64() > Some(0), "{again}");
 
-    let mistyped = d.run(&["target", "add", d.dir.path().join("ubs/backup").to_str().unwrap()]);
-    assert!(mistyped.status.success() && text(&mistyped).contains("neither the folder nor"), "{}", text(&mistyped));
+    ends(&d.run(&["target", "add", d.dir.path().join("ubs/backup").to_str().unwrap()]), 0, "neither the folder nor");
 
     fs::rename(&place, d.dir.path().join("unplugged")).unwrap();
     let away = d.when(&t, &usb, |t| t["up"] == false);

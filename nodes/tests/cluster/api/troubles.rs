@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::Daemon;
-use crate::support::{last_json, text, until_or_tell};
+use crate::support::{ended_with, last_json, text, until_or_tell};
 
 /// All troubles, read in small pages.
 fn served(d: &Daemon, token: &str) -> Vec<Value> {
@@ -22,13 +22,11 @@ fn served(d: &Daemon, token: &str) -> Vec<Value> {
 
 #[test]
 fn status_the_api_and_the_metrics_report_the_same_troubles() {
-    let d = Daemon::new();
-    let token = d.token(&["status:read"]);
+    let (d, token) = Daemon::with_token(&["status:read"]);
     let [a, b, c] = ["a/Documents", "b/Documents", "c/Documents-2"].map(|name| d.source(name));
     for content in ["plain", "encrypted", "encrypted again"] {
         (0..30).for_each(|i| fs::write(format!("{c}/{i}"), content).unwrap());
-        let done = d.run(&["backup", &a, &b, &c]);
-        assert!(done.status.success(), "{}", text(&done));
+        ended_with(0, &d.run(&["backup", &a, &b, &c]));
     }
     let keys = |all: &[Value]| -> BTreeSet<String> { all.iter().map(|t| t["key"].to_string()).collect() };
     let shown = || keys(last_json(&d.run(&["--json", "status"]))["troubles"].as_array().unwrap());

@@ -8,21 +8,21 @@ use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use super::servers::{MailServer, Ntfy, Recorder, closed_port, python};
-use crate::support::{Bench, text};
+use crate::support::{Bench, set_mode, text};
 
 /// A zone with a name outside ASCII and a backup. Nothing that a command prints may hold the word "planted".
 pub fn bench() -> Bench {
     let mut b = Bench::new();
     b.expect(0, &["init", "--name", "Bäckerei 备份", "--target", "target", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/planted-file"), "content").unwrap();
+    b.write("src/planted-file", "content");
     b.expect(0, &["backup", "src"]);
     b.secrets.push("planted");
     b
 }
 
 pub fn secret(b: &Bench, text: &str) {
-    fs::write(b.path("secret"), format!("{text}\n")).unwrap();
-    fs::set_permissions(b.path("secret"), fs::Permissions::from_mode(0o600)).unwrap();
+    b.write("secret", format!("{text}\n"));
+    set_mode(b.path("secret"), 0o600);
 }
 
 #[track_caller]
@@ -170,14 +170,14 @@ fn a_timer_tells_a_webhook_and_a_ping_once_and_says_when_that_fails() {
     b.expect(0, &["backup"]);
     hook.status.store(500, Ordering::SeqCst);
     fail_backup(&b);
-    assert!(b.expect(0, &["status"]).contains("zoneward notify test webhook"));
-    assert!(b.expect(7, &["notify", "test", "webhook"]).contains("500"));
-    assert!(b.expect(0, &["notify", "ls"]).contains("FAILS since"));
+    b.says(0, &["status"], "zoneward notify test webhook");
+    b.says(7, &["notify", "test", "webhook"], "500");
+    b.says(0, &["notify", "ls"], "FAILS since");
     hook.status.store(200, Ordering::SeqCst);
     for _ in 0..2 {
         b.expect(4, &["backup"]);
     }
-    fs::write(b.path("src/file"), "back").unwrap();
+    b.write("src/file", "back");
     b.expect(0, &["backup"]);
     let states: Vec<_> = hook.told("backup-failed").into_iter().map(|told| told.0).collect();
     assert_eq!((states.first().unwrap().as_str(), states.last().unwrap().as_str()), ("new", "resolved"));
@@ -188,7 +188,7 @@ fn a_timer_tells_a_webhook_and_a_ping_once_and_says_when_that_fails() {
     assert!(hook.requests().iter().chain(&monitor.requests()).all(|r| !r.body.contains("planted")));
 
     hook.status.store(307, Ordering::SeqCst);
-    assert!(b.expect(7, &["notify", "test"]).contains("not followed"));
+    b.says(7, &["notify", "test"], "not followed");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_command_gets_json_and_runs_only_where_it_is_allowed() {
     assert!(add(&b, 7, "command /bin/false").contains("exit code 1"));
     add(&b, 2, "command no-such-program");
     fs::remove_file(b.path("zone/allowed-commands")).unwrap();
-    assert!(b.expect(7, &["notify", "test"]).contains("not allowed"));
+    b.says(7, &["notify", "test"], "not allowed");
     assert_eq!(got().len(), 1);
 }
 
@@ -220,10 +220,10 @@ fn channels_are_replaced_and_removed_and_a_damaged_list_stops_no_backup() {
     b.expect(0, &["notify", "test"]);
     assert_eq!((server.requests().len(), &*server.last().line), (5, "POST /c"));
 
-    fs::write(b.path("zone/secrets/notices.json"), r#"{"channels": "planted"}"#).unwrap();
-    assert!(b.expect(1, &["notify", "ls"]).contains("ZW-2204"));
-    assert!(b.expect(0, &["backup"]).contains("no notice was sent"));
-    assert!(b.expect(3, &["doctor"]).contains("cannot send notices"));
+    b.write("zone/secrets/notices.json", r#"{"channels": "planted"}"#);
+    b.says(1, &["notify", "ls"], "ZW-2204");
+    b.says(0, &["backup"], "no notice was sent");
+    b.says(3, &["doctor"], "cannot send notices");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Receivers that refuse in part or between the lines, and tests that must not calm anybody.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -38,7 +37,7 @@ fn a_test_never_calms_a_monitor_that_is_right_to_worry() {
     assert_eq!(tested(), "POST /check/fail");
     add(&b, 0, &line);
     assert_eq!(monitor.last().line, "POST /check/fail");
-    fs::write(b.path("src/file"), "back").unwrap();
+    b.write("src/file", "back");
     b.expect(0, &["backup"]);
     assert_eq!(tested(), "POST /check");
     // The last backup, and with it the last ping, was long ago.
@@ -77,8 +76,8 @@ fn a_reader_whose_address_is_gone_is_named_and_the_other_gets_each_mail_once() {
     *gone.lock().unwrap() = "bo@";
     fail_backup(&b);
     assert_eq!(count(), 2);
-    assert!(b.expect(0, &["status"]).contains("zoneward notify test mail"));
-    assert!(b.expect(7, &["notify", "test"]).contains("refuses the address bo@home.example"));
+    b.says(0, &["status"], "zoneward notify test mail");
+    b.says(7, &["notify", "test"], "refuses the address bo@home.example");
     let book = DeliveryFile::of_home(&b.path("zone")).read().unwrap();
     assert!(book.told.iter().any(|(key, _)| key.ends_with("backup-failed")), "it would be sent again");
 

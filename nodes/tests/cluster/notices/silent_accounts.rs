@@ -17,7 +17,7 @@ fn a_silent_account_is_told_and_resolved_by_its_next_backup_or_the_end_of_its_to
     let mut serve = b.command(&["--json", "target", "serve", "--data", "server", "--listen", "127.0.0.1:0"]);
     serve.args(["--silent-days", "2"]).env("ZONEWARD_TEST_NOTICE_DAY_MS", "2000");
     let (_server, told) = start(serve);
-    fs::write(b.path("src/a"), "a").unwrap();
+    b.write("src/a", "a");
     b.expect(0, &["init", "--target", told["url"].as_str().unwrap(), "--credentials-file", "credentials"]);
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["notify", "add", "webhook", &hook.url("/"), "--data", "server"]);
@@ -39,9 +39,9 @@ fn a_silent_account_is_told_and_resolved_by_its_next_backup_or_the_end_of_its_to
 #[test]
 fn a_server_gets_no_command_and_its_user_owns_the_channels_that_root_adds() {
     let (b, hook) = (Bench::new(), Recorder::start());
-    assert!(b.expect(2, &["notify", "--data", "src", "ls"]).contains("no target server keeps its data in src"));
+    b.says(2, &["notify", "--data", "src", "ls"], "no target server keeps its data in src");
     b.expect(0, &["target", "token", "add", "--data", "server", "--account", "ann"]);
-    assert!(b.expect(2, &["notify", "--data", "server", "add", "command", "/bin/true"]).contains("runs no commands"));
+    b.says(2, &["notify", "--data", "server", "add", "command", "/bin/true"], "runs no commands");
     let Some(()) = admit_ann(&b) else { return };
     give(&b.path("server"), ANN);
     b.expect(0, &["notify", "--data", "server", "add", "ping", &hook.url("/")]);

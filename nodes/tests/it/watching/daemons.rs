@@ -15,7 +15,7 @@ fn stored(b: &Bench, name: &str) -> String {
 /// Writes a file, and waits until a backup or a moment has it.
 #[track_caller]
 fn save(b: &Bench, name: &str, content: &str) {
-    fs::write(b.path(name), content).unwrap();
+    b.write(name, content);
     until_or_tell(content, || (stored(b, name) == content).then_some(()), || text(&b.run(&["status"])));
 }
 
@@ -29,15 +29,14 @@ fn add_continuous(b: &Bench) {
 #[test]
 fn a_schedule_relies_on_events_for_a_large_folder_and_a_typed_backup_reports_what_they_missed() {
     let b = Bench::of_many_files();
-    (0..50_000).for_each(|number| fs::write(b.path(&format!("src/{number}")), "").unwrap());
+    (0..50_000).for_each(|number| b.write(&format!("src/{number}"), ""));
     let silent = silent_file(&b, "silent");
     settled(&silent);
-    b.init();
-    b.expect(0, &["backup", "src"]);
+    b.init_and_back_up();
     let _up = daemon(&b);
     b.expect(0, &["backup"]);
     fs::write(silent, "new").unwrap();
-    fs::write(b.path("src/7"), "heard").unwrap();
+    b.write("src/7", "heard");
     b.expect(0, &["schedule", "set", "often", "--cron", "* * * * *"]);
     until("the scheduled backup", || {
         std::thread::sleep(std::time::Duration::from_secs(1));
@@ -45,8 +44,7 @@ fn a_schedule_relies_on_events_for_a_large_folder_and_a_typed_backup_reports_wha
     });
     b.expect(0, &["schedule", "remove", "often"]);
     assert_eq!(stored(&b, "src/silent"), "old");
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains(&format!("{MISSED}1 (silent)")), "{said}");
+    b.says(0, &["backup"], &format!("{MISSED}1 (silent)"));
     assert_eq!(stored(&b, "src/silent"), "new");
 }
 
