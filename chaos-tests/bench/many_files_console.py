@@ -2,7 +2,7 @@
 """Measures the console's pages with very many small files, or very many checkpoints, through a real daemon.
 
     chaos-tests/bench/many_files_console.py target/release/zoneward /mnt/scratch 1000000
-    cargo build -p zoneward-actors --example many_checkpoints
+    cargo build -p zoneward-backup --example many_checkpoints
     chaos-tests/bench/many_files_console.py target/release/zoneward /mnt/scratch 100 --checkpoints 5000 \\
         --history target/debug/examples/many_checkpoints
 

@@ -1,4 +1,7 @@
 //! Restoring checkpoints: which entries, to where, from which copies.
+//!
+//! Start at [`restore_checkpoint`]; [`destination`] judges where it may write. On it stand [`in_place`], [`rollback`] and
+//! [`mirror`]. [`recover`] finds a lost zone on a target. [`history`], [`moment`] and [`mount`] read the past.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod claims;

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
+use zoneward_sources::shared::scratch::Scratch;
 use zoneward_sources::{Cleaning, Depth, Here};
 use zoneward_zone::Zone;
 use zoneward_zone::home::files::{self, Wipe, wiped};
@@ -36,10 +37,10 @@ pub fn begin(home: &Home) -> Result<(), HomeError> {
 pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     // The zone no longer opens in a wipe that was cut.
     let zone = Zone::read_only_without_targets(dir).ok();
-    let here = zone.as_ref().map(Here::of);
-    let workloads = here.map(zoneward_sources::own_workloads).unwrap_or_default();
-    // A snapshot that stays mounted here is not entered.
-    let mut left = zoneward_sources::clean_up(Cleaning { home: dir, here, depth: Depth::Whole });
+    let workloads = zone.as_ref().map(|zone| zoneward_sources::own_workloads(Here::of(zone))).unwrap_or_default();
+    zone.iter().for_each(|zone| Scratch::sweep(zone.node()));
+    // No server is called before the secrets are gone. A snapshot that stays mounted here is not entered.
+    let mut left = zoneward_sources::clean_up(Cleaning { home: dir, here: None, depth: Depth::Whole });
     erase_all(dir, &wiped(Wipe::First))?;
     left.extend(zoneward_sources::release_all(dir, &workloads));
     left.into_iter().for_each(|e| dropped::<(), _>("let go of a live service", Err(e)));

@@ -1,9 +1,9 @@
 //! The cleaner undoes what killed backups have left in live services, and what removed sources no longer need.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_sources::{Cleaning, Depth, Here, clean_up};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::dropped;
@@ -17,7 +17,8 @@ const SERVERS_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Cleaner {
-    has_begun: AtomicBool,
+    /// When the servers were last asked. It outlasts a restart, which each stopped service causes.
+    asked: Mutex<Option<Instant>>,
 }
 
 impl Service for Cleaner {
@@ -32,17 +33,14 @@ impl Service for Cleaner {
         };
         // The next backup reports a snapshot that stays, and the server of a removed source may be gone for good.
         let try_to_clean = |depth| clean(depth).into_iter().for_each(|e| dropped::<(), _>("clean up", Err(e)));
-        if !self.has_begun.swap(true, Ordering::SeqCst) {
-            try_to_clean(if node.makes_side_backup() { Depth::Servers } else { Depth::Whole });
-        }
-        let mut asked = Instant::now();
         loop {
+            let asked = *self.asked.lock();
+            if asked.is_none_or(|asked| asked.elapsed() >= SERVERS_EVERY) {
+                *self.asked.lock() = Some(Instant::now());
+                try_to_clean(if asked.is_some() || node.makes_side_backup() { Depth::Servers } else { Depth::Whole });
+            }
             // A service that stays stopped is a trouble.
             clean(Depth::Stopped).into_iter().try_for_each(Err)?;
-            if asked.elapsed() >= SERVERS_EVERY {
-                try_to_clean(Depth::Servers);
-                asked = Instant::now();
-            }
             if !stop.pause(TICK) {
                 return Ok(());
             }

@@ -11,9 +11,12 @@
 //! | [`targets`] | adding, changing, testing and removing targets. [`terms`] has their prices and quotas |
 //! | [`retention`] | forgetting, taking back and tagging checkpoints, and the rules of what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
+//! | [`restore`], [`workloads`] | restores of files; restores, starts and drills of databases and machines |
+//! | [`init`], [`recover`] | making a zone, and bringing a lost one back |
+//! | [`users`], [`tokens`], [`dfs`] | people, their tokens, and names that lie at different places on different nodes |
 //! | [`check`] | recording what a check has found |
 //! | [`mirrors`] | mirrors, their updates, switches and takeovers, and the daemon's part in them |
-//! | [`store`] | the disks, buckets and checks of the zone's own store |
+//! | [`bucket_store`] | the disks, buckets and checks of the zone's own store |
 //! | [`moments`] | times as people type them, the moment that a request took, and the times that are covered |
 //! | [`nodes`] | the names of nodes, and whether they take work. [`level`] raises the zone once all are upgraded |
 //! | [`notices`] | when people are told of troubles, and by which device |
@@ -25,7 +28,8 @@
 //! | [`words`] | texts in English and Chinese. [`advice`] completes their commands for the reader |
 //! | [`errors`] | [`Failure`](errors::Failure), the table of error numbers, and a number for each error of other crates |
 //! | [`units`], [`window`], [`escape`] | sizes, times, paths and windows of the day as text |
-//! | [`homes`], [`machine`], [`interrupt`] | this process's usual home, threads and stop signal |
+//! | [`stored_names`], [`throughput`] | the stored names of typed paths; the pace of work |
+//! | [`homes`], [`machine`], [`interrupt`], [`release`], [`request_id`] | this process's usual home, threads, stop signal, release and request |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 

@@ -30,6 +30,7 @@ use zoneward_zone::init::{TargetAccess, put_owner_key};
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, sealed_key};
 
+pub use self::devices::tell_steps;
 pub use self::files::{Files, files};
 use self::find_zone::{Chosen, choose, lacking, takes_passphrase};
 use self::notes::failed;
@@ -42,6 +43,9 @@ use crate::targets::place::apart;
 
 /// The person who recovers, at a terminal or in a browser. The provided methods are those of somebody who is not asked.
 pub trait Person: Voice {
+    /// Opens the recovered zone.
+    fn open(&self) -> Result<Zone, Failure>;
+
     /// The target of the lost zone.
     fn place(&self) -> Result<TargetAccess, Failure>;
 
@@ -169,7 +173,7 @@ pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person
 /// Recovers the zone's state and makes this the home of its only node, unless an earlier run has done that.
 pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<Recovered, Failure> {
     if let Some(begun) = pending(dir)? {
-        request.replaces.iter().try_for_each(|device| refuse_other_device(&Zone::open(dir)?, device))?;
+        request.replaces.iter().try_for_each(|device| refuse_other_device(&person.open()?, device))?;
         person.say("the zone's state is here already; going on with its files");
         return Ok(Recovered { owner: None, doubt: begun.doubt });
     }
@@ -210,7 +214,7 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
              into an empty home",
             grouped(&key)
         )),
-        None if fresh => put_fresh(dir, &file, person)?,
+        None if fresh => put_fresh(&file, person)?,
         None => {}
     }
     if !file.has_passphrase() {
@@ -232,9 +236,9 @@ fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
 }
 
 /// Gives the targets the key file that was made of printed keys. One that cannot take it now gets it with the next backup.
-fn put_fresh(home: &Path, file: &OwnerKeyFile, voice: &dyn Voice) -> Result<(), Failure> {
-    if let Err(e) = put_owner_key(&mut Zone::open(home)?, file, false) {
-        voice.warn(&format!(
+fn put_fresh(file: &OwnerKeyFile, person: &dyn Person) -> Result<(), Failure> {
+    if let Err(e) = put_owner_key(&mut person.open()?, file, false) {
+        person.warn(&format!(
             "a target does not have the owner's sealed key yet, and gets it with the next backup: {}",
             chain(&e)
         ));
@@ -242,13 +246,10 @@ fn put_fresh(home: &Path, file: &OwnerKeyFile, voice: &dyn Voice) -> Result<(), 
     Ok(())
 }
 
-/// Ends a recovery whose files are back, and names the next steps.
-pub fn end(home: &Path, person: &dyn Person) -> Result<(), Failure> {
+/// Ends a recovery whose files are back. [`tell_steps`] names what comes next.
+pub fn end(home: &Path) -> Result<(), Failure> {
     if pending(home)?.is_none() {
         return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
     }
-    let zone = Zone::open(home)?;
-    finish(home)?;
-    devices::tell_steps(person, &zone);
-    Ok(())
+    Ok(finish(home)?)
 }

@@ -52,8 +52,9 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         return list::list(out, &recover::look(dir, &search, true, person)?, &a.checkpoint);
     }
     if a.finish {
-        recover::end(dir, person)?;
+        recover::end(dir)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
+        recover::tell_steps(person, &person.open()?);
         return Ok(0);
     }
     let request = Recover {
@@ -71,12 +72,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     }
     let options =
         Options { as_stored: a.as_stored, owners_by_name: a.owners_by_name, verify: a.verify, ..Options::default() };
-    recover::files(
-        dir,
-        recovered,
-        &Files { checkpoint: &a.checkpoint, only: &a.only, to: a.to.as_deref(), options },
-        person,
-    )
+    recover::files(recovered, &Files { checkpoint: &a.checkpoint, only: &a.only, to: a.to.as_deref(), options }, person)
 }
 
 /// A person at a terminal, or a script.
@@ -97,6 +93,10 @@ impl Voice for Terminal<'_> {
 }
 
 impl Person for Terminal<'_> {
+    fn open(&self) -> Result<Zone, Failure> {
+        super::open(self.g)
+    }
+
     fn place(&self) -> Result<TargetAccess, Failure> {
         way_in(self.a.target.as_deref().unwrap_or_default(), self.a.credentials_file.as_deref(), is_watched(self.out))
     }

@@ -58,7 +58,7 @@ fn failure(waits: &Waits) -> Failure {
         ),
         Waits::Older { devices } => failure
             .why(format!("an older zoneward gives no state, and runs on {}", devices.join(", ")))
-            .help(format!("update it there. Otherwise: {JOIN}")),
+            .help_elsewhere(format!("update it there. Otherwise: {JOIN}")),
         Waits::Refused { devices } => failure
             .why(format!("this device was removed: its key is not accepted by {}", devices.join(", ")))
             .help_elsewhere(JOIN),
@@ -81,6 +81,8 @@ fn failure(waits: &Waits) -> Failure {
                  join here with an empty home: zoneward node invite on another device",
             )
         }
-        Waits::Failed { why } => failure.why(why.clone()).help(format!("the daemon tries again. Otherwise: {JOIN}")),
+        Waits::Failed { why } => {
+            failure.why(why.clone()).help_elsewhere(format!("the daemon tries again. Otherwise: {JOIN}"))
+        }
     }
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks every example of every page in Chromium, under the console's own headers.
 
-`ZONEWARD_PAGES=FOLDER cargo test -p zoneward --lib web::` writes the examples. Each is checked in light and dark, at 390 and
+`ZONEWARD_PAGES=FOLDER cargo test -p zoneward-http --lib web::` writes the examples. Each is checked in light and dark, at 390 and
 1280 px: axe finds nothing, nothing is too wide (also at 320 px, at 200 % and with texts 40 % longer), no boxes touch, and no
 English word stands in a Chinese page.
 """

@@ -199,6 +199,9 @@ fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
 
 /// Removes the snapshots that earlier runs left; answers what could not be removed, in words.
 pub fn sweep(home: &Path) -> Vec<String> {
+    // A missed command must run once, and end before a backup runs its own.
+    static SWEEPING: Mutex<()> = Mutex::new(());
+    let _alone = SWEEPING.lock();
     let dir = records(home);
     let all = match fsx::list(&dir) {
         Err(e) => return vec![format!("{} cannot be listed: {e}", dir.display())],

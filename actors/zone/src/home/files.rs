@@ -201,7 +201,7 @@ table! {
     MACHINES = "machines/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A folder for each stream from standard input, with the socket that brings it to the packer.
     INPUTS = "inputs/", Then;
-    /// A folder for each source that has a mirror or its live folder here: commands, journal and locks (decision 0150).
+    /// A folder for each source that has a mirror or its live folder here: commands, intent log and locks (decision 0150).
     MIRRORS = "mirrors/", Then, len_max(MIB), synced(), unreadable(Error);
     /// The key, settings and records of this device's engine of the store, with the names of all objects and the content of small ones (decision 0192).
     STORE = "store/", Then, len_max(16 * MIB), synced(), unreadable(Error);
@@ -209,7 +209,7 @@ table! {
     STORE_API = "store/api.json", WithFolder, len_max(KIB), synced(), unreadable(Empty);
     /// Marks a zone that is being recovered. Nothing is backed up meanwhile.
     RECOVERY = "recovery.json", Then, len_max(4 * KIB), synced(), unreadable(Error), initial();
-    /// The journal of a rollback, until the files that it replaced are deleted.
+    /// The intent log of a rollback, until the files that it replaced are deleted.
     ROLLBACK = "rollback.json", Then, len_max(16 * MIB), synced(), unreadable(Error);
     /// A record of each restore that was requested through the REST API.
     RESTORES = "restores/", Then, len_max(64 * MIB), synced(), unreadable(Empty);

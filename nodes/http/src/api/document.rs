@@ -263,7 +263,7 @@ mod tests {
             std::fs::write(path, &now).unwrap();
         }
         let kept = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(kept == now, "it is old: ZONEWARD_WRITE=1 cargo test -p zoneward --lib checked_in writes it");
+        assert!(kept == now, "it is old: ZONEWARD_WRITE=1 cargo test -p zoneward-http --lib checked_in writes it");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use zoneward_zone::log::chain;
 
 use crate::channels::delivery_state::DeliveryStateError;
 use crate::errors::{Failure, Fault, exit, table, typed};
-use files::{ANEW, mend};
+use files::{ANEW, with_help};
 
 impl From<HomeError> for Failure {
     fn from(e: HomeError) -> Self {
@@ -50,7 +50,7 @@ impl From<&HomeError> for Failure {
             ),
             HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, e.to_string())
                 .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
-            HomeError::Io { path, source, .. } => Failure::new(table::HOME_IO, chain(e)).help(mend(path, source)),
+            HomeError::Io { path, source, .. } => with_help(Failure::new(table::HOME_IO, chain(e)), path, source),
         }
     }
 }
@@ -99,7 +99,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
             ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help_elsewhere(ANEW),
             ZoneError::Store(StoreError::Open { path, source }) => {
-                Failure::new(table::STATE_IO, text).help(mend(path, source))
+                with_help(Failure::new(table::STATE_IO, text), path, source)
             }
             ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
             ZoneError::Witness => {
@@ -168,7 +168,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),
             ZoneError::Identity(IdentityError::Io { path, source, .. }) => {
-                Failure::new(table::HOME_IO, text).help(mend(path, source))
+                with_help(Failure::new(table::HOME_IO, text), path, source)
             }
             ZoneError::Identity(IdentityError::Readable { .. }) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::Secret(_) | ZoneError::Identity(_) | ZoneError::State { .. } => {

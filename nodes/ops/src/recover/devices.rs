@@ -51,7 +51,7 @@ pub(super) fn waiting(state: &State, me: NodeId) -> Vec<String> {
 }
 
 /// The steps after the files are back, in their order.
-pub(super) fn tell_steps(voice: &dyn Person, zone: &Zone) {
+pub fn tell_steps(voice: &dyn Person, zone: &Zone) {
     voice.say("the zone works as before from now on, with this device alone");
     for target in zone.not_at_hand() {
         let (name, quoted) = (one_line(&target.name), typed(&target.name));

@@ -24,8 +24,8 @@ pub struct Files<'a> {
 }
 
 /// Returns the exit code. A resumed run asks for the owner's keys again if write-only sources need them.
-pub fn files(home: &Path, recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> Result<i32, Failure> {
-    let mut own = Zone::open(home)?;
+pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> Result<i32, Failure> {
+    let mut own = person.open()?;
     let checkpoint = own.state().find_checkpoint(request.checkpoint)?.clone();
     judge::tell_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
     let layers: Vec<_> = checkpoint.tasks.iter().flat_map(|t| t.layers.iter().copied()).collect();

@@ -63,6 +63,10 @@ impl Voice for Browser<'_> {
 }
 
 impl Person for Browser<'_> {
+    fn open(&self) -> Result<Zone, Failure> {
+        crate::commands::open(&self.desk.g)
+    }
+
     fn place(&self) -> Result<TargetAccess, Failure> {
         Ok(self.way()?.place.clone())
     }
@@ -166,7 +170,7 @@ fn bring(person: &Browser<'_>, replaces: Option<&str>) -> Result<bool, Failure> 
     }
     let request = Recover { search: person.way.map(|_| Search::default()), replaces, node_name: None, in_place: true };
     let all = Files { checkpoint: "latest", only: &[], to: None, options: Default::default() };
-    let code = recover::files(&desk.home, recover::state(&desk.home, &request, person)?, &all, person)?;
+    let code = recover::files(recover::state(&desk.home, &request, person)?, &all, person)?;
     crate::commands::begin(&desk.g, desk.g.out(), code)?;
     Ok(pending(&desk.home)?.is_none())
 }

@@ -1,6 +1,7 @@
 use std::fs;
 
 use zoneward_sectors::ids::SourceId;
+use zoneward_zone::home::files;
 
 use super::*;
 
@@ -62,6 +63,20 @@ fn a_source_is_read_between_its_commands() {
     ready.end(Outcome::Failed);
     drop(ready);
     assert_eq!(place.log(), format!("before  attic {ID}\nafter read attic {ID}\n"), "once, whatever comes later");
+}
+
+#[test]
+fn a_missed_command_runs_once_though_several_sweep_at_once() {
+    let place = Fixture::new(hooks("true"));
+    let home = place.path("home");
+    let ready = place.ready(false).unwrap();
+    let record = fs::read_dir(files::SOURCE_SNAPSHOTS.path(&home)).unwrap().next().unwrap().unwrap().path();
+    let bytes = fs::read(&record).unwrap();
+    drop(ready);
+    fs::write(record, bytes).unwrap();
+    fs::remove_file(place.path("log")).unwrap();
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(|| assert_eq!(snapshot::sweep(&home), [""; 0])))));
+    assert_eq!(place.log(), format!("after failed attic {ID}\n"));
 }
 
 #[ignore = "slow"]

@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use zoneward_zone::home::files::{HOME_LOCK, STATE};
 
-use crate::errors::typed;
+use crate::errors::{Failure, typed};
 
 /// How a zone comes back whose home cannot be used any more.
 pub const ANEW: &str = "keep this home as it is. If other devices of the zone are left, join again with an empty home: \
@@ -22,11 +22,11 @@ fn folder(path: &Path) -> &Path {
     path.ancestors().find(is_home).or(path.parent()).unwrap_or(path)
 }
 
-/// The help for this error of the home's file at `path`.
-pub fn mend(path: &Path, e: &io::Error) -> String {
+/// Adds the help for this error of the home's file at `path`.
+pub fn with_help(failure: Failure, path: &Path, e: &io::Error) -> Failure {
     let dir = folder(path);
     let shown = typed(&dir.display().to_string());
-    match e.raw_os_error().map(Errno::from_raw_os_error) {
+    let help = match e.raw_os_error().map(Errno::from_raw_os_error) {
         Some(Errno::ACCESS | Errno::PERM) if !geteuid().is_root() => {
             let roots = [path, dir].iter().any(|p| p.symlink_metadata().is_ok_and(|m| m.uid() != geteuid().as_raw()));
             let since = if roots { "it belongs to another user, as after a command with sudo. " } else { "" };
@@ -40,9 +40,10 @@ pub fn mend(path: &Path, e: &io::Error) -> String {
                               restore still work; for other commands, mount it for writing"
                 .to_owned()
         }
-        Some(Errno::IO) => format!("its disk may be failing (dmesg says more): {ANEW}"),
+        Some(Errno::IO) => return failure.help_elsewhere(format!("its disk may be failing (dmesg says more): {ANEW}")),
         _ => "fix the cause, then run it again".to_owned(),
-    }
+    };
+    failure.help(help)
 }
 
 #[cfg(test)]
@@ -54,7 +55,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(HOME_LOCK.name()), "").unwrap();
         let path = dir.path().join("secrets/zone-secret");
-        let help = |e: Errno| mend(&path, &io::Error::from_raw_os_error(e.raw_os_error()));
+        let failure = || Failure::new(crate::errors::table::HOME_IO, "");
+        let help = |e: Errno| with_help(failure(), &path, &e.into()).help.unwrap();
         assert!(help(Errno::NOSPC).contains("df -h") && help(Errno::NOSPC).contains(dir.path().to_str().unwrap()));
         assert!(help(Errno::ROFS).contains("zoneward restore"));
         assert!(help(Errno::IO).contains("recover --target"));
