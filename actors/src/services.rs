@@ -1,4 +1,4 @@
-//! Services: work that lasts as long as the node runs. The supervisor starts one again after a failure or a panic.
+//! Services: work that lasts as long as the node runs. Its worker starts one again after a failure or a panic.
 //!
 //! The crates above hand in further ones, by [`Supervisor::keep`](crate::supervisor::Supervisor::keep).
 

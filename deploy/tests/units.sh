@@ -3,7 +3,7 @@
 # usage: units.sh ZONEWARD
 set -euo pipefail
 zoneward=$(realpath "$1")
-cd "$(dirname "$(realpath "$0")")/../../deploy/systemd"
+cd "$(dirname "$(realpath "$0")")/../systemd"
 fail() { echo "FAILED: $1"; exit 1; }
 for unit in *.service user/*.service; do
   called=$(sed -n 's/^ExecStart=//p' "$unit")

@@ -1,7 +1,7 @@
 //! Sector formats and the data plane: scan, chunk, pack, seal, open, restore.
 //!
-//! This crate never uses async code, the network, a clock of its own, or the zone's state. Plain values go in and plain
-//! values come out. Ids, cryptographic primitives and file calls are in `zoneward-base`, and are re-exported here.
+//! This crate never uses async code, the network, or the zone's state. Plain values go in and plain values come out.
+//! Ids, cryptographic primitives and file calls are in `zoneward-base`, and are re-exported here.
 //!
 //! Start at `docs/dev/format.md`, then [`header`] and [`stream`] (the encrypted container), [`catalog`] (what it
 //! holds), [`pack`] (writing) and [`restore`] (reading).

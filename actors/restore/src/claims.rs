@@ -24,7 +24,7 @@ use zoneward_zone::log::dropped;
 use zoneward_zone::mounts::{Mount, inside, mount_of, mounts};
 use zoneward_zone::paths::absolute;
 
-use super::{Held, planted};
+use super::{Held, restored_links};
 use crate::history::History;
 use crate::tree::{Branch, Extracted, branches, from_base, rebased};
 
@@ -211,7 +211,7 @@ impl extract::Claims for Claims {
     }
 
     fn is_restored(&self, link: &Path) -> bool {
-        if planted::dated_ms(link).is_none() {
+        if restored_links::dated_ms(link).is_none() {
             return false;
         }
         // Elsewhere it may come from any folder, of any zone.
@@ -222,7 +222,7 @@ impl extract::Claims for Claims {
         };
         let mut names: Vec<_> = self.trees.iter().flat_map(|tree| &tree.sources).filter_map(name).collect();
         names.dedup();
-        names.iter().any(|name| planted::is_of_another(history, self.checkpoint, link, name))
+        names.iter().any(|name| restored_links::is_of_another(history, self.checkpoint, link, name))
     }
 }
 

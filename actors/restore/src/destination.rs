@@ -21,7 +21,7 @@ use zoneward_zone::paths::absolute;
 
 use super::RestoreRequest;
 use super::history::{History, Order};
-use super::planted::restored_link;
+use super::restored_links::restored_link;
 
 /// The thing that is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

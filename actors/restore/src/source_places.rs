@@ -86,8 +86,8 @@ pub(super) fn places(
                 Ok(led) => near.led_ms = led.and_then(|led| led.made_ms),
                 Err(e) => near.stays = Some(chain(&e)),
             }
-            let planted = near.path().parent().and_then(|above| near.held.led_by_restore(zone, checkpoint, above));
-            near.stays = near.stays.take().or(planted);
+            let restored = near.path().parent().and_then(|above| near.held.led_by_restore(zone, checkpoint, above));
+            near.stays = near.stays.take().or(restored);
         }
     });
     // A source that has not moved since it was read takes precedence.

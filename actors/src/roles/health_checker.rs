@@ -28,7 +28,7 @@ use super::{Chosen, Role};
 use crate::claim;
 use crate::node::Node;
 
-pub(super) const ROLE: Role = Role { name: "health-checker", width: 1, choose: choose, run: run };
+pub(super) const ROLE: Role = Role { name: "health-checker", width: 1, choose, run };
 
 /// The pause after a look at a target that failed.
 const CHECK_SOON: Duration = Duration::from_secs(3600);

@@ -18,7 +18,7 @@ use super::{Chosen, Role};
 use crate::claim;
 use crate::node::Node;
 
-pub(super) const ROLE: Role = Role { name: "packer", width: 1, choose: choose, run: run };
+pub(super) const ROLE: Role = Role { name: "packer", width: 1, choose, run };
 
 fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
     claim::choose(Kind::Pack, state, node, busy, |work| {

@@ -17,7 +17,7 @@ use crate::claim;
 use crate::node::Node;
 
 pub(super) const ROLE: Role =
-    Role { name: "uploader", width: COPIES_MAX as usize, choose: choose, run: |node, work| claim::run(node, &work) };
+    Role { name: "uploader", width: COPIES_MAX as usize, choose, run: |node, work| claim::run(node, &work) };
 
 fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
     let is_free = |work: &Work| work.target().is_none_or(|target| !busy.contains(&target));

@@ -73,7 +73,7 @@ fn is_member(node: &Node, state: &State) -> bool {
 /// The targets that need a sender.
 fn receivers(node: &Node, spool: &Spool) -> BTreeSet<TargetId> {
     let state = node.view();
-    state.usable_targets().filter(|_| is_member(node, &state) && spool.len() > 0).map(|target| target.id).collect()
+    state.usable_targets().filter(|_| is_member(node, &state) && spool.bytes() > 0).map(|target| target.id).collect()
 }
 
 /// Waits until this device needs its journals, and opens them. `None` if the service stops first.

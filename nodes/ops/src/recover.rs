@@ -221,7 +221,8 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
         person
             .say("this home's owner key is sealed under the 24 words alone: zoneward key passphrase sets a passphrase");
     }
-    person.say(&        "devices of the old zone that still run must not be used any more: they would write as if nothing had happened",
+    person.say(
+        "devices of the old zone that still run must not be used any more: they would write as if nothing had happened",
     );
     Ok(Recovered { owner: Some(owner), doubt })
 }

@@ -106,6 +106,8 @@ pub fn remove(cx: &Context, name: &str) -> Result<(), Failure> {
     cx.propose(Command::RemoveUser { user: find_user(&cx.state(), name)?.id }).map(drop)
 }
 
+type Passphrase = Option<Zeroizing<String>>;
+
 /// A key of their own for a user.
 pub struct NewKey<'a> {
     pub user: &'a str,
@@ -114,7 +116,7 @@ pub struct NewKey<'a> {
     /// It may take the place of a key that they have.
     pub replaces: bool,
     /// Asked once nothing else is in the way.
-    pub passphrase: &'a dyn Fn(&User) -> Result<Option<Zeroizing<String>>, Failure>,
+    pub passphrase: &'a dyn Fn(&User) -> Result<Passphrase, Failure>,
 }
 
 /// Makes the key, and writes its kit. Returns the user's name and the key's fingerprint.

@@ -240,13 +240,13 @@ impl Spool {
     }
 
     /// The bytes of all journals.
-    pub fn len(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.journals().iter().map(|journal| journal.len()).sum()
     }
 
     /// Whether spent journals must go, although some target has not taken their fold. It may be full for good.
     pub fn is_crowded(&self) -> bool {
-        self.len() >= SPOOL_LEN_MAX / 2 || self.journals().len() >= CROWDED
+        self.bytes() >= SPOOL_LEN_MAX / 2 || self.journals().len() >= CROWDED
     }
 
     /// The bytes of the journals that are being written.
@@ -257,7 +257,7 @@ impl Spool {
     /// The bytes that may still be recorded.
     pub fn room(&self) -> u64 {
         let free = rustix::fs::statvfs(&self.home).map_or(u64::MAX, |fs| fs.f_bavail.saturating_mul(fs.f_frsize));
-        SPOOL_LEN_MAX.saturating_sub(self.len()).min(free.saturating_sub(FREE_MIN))
+        SPOOL_LEN_MAX.saturating_sub(self.bytes()).min(free.saturating_sub(FREE_MIN))
     }
 
     /// The time of a source's oldest record that no target has.

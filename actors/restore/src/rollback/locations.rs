@@ -101,9 +101,9 @@ impl<'a> Locations<'a> {
                 Err(e) => Some(Err(e)),
             };
             let is_led = !lying.held.layers.is_empty() && lying.now() != lying.name;
-            let planted = || lying.held.led_by_restore(zone, checkpoint, &lying.name);
+            let restored = || lying.held.led_by_restore(zone, checkpoint, &lying.name);
             let goes_alone = is_led && lying.at.as_deref() == Some(lying.now());
-            let stays = all.iter().find_map(met).transpose()?.or_else(|| goes_alone.then(planted).flatten());
+            let stays = all.iter().find_map(met).transpose()?.or_else(|| goes_alone.then(restored).flatten());
             if stays.is_some() && lying.at.as_deref() == Some(lying.now()) {
                 lying.at = Some(lying.name.clone());
             }

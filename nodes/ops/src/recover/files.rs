@@ -80,12 +80,12 @@ fn tell_rest(voice: &dyn Person, zone: &Zone, a: &Files<'_>, code: i32) -> Resul
             voice.say("next: move them there, then zoneward recover --finish");
         }
         (0, false, _) if a.only.is_empty() => voice.say(
-            &"an older backup is back. If no target has a newer one: put the files in their places, then zoneward \
+            "an older backup is back. If no target has a newer one: put the files in their places, then zoneward \
              recover --finish",
         ),
         (0, false, _) => voice.say("a part is back; for the rest, run zoneward recover again, without --only"),
         _ => voice.say(
-            &"not everything came back: run it again when more targets can be reached. If there are no more: zoneward \
+            "not everything came back: run it again when more targets can be reached. If there are no more: zoneward \
              recover --finish",
         ),
     }

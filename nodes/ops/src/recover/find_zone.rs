@@ -150,7 +150,7 @@ fn choose_by(
             let found = [false, true].into_iter().find_map(|mend| tried.open(&mut opener, &older, mend));
             if let Some(found) = found {
                 voice.warn(
-                    &"the owner's sealed key on the target was replaced by another one. The target still keeps the \
+                    "the owner's sealed key on the target was replaced by another one. The target still keeps the \
                      earlier key, and that one opened. If you did not replace it, somebody has a token of this \
                      target: give the zone a new token",
                 );

@@ -60,20 +60,20 @@ pub(super) fn is_of_another(history: &History, checkpoint: CheckpointId, link: &
 /// The link at `to` or above it that an earlier restore made there, when `stored` or a folder above it was that link.
 pub fn restored_link(zone: &Zone, checkpoint: CheckpointId, stored: &[u8], to: &Path) -> Option<PathBuf> {
     let mut pairs = to.ancestors().zip(Path::new(OsStr::from_bytes(stored)).ancestors());
-    let is_planted = |(link, name): &(&Path, &Path)| {
+    let is_restored = |(link, name): &(&Path, &Path)| {
         dated_ms(link).is_some() && is_of_another(&History::new(zone), checkpoint, link, name.as_os_str().as_bytes())
     };
-    pairs.find(is_planted).map(|(link, _)| link.components().collect())
+    pairs.find(is_restored).map(|(link, _)| link.components().collect())
 }
 
 impl Held {
     /// Why it does not go to `place`, if a restore has put a link on the way there since it was read.
     pub(crate) fn led_by_restore(&self, zone: &Zone, checkpoint: CheckpointId, place: &Path) -> Option<String> {
-        let is_planted = |link: &&Path| {
+        let is_restored = |link: &&Path| {
             self.is_led_since(zone, checkpoint, dated_ms(link))
                 && is_of_another(&History::new(zone), checkpoint, link, link.as_os_str().as_bytes())
         };
-        let link: PathBuf = place.ancestors().find(is_planted)?.into();
+        let link: PathBuf = place.ancestors().find(is_restored)?.into();
         let link = show_path(link.as_os_str().as_bytes());
         Some(format!(
             "a restore made the link {link}, and nothing is written through it: restore it with --to, or put a folder in \
