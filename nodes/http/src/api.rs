@@ -2,7 +2,7 @@
 //! The same servers carry the console's pages.
 //!
 //! A request passes [`front`] (host, headers, token, limits, and every failure as a problem), then [`envelope`], then its
-//! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
+//! handler. [`mod@document`] is the one list of handlers: what is not in it is not served, and what is served is described.
 //! Rules and examples: `docs/dev/api.md`.
 
 pub(crate) mod actions;

@@ -1,4 +1,4 @@
-//! The web console: pages around [`crate::api::ask`] and [`crate::api::act`], on the port of the REST API.
+//! The web console: pages around [`crate::api::queries`] and [`crate::api::actions`], on the port of the REST API.
 //!
 //! A page is a pure function of a [`Visit`] and a struct that REST answers with too. Its handler only asks for the
 //! struct and hands the [`Page`] to [`Visit::show`]. Each page has `examples()`, which tests draw without a zone.

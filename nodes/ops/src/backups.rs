@@ -3,8 +3,8 @@
 //! Devices back up at once, or in turns while the zone has a node of the first release. Of the code above the actors,
 //! only this module decides by that.
 //!
-//! A program or a browser calls [`begin`], which returns as soon as the checkpoints are open. A typed command calls
-//! [`run`], which waits for them. Both give up a checkpoint in their way by the one rule in `absence`.
+//! A program or a browser calls [`begin()`], which returns as soon as the checkpoints are open. A typed command calls
+//! [`run()`], which waits for them. Both give up a checkpoint in their way by the one rule in `absence`.
 
 mod absence;
 mod begin;

@@ -35,7 +35,7 @@ pub enum Event {
     Occupied(Vec<ZoneAlias>),
 }
 
-/// Tests a place as [`add`](super::add) would make it, and adds nothing.
+/// Tests a place as [`add`](super::add()) would make it, and adds nothing.
 pub fn test_new(cx: &Context, new: &Candidate, test: Test<'_>, report: &dyn Fn(Event)) -> Result<(), Failure> {
     let (access, shared) = (&new.address.access, new.address.shared);
     cx.read_zone(|zone| {
