@@ -6,12 +6,13 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{OFlags, SeekFrom, major, minor, seek};
+use rustix::fs::{Advice, OFlags, SeekFrom, fadvise, major, minor, seek};
 use rustix::io::Errno;
 use serde_json::Value;
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::Blocks;
 use zoneward_zone::errors::WorkloadError;
+use zoneward_zone::log::dropped;
 
 use super::Result;
 use super::nbd::{self, Client};
@@ -164,7 +165,7 @@ fn is_locked_at(file: &File, byte: u64) -> bool {
     // If another program's lock refuses ours, that program uses the file.
     let is_taken = matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock));
     let own = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
-    zoneward_zone::log::dropped("end a lock", file.unlock());
+    dropped("end a lock", file.unlock());
     let name = own.lines().find(|line| line.starts_with("lock:")).and_then(|line| line.split_whitespace().nth_back(2));
     let covers = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         [_, "OFDLCK" | "POSIX", .., locked, first, last] => {
@@ -233,7 +234,13 @@ struct Raw {
 
 impl Blocks for Raw {
     fn read_at(&mut self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        fsx::read_exact_at(&self.file, buf, at).map_err(|e| unreadable(at, e))
+        fsx::read_exact_at(&self.file, buf, at).map_err(|e| {
+            // Linux reads ahead in large pages, and one bad sector fails all of such a page. From now on it reads small ones.
+            for advice in [Advice::Random, Advice::DontNeed] {
+                dropped("read a disk in small pages", fadvise(&self.file, 0, None, advice));
+            }
+            unreadable(at, e)
+        })
     }
 
     fn run_at(&mut self, at: u64) -> io::Result<(bool, u64)> {
