@@ -60,7 +60,7 @@ pub async fn livez() -> HttpResponse {
 /// 200 while the node takes part and hears a majority, else 503 with one word that says why.
 #[utoipa::path(tag = "health", responses(
     (status = 200, description = "It can serve", content_type = "text/plain", body = String),
-    (status = 503, description = "It cannot: `starting`, `quorum`, `refused` or `stopped`", content_type = "text/plain", body = String),
+    (status = 503, description = "It cannot: `starting`, `quorum`, `refused`, `stopped` or `full`", content_type = "text/plain", body = String),
 ))]
 #[get("/readyz")]
 pub async fn readyz(api: web::Data<Api>) -> HttpResponse {
