@@ -42,8 +42,9 @@ ln -s ../usr/lib/os-release "$root/etc"
 tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
 
 install -D "$zoneward" "$root/root/.cargo/bin/zoneward"
-mkdir "$root/opt/test"
-cp -r "$here/inside" "$here/../../../deploy" "$root/opt/test"
+mkdir -p "$root/opt/test/deploy"
+cp -r "$here/inside" "$root/opt/test"
+cp -r "$here"/../../{README.md,package,systemd,sysusers.d} "$root/opt/test/deploy"
 start_servers "$work" "$root/opt/test"
 
 boot() {
