@@ -107,7 +107,9 @@ pub(crate) fn pack_sources(
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
-    let (mut planned, mut refused, mut reachable_base) = (Vec::new(), Vec::new(), ReachableBase::of(zone, others));
+    let mut planned = Vec::new();
+    let mut refused = Vec::new();
+    let mut reachable_base = ReachableBase::of(zone, others);
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
             let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: "the source was removed".into() };

@@ -51,7 +51,8 @@ impl DiskWatch {
     /// Asks the disks whose turn has come, and forgets those that were taken out. Without `smartctl` it does nothing.
     pub fn look(&self, state: &State, me: NodeId, home: Option<&Path>) {
         let Some(program) = which("smartctl") else { return };
-        let (before, mut now) = (self.0.lock().clone(), BTreeMap::new());
+        let before = self.0.lock().clone();
+        let mut now = BTreeMap::new();
         for disk in disks_with(&[]) {
             let known = before.get(&disk.id).cloned();
             let answer = known.clone().filter(|(next, _)| Instant::now() < *next).unwrap_or_else(|| {

@@ -94,7 +94,8 @@ impl Writer {
         moment: Option<Moment>,
     ) -> Result<(), ZoneError> {
         let (sector, body) = sector.map_or((None, Vec::new()), |raw| (Some(raw.trailer), raw.bytes));
-        let (journal, mut after) = (&self.journal, self.after.lock());
+        let journal = &self.journal;
+        let mut after = self.after.lock();
         let write = || -> io::Result<()> {
             let previous = after.take().ok_or_else(|| io::Error::other("an earlier write has failed"))?;
             let note = Note { after: previous, source, body: body_hash(&body), sector, moment };
@@ -154,7 +155,8 @@ impl Spool {
     /// The journal that takes the moments of a source.
     pub fn writer(&self, zone: &Zone, source: SourceId) -> Result<Arc<Writer>, ZoneError> {
         let choice = &zone.state().source_ever(source).map(|source| source.targets.clone()).unwrap_or_default();
-        let (mut writers, keys) = (self.writers.lock(), (zone.keys().epoch(), zone.owner().fingerprint()));
+        let mut writers = self.writers.lock();
+        let keys = (zone.keys().epoch(), zone.owner().fingerprint());
         let is_fit = |w: &&Arc<Writer>| {
             w.keys == keys && w.after.lock().is_some() && w.journal.records.lock().len() < RECORDS_MAX / 2
         };
@@ -263,7 +265,8 @@ impl Spool {
     /// The time of a source's oldest record that no target has.
     pub fn unsent_since_ms(&self, source: SourceId) -> Option<u64> {
         self.journals().iter().find_map(|journal| {
-            let (sent, records) = (journal.sent.load(Ordering::Relaxed), journal.records.lock());
+            let sent = journal.sent.load(Ordering::Relaxed);
+            let records = journal.records.lock();
             let unsent = &records[records.partition_point(|record| record.place.end <= sent)..];
             unsent.iter().find(|record| record.source == source).map(|record| record.at_ms)
         })
