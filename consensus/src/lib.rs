@@ -36,6 +36,7 @@ pub(crate) use state::samples;
 pub use crate::state::{bucket_store, rotation};
 pub use state::{
     already_done, apply, audits, choose, chosen, command, continuous, decide, devices, edit_check, export, habit,
-    heads, hosts, importance, keyless, levels, mandate, mirrors, model, names, owner, parallel, plan, policy, reading,
-    retention_rules, reunion, roster, secrets, side, sizes, stripes, terms, time, turns, users, work, workloads,
+    heads, hosts, importance, journals, keyless, levels, mandate, mirrors, model, names, owner, parallel, plan, policy,
+    reading, retention_rules, reunion, roster, secrets, side, sizes, stripes, terms, time, turns, users, work,
+    workloads,
 };

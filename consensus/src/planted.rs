@@ -147,12 +147,28 @@ pub enum Bug {
     HoldKeepsTurn,
     /// A switch goes to a mirror that lacks the last backup.
     StaleMirrorSwitched,
+    /// A writer tells the zone of each moment.
+    EachMomentNoted,
+    /// A journal that was begun without a majority gets no record.
+    UnknownJournalPassed,
+    /// The backup that a journal builds on is forgotten and dropped.
+    JournalBaseForgotten,
+    /// A target is removed with the only copy of a journal that waits.
+    JournalNotCounted,
+    /// A run counts although the targets at hand lack its base.
+    RunWithoutBase,
+    /// Nobody folds the journal of a silent device.
+    DeadJournalWaits,
+    /// All that a removed device appends to its journal counts.
+    RemovedWriterCounts,
+    /// A device that an older release removed may write on.
+    FormerWriterNotEnded,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 70] = [
+    pub const ALL: [Self; 78] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -223,6 +239,14 @@ impl Bug {
         Self::OldChallengeCounts,
         Self::HoldKeepsTurn,
         Self::StaleMirrorSwitched,
+        Self::EachMomentNoted,
+        Self::UnknownJournalPassed,
+        Self::JournalBaseForgotten,
+        Self::JournalNotCounted,
+        Self::RunWithoutBase,
+        Self::DeadJournalWaits,
+        Self::RemovedWriterCounts,
+        Self::FormerWriterNotEnded,
     ];
 }
 

@@ -240,7 +240,15 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::HeadWaitsForAbsent
         | Bug::BuildsOnAbsent
         | Bug::DiskHoldIgnored
-        | Bug::OldTargetBelieved => Story::Apart,
+        | Bug::OldTargetBelieved
+        | Bug::EachMomentNoted
+        | Bug::UnknownJournalPassed
+        | Bug::JournalBaseForgotten
+        | Bug::JournalNotCounted
+        | Bug::RunWithoutBase
+        | Bug::DeadJournalWaits
+        | Bug::RemovedWriterCounts
+        | Bug::FormerWriterNotEnded => Story::Apart,
         Bug::ChallengeOverlooked | Bug::OldChallengeCounts | Bug::HoldKeepsTurn | Bug::StaleMirrorSwitched => {
             Story::Mirrors
         }

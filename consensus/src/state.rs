@@ -19,6 +19,7 @@ pub mod habit;
 pub mod heads;
 pub mod hosts;
 pub mod importance;
+pub mod journals;
 pub mod keyless;
 pub mod levels;
 pub mod mandate;

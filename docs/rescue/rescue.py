@@ -1271,13 +1271,13 @@ class Journal:
         aad = self.id + struct.pack("<I", n)
         return unseal(key, bytes(11) + bytes([piece]), self.read(offset, length + 16), aad, "record %d" % n)
 
-    def notes(self, sectors: Sectors) -> "Iterator[dict]":
+    def notes(self, sectors: Sectors, counted: "Callable[[str, str], float]") -> "Iterator[dict]":
         """The checked notes, each with the journal's name: its id and its writer's. EOFError at a torn record."""
         head, at, n, after = self.read(0, BLOCK), BLOCK, 0, bytes(32)
         dek, certificate, _ = open_header(sectors.owner, head)
         check(head[40:56] == self.id, "its header names another journal")
         name = (self.id + certificate[8:24]).hex()
-        while at < self.starts[-1]:
+        while at < min(self.starts[-1], counted(self.id.hex(), certificate[8:24].hex())):
             if not any(self.read(at, 56)):
                 raise EOFError
             key, what = hkdf(dek, self.read(at, 32), b"zoneward/1 journal record"), "record %d" % n
@@ -1334,12 +1334,20 @@ class Timeline:
                 if part.get("base") and seq <= self.bases[source].get(hex_id(part["base"], "id"), [seq])[0]:
                     self.bases[source][part["base"]["id"]] = seq, part
 
+    def counted(self, journal: str, writer: str) -> float:
+        """The bytes of a journal that count: of a device that has left the zone, those that the targets had then."""
+        known = self.state.zone.get("journals") or {}
+        if writer not in known.get("ended", ()):
+            return float("inf")
+        record = known.get("records", {}).get(journal, {})
+        return need(record, "len", int) if record.get("node") == writer else 0
+
     def read_journals(self, folder: str) -> None:
         paths = versions(folder, r"([0-9a-f]{32})(\.[1-9][0-9]*)?\.zwj")
         for name, files in itertools.groupby(paths, copy_id):
             journal = Journal(folder, name)
             try:
-                for note in journal.notes(self.sectors):
+                for note in journal.notes(self.sectors, self.counted):
                     if note.get("moment") is not None:
                         self.steps[hex_id(note, "source")].append(step_of(note["moment"], None, note))
             except EOFError:

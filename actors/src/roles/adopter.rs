@@ -1,4 +1,7 @@
 //! The adopter makes scheduled side backups while the zone is out of reach, and has the zone adopt those of all devices.
+//! It also takes over the `journals` of absent devices.
+
+mod journals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +41,7 @@ pub(crate) struct Adopter {
     seen: Mutex<Seen>,
     /// Held during a search. It has the files that are no records, or that are refused.
     passed: Mutex<BTreeSet<CopyId>>,
+    journals: Mutex<journals::Memory>,
 }
 
 #[derive(Debug, Default)]
@@ -97,6 +101,7 @@ fn has_kept(node: &Node) -> bool {
 enum Due {
     Schedules,
     Search(Vec<TargetId>),
+    Journals(journals::Occasion),
 }
 
 fn due(node: &Node) -> Option<Due> {
@@ -127,13 +132,18 @@ fn due(node: &Node) -> Option<Due> {
     };
     let targets: Vec<TargetId> = reached.into_keys().filter(|id| has_kept || is_due(id)).collect();
     // Without any target, nothing tells which files of a kept backup are there.
-    (!targets.is_empty()).then_some(Due::Search(targets))
+    if !targets.is_empty() {
+        return Some(Due::Search(targets));
+    }
+    // A journal may build on a side backup, so those come first.
+    journals::due(node, &state, &seen.silent).map(Due::Journals)
 }
 
 fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
     match due(node) {
         Some(Due::Schedules) => back_up(node),
         Some(Due::Search(targets)) => adopt(node, targets).map(|()| true),
+        Some(Due::Journals(occasion)) => journals::search(node, occasion).map(|()| true),
         None => Ok(false),
     }
 }
@@ -156,12 +166,14 @@ fn adopt(node: &Arc<Node>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// The sources of this device that a schedule asks for. A side backup that was cut goes on with them, or is given up.
+/// The sources of this device that a schedule asks for, or whose moments wait for a base. A side backup that was cut goes on
+/// with them, or is given up.
 fn wanted(node: &Node, private: &State) -> Vec<SourceId> {
     let (me, rolls_back) = (node.id(), private.in_maintenance().next().is_some());
     let here = node.last_heard().into_iter().filter(|(id, _)| *id == me).collect();
-    let due = calendar::overdue(private, now_ms(), &here).into_iter();
-    due.filter(|id| !rolls_back && private.sources.get(id).is_some_and(|s| s.is_only_on(me))).collect()
+    let due: BTreeSet<SourceId> =
+        calendar::overdue(private, now_ms(), &here).into_iter().chain(node.baseless()).collect();
+    due.into_iter().filter(|id| !rolls_back && private.sources.get(id).is_some_and(|s| s.is_only_on(me))).collect()
 }
 
 /// Makes a side backup if one is due. After a try, the next one waits as long as the first did.

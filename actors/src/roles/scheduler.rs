@@ -36,6 +36,7 @@ fn schedule_is_due(node: &Arc<Node>) -> bool {
         || handover(node).is_some()
         || retention_is_due(node)
         || redate(node).is_some()
+        || upgrade(node).is_some()
         || turns::is_due(node)
         || (calendar_waits(node) && node.memory.schedules_due(SCHEDULES_EVERY))
         || (leads(node)
@@ -191,7 +192,7 @@ fn schedule(node: &Arc<Node>) -> Result<bool, ZoneError> {
             Err(e) => return Err(e),
         }
     }
-    for command in [handover(node), redate(node)].into_iter().flatten() {
+    for command in [handover(node), redate(node), upgrade(node)].into_iter().flatten() {
         did |= tell(node, command)?;
     }
     did |= retention_is_due(node) && retention::apply(&**node)?.forgotten > 0;
@@ -214,6 +215,12 @@ fn retention_is_due(node: &Arc<Node>) -> bool {
 fn redate(node: &Arc<Node>) -> Option<Command> {
     let reading = Some(node.cluster.time()).filter(|r| r.back && leads(node))?;
     let command = Command::Redate { to_ms: reading.now_ms };
+    node.cluster.all_speak(command.level()).then_some(command)
+}
+
+/// On the leader: raises a zone that has a use for the newest level, once every node speaks it.
+fn upgrade(node: &Arc<Node>) -> Option<Command> {
+    let command = node.view().own_upgrade().filter(|_| leads(node))?;
     node.cluster.all_speak(command.level()).then_some(command)
 }
 

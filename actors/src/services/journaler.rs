@@ -1,9 +1,11 @@
 //! Keeps a device's continuous sources protected: a thread for each source and each target, and the hourly fold.
 //!
-//! None of this needs a majority, except the fold. The device that read a source last follows it.
+//! None of this needs a majority, except the fold and the zone's records. The device that read a source last follows it.
 
+mod bases;
 mod folding;
 mod following;
+mod noting;
 mod sending;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use zoneward_backup::follow::Wish;
 use zoneward_backup::journal::spool::Spool;
 use zoneward_consensus::continuous::LEVEL;
 use zoneward_consensus::model::{Source, State};
-use zoneward_sectors::ids::{SourceId, TargetId};
+use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::failure_log::failed;
 use zoneward_zone::following::Following;
@@ -35,6 +37,9 @@ pub(crate) struct Board {
     /// Why targets do not take the journals.
     unsent: Mutex<BTreeMap<TargetId, String>>,
     spool: OnceLock<Arc<Spool>>,
+    aside: bases::Aside,
+    /// The journals that were still needed at the last tidying; `None` before the first.
+    needed: Mutex<Option<BTreeSet<CopyId>>>,
 }
 
 impl Board {
@@ -54,6 +59,12 @@ impl Node {
     /// The continuous sources that this device follows.
     pub fn followed_here(&self) -> Vec<Following> {
         self.journaler.sources.lock().values().map(|(following, _)| following.clone()).collect()
+    }
+
+    /// The continuous sources that record little or nothing until they are backed up.
+    pub(crate) fn baseless(&self) -> Vec<SourceId> {
+        let sources = self.journaler.sources.lock().clone();
+        sources.into_iter().filter(|(_, (_, wish))| *wish == Wish::Backup && !self.spares_line()).map(|s| s.0).collect()
     }
 
     /// Whether the line is metered, and the zone spares such lines.
@@ -113,6 +124,7 @@ impl Service for Journaler {
         let mut followers = threads(node, spool.clone(), "follower", following::run);
         let mut senders = threads(node, spool.clone(), "sender", sending::run);
         let mut folds = threads(node, spool.clone(), "fold", folding::run);
+        let mut notes = threads(node, spool.clone(), "notes", noting::run);
         loop {
             let state = node.view();
             let is_member = is_member(node, &state);
@@ -120,6 +132,7 @@ impl Service for Journaler {
             followers.keep(sources.map(|source| source.id));
             senders.keep(receivers(node, &spool));
             folds.keep(is_member.then_some(()));
+            notes.keep((is_member && state.knows_journals()).then_some(()));
             drop(state);
             if !stop.pause(TICK) {
                 break;
@@ -127,6 +140,7 @@ impl Service for Journaler {
         }
         let in_time = |waited| waited < STOP_WAIT;
         folds.keep(None);
+        notes.keep(None);
         // Each takes a last look: people save, and then shut down.
         followers.wait(in_time);
         followers.end(in_time);
@@ -134,6 +148,7 @@ impl Service for Journaler {
         senders.keep(receivers(node, &spool));
         senders.end(in_time);
         folds.end(in_time);
+        notes.end(in_time);
         Ok(())
     }
 }

@@ -120,6 +120,12 @@ impl Zone {
         Self::build(&parts, authority)
     }
 
+    /// A handle on a home that is being made, with the targets that are open already.
+    pub fn unfinished(home: Arc<Home>, store: Store, targets: Targets) -> Result<Self, ZoneError> {
+        let parts = ZoneParts::of(home, store.state())?;
+        parts.handle(Arc::new(LocalAuthority::new(store, parts.identity.node())), None, targets)
+    }
+
     /// Opens the zone of a home whose state the given authority keeps.
     pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         Self::build(&ZoneParts::of(home, &authority.view())?, authority)

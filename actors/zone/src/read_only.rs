@@ -63,9 +63,9 @@ impl Zone {
     }
 
     /// This handle on a state that takes no commands.
-    pub(super) fn showing(self, state: State) -> Self {
+    pub fn showing(self, state: impl Into<Arc<State>>) -> Self {
         let daemon = self.authority.ways().map(|_| self.authority.clone());
-        let authority = Arc::new(ReadOnlyState { state: Arc::new(state), home: self.home.dir().to_owned(), daemon });
+        let authority = Arc::new(ReadOnlyState { state: state.into(), home: self.home.dir().to_owned(), daemon });
         Self { state: authority.view(), authority, ..self }
     }
 

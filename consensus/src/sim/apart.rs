@@ -2,6 +2,7 @@
 //! cut. Each round has a new zone.
 
 mod forks;
+mod journals;
 mod trips;
 mod turns;
 
@@ -31,6 +32,7 @@ async fn round(dice: &Net, report: &mut Report) -> Result<(), Failure> {
         *report.work.entry("side backups adopted").or_default() += trips::trip(dice)?;
         *report.faults.entry("device on a trip").or_default() += 1;
         turns::weeks(dice, report)?;
+        *report.work.entry("journals folded by another device").or_default() += journals::life(dice)?;
     }
     for fault in ["voter put back", "leader put back", "link to the leader cut"] {
         let mut cluster = Cluster::new(dice.roll(1 << 30), FAIR);

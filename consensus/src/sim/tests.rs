@@ -180,5 +180,10 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::ChallengeOverlooked | Bug::OldChallengeCounts => &["M1"],
         Bug::HoldKeepsTurn => &["M1", "M2"],
         Bug::StaleMirrorSwitched => &["M2"],
+        Bug::EachMomentNoted => &["J1"],
+        Bug::UnknownJournalPassed | Bug::JournalBaseForgotten => &["J2", "J3"],
+        Bug::JournalNotCounted | Bug::DeadJournalWaits => &["J2", "J4"],
+        Bug::RunWithoutBase => &["J5"],
+        Bug::RemovedWriterCounts | Bug::FormerWriterNotEnded => &["J3"],
     }
 }

@@ -53,6 +53,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
                 reading: crate::reading::ReadOptions::default(),
                 write_only: false,
                 drill: None,
+                drills: Default::default(),
                 mirrors: Default::default(),
                 ..s.clone()
             };
@@ -62,8 +63,13 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::Continuous { step: crate::continuous::Step::OpenFold { layer }, .. } => {
             state.layers.contains_key(layer)
         }
+        Command::Journals { change: crate::journals::Change::Fold { checkpoint, .. } } => {
+            state.checkpoints.contains_key(checkpoint)
+        }
         // Recording it twice does no harm.
-        Command::Drilled { .. } | Command::Continuous { .. } => false,
+        Command::Drilled { .. } | Command::Drills { .. } | Command::Continuous { .. } | Command::Journals { .. } => {
+            false
+        }
         Command::Mirror { source, change } => state.sources.get(source).is_some_and(|s| match change {
             mirrors::Change::Remove { node } => !s.mirrors.folders.contains_key(node),
             mirrors::Change::Challenge {} => s.mirrors.is_challenged,
@@ -125,6 +131,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::AbandonSector { sector } => !state.sectors.contains_key(sector),
         Command::RaiseLevel {} => state.spares_hashes(),
         Command::AllowPatches { .. } => state.allows_patches(),
+        Command::Upgrade { level, .. } => state.feature_level() >= *level,
         Command::IdentifyCopy { copy, stored_id } => {
             state.copies.get(copy).is_some_and(|c| c.stored_id == Some(*stored_id))
         }

@@ -8,6 +8,7 @@ pub(crate) mod checkpoints;
 mod continuous;
 mod devices;
 mod forget;
+mod journals;
 mod keyless;
 pub(crate) mod leases;
 mod mirrors;
@@ -337,6 +338,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::StoreCopy { copy, stored_len, stored_id } => sectors::store_copy(c, *copy, *stored_len, *stored_id),
         Command::RaiseLevel {} => keyless::raise_level(c, crate::keyless::LEVEL, 1),
         Command::AllowPatches { devices } => keyless::raise_level(c, crate::keyless::PATCHES_LEVEL, *devices),
+        Command::Upgrade { level, devices } => keyless::raise_level(c, *level, *devices),
         Command::IdentifyCopy { copy, stored_id } => keyless::identify(c, *copy, *stored_id),
         Command::ForgetKeys { sectors } => keyless::forget(c, sectors),
         Command::SetWriteOnly { source, write_only, older } => keyless::set(c, *source, *write_only, *older),
@@ -350,6 +352,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::Continuous { checkpoint, source, step } => continuous::step(c, *checkpoint, *source, step),
         Command::KeepMoments { seconds } => continuous::keep_moments(c, *seconds),
         Command::Drilled { source, seq, failure } => workloads::drilled(c, *source, *seq, failure.as_deref()),
+        Command::Drills { source, change } => workloads::change_drills(c, *source, change),
+        Command::Journals { change } => journals::change(c, change),
         Command::Mirror { source, change } => mirrors::change(c, *source, change),
         Command::MoveSources { sources, to, how } => mirrors::move_sources(c, sources, *to, *how),
         Command::Store { change } => bucket_store::change(c, change),
@@ -412,6 +416,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         overtaken: BTreeSet::new(),
         departure: None,
         reunion: None,
+        journals: Default::default(),
     });
     c.rows.insert(Row::Zone);
     Ok(())
@@ -489,10 +494,12 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
         record.write_only = old.write_only;
         record.added_ms = old.added_ms;
         record.drill.clone_from(&old.drill);
+        record.drills.clone_from(&old.drills);
         record.mirrors.clone_from(&old.mirrors);
     } else {
         record.added_ms = c.now;
         record.drill = None;
+        record.drills = Default::default();
         record.mirrors = Default::default();
     }
     if source.continuous {

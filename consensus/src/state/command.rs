@@ -32,7 +32,7 @@ use crate::work::Work;
 pub use entry::{DecodeError, Entry};
 
 /// The highest feature level that this release speaks. Each entry carries the level that its command needs.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 /// The feature level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 
@@ -128,6 +128,12 @@ pub enum Command {
     RaiseLevel {},
     /// Raises a zone to level 3, where an extent may name a part of an older one. Needs level 3.
     AllowPatches {
+        /// The number of devices that its proposer knew to speak that level.
+        devices: u32,
+    },
+    /// Raises a zone to a level from 4 on, and needs that level.
+    Upgrade {
+        level: u32,
         /// The number of devices that its proposer knew to speak that level.
         devices: u32,
     },
@@ -557,6 +563,15 @@ pub enum Command {
         source: SourceId,
         seq: u64,
         failure: Option<String>,
+    },
+    /// Changes the drills that nobody asks for. Needs level 4, and raises the zone to it.
+    Drills {
+        source: SourceId,
+        change: crate::workloads::DrillsChange,
+    },
+    /// Changes the records of journals, or folds some ([`crate::journals`]). Needs level 4, and a zone that has it.
+    Journals {
+        change: crate::journals::Change,
     },
     /// Changes the folders of a source ([`crate::mirrors`]). Needs level 3, and raises the zone to it.
     Mirror {

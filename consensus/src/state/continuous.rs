@@ -48,6 +48,13 @@ pub struct Base {
     pub log: Option<Span>,
 }
 
+impl Base {
+    /// The time up to which it has all changes.
+    pub fn end_ms(&self) -> u64 {
+        self.log.map_or(self.read_ms, |log| log.until_ms)
+    }
+}
+
 /// The moments of one source that a checkpoint has taken over from journals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fold {
@@ -121,10 +128,17 @@ impl State {
         tasks.filter_map(|(c, task)| Some((c, task, *task.base.as_deref()?))).filter(|b| seen.insert(b.2.id)).collect()
     }
 
-    /// The checkpoints without which a moment of the kept time would be lost.
+    /// The number of the first moment that no checkpoint holds, for each run that has been folded.
+    pub fn folded(&self) -> BTreeMap<LayerId, u32> {
+        let runs = self.complete().into_iter().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
+        runs.map(|run| (run.run, run.next)).collect()
+    }
+
+    /// The checkpoints without which a moment of the kept time, or one that waits in a journal, would be lost.
     pub fn for_moments(&self) -> BTreeSet<CheckpointId> {
         let (now, keep_ms) = (self.zone.as_ref().map_or(0, |z| z.credit_ms), u64::from(self.keep_moments_s()) * 1000);
-        let (mut kept, mut last) = (BTreeSet::new(), BTreeMap::new());
+        let mut kept = self.under_journals();
+        let mut last = BTreeMap::new();
         for c in self.complete().into_iter().filter(|c| c.forgotten.is_none()) {
             let is_recent = now.saturating_sub(c.credit_ms) <= keep_ms;
             kept.extend((is_recent && !c.folds.is_empty()).then_some(c.id));

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chosen::Choice;
 use crate::heads::{Handover, Vouched};
+use crate::journals::Journals;
 use crate::mandate::Mandate;
 use crate::mirrors::Mirrors;
 use crate::owner::UsedWord;
@@ -143,6 +144,9 @@ pub struct Zone {
     /// The owner's last word that ended a fork.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reunion: Option<Reunion>,
+    /// The journals of continuous sources. Empty below feature level 4.
+    #[serde(default, skip_serializing_if = "Journals::is_empty")]
+    pub journals: Journals,
 }
 
 /// A secret that some nodes hold and that is not in use yet.
@@ -389,6 +393,9 @@ pub struct Source {
     pub continuous: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<crate::workloads::Drill>,
+    /// The drills that the source's device makes by itself.
+    #[serde(default, skip_serializing_if = "crate::workloads::Drills::is_empty")]
+    pub drills: Box<crate::workloads::Drills>,
     #[serde(default, skip_serializing_if = "Mirrors::is_empty")]
     pub mirrors: Box<Mirrors>,
 }
@@ -413,6 +420,7 @@ impl Source {
             write_only: false,
             continuous: false,
             drill: None,
+            drills: Box::default(),
             mirrors: Box::default(),
         }
     }

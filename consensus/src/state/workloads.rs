@@ -8,6 +8,8 @@ use crate::names::SourceName;
 
 /// The feature level of workloads and drills.
 pub const LEVEL: u32 = 3;
+/// The feature level of [`Drills`].
+pub const DRILLS_LEVEL: u32 = 4;
 
 /// The `KIND` of a source `KIND://NAME`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +55,25 @@ pub struct Drill {
     pub failure: Option<String>,
     /// The time of the last drill that passed.
     pub proven_ms: Option<u64>,
+}
+
+/// The drills that a source's own device makes without being asked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drills {
+    pub is_on: bool,
+}
+
+impl Drills {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum DrillsChange {
+    Switch { on: bool },
 }
 
 /// The settings of a schedule that drills its sources instead of backing them up.

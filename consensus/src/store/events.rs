@@ -122,6 +122,7 @@ fn is_a_persons(command: &Command) -> bool {
             | SetRetention { .. }
             | SetAutoPrune { .. }
             | KeepMoments { .. }
+            | Drills { change: crate::workloads::DrillsChange::Switch { .. }, .. }
             | SetGrace { .. }
             | SetAudits { .. }
             | PutSchedule { .. }
@@ -314,7 +315,10 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         }
         Command::SetMaintenance { reason: Some(_) } => info!(revision, node = by, "rollback begun"),
         Command::SetMaintenance { reason: None } => info!(revision, node = by, "rollback ended"),
-        Command::SeparateDevices { .. } | Command::SeparateBackups {} | Command::RaiseLevel {} => {
+        Command::SeparateDevices { .. }
+        | Command::SeparateBackups {}
+        | Command::RaiseLevel {}
+        | Command::Upgrade { .. } => {
             let (feature_level, kind) = (state.feature_level(), command.kind());
             info!(
                 revision,

@@ -26,8 +26,9 @@ pub fn record(zone: &mut Zone, report: &CheckReport, depth: Depth) -> Result<(),
     };
     let good = report.whole.iter().chain(&report.standing).filter(healed).map(|c| (*c, CopyState::Stored));
     let marks: std::collections::BTreeMap<CopyId, CopyState> = bad.chain(good).collect();
-    for (copy, state) in marks {
-        match zone.propose(Command::MarkCopy { copy, state }) {
+    let marks = marks.into_iter().map(|(copy, state)| Command::MarkCopy { copy, state });
+    for command in marks.chain(report.of_journals.clone()) {
+        match zone.propose(command) {
             // Another copy took its place meanwhile.
             Err(ZoneError::Store(StoreError::Refused(_)) | ZoneError::Command(CommandError::Refused { .. })) => {}
             done => done?,

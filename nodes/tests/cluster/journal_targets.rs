@@ -26,6 +26,9 @@ fn the_golden_zone_gives_its_moments_from_a_fold_and_from_a_journal() {
     b.write("words", text_of("words"));
     b.expect(0, &["--passphrase-file", "words", "recover", "--target", "store", "--to", "out"]);
     assert_eq!(files("out"), moments.last().unwrap()["files"]);
+    let adopted = Zone::read_only(&b.path("zone")).unwrap().shared_state();
+    let writers: Vec<_> = adopted.waiting_journals().map(|journal| journal.node).collect();
+    assert!(writers.len() == 1 && adopted.has_ended_journals(writers[0]), "the journal of level 3 is adopted");
     for (n, moment) in moments.iter().enumerate() {
         let to = format!("out{n}");
         b.expect(0, &["restore", "latest", "--at", moment["at"].as_str().unwrap(), "--to", &to]);

@@ -25,6 +25,7 @@ mod heads;
 mod houses;
 mod interruptions;
 mod join_words;
+mod journal_records;
 mod journal_targets;
 mod json;
 mod leaving_nodes;

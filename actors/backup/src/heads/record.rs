@@ -74,7 +74,7 @@ pub(crate) fn write(
 }
 
 /// The data key in a header, if the owner's key opens it.
-fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
+pub(crate) fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
     owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).ok()
 }
 

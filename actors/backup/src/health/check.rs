@@ -69,6 +69,8 @@ pub struct CheckReport {
     pub keyless: u64,
     pub entries: u64,
     pub findings: Vec<Finding>,
+    /// The command that tells the zone of damaged journals.
+    pub of_journals: Option<zoneward_consensus::command::Command>,
     /// Files that lie in damaged stretches: path of the source and path inside, with checkpoint numbers.
     pub files: Vec<DamagedFile>,
     pub files_count: u64,
@@ -186,10 +188,11 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
     c.listings();
     c.copies()?;
     c.catalogs()?;
-    let timeline = Timeline::read(zone);
-    for doubt in if depth == Depth::Everything { timeline.check() } else { timeline.doubts } {
+    let mut timeline = Timeline::read(zone);
+    for doubt in if depth == Depth::Everything { timeline.check() } else { timeline.doubts.clone() } {
         c.find(None, None, None, doubt.why, doubt.damage);
     }
+    c.report.of_journals = timeline.damage_report();
     Ok(c.report)
 }
 

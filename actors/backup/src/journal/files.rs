@@ -1,16 +1,20 @@
 //! Finds the journals in the home and on the targets, and reads each record from a copy that has it right.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
+use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
-use zoneward_sectors::journal::{JournalKey, Note, Place, RecordError, body_hash};
+use zoneward_sectors::journal::{JournalKey, Moment, Note, Place, RecordError, body_hash};
 use zoneward_sectors::limits::HEADER_LEN;
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_reader::{SectorIn, SectorReadError, read_header};
 use zoneward_sectors::{fsx, scratch};
@@ -21,6 +25,7 @@ use zoneward_zone::home::files;
 use zoneward_zone::log::chain;
 
 use super::{HOME, dek_of};
+use crate::heads::record::unwrapped;
 
 /// Bytes that are fetched from a target at once. Most records are far shorter.
 const BLOCK_LEN: u64 = 1 << 20;
@@ -116,7 +121,8 @@ impl SectorIn for Distant {
 /// A copy whose header is right.
 pub(super) struct Opened {
     pub header: Header,
-    pub root: Secret32,
+    /// `None` if the zone has only the key of this copy.
+    pub root: Option<Secret32>,
     pub key: JournalKey,
     pub device: NodeId,
     pub public_key: [u8; 32],
@@ -126,12 +132,29 @@ pub(super) struct Opened {
 pub(super) struct Keys {
     id: CopyId,
     roots: Vec<Secret32>,
+    /// The keys of single copies whose secret was lost, each with its sealed form.
+    deks: Vec<(Secret32, String)>,
     owner: [u8; 32],
 }
 
 impl Keys {
     pub fn of(zone: &Zone, id: CopyId) -> Self {
-        Self { id, roots: zone.keys().record_deks(id), owner: *zone.owner().sign_public() }
+        let sealed = zone.state().journal(id).into_iter().flat_map(|journal| &journal.keys);
+        let open = |text: &String| Some((zone.keys().open_dek(id, &STANDARD.decode(text).ok()?).ok()?, text.clone()));
+        let deks = sealed.filter_map(open).collect();
+        Self { id, roots: zone.keys().record_deks(id), deks, owner: *zone.owner().sign_public() }
+    }
+
+    /// Adds the keys of the copies that only the owner opens.
+    fn unwrap_for(&mut self, zone: &Zone, copies: &[JournalCopy], owner: &OwnerKeys) {
+        for copy in copies {
+            let is_closed = matches!(self.open(&*copy.input), Err(SectorReadError::Key));
+            let header = is_closed.then(|| read_header(&*copy.input).ok()).flatten();
+            if let Some(dek) = header.and_then(|header| unwrapped(owner, &header)) {
+                let sealed = STANDARD.encode(zone.keys().seal_dek(self.id, &dek));
+                self.deks.push((dek, sealed));
+            }
+        }
     }
 
     pub fn open(&self, input: &dyn SectorIn) -> Result<Opened, SectorReadError> {
@@ -141,8 +164,10 @@ impl Keys {
             return Err(SectorReadError::Other("its header names another copy"));
         }
         let root = self.roots.iter().find(|root| header.check_commitment(&dek_of(root, alias)).is_ok());
-        let root = Secret32(root.ok_or(SectorReadError::Key)?.0);
-        let key = JournalKey::new(self.id, dek_of(&root, alias));
+        let single = || self.deks.iter().find(|(dek, _)| header.check_commitment(dek).is_ok());
+        let dek = root.map(|root| dek_of(root, alias)).or_else(|| Some(Secret32(single()?.0.0)));
+        let key = JournalKey::new(self.id, dek.ok_or(SectorReadError::Key)?);
+        let root = root.map(|root| Secret32(root.0));
         Ok(Opened { header, root, key, device: signer.node, public_key: signer.public_key })
     }
 }
@@ -165,31 +190,55 @@ pub(crate) struct Journal {
     pub(super) copies: Vec<JournalCopy>,
     /// Why a copy that goes further cannot be read.
     pub(super) doubt: Option<NoCopy>,
+    /// The places whose copy was found to be wrong.
+    pub(super) damaged: BTreeSet<TargetId>,
+    /// The records from this one on were found wrong in each copy.
+    broken_from: usize,
+    /// A read failed that may work later.
+    is_cut_off: bool,
     keys: Keys,
 }
 
 impl Journal {
-    fn read(keys: Keys, copies: Vec<JournalCopy>) -> Self {
-        let (mut best, mut notes, mut end, mut failed) = (None, Vec::new(), HEADER_LEN as u64 - 1, Vec::new());
+    fn read(state: &State, keys: Keys, copies: Vec<JournalCopy>) -> Self {
+        let mut best = None;
+        let mut notes = Vec::new();
+        let mut end = HEADER_LEN as u64 - 1;
+        let mut failed = Vec::new();
         for copy in &copies {
             if copy.len <= end {
                 continue;
             }
             match keys.open(&*copy.input) {
                 Ok(opened) => {
-                    let (found, ending) = opened.key.notes(&*copy.input, &opened.public_key);
+                    let counted_len = state.counted_len(keys.id, opened.device).max(HEADER_LEN as u64);
+                    let counted = Beginning { input: &*copy.input, len: copy.len.min(counted_len) };
+                    let (found, ending) = opened.key.notes(&counted, &opened.public_key);
                     let ending = ending.filter(|e| !matches!(e, RecordError::Torn(_)));
-                    failed.extend(ending.map(|e| (copy.len, copy.failure(keys.id, e))));
+                    failed.extend(ending.map(|e| (copy, copy.failure(keys.id, e))));
                     if best.is_none() || found.len() > notes.len() {
                         end = found.last().map_or(HEADER_LEN as u64, |(place, _)| place.end);
                         (best, notes) = (Some(opened), found);
                     }
                 }
-                Err(e) => failed.push((copy.len, copy.unopened(keys.id, &e))),
+                Err(e) => failed.push((copy, copy.unopened(keys.id, &e))),
             }
         }
-        let doubt = failed.into_iter().filter(|f| f.0 > end).map(|(_, why)| why).min_by_key(|why| why.damage);
-        Self { id: keys.id, opened: best, notes, copies, doubt, keys }
+        let damaged = failed.iter().filter(|(_, why)| why.damage).map(|(copy, _)| copy.place).collect();
+        let doubt = failed.into_iter().filter(|f| f.0.len > end).map(|(_, why)| why).min_by_key(|why| why.damage);
+        let is_cut_off = doubt.as_ref().is_some_and(|doubt| !doubt.damage);
+        Self { id: keys.id, opened: best, notes, copies, doubt, damaged, broken_from: usize::MAX, is_cut_off, keys }
+    }
+
+    /// The sealed keys of the copies that no secret of the zone opens.
+    pub(super) fn unwrapped_keys(&self) -> BTreeSet<String> {
+        self.keys.deks.iter().map(|(_, sealed)| sealed.clone()).collect()
+    }
+
+    /// False if a [check](Self::check) found the moment, or a record before it, wrong in each copy.
+    pub(super) fn is_readable(&self, moment: &Moment) -> bool {
+        let mut broken = self.notes.iter().skip(self.broken_from).filter_map(|(_, note)| note.moment.as_ref());
+        !broken.any(|other| other.id == moment.id)
     }
 
     fn body_in(&self, copy: &JournalCopy, key: &JournalKey, (place, note): &(Place, Note)) -> Result<Vec<u8>, NoCopy> {
@@ -219,13 +268,39 @@ impl Journal {
     }
 
     /// Reads all of each copy, and returns the first failure of each.
-    pub(super) fn check(&self) -> impl Iterator<Item = NoCopy> {
-        let check = |copy: &JournalCopy| {
-            let key = self.key_of(copy)?;
-            let mut records = self.notes.iter().take_while(|(place, _)| place.end <= copy.len);
-            records.try_for_each(|record| self.body_in(copy, &key, record).map(drop))
-        };
-        self.copies.iter().filter(|copy| copy.len >= HEADER_LEN as u64).filter_map(move |copy| check(copy).err())
+    pub(super) fn check(&mut self) -> Vec<NoCopy> {
+        let mut failures = Vec::new();
+        let mut most_whole = 0;
+        for copy in self.copies.iter().filter(|copy| copy.len >= HEADER_LEN as u64) {
+            let mut whole = 0;
+            let failure = self.key_of(copy).and_then(|key| {
+                let mut records = self.notes.iter().take_while(|(place, _)| place.end <= copy.len);
+                records.try_for_each(|record| self.body_in(copy, &key, record).map(|_| whole += 1))
+            });
+            let failure = failure.err();
+            most_whole =
+                most_whole.max(if failure.as_ref().is_some_and(|why| !why.damage) { usize::MAX } else { whole });
+            failures.extend(failure.map(|why| (copy.place, why)));
+        }
+        self.broken_from = most_whole;
+        self.damaged.extend(failures.iter().filter(|(_, why)| why.damage).map(|(place, _)| *place));
+        failures.into_iter().map(|(_, why)| why).collect()
+    }
+}
+
+/// The part of a copy that counts.
+struct Beginning<'a> {
+    input: &'a dyn SectorIn,
+    len: u64,
+}
+
+impl SectorIn for Beginning<'_> {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len)
+    }
+
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.input.read_at(buf, offset)
     }
 }
 
@@ -255,8 +330,16 @@ fn in_home(home: &Path) -> io::Result<Vec<(CopyId, JournalCopy)>> {
     Ok(all)
 }
 
-/// All journals within reach, and the places that could not be listed.
-pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
+/// Which journals are read, and with whose keys.
+#[derive(Default)]
+pub(super) struct Search<'a> {
+    /// These are left out.
+    pub passed: BTreeSet<CopyId>,
+    pub owner: Option<&'a OwnerKeys>,
+}
+
+/// All journals within reach, why some places could not be listed, and the targets that were.
+pub(super) fn gather(zone: &Zone, search: &Search<'_>) -> (Vec<Journal>, Vec<NoCopy>, BTreeSet<TargetId>) {
     let (home, fetched) = (zone.home.dir(), Arc::<Mutex<Fetched>>::default());
     let targets = zone.state().targets.values().filter_map(|t| Some((t, zone.target(t.id)?)));
     let on_targets = zoneward_zone::at_once::each(targets, |(known, target)| {
@@ -268,13 +351,16 @@ pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
         };
         let listed =
             if target.journals() == Journals::None { Ok(Vec::new()) } else { target.list_journals(known.alias) };
-        (known.name.clone(), listed.map(|all| all.into_iter().map(copy).collect::<Vec<_>>()).map_err(to_io))
+        (known.id, known.name.clone(), listed.map(|all| all.into_iter().map(copy).collect::<Vec<_>>()).map_err(to_io))
     });
     // The home is listed last, so that no target seems to be ahead of it.
     let (mut copies, mut unlisted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-    for (name, listed) in [(home.display().to_string(), in_home(home))].into_iter().chain(on_targets) {
+    let mut whole = BTreeSet::new();
+    for (place, name, listed) in [(HOME, home.display().to_string(), in_home(home))].into_iter().chain(on_targets) {
         match listed {
             Ok(mut found) => {
+                found.retain(|(id, _)| !search.passed.contains(id));
+                whole.extend((place != HOME && found.len() <= JOURNALS_MAX).then_some(place));
                 if found.len() > JOURNALS_MAX {
                     let why = format!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
                     unlisted.push(NoCopy { why, damage: false, owner_only: false });
@@ -290,5 +376,15 @@ pub(super) fn gather(zone: &Zone) -> (Vec<Journal>, Vec<NoCopy>) {
             }
         }
     }
-    (copies.into_iter().map(|(id, copies)| Journal::read(Keys::of(zone, id), copies)).collect(), unlisted)
+    let read = |(id, copies): (CopyId, Vec<JournalCopy>)| {
+        let mut keys = Keys::of(zone, id);
+        search.owner.into_iter().for_each(|owner| keys.unwrap_for(zone, &copies, owner));
+        Journal::read(zone.state(), keys, copies)
+    };
+    let journals: Vec<Journal> = copies.into_iter().map(read).collect();
+    // A copy that did not answer may be longer than it seems.
+    for journal in journals.iter().filter(|journal| journal.is_cut_off) {
+        journal.copies.iter().for_each(|copy| _ = whole.remove(&copy.place));
+    }
+    (journals, unlisted, whole)
 }

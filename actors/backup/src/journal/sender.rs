@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{CopyId, TargetId};
@@ -60,6 +59,7 @@ impl Sender {
             let len = send(zone, target, &journal, known)?.unwrap_or_else(|| {
                 // This machine was put back in time, or one of the two files is damaged.
                 tracing::warn!(target = %self.target, journal = %journal.id, "a journal cannot be continued on a target");
+                journal.sent.lock().insert(self.target, 0);
                 if journal.is_open() {
                     self.spool.begin_again();
                 }
@@ -100,7 +100,7 @@ fn send(zone: &Zone, target: &dyn Target, journal: &Spooled, known: Option<u64>)
         if !sealed(*last).is_some_and(|ours| ours.starts_with(&theirs)) {
             return Ok(None);
         }
-        journal.sent.fetch_max(len, Ordering::Relaxed);
+        journal.sent.lock().insert(target.id(), len);
     }
     let (from, end) = (len, places.last().map_or(len, |place| place.end));
     for place in places.into_iter().filter(|place| place.end > from) {
@@ -112,7 +112,7 @@ fn send(zone: &Zone, target: &dyn Target, journal: &Spooled, known: Option<u64>)
             target.append_journal(alias, id, len, &waiting[..piece])?;
             waiting.drain(..piece);
             len += piece as u64;
-            journal.sent.fetch_max(len, Ordering::Relaxed);
+            journal.sent.lock().insert(target.id(), len);
         }
     }
     Ok(Some(len))

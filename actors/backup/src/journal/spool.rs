@@ -8,11 +8,12 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use zoneward_consensus::chosen::Choice;
+use zoneward_consensus::journals::{Journal as Record, Records, Run};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::{Secret32, sha256};
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::Header;
-use zoneward_sectors::ids::{CopyId, Digest, SourceId};
+use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::{CLASS_LOG2, JournalKey, Moment, Note, Place, RECORDS_MAX, RawSector, body_hash};
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;
@@ -35,6 +36,26 @@ const CROWDED: usize = 24;
 /// Journals leave so many bytes of the home's disk free, for the zone's state.
 const FREE_MIN: u64 = 128 << 20;
 
+/// A target still counts for a journal while it is behind by so long, ms. S3 gets one object a minute.
+const LAG_MS: u64 = 120_000;
+
+/// The part of a run that one journal has.
+#[derive(Clone, Copy)]
+struct Stretch {
+    source: SourceId,
+    base: CheckpointId,
+    /// The number and the time of its last moment with changes.
+    changed: Option<(u32, u64)>,
+}
+
+fn stretch(runs: &mut BTreeMap<LayerId, Stretch>, note: &Note) {
+    let Some(moment) = &note.moment else { return };
+    let run = runs.entry(moment.run).or_insert(Stretch { source: note.source, base: moment.base, changed: None });
+    if !moment.parts.is_empty() {
+        run.changed = Some((moment.number, moment.at_ms));
+    }
+}
+
 /// A record that is on the home's disk.
 #[derive(Clone, Copy)]
 pub(super) struct Written {
@@ -50,8 +71,9 @@ pub(super) struct Spooled {
     pub key: JournalKey,
     pub file: Staged,
     pub records: Mutex<Vec<Written>>,
-    /// The most bytes that any target has.
-    pub sent: AtomicU64,
+    runs: Mutex<BTreeMap<LayerId, Stretch>>,
+    /// The bytes that each target was seen to have.
+    pub sent: Mutex<BTreeMap<TargetId, u64>>,
     writer: Weak<Writer>,
 }
 
@@ -62,6 +84,31 @@ impl Spooled {
 
     pub fn sources(&self) -> BTreeSet<SourceId> {
         self.records.lock().iter().map(|record| record.source).collect()
+    }
+
+    /// The oldest record that lies beyond so many bytes, and satisfies `fits`.
+    fn first_beyond(&self, len: u64, fits: impl Fn(&&Written) -> bool) -> Option<Written> {
+        let records = self.records.lock();
+        records[records.partition_point(|record| record.place.end <= len)..].iter().find(fits).copied()
+    }
+
+    fn record(&self, state: &State, node: NodeId, folded: &BTreeMap<LayerId, u32>) -> Record {
+        let len = self.len();
+        let sent = self.sent.lock().clone();
+        let keeps_up = |id: &TargetId| match sent.get(id) {
+            Some(0) => false,
+            Some(sent) => self.first_beyond(*sent, |_| true).is_none_or(|r| now_ms().abs_diff(r.at_ms) < LAG_MS),
+            // This daemon has not seen that target yet.
+            None => !self.is_open() && state.journal(self.id).is_some_and(|known| known.on.contains(id)),
+        };
+        let mut record =
+            Record { node, len, on: state.targets.keys().copied().filter(keeps_up).collect(), ..Record::default() };
+        for (id, Stretch { source, base, changed }) in self.runs.lock().clone() {
+            let is_stored = |ms| state.bases(source).iter().any(|found| found.2.log.is_some_and(|log| log.holds(ms)));
+            let is_new = |(number, ms)| folded.get(&id).is_none_or(|next| number >= *next) && !is_stored(ms);
+            record.add(Run { source, base, waits: changed.is_some_and(is_new) });
+        }
+        record
     }
 
     /// Whether it can still grow.
@@ -106,6 +153,7 @@ impl Writer {
             fsx::sync(&journal.file.0)?;
             let place = Place { number, start, end: start + sealed.len() as u64 };
             journal.records.lock().push(Written { place, source, at_ms: now_ms() });
+            stretch(&mut journal.runs.lock(), &note);
             *after = Some(sha256(&[&signed]));
             Ok(())
         };
@@ -137,15 +185,28 @@ impl Spool {
             let file = Staged(fsx::open_read(&path).map_err(io_at("read", &path))?);
             // Readers and `check` name a damaged one.
             let Ok(opened) = Keys::of(zone, id).open(&file) else { continue };
+            let Some(root) = opened.root else { continue };
             let written = |(place, note): (Place, Note)| {
                 let at_ms = note.sector.map(|s| s.created_ms).or(note.moment.map(|m| m.at_ms)).unwrap_or(0);
                 Written { place, source: note.source, at_ms }
             };
             let notes = opened.key.notes(&file, &opened.public_key).0;
             rank = notes.iter().filter_map(|(_, note)| note.moment.as_ref()).map(|m| m.rank).fold(rank, u64::max);
+            let mut runs = BTreeMap::new();
+            notes.iter().for_each(|(_, note)| stretch(&mut runs, note));
             let records = Mutex::new(notes.into_iter().map(written).collect());
-            let (sent, writer) = Default::default();
-            journals.push(Arc::new(Spooled { id, root: opened.root, key: opened.key, file, records, sent, writer }));
+            let runs = Mutex::new(runs);
+            let sent = Mutex::default();
+            journals.push(Arc::new(Spooled {
+                id,
+                root,
+                key: opened.key,
+                file,
+                records,
+                runs,
+                sent,
+                writer: Weak::new(),
+            }));
         }
         journals.sort_by_cached_key(|journal| journal.records.lock().first().map(|record| record.at_ms));
         let (writers, era) = Default::default();
@@ -176,8 +237,8 @@ impl Spool {
         let file = create().inspect_err(|_| dropped("remove a journal", fsx::remove_file(&path)));
         let (file, key) = (Staged(file.map_err(io_at("write", &path))?), JournalKey::new(id, dek));
         let writer = Arc::new_cyclic(|writer| {
-            let (records, sent) = Default::default();
-            let journal = Arc::new(Spooled { id, root, key, file, records, sent, writer: writer.clone() });
+            let (records, runs, sent) = Default::default();
+            let journal = Arc::new(Spooled { id, root, key, file, records, runs, sent, writer: writer.clone() });
             Writer { journal, header, keys, after: Mutex::new(Some(Digest([0; 32]))) }
         });
         self.journals.lock().push(writer.journal.clone());
@@ -197,7 +258,7 @@ impl Spool {
     }
 
     /// Like [`Self::close`], and the later moments need none of the earlier ones.
-    pub(super) fn begin_again(&self) {
+    pub fn begin_again(&self) {
         self.close();
         self.era.fetch_add(1, Ordering::SeqCst);
     }
@@ -265,10 +326,15 @@ impl Spool {
     /// The time of a source's oldest record that no target has.
     pub fn unsent_since_ms(&self, source: SourceId) -> Option<u64> {
         self.journals().iter().find_map(|journal| {
-            let sent = journal.sent.load(Ordering::Relaxed);
-            let records = journal.records.lock();
-            let unsent = &records[records.partition_point(|record| record.place.end <= sent)..];
-            unsent.iter().find(|record| record.source == source).map(|record| record.at_ms)
+            let sent = journal.sent.lock().values().copied().max().unwrap_or(0);
+            journal.first_beyond(sent, |record| record.source == source).map(|record| record.at_ms)
         })
+    }
+
+    /// The zone's records of these journals, as they should be.
+    pub fn records(&self, state: &State, me: NodeId) -> Records {
+        let folded = state.folded();
+        let records = self.journals().into_iter().map(|journal| (journal.id, journal.record(state, me, &folded)));
+        records.filter(|(_, record)| !record.runs.is_empty()).collect()
     }
 }

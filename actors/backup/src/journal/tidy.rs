@@ -42,10 +42,7 @@ enum Need {
 
 /// Tells for each moment of a journal whether it is still needed.
 fn needs<'s>(state: &'s State, timeline: &Timeline) -> impl Fn(SourceId, &Moment) -> Need + use<'s> {
-    let mut folded = BTreeMap::new();
-    for run in state.complete().into_iter().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs) {
-        folded.insert(run.run, run.next);
-    }
+    let mut folded = state.folded();
     let (superseded, others): (Vec<_>, Vec<_>) = timeline.runs.iter().partition(|run| timeline.is_superseded(run));
     folded.extend(superseded.iter().map(|run| (run.whole.run, run.whole.next)));
     let foldable = others.iter().filter(|run| state.sources.contains_key(&run.source)).flat_map(|run| &run.unfolded);
@@ -84,42 +81,57 @@ pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
             && moments.all(|(source, m)| need(source, m) == Need::Spent)
 }
 
-/// Deletes this device's spent journals, and those of devices that have left the zone. The state must be
-/// [settled](is_settled). Returns the sources that are worth a fold because of the closed journals that stay.
-/// A damaged one goes only `after_backup`, so that a restore after a fire still names it.
-pub fn tidy(zone: &Zone, spool: &Spool, after_backup: bool) -> BTreeSet<SourceId> {
-    let mut open = spool.may_grow();
-    let (state, timeline) = (zone.state(), Timeline::with_marks(zone, &[]));
-    open.extend(spool.may_grow());
+/// The journals that a tidying has left.
+#[derive(Debug, Default)]
+pub struct Left {
+    /// The sources that are worth a fold because of closed ones.
+    pub sources: BTreeSet<SourceId>,
+    pub journals: BTreeSet<CopyId>,
+}
+
+/// Deletes the spent journals of this device's `spool`, those of devices that have left the zone, and the damaged copies
+/// of any. The state must be [settled](is_settled). One with damage in each copy goes only `after_backup`, so that a
+/// restore after a fire still names it.
+pub fn tidy(zone: &Zone, spool: Option<&Spool>, after_backup: bool) -> Left {
+    let may_grow = || spool.map(Spool::may_grow).unwrap_or_default();
+    let mut open = may_grow();
+    let state = zone.state();
+    let timeline = Timeline::with_marks(zone, &[]);
+    open.extend(may_grow());
+    let mut journals = open.clone();
     let need = needs(state, &timeline);
     let (mut waiting, mut closed, mut failure) = (BTreeMap::new(), 0, None);
     for journal in timeline.journals.iter().filter(|journal| !open.contains(&journal.id)) {
         // A short header may be on its way. If a damaged one has a writer, that sends the journal again.
         let device = journal.opened.as_ref().map(|opened| opened.device);
-        if device.map_or(journal.doubt.is_none(), |id| id != zone.node() && state.nodes.contains_key(&id)) {
+        let is_own = |id| id == zone.node() && spool.is_some();
+        let is_anothers = device.map_or(journal.doubt.is_none(), |id| !is_own(id) && state.nodes.contains_key(&id));
+        let damaged = state.journal(journal.id).map(|known| known.damaged.clone()).unwrap_or_default();
+        if is_anothers && damaged.is_empty() {
             continue;
         }
         let moments = || journal.notes.iter().filter_map(|(_, note)| Some((note.source, note.moment.as_ref()?)));
         let mut stays = journal.doubt.as_ref().is_some_and(|doubt| !(doubt.damage && after_backup));
         for (source, moment) in moments().filter(|(source, moment)| need(*source, moment) != Need::Spent) {
             stays = true;
-            if need(source, moment) == Need::Fold {
+            if need(source, moment) == Need::Fold && !is_anothers {
                 *waiting.entry(source).or_default() |= !moment.parts.is_empty();
             }
         }
         closed += usize::from(stays);
+        journals.extend(stays.then_some(journal.id));
         if !stays && journal.doubt.is_some() {
             tracing::warn!(journal = %journal.id, "a damaged journal is deleted: its last moments are a gap");
         }
-        for copy in journal.copies.iter().filter(|_| !stays) {
+        for copy in journal.copies.iter().filter(|copy| !stays && (!is_anothers || damaged.contains(&copy.place))) {
             // After a fire, a target with an older head needs its journals.
             let is_current =
                 |t: &&zoneward_consensus::model::Target| t.pointer.map(|p| p.n) == state.head.as_ref().map(|h| h.n);
             let removed = match state.targets.get(&copy.place).filter(is_current).zip(zone.target(copy.place)) {
                 Some((known, target)) => target.remove_journal(known.alias, journal.id).map_err(ZoneError::from),
-                None if copy.place == HOME => {
-                    spool.remove(journal.id).map_err(|e| io_at("remove", zone.home.dir())(e).into())
-                }
+                None if copy.place == HOME => spool
+                    .map_or(Ok(()), |spool| spool.remove(journal.id))
+                    .map_err(|e| io_at("remove", zone.home.dir())(e).into()),
                 None => Ok(()),
             };
             failure = failure.or(removed.err());
@@ -127,5 +139,6 @@ pub fn tidy(zone: &Zone, spool: &Spool, after_backup: bool) -> BTreeSet<SourceId
     }
     // The next fold tries again.
     zoneward_zone::log::dropped("remove a journal", failure.map_or(Ok(()), Err));
-    waiting.into_iter().filter(|(_, has_news)| *has_news || closed >= QUIET_MAX).map(|(source, _)| source).collect()
+    waiting.retain(|_, has_news| *has_news || closed >= QUIET_MAX);
+    Left { sources: waiting.into_keys().collect(), journals }
 }

@@ -1,17 +1,17 @@
 //! The times that are covered: the runs of each source, joined from folds, journals and the marks of running daemons.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use zoneward_consensus::continuous::{Base, FoldedRun, Span};
 use zoneward_consensus::model::State;
-use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::ids::{LayerId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_zone::Zone;
 use zoneward_zone::following::Following;
 
-use super::files::{Journal, gather};
+use super::files::{Journal, Search, gather};
 
 /// Moments without a hole, from the first one on a base.
 pub struct Run {
@@ -71,6 +71,8 @@ pub struct Timeline {
     pub(super) runs: Vec<Run>,
     /// Why further moments may exist that cannot be read.
     pub doubts: Vec<NoCopy>,
+    /// The targets of which all journals were seen.
+    pub(super) listed: BTreeSet<TargetId>,
 }
 
 impl std::fmt::Debug for Timeline {
@@ -87,16 +89,26 @@ impl Timeline {
     }
 
     pub(crate) fn with_marks(zone: &Zone, following: &[Following]) -> Self {
-        let (journals, mut doubts) = gather(zone);
+        let mut timeline = Self::of(zone, &Search::default());
+        for mark in following.iter().filter_map(|following| following.mark) {
+            let marked = timeline.runs.iter_mut().find(|run| run.whole.last == mark.moment);
+            marked.and_then(|run| run.whole.spans.last_mut()).into_iter().for_each(|span| *span = mark.span);
+        }
+        timeline
+    }
+
+    pub(super) fn of(zone: &Zone, search: &Search<'_>) -> Self {
+        let (journals, mut doubts, listed) = gather(zone, search);
         doubts.extend(journals.iter().filter_map(|journal| journal.doubt.clone()));
         let state = zone.shared_state();
         let sources = state.sources.keys().chain(state.former.keys());
-        let mut runs: Vec<Run> = sources.flat_map(|source| runs_of(&state, &journals, *source, &mut doubts)).collect();
-        for mark in following.iter().filter_map(|following| following.mark) {
-            let marked = runs.iter_mut().find(|run| run.whole.last == mark.moment);
-            marked.and_then(|run| run.whole.spans.last_mut()).into_iter().for_each(|span| *span = mark.span);
-        }
-        Self { state, journals, runs, doubts }
+        let runs = sources.flat_map(|source| runs_of(&state, &journals, *source, &mut doubts)).collect();
+        Self { state, journals, runs, doubts, listed }
+    }
+
+    /// The moments of a source that the state alone tells of.
+    pub fn of_state(state: Arc<State>, source: SourceId) -> Self {
+        Self { runs: runs_of(&state, &[], source, &mut Vec::new()), state, ..Self::default() }
     }
 
     /// The runs of a source, the newest last.
@@ -104,11 +116,21 @@ impl Timeline {
         self.runs.iter().filter(move |run| run.source == source)
     }
 
-    /// The covered times of a source, in order. There is a gap between any two.
+    /// The run with a source's newest state, if its `newest` base lacks that. A run on an older base goes on while a
+    /// backup is made, or while its device is away.
+    pub fn newest_run(&self, source: SourceId, newest: &Base) -> Option<&Run> {
+        let goes_on = |run: &Run| run.base.node == newest.node && run.whole.changed_ms > newest.end_ms();
+        self.runs(source).next_back().filter(|run| run.base.id == newest.id || goes_on(run))
+    }
+
+    /// The covered times of a source, in order. There is a gap between any two. A time whose backup has lost a sector is
+    /// not covered.
     pub fn covered(&self, source: SourceId) -> Vec<Span> {
-        let logs = self.state.bases(source).into_iter().filter_map(|(_, _, base)| base.log);
-        let all: Vec<Span> = self.runs(source).flat_map(|run| run.whole.spans.clone()).chain(logs).collect();
-        joined(all)
+        let gone = self.state.gone();
+        let is_whole = |chain: &Vec<LayerId>| gone.is_empty() || self.state.needed_by(chain).0.is_disjoint(&gone);
+        let bases = self.state.bases(source).into_iter().filter(|(_, task, _)| is_whole(&task.layers));
+        let runs = self.runs(source).filter(|run| is_whole(&run.layers) && run.folds.iter().all(is_whole));
+        joined(runs.flat_map(|run| run.whole.spans.clone()).chain(bases.filter_map(|(_, _, base)| base.log)).collect())
     }
 
     /// Whether a later base of a database has all of a run's log, alone or with its own moments.
@@ -125,8 +147,9 @@ impl Timeline {
     }
 
     /// Reads every copy of every journal to its end, and returns all failures.
-    pub fn check(&self) -> Vec<NoCopy> {
-        let mut all: Vec<NoCopy> = self.journals.iter().flat_map(Journal::check).chain(self.doubts.clone()).collect();
+    pub fn check(&mut self) -> Vec<NoCopy> {
+        let mut all: Vec<NoCopy> =
+            self.journals.iter_mut().flat_map(Journal::check).chain(self.doubts.clone()).collect();
         all.sort_by(|a, b| a.why.cmp(&b.why));
         all.dedup();
         all

@@ -18,7 +18,7 @@ pub fn is_note(warning: &str) -> bool {
 }
 
 /// The warnings for a source that held `before` files at its last backup.
-pub(super) fn notes(before: u64, counts: &Counts) -> Vec<String> {
+pub(crate) fn notes(before: u64, counts: &Counts) -> Vec<String> {
     counts.dropped.iter().map(left_out).chain(most_gone(before, counts)).collect()
 }
 

@@ -18,6 +18,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::runs::{Run, Runs};
 use super::{Outlook, Reading, look, room, staying};
+use crate::journal::orphans;
 use crate::packing::sector_provider::{Group, Provider};
 
 /// The result of rewriting.
@@ -42,7 +43,11 @@ pub(crate) fn or_give_up(
     threads: usize,
     progress: &Arc<Progress>,
 ) -> Result<Rewritten, ZoneError> {
-    match rewrite(zone, checkpoint, sources, threads, progress) {
+    let done = match zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.is_of_journals()) {
+        true => orphans::fold(zone, checkpoint, sources, threads, progress).map(|()| Rewritten::default()),
+        false => rewrite(zone, checkpoint, sources, threads, progress),
+    };
+    match done {
         Ok(done) => Ok(done),
         // Another node goes on, or this one when there is a majority again.
         Err(e @ (ZoneError::Interrupted | ZoneError::Command(_))) => Err(e),

@@ -19,6 +19,7 @@ use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
 use crate::heads::adoption;
 use crate::heads::freshness::Heads;
+use crate::journal::survey;
 use crate::packing::plan_source::{PackOptions, Surveyed, plan_source};
 use crate::packing::reachable_base::ReachableBase;
 use crate::packing::source_report::unpacked;
@@ -92,6 +93,9 @@ fn backup_once(
             foreground::credit_time(zone)?;
             foreground::renew_secret(zone)?;
             adoption::without_daemon(zone)?;
+            // Without a daemon, nobody knows which release the other devices run.
+            let upgrade = zone.state().own_upgrade().filter(|_| zone.state().nodes.len() == 1);
+            upgrade.into_iter().try_for_each(|command| zone.propose(command))?;
         }
         resumed = resumable(zone, request)?;
         // A backup that was killed leaves the catalog parts of its open sector. A private state lacks layers of the zone.
@@ -121,6 +125,9 @@ fn backup_once(
     fsx::point("store-checkpoint:after");
     let mut settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
     settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
+    if !zone.is_aside() && zone.state().waiting_journals().next().is_some() {
+        survey::record_all(zone)?;
+    }
     let retention = zone.chore(retention::apply)?;
     let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
     Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })

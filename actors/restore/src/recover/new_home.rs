@@ -1,12 +1,14 @@
 //! Makes the home of a recovered zone, and notes that its files are not back yet.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_backup::heads::alone::{self, Start};
 use zoneward_backup::heads::headchain::HeadPayload;
+use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Head, State, Zone};
 use zoneward_consensus::store::{Store, taken_over};
@@ -71,7 +73,7 @@ pub fn take_over(
     node_name: &str,
     replaces: Option<NodeId>,
 ) -> Result<(), RecoverError> {
-    let home = Home::create(dir).map_err(ZoneError::from)?;
+    let home = Arc::new(Home::create(dir).map_err(ZoneError::from)?);
     clear_unfinished(&home)?;
     let node = NodeId::random();
     let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
@@ -117,7 +119,11 @@ pub fn take_over(
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
     guard::adopt(Here { home: dir, state: store.state(), node }, &inherited)?;
     let start = may_be_behind.then(|| Start::of(store.state(), generation));
-    drop(store);
+    if store.state().has_moments() {
+        survey::after_recovery(&mut zoneward_zone::Zone::unfinished(home.clone(), store, found.targets)?, owner)?;
+    } else {
+        drop(store);
+    }
     alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
     let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
     HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;

@@ -10,7 +10,7 @@ use zoneward_backup::journal::tidy::{is_settled, tidy};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, CopyId, SourceId, TargetId};
 use zoneward_zone::Authority;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
@@ -44,13 +44,18 @@ struct Folding<'a> {
     /// The heads of the targets at the last tidying.
     tidied: Option<BTreeMap<TargetId, Option<u64>>>,
     tidy_again: Option<Instant>,
+    /// The damaged journals that are no longer written, and the sources that wait for a backup because of them.
+    given_up: BTreeSet<CopyId>,
+    exposed: BTreeSet<SourceId>,
 }
 
 pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
-    let (begun, urgent, waiting, looked, tidied, tidy_again) = Default::default();
+    let (begun, urgent, waiting, looked, tidied, tidy_again, given_up, exposed) = Default::default();
+    let not_before = Instant::now();
     let mut folding =
-        Folding { node, spool, not_before: Instant::now(), begun, urgent, waiting, looked, tidied, tidy_again };
+        Folding { node, spool, not_before, begun, urgent, waiting, looked, tidied, tidy_again, given_up, exposed };
     while stop.pause(TICK) {
+        folding.leave_damaged();
         dropped("delete spent journals", folding.tidy());
         dropped("begin a fold", folding.fold());
     }
@@ -63,6 +68,19 @@ fn read_ms(state: &State, source: SourceId) -> u64 {
 }
 
 impl Folding<'_> {
+    /// A record behind a wrong one cannot be read. So a new journal begins, and a backup takes over the old one.
+    fn leave_damaged(&mut self) {
+        let state = self.node.view();
+        self.given_up.retain(|id| state.journal(*id).is_some());
+        let damaged = state.journals().filter(|(_, j)| j.node == self.node.id() && !j.damaged.is_empty());
+        for (id, journal) in damaged {
+            if self.given_up.insert(id) {
+                self.spool.begin_again();
+                self.exposed.extend(journal.runs.iter().map(|run| run.source));
+            }
+        }
+    }
+
     /// Asks the targets only when a head has changed, or a target has come back.
     fn tidy(&mut self) -> Result<(), ZoneError> {
         let zone = self.node.zone(None)?;
@@ -78,7 +96,9 @@ impl Folding<'_> {
         let awaited = if self.spool.is_crowded() { BTreeSet::new() } else { at_hand };
         if (is_again || (is_new && heads != self.tidied)) && is_settled(state, &awaited) {
             let after_backup = state.newest().is_some_and(|c| c.started_ms > self.node.started_ms);
-            (self.waiting, self.tidied) = (tidy(&zone, self.spool, after_backup), heads);
+            let left = tidy(&zone, Some(self.spool), after_backup);
+            *self.node.journaler.needed.lock() = Some(left.journals);
+            (self.waiting, self.tidied) = (left.sources, heads);
             self.tidy_again = (!is_again && !self.waiting.is_empty()).then(|| Instant::now() + TIDY_AGAIN);
         }
         Ok(())
@@ -113,6 +133,8 @@ impl Folding<'_> {
         let with_news =
             wishes.iter().filter(|(_, (wish, _))| *wish == Wish::Fold).map(|(id, _)| id).chain(&self.waiting);
         due.extend(with_news.filter(|id| is_ripe(id) && is_free(id)));
+        self.exposed.retain(|id| wishes.contains_key(id));
+        due.extend(&self.exposed);
         // Sources share their journal, so all are folded together.
         if !due.is_empty() || self.spool.open_len() >= FOLD_LEN {
             due.extend(
@@ -143,6 +165,7 @@ impl Folding<'_> {
         let (checkpoint, checkpoint_kind) = (CheckpointId::random(), CheckpointKind::Incremental);
         zoneward_sources::folder::watch::expect_fold(node.id(), &sources, checkpoint);
         if node.offer(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })? {
+            self.exposed.retain(|id| begun.iter().all(|(source, _)| source != id));
             self.begun.extend(begun);
             if is_fold {
                 node.propose(Command::SetTags { checkpoint, tags: [FOLD.to_owned()].into() })?;

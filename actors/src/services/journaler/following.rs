@@ -1,39 +1,42 @@
 //! The thread of one continuous source.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zoneward_backup::follow::{Follower, Recorder, Wish, follower};
 use zoneward_backup::journal::spool::Spool;
 use zoneward_consensus::continuous::Base;
-use zoneward_consensus::model::{CheckpointState, Source, State};
-use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_zone::Authority;
+use zoneward_consensus::journals::Footing;
+use zoneward_consensus::model::Source;
+use zoneward_sectors::ids::{LayerId, SourceId, TargetId};
+use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::failure_log::failed;
 use zoneward_zone::following::{Following, LOOK_EVERY};
 use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::{Authority, Zone};
 
+use super::bases::{self, Chosen};
 use crate::node::Node;
 use crate::services::Stop;
 
 /// The pause after a failure doubles up to this, or is twice as long as the try. A new base ends it.
 const AGAIN_MAX: Duration = Duration::from_secs(30);
 const NO_BASE: &str = "it waits for its first backup on this device";
+const BASE_AWAY: &str = "the targets at hand lack the backup that they build on";
 const ROLLBACK: &str = "this device is restoring its files";
-
-/// The newest base that a target leads to, with its catalog.
-fn base_of(state: &State, source: &Source) -> Option<(Base, Vec<LayerId>)> {
-    let published =
-        state.checkpoints.values().filter(|c| c.state == CheckpointState::Published).max_by_key(|c| c.seq)?;
-    let task = published.tasks.iter().find(|task| task.source == source.id)?;
-    let base = task.base.as_deref().filter(|base| state.readers(source).any(|node| node == base.node))?;
-    Some((*base, task.layers.clone()))
-}
 
 /// A source without the fields that backups change.
 fn settings(source: &Source) -> Source {
-    Source { grounds: Default::default(), last_entries: 0, drill: None, mirrors: Default::default(), ..source.clone() }
+    Source {
+        grounds: Default::default(),
+        last_entries: 0,
+        drill: None,
+        drills: Default::default(),
+        mirrors: Default::default(),
+        ..source.clone()
+    }
 }
 
 struct Thread<'a> {
@@ -44,18 +47,36 @@ struct Thread<'a> {
     told: Following,
     /// The last failure: when, on which base, and how long the pause is.
     failed: Option<(Instant, Base, Duration)>,
+    /// The catalog that the home is known to have.
+    kept: Vec<LayerId>,
+    /// The footing of the base at a revision, without these targets.
+    footing: Option<((u64, BTreeSet<TargetId>), Footing)>,
+    /// Since when there are changes that count on no target, because their base is elsewhere.
+    baseless_since_ms: Option<u64>,
 }
 
 pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: &Stop) {
     let told = Following { source, ..Following::default() };
-    let mut thread = Thread { node, spool, stop, at_work: None, told, failed: None };
+    let mut thread = Thread {
+        node,
+        spool,
+        stop,
+        at_work: None,
+        told,
+        failed: None,
+        kept: Vec::new(),
+        footing: None,
+        baseless_since_ms: None,
+    };
     let goes_on = || stop.pause(Duration::ZERO) && !node.stopping();
     while goes_on() {
         let (begun, wish) = (Instant::now(), thread.turn());
         let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
         let unsent_since_ms = spool.unsent_since_ms(source);
         let unsent_why = unsent_since_ms.and_then(|_| node.journaler.unsent.lock().values().next().cloned());
-        let since_ms = thread.told.trouble_since_ms.unwrap_or_else(zoneward_zone::clock::now_ms);
+        let unsent_why = unsent_why.or_else(|| thread.baseless_since_ms.map(|_| BASE_AWAY.to_owned()));
+        let unsent_since_ms = unsent_since_ms.into_iter().chain(thread.baseless_since_ms).min();
+        let since_ms = thread.told.trouble_since_ms.unwrap_or_else(now_ms);
         thread.told.trouble_since_ms = thread.told.trouble.as_ref().map(|_| since_ms);
         let told = Following { mark, unsent_since_ms, unsent_why, ..thread.told.clone() };
         match wish {
@@ -81,10 +102,12 @@ impl Thread<'_> {
     fn turn(&mut self) -> Option<Wish> {
         let (state, me) = (self.node.view(), self.node.id());
         let source = state.sources.get(&self.told.source)?;
-        let Some((base, layers)) = base_of(&state, source) else {
+        let current = self.at_work.as_ref().map(|(_, _, recorder)| recorder.base.id);
+        let Some(chosen) = bases::choose(self.node, &state, source, current) else {
             self.rest(NO_BASE);
             return (state.readers(source).next() == Some(me)).then_some(Wish::Backup);
         };
+        let base = chosen.base;
         if base.node != me || state.policy.maintenance.contains_key(&me) {
             self.rest(ROLLBACK);
             return (base.node == me).then_some(Wish::None);
@@ -96,7 +119,7 @@ impl Thread<'_> {
             return Some(Wish::None);
         }
         let begun = Instant::now();
-        let wish = self.look(source, base, &layers).inspect(|_| self.failed = None);
+        let wish = self.look(source, chosen).inspect(|_| self.failed = None);
         Some(wish.unwrap_or_else(|e| {
             if !self.stop.is_set() {
                 failed("follow", &e);
@@ -109,8 +132,16 @@ impl Thread<'_> {
         }))
     }
 
-    fn look(&mut self, source: &Source, base: Base, layers: &[LayerId]) -> Result<Wish, ZoneError> {
+    fn look(&mut self, source: &Source, Chosen { base, layers, aside }: Chosen) -> Result<Wish, ZoneError> {
         let mut zone = self.node.zone(None)?;
+        if let Some(private) = aside {
+            zone = zone.showing(private);
+        }
+        if self.kept != layers && !zone.targets().is_empty() {
+            // Another device may have written these layers, and the targets may be gone in a minute.
+            dropped("keep the catalog of a base", zone.catalogs(&zone.opener()).keep(&layers));
+            self.kept.clone_from(&layers);
+        }
         let (_, follower, recorder) = match &mut self.at_work {
             Some(at_work) => at_work,
             None => {
@@ -121,12 +152,26 @@ impl Thread<'_> {
                 self.at_work.insert((settings(source), follower(&zone, source, &self.stop.flag)?, recorder))
             }
         };
-        recorder.begin_look(&mut zone, base, layers);
-        follower.look(&zone, source, recorder, &mut self.told)
+        recorder.begin_look(&mut zone, base, &layers);
+        let wish = follower.look(&zone, source, recorder, &mut self.told)?;
+        let footing = if wish == Wish::None { Footing::Whole } else { self.footing(&zone, &layers) };
+        self.baseless_since_ms = (footing != Footing::Whole).then(|| self.baseless_since_ms.unwrap_or_else(now_ms));
+        Ok(if footing == Footing::Lacking { Wish::Backup } else { wish })
+    }
+
+    /// Without any target, the home keeps the moments until one with their base is back.
+    fn footing(&mut self, zone: &Zone, base: &[LayerId]) -> Footing {
+        let seen = (zone.state().revision, zone.absent());
+        match &self.footing {
+            _ if zone.targets().is_empty() => Footing::Whole,
+            Some((known, footing)) if *known == seen => *footing,
+            _ => self.footing.insert((seen.clone(), zone.state().footing(base, &seen.1))).1,
+        }
     }
 
     fn rest(&mut self, why: &str) {
         self.end_run();
+        self.baseless_since_ms = None;
         self.told.trouble = Some(why.to_owned());
     }
 

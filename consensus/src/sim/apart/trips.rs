@@ -11,6 +11,7 @@ use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 use super::{Failure, demand};
 use crate::apply::{Outcome, apply};
 use crate::command::Command;
+use crate::continuous::Step;
 use crate::model::{CheckpointKind, CopyState, Forgotten, Part, Rebased, State, TaskState, TaskStats};
 use crate::samples as s;
 use crate::side::adoption::{admit, commands};
@@ -18,13 +19,13 @@ use crate::side::{depart, held_chains, record, unheld};
 use crate::sim::net::{Net, n};
 use crate::sim::zone;
 
-const NAS: u64 = 1;
-const LAPTOP: u64 = 2;
+pub(super) const NAS: u64 = 1;
+pub(super) const LAPTOP: u64 = 2;
 
-struct Trip<'a> {
+pub(super) struct Trip<'a> {
     dice: &'a Net,
     /// Counts up with each id and each command. It is the time too.
-    tick: u64,
+    pub tick: u64,
     /// The sectors whose files the zone has deleted.
     deleted: BTreeSet<SectorId>,
     /// The checkpoint that read the content of a chain which ends with this layer.
@@ -33,7 +34,7 @@ struct Trip<'a> {
 
 /// Returns the number of side backups.
 pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
-    let mut trip = Trip { dice, tick: 1000, deleted: BTreeSet::new(), content: BTreeMap::new() };
+    let mut trip = Trip::new(dice);
     let mut home = trip.found();
     let pruning = (dice.roll(3) == 0).then(|| trip.begin_prune(&mut home, &[]));
     let (mut private, mut records) = (depart(&home, n(LAPTOP)), Vec::new());
@@ -102,25 +103,29 @@ fn forgeries(trip: &mut Trip<'_>, home: &State, private: &State, true_one: &Stat
     demand(is_own, "X5", "a record with two sources does not count for the own one alone")
 }
 
-impl Trip<'_> {
-    fn fresh(&mut self) -> [u8; 16] {
+impl<'a> Trip<'a> {
+    pub fn new(dice: &'a Net) -> Self {
+        Self { dice, tick: 1000, deleted: BTreeSet::new(), content: BTreeMap::new() }
+    }
+
+    pub fn fresh(&mut self) -> [u8; 16] {
         self.tick += 1;
         n(self.tick).0
     }
 
-    fn offer(&mut self, state: &mut State, by: u64, command: &Command) -> Outcome {
+    pub fn offer(&mut self, state: &mut State, by: u64, command: &Command) -> Outcome {
         self.tick += 1;
         let outcome = apply(state, state.revision + 1, self.tick, n(by), command).0;
         self.deleted.extend(state.copies.values().filter(|c| c.state == CopyState::Abandoned).map(|c| c.sector));
         outcome
     }
 
-    fn say(&mut self, state: &mut State, by: u64, command: Command) {
+    pub fn say(&mut self, state: &mut State, by: u64, command: Command) {
         assert_eq!(self.offer(state, by, &command), Outcome::Done, "{command:?}");
     }
 
     /// Two devices with a source each, and some backups.
-    fn found(&mut self) -> State {
+    pub fn found(&mut self) -> State {
         let mut state = State::default();
         let first = [zone::create(), zone::add_node(NAS), zone::add_node(LAPTOP), s::add_target(1, None)];
         first.into_iter().chain(zone::own_sources(2, false)).for_each(|command| self.say(&mut state, NAS, command));
@@ -135,7 +140,7 @@ impl Trip<'_> {
     }
 
     /// Writes a layer into a sector of its own. It names content in some of `known`.
-    fn layer(
+    pub fn layer(
         &mut self,
         state: &mut State,
         by: u64,
@@ -162,17 +167,17 @@ impl Trip<'_> {
         layer
     }
 
-    fn finish_task(&mut self, state: &mut State, by: u64, checkpoint: CheckpointId, source: SourceId) {
+    pub fn finish_task(&mut self, state: &mut State, by: u64, checkpoint: CheckpointId, source: SourceId) {
         let (stats, warnings) = (TaskStats::default(), Vec::new());
         self.say(state, by, Command::FinishTask { checkpoint, source, stats, warnings, ground: None, entries: 3 });
     }
 
-    fn store(&mut self, state: &mut State, by: u64, checkpoint: CheckpointId) {
+    pub fn store(&mut self, state: &mut State, by: u64, checkpoint: CheckpointId) {
         self.say(state, by, Command::StoreCheckpoint { checkpoint });
     }
 
     /// Backs up a device's source. Equal content may lie in any sector that the device may build on.
-    fn back_up(&mut self, state: &mut State, device: u64) -> CheckpointId {
+    pub fn back_up(&mut self, state: &mut State, device: u64) -> CheckpointId {
         let (checkpoint, source) = (CheckpointId(self.fresh()), zone::own_source(device));
         let (checkpoint_kind, sources) = (CheckpointKind::Incremental, vec![source]);
         self.say(state, device, Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false });
@@ -180,6 +185,10 @@ impl Trip<'_> {
         let known = state.sectors.keys().copied().filter(|id| !unheld.contains(id)).collect();
         let layer = self.layer(state, device, (checkpoint, source, full), known);
         self.content.insert(layer, checkpoint);
+        if state.sources[&source].continuous {
+            let step = Step::Read { read_ms: self.tick, log: None };
+            self.say(state, device, Command::Continuous { checkpoint, source, step });
+        }
         self.finish_task(state, device, checkpoint, source);
         self.store(state, device, checkpoint);
         checkpoint
@@ -220,7 +229,7 @@ impl Trip<'_> {
         }
     }
 
-    fn adopt(&mut self, state: &mut State, record: &State) -> Result<(), Failure> {
+    pub fn adopt(&mut self, state: &mut State, record: &State) -> Result<(), Failure> {
         for command in commands(state, record, &[], CheckpointId(self.fresh())) {
             let outcome = self.offer(state, NAS, &command);
             demand(outcome == Outcome::Done, "X4", format!("an adoption is refused: {outcome:?}"))?;
@@ -237,7 +246,7 @@ mod tests {
     #[test]
     fn the_chain_of_an_absent_device_stays_held_whatever_it_does_not_know() {
         let dice = Net::new(1, FAIR);
-        let mut trip = Trip { dice: &dice, tick: 1000, deleted: BTreeSet::new(), content: BTreeMap::new() };
+        let mut trip = Trip::new(&dice);
         let (mut home, source) = (trip.found(), zone::own_source(LAPTOP));
         let held = |home: &State| held_chains(home, n(NAS), &[n(LAPTOP)].into());
         let before = held(&home);

@@ -17,7 +17,7 @@ use crate::{edit_check, mirrors, roster, samples as s};
 
 /// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
 const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
-    finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate forget start_node wiped \
+    finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate upgrade forget start_node wiped \
     reach credit staged unstaged set_maintenance give_mandate";
 
 pub fn is_for_anybody(command: &Command) -> bool {
@@ -35,6 +35,9 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::SeparateBackups {},
         Command::RaiseLevel {},
         Command::AllowPatches { devices: 7 },
+        Command::Upgrade { level: 4, devices: 7 },
+        Command::Drills { source: s::source(1), change: crate::workloads::DrillsChange::Switch { on: true } },
+        Command::Journals { change: crate::journals::Change::Fold { checkpoint, sources: vec![s::source(1)] } },
         Command::Drilled { source: s::source(1), seq: 1, failure: None },
         Command::Mirror { source: s::source(1), change: mirrors::Change::Hold {} },
         Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::How::Takeover },

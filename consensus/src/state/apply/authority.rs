@@ -51,7 +51,7 @@ table! {
         => [PutSource, SetReading, MapName, Mirror, MoveSources, Store];
     Any: "any node, because a leader says these and a witness may lead", "nothing"
         => [OpenCheckpoint, RunSchedule, RefuseTask, AbandonCheckpoint, StoreCheckpoint, FinishCheckpoint,
-            AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate];
+            AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate, Upgrade];
     Member: "a full member", "the sender's role"
         => [SetZone, OpenInvite, CloseInvite, AddTarget, SetTarget, EditTarget, RemoveTarget, SetCredentials, SetTerms,
             RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, SetLimits,
@@ -59,7 +59,7 @@ table! {
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
             RaiseCopies, FinishTask, PassTask, Verified, Audited, SetStripes, SpendStripes, HandOver,
             PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled,
-            SetNodeDomain, MapBucket, Continuous, KeepMoments];
+            SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals];
 }
 
 /// Refuses a command that its sender may not say without the owner.

@@ -75,7 +75,13 @@ fn obstacle<'a>(state: &'a State, kind: CheckpointKind, tasks: &[Task]) -> Optio
 }
 
 /// Begins a checkpoint with these tasks.
-fn begin(c: &mut Change<'_>, id: CheckpointId, kind: CheckpointKind, tasks: Vec<Task>, allow_empty: bool) -> Applied {
+pub(super) fn begin(
+    c: &mut Change<'_>,
+    id: CheckpointId,
+    kind: CheckpointKind,
+    tasks: Vec<Task>,
+    allow_empty: bool,
+) -> Applied {
     if c.state.checkpoints.contains_key(&id) {
         return Err(Refusal::Exists("the checkpoint"));
     }
@@ -146,7 +152,7 @@ pub fn open_rewrite(c: &mut Change<'_>, id: CheckpointId, max_waste: Option<u8>,
         owner_says(c, Act::Prune { checkpoint: id }, word)?;
     }
     begin(c, id, CheckpointKind::Synthetic, tasks, false)?;
-    let rewrite = Rewrite { max_waste, much: owner.is_some(), chains: Vec::new() };
+    let rewrite = Rewrite { max_waste, much: owner.is_some(), ..Rewrite::default() };
     if let Some(x) = c.state.checkpoints.get_mut(&id) {
         x.rewrite = Some(rewrite);
     }
@@ -157,7 +163,7 @@ pub fn open_rewrite(c: &mut Change<'_>, id: CheckpointId, max_waste: Option<u8>,
 /// Names the chains that replace others once the synthetic checkpoint is stored.
 pub fn rebase(c: &mut Change<'_>, id: CheckpointId, chains: &[Rebased]) -> Applied {
     let x = c.state.checkpoints.get(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
-    if x.state != CheckpointState::Running || x.rewrite.is_none() {
+    if x.state != CheckpointState::Running || x.rewrite.is_none() || x.is_of_journals() {
         return Err(Refusal::State("the checkpoint"));
     }
     for r in chains {
@@ -311,15 +317,19 @@ pub fn finish_task(c: &mut Change<'_>, command: &Command) -> Applied {
     // Each holder scans the whole source again, which may be days after the checkpoint began.
     let scanned_ms = c.lease.and_then(|l| c.state.leases.get(&l)).filter(|_| c.state.is_parallel()).map(|l| l.since_ms);
     let x = c.state.checkpoints.get_mut(checkpoint).ok_or(Refusal::Unknown("the checkpoint"))?;
-    let synthetic = x.rewrite.is_some();
     let task = x.tasks.iter_mut().find(|t| t.source == *source).ok_or(Refusal::Unknown("the task"))?;
+    // A moment that was taken from a journal is a reading, and has its own time.
+    let is_moment = x.rewrite.is_some() && task.base.as_ref().is_some_and(|base| base.id == *checkpoint);
+    let synthetic = x.rewrite.is_some() && !is_moment;
     task.state = if synthetic { TaskState::Carried } else { TaskState::Done };
     if synthetic {
         // No source was read, so its figures stay as they were.
         c.rows.insert(Row::Checkpoint(*checkpoint));
         return Ok(());
     }
-    task.as_of_ms = scanned_ms.unwrap_or(x.started_ms);
+    if !is_moment {
+        task.as_of_ms = scanned_ms.unwrap_or(x.started_ms);
+    }
     task.stats = stats.clone();
     task.warnings = warnings.iter().take(WARNINGS_MAX).cloned().collect();
     if let Some(s) = c.state.sources.get_mut(source) {
@@ -344,6 +354,7 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
         return Err(Refusal::State("a sector of the checkpoint"));
     }
     if c.state.is_parallel() {
+        super::journals::finish(c, id);
         parallel::take_over(c, id)?;
     }
     drop_empty_layers(c, id, |_| true);

@@ -21,7 +21,8 @@ pub fn keep_moments(c: &mut Change<'_>, seconds: u32) -> Applied {
 pub fn step(c: &mut Change<'_>, id: CheckpointId, source: SourceId, step: &Step) -> Applied {
     leases::holds_pack(c, id, source)?;
     let x = c.state.checkpoints.get_mut(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
-    let is_reading = x.is_running() && x.rewrite.is_none();
+    let may_fold = x.is_of_journals() && !matches!(step, Step::Read { .. });
+    let is_reading = x.is_running() && (x.rewrite.is_none() || may_fold);
     let task = x.tasks.iter_mut().find(|t| is_reading && t.source == source && t.state == TaskState::Running);
     let task = task.ok_or(Refusal::State("the task"))?;
     match step {

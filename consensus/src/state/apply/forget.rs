@@ -159,6 +159,7 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
         c.rows.insert(Row::Checkpoint(id));
     }
     super::continuous::expire(c);
+    super::journals::expire(c);
     let needed = retention_rules::needed(c.state, retention_rules::live(c.state));
     let layers: Vec<LayerId> = c.state.layers.keys().copied().filter(|l| !needed.layers.contains(l)).collect();
     for l in layers {

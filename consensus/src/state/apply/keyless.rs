@@ -11,6 +11,9 @@ use crate::limits::FORGET_KEYS_MAX;
 use crate::model::RawSector;
 
 pub fn raise_level(c: &mut Change<'_>, level: u32, devices: u32) -> Applied {
+    if level > crate::command::LEVEL {
+        return Err(Refusal::Range("the feature level"));
+    }
     // A device that came meanwhile may run an older release.
     if c.state.nodes.len() > devices as usize {
         return Err(Refusal::State("a zone of several devices"));

@@ -98,6 +98,7 @@ pub fn spare_sender(c: &mut Change<'_>) {
     if let Some(node) = c.state.nodes.get_mut(&c.node).filter(|_| waits) {
         node.wipe = None;
         c.rows.insert(Row::Node(c.node));
+        super::journals::resume(c);
     }
 }
 
@@ -123,6 +124,7 @@ pub fn wipe(c: &mut Change<'_>, id: NodeId) -> Applied {
         node.wipe = Some(Wipe::Asked);
         c.rows.insert(Row::Node(id));
     }
+    super::journals::end(c, id);
     Ok(())
 }
 
@@ -187,6 +189,7 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     }
     leases::end_all(c, |l| l.node == id);
     forget(c, id);
+    super::journals::end(c, id);
     super::policy::forget_node(c, id);
     super::mirrors::forget_node(c, id);
     super::bucket_store::forget_node(c, id);

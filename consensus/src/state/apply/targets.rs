@@ -107,13 +107,14 @@ pub fn remove(c: &mut Change<'_>, target: TargetId, lose: bool) -> Applied {
     if c.state.targets.len() == 1 {
         return Err(Refusal::Range("the number of targets"));
     }
-    if !lose && !c.state.only_on(target).is_empty() {
+    if !lose && (!c.state.only_on(target).is_empty() || c.state.journals_only_on(target).next().is_some()) {
         return Err(Refusal::State("the only copy of something: it"));
     }
     if c.state.sources.values().any(|s| c.state.is_last_of(&s.targets, target)) {
         return Err(Refusal::State("the target"));
     }
     leave_choices(c, target);
+    super::journals::forget_target(c, target);
     leases::end_all(c, |l| l.work.iter().any(|w| w.target() == Some(target)));
     let gone: BTreeSet<CopyId> = c.state.copies.values().filter(|k| k.target == target).map(|k| k.id).collect();
     for id in &gone {

@@ -4,7 +4,17 @@ use zoneward_base::ids::SourceId;
 
 use super::{Applied, Change, Refusal, Row};
 use crate::limits::WHY_LEN_MAX;
-use crate::workloads::Drill;
+use crate::workloads::{DRILLS_LEVEL, Drill, DrillsChange};
+
+pub fn change_drills(c: &mut Change<'_>, id: SourceId, change: &DrillsChange) -> Applied {
+    let source = c.state.sources.get_mut(&id).filter(|s| s.takes_drills()).ok_or(Refusal::Unknown("the source"))?;
+    match change {
+        DrillsChange::Switch { on } => source.drills.is_on = *on,
+    }
+    c.need_level(DRILLS_LEVEL);
+    c.rows.insert(Row::Source(id));
+    Ok(())
+}
 
 pub fn drilled(c: &mut Change<'_>, id: SourceId, seq: u64, failure: Option<&str>) -> Applied {
     let source = c.state.sources.get_mut(&id).filter(|s| s.takes_drills()).ok_or(Refusal::Unknown("the source"))?;

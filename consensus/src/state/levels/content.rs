@@ -125,7 +125,7 @@ impl<'a> Content<'a> {
         self.targets_of(sector).filter(move |t| state.stays_on(sector, *t))
     }
 
-    /// The copies that sectors in use still lack, if they lack any.
+    /// The copies that sectors in use and waiting journals still lack, if they lack any.
     pub fn missing(&self, state: &State) -> Option<Cause> {
         let (mut copies, mut short) = (0, false);
         let further_disks = state.usable_targets().filter(|t| t.is_swapped()).skip(1).count() as u64;
@@ -138,6 +138,8 @@ impl<'a> Content<'a> {
             copies += lacks;
             short |= lacks > room;
         }
+        let uncopied = state.waiting_journals().filter(|journal| journal.damaged.is_empty());
+        copies += uncopied.map(|journal| state.copies_lacking(journal) as u64).sum::<u64>();
         (copies > 0).then_some(Cause::CopiesMissing { copies, short })
     }
 
@@ -170,7 +172,8 @@ impl<'a> Content<'a> {
             let wanted = state.sectors.get(&c.sector).map_or(0, |s| usize::from(s.copies_wanted));
             self.targets_of(c.sector).all(|t| t != c.target) && self.targets_of(c.sector).count() < wanted
         });
-        let open: Vec<TargetId> = open.map(|c| c.target).collect();
+        let of_journals = state.waiting_journals().flat_map(|journal| journal.damaged.iter().copied());
+        let open: Vec<TargetId> = open.map(|c| c.target).chain(of_journals).collect();
         (open.len() as u64, open.into_iter().collect())
     }
 

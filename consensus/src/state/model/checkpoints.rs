@@ -94,6 +94,9 @@ pub struct Rewrite {
     /// The chains to replace once the checkpoint is stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<Rebased>,
+    /// The checkpoint rewrites nothing, and takes over the moments in journals ([`crate::journals`]).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub of_journals: bool,
 }
 
 /// A source's chain of layers, and another one with the same content.
@@ -175,7 +178,7 @@ pub struct Task {
     /// Nodes that could not read the source for this checkpoint, and why. Other nodes try.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passed: BTreeMap<NodeId, Passed>,
-    /// Set if the source was read in a side backup.
+    /// Set if the source was read in a side backup, or is taken from its journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub side: Option<crate::side::Order>,
     /// Set if the source was continuous when it was read.

@@ -129,8 +129,8 @@ impl State {
             && self.sectors.get(&sector).is_none_or(|s| self.is_chosen(&s.targets, target))
     }
 
-    /// Counts the needed sectors on this target that lack stored copies elsewhere, as far as other targets can take
-    /// them.
+    /// Counts the needed sectors and journals on this target that lack stored copies elsewhere, as far as other targets
+    /// can take them.
     pub fn left_on(&self, target: TargetId) -> usize {
         let newest = crate::plan::newest_system(self).map(|s| s.id);
         let needed = |c: &&Copy| self.sectors.get(&c.sector).is_some_and(|s| !s.system || Some(s.id) == newest);
@@ -143,7 +143,7 @@ impl State {
         }
         let wanted =
             |s: &SectorId| self.sectors.get(s).map_or(0, |s| usize::from(s.copies_wanted).min(others(&s.targets)));
-        here.iter().filter(|(s, n)| **n < wanted(s).max(1)).count()
+        here.iter().filter(|(s, n)| **n < wanted(s).max(1)).count() + self.journals_left_on(target)
     }
 
     /// Sealed and needed sectors whose only stored copies are on this target.

@@ -1,5 +1,6 @@
 //! Changes the list of devices, with the owner's signature if they are there.
 
+use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Node, State};
 use zoneward_consensus::roster::by_owner;
@@ -21,18 +22,34 @@ fn changed(why: String) -> Failure {
         .help("look at it again: zoneward node confirm")
 }
 
-/// Takes a node out of the state. Its vote must have gone before.
-pub fn remove(zone: &mut Zone, node: NodeId, owner: Option<&dyn Signer>) -> Result<(), Failure> {
-    change(zone, Command::RemoveNode { node }, owner)
+/// Takes a node out of the state. Its vote must have gone before. Returns a warning.
+pub fn remove(zone: &mut Zone, node: NodeId, owner: Option<&dyn Signer>) -> Result<Option<String>, Failure> {
+    let warning = measure_journals(zone, node)?;
+    change(zone, Command::RemoveNode { node }, owner).map(|()| warning)
 }
 
-/// Marks a node for a wipe. With a roster, it wipes its home only by the owner's signature.
-pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<(), Failure> {
+/// Marks a node for a wipe. With a roster, it wipes its home only by the owner's signature. Returns a warning.
+pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<Option<String>, Failure> {
     if owner.is_none() && node.wipe.is_some() {
-        Ok(())
-    } else {
-        change(zone, Command::WipeNode { node: node.id }, owner)
+        return Ok(None);
     }
+    let warning = measure_journals(zone, node.id)?;
+    change(zone, Command::WipeNode { node: node.id }, owner).map(|()| warning)
+}
+
+/// Records how far the journals of a device go, because nothing counts that it appends later. Returns a warning if a target
+/// was not seen.
+fn measure_journals(zone: &mut Zone, node: NodeId) -> Result<Option<String>, Failure> {
+    let state = zone.shared_state();
+    let is_writer = state.sources_ever().flat_map(|source| state.bases(source.id)).any(|found| found.2.node == node);
+    if !is_writer || state.has_ended_journals(node) {
+        return Ok(None);
+    }
+    let away = survey::record_all(zone)?.join(", ");
+    let device = state.label(node);
+    Ok((!away.is_empty()).then(|| {
+        format!("these targets did not answer, so moments of {device} that only they have no longer count: {away}")
+    }))
 }
 
 fn change(zone: &mut Zone, command: Command, owner: Option<&dyn Signer>) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! Changes, evacuates and removes the zone's targets.
 
+use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check::of_target;
 use zoneward_consensus::model::{State, Target};
@@ -103,6 +104,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
     let old = known(&state, target)?;
     change.check(cx, &state, old)?;
     let unbound = if change.evacuating == Some(true) { before_leaving(&state, old)? } else { None };
+    if change.evacuating == Some(true) && state.has_moments() {
+        cx.with_zone(survey::record_all)?;
+    }
     let swap = change.swap_command(cx, &state, old)?;
     let in_return = change
         .in_return
@@ -189,6 +193,11 @@ pub enum Copies {
 pub fn remove(cx: &Context, target: TargetId, copies: Copies, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
     let state = cx.state();
     before_leaving(&state, known(&state, target)?)?;
+    if copies != Copies::Lose && state.has_moments() {
+        // A device may have written on since the zone last heard of it.
+        cx.with_zone(survey::record_all)?;
+    }
+    let state = cx.state();
     let (name, archived) = (&known(&state, target)?.name, archived::only_on(&state, target));
     if copies == Copies::Evacuate && state.left_on(target) + archived > 0 {
         return change(cx, target, Change { seen, evacuating: Some(true), ..Change::default() });
@@ -199,6 +208,17 @@ pub fn remove(cx: &Context, target: TargetId, copies: Copies, seen: Option<Diges
             table::TARGET_HAS_ONLY_COPY,
             format!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
+        .help(format!(
+            "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
+        )));
+    }
+    if let Some(journal) = state.journals_only_on(target).next().filter(|_| copies != Copies::Lose) {
+        let device = state.label(journal.node);
+        return Err(Failure::new(
+            table::TARGET_HAS_ONLY_COPY,
+            format!("target {name} holds the only copy of the last moments of {device}"),
+        )
+        .why("a running daemon stores them elsewhere once the target is being evacuated, and so does a backup of their source")
         .help(format!(
             "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
         )));

@@ -4,14 +4,17 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 18] = [
+pub const FILES: [(&str, &str); 21] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
     ("consensus.txt", include_str!("catalog/consensus.txt")),
     ("console.txt", include_str!("catalog/console.txt")),
+    ("drills.txt", include_str!("catalog/drills.txt")),
+    ("guards.txt", include_str!("catalog/guards.txt")),
     ("help.txt", include_str!("catalog/help.txt")),
     ("images.txt", include_str!("catalog/images.txt")),
+    ("journals.txt", include_str!("catalog/journals.txt")),
     ("mirrors.txt", include_str!("catalog/mirrors.txt")),
     ("moments.txt", include_str!("catalog/moments.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),

@@ -147,7 +147,7 @@ pub(super) fn take_out(
         leave(&mut zone)?;
     }
     let owner = owner.as_ref().map(|u| u.keys.signing_key());
-    roster::remove(&mut zone, id, owner.map(|key| key as _))?;
+    roster::remove(&mut zone, id, owner.map(|key| key as _))?.iter().for_each(|warning| out.warn(warning));
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
     match owner {
         Some(owner) => complete(out, &mut zone, owner, Some(&client), &votes.after(&way))?,

@@ -61,7 +61,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
             mandate(&votes, out, &client, &mut zone, &way);
         }
         walk(&client, &way)?;
-        roster::wipe(&mut zone, &known, signer.map(|key| key as _))?;
+        roster::wipe(&mut zone, &known, signer.map(|key| key as _))?.iter().for_each(|warning| out.warn(warning));
     }
     if zone.state().awaits_signature(id) {
         client.need_majority().map_err(client_failed)?;
@@ -163,7 +163,7 @@ pub(super) fn finish_all(out: Out, client: &Client, zone: &mut Zone, owner: &dyn
         }
         tell_end(out, node, true, true);
         change(client, &MemberChange::Remove { node: id })?;
-        roster::remove(zone, id, Some(owner))?;
+        roster::remove(zone, id, Some(owner))?.iter().for_each(|warning| out.warn(warning));
     }
     Ok(())
 }

@@ -1,0 +1,161 @@
+//! Makes a backup of the journals of a device that is silent or gone. Its last moment becomes the source's content.
+
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::continuous::Span;
+use zoneward_consensus::journals::Change;
+use zoneward_consensus::model::{CheckpointKind, Source, TaskStats};
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::diff::{Counts, Difference};
+use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_sectors::index::ChunkIndex;
+use zoneward_sectors::journal::Moment;
+use zoneward_sectors::pack::{PackError, Packer, Progress, Settings, Task};
+use zoneward_sources::files_of;
+use zoneward_sources::shared::workload;
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::accounts_of;
+use zoneward_zone::errors::ZoneError;
+
+use super::changes::{Changes, of_catalog};
+use super::fold::{ENTRIES_MAX, Fold, pack_lines};
+use super::timeline::Timeline;
+use crate::packing::dropped;
+use crate::packing::sector_provider::{Group, Provider};
+
+/// The newest moment of a source, where its last backup lacks it.
+struct Last {
+    task: Task,
+    lines: Vec<Line>,
+    moment: Moment,
+    /// The time up to which it is known to be true.
+    until_ms: u64,
+    log: Option<Span>,
+}
+
+/// Does the work of these sources of a checkpoint of journals.
+pub(crate) fn fold(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    sources: &[SourceId],
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<(), ZoneError> {
+    zone.renumber(None);
+    let changes = Changes::new(zone, Timeline::with_marks(zone, &[]));
+    let mut room = ENTRIES_MAX;
+    let mut finished = Vec::new();
+    let mut has_news = false;
+    for id in sources {
+        let source = zone.state().source_ever(*id).cloned().ok_or(ZoneError::State { what: "a source" })?;
+        let fold = Fold::open(zone, checkpoint, &changes, &source, &mut room)?;
+        let last = last_moment(zone, &changes, &source)?;
+        has_news |= last.is_some() || !fold.is_empty();
+        if let Some(last) = &last {
+            zone.propose(Command::OpenLayer { layer: last.task.layer, checkpoint, source: *id, full: false })?;
+        }
+        let new_bytes = pack(zone, checkpoint, &source, &changes, (last.as_ref(), &fold), threads, progress)?;
+        let mut warnings = Vec::from_iter(fold.finish(zone, checkpoint)?);
+        let mut stats = TaskStats::default();
+        if let Some(last) = last {
+            stats = TaskStats { new_bytes, ..take(zone, checkpoint, &last, &mut warnings)? };
+        }
+        let entries = stats.files + stats.dirs + stats.others;
+        finished.push(Command::FinishTask { checkpoint, source: *id, stats, warnings, ground: None, entries });
+    }
+    if !has_news {
+        // The writer came back and folded them, or their target went away.
+        return zone.propose(Command::AbandonCheckpoint { checkpoint });
+    }
+    finished.into_iter().try_for_each(|command| zone.propose(command))
+}
+
+fn last_moment(zone: &Zone, changes: &Changes, source: &Source) -> Result<Option<Last>, ZoneError> {
+    let task = zone.state().newest().and_then(|c| c.tasks.iter().find(|task| task.source == source.id));
+    let run = task.and_then(|task| changes.timeline.newest_run(source.id, task.base.as_deref()?));
+    let Some(run) = run else { return Ok(None) };
+    let replayed = changes.replay(zone, run, &mut |_| true)?;
+    let Some(moment) = replayed.moment.filter(|_| !replayed.lines.is_empty()) else { return Ok(None) };
+    let span = run.whole.spans.last().filter(|_| replayed.failure.is_none());
+    let until_ms = span.map_or(moment.at_ms, |span| span.until_ms);
+    let newest = task.and_then(|task| task.base.as_deref()).filter(|newest| newest.id != run.base.id);
+    if newest.is_some_and(|newest| until_ms <= newest.end_ms()) {
+        // An earlier fold has all of it that can be read.
+        return Ok(None);
+    }
+    let accounts = accounts_of(zone.state(), &zone.opener(), &run.layers).map_err(of_catalog)?;
+    let task = Task { accounts, ..workload::task(source, LayerId::random(), 0) };
+    let log = run.base.log.map(|log| Span { until_ms, ..log });
+    Ok(Some(Last { task, lines: replayed.lines, moment, until_ms, log }))
+}
+
+/// Returns the new bytes of the last moment. It comes first, so that its files are whole members of the tar.
+fn pack(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    source: &Source,
+    changes: &Changes,
+    (last, fold): (Option<&Last>, &Fold),
+    threads: usize,
+    progress: &Progress,
+) -> Result<u64, ZoneError> {
+    let state = zone.shared_state();
+    let level = state.zone.as_ref().map_or(3, |z| z.zstd_level);
+    let settings = Settings { patches: state.allows_patches(), ..Settings::of_stored(threads, level) };
+    let group = Group { copies: state.copies_wanted(source), write_only: false, targets: source.targets.clone() };
+    let index = ChunkIndex::temporary(&zone.home.index(), zone.table());
+    let keys = zone.keys().clone();
+    let table = zone.table().clone();
+    let mut provider = Provider::new(zone, checkpoint, group, source.priority)?;
+    let mut write = || -> Result<u64, PackError> {
+        let mut packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
+        let mut new_bytes = 0;
+        if let Some(last) = last {
+            new_bytes = pack_lines(&mut packer, changes, &last.task, &mut last.lines.iter().cloned(), progress)?;
+        }
+        fold.pack(&mut packer, changes, progress)?;
+        packer.finish().map(|()| new_bytes)
+    };
+    write().map_err(|e| {
+        provider.abandon();
+        if matches!(e, PackError::Interrupted) { ZoneError::Interrupted } else { e.into() }
+    })
+}
+
+/// Makes the moment the task's content, and counts it as a scan would.
+fn take(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    last: &Last,
+    warnings: &mut Vec<String>,
+) -> Result<TaskStats, ZoneError> {
+    let Last { task: Task { source, layer, .. }, moment, until_ms, log, .. } = last;
+    let change =
+        Change::Take { checkpoint, source: *source, base: moment.base, layer: *layer, at_ms: *until_ms, log: *log };
+    zone.propose(Command::Journals { change })?;
+    let state = zone.state();
+    let task = state.checkpoints.get(&checkpoint).and_then(|c| c.tasks.iter().find(|task| task.source == *source));
+    let task = task.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    let mut stats = TaskStats { unread: moment.late_count, ..TaskStats::default() };
+    let now = catalogs.entries(&task.layers)?.inspect(|entry| entry.iter().for_each(|entry| count(&mut stats, entry)));
+    let then = catalogs.entries(&state.base_chain(*source, CheckpointKind::Incremental))?;
+    let Difference { new, changed, gone } = Difference::between(then, now).map_err(of_catalog)?;
+    let late = moment.late.iter().map(|path| format!("{path}: its last change was not recorded"));
+    warnings.splice(..0, late);
+    let counts = Counts { files: stats.files, gone, ..Counts::default() };
+    warnings.extend(dropped::notes(files_of(state, *source), &counts));
+    Ok(TaskStats { new_files: new, changed_files: changed, removed: gone, ..stats })
+}
+
+fn count(stats: &mut TaskStats, entry: &Entry) {
+    match entry.meta.kind {
+        Kind::Dir => stats.dirs += 1,
+        Kind::File => (stats.files, stats.bytes) = (stats.files + 1, stats.bytes + entry.meta.size),
+        Kind::HardLink => stats.files += 1,
+        _ => stats.others += 1,
+    }
+}

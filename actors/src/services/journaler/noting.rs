@@ -1,0 +1,62 @@
+//! The thread that keeps the zone's records of this device's journals current, and audits their copies.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_backup::journal::spool::Spool;
+use zoneward_backup::journal::survey;
+use zoneward_consensus::journals::news;
+use zoneward_zone::Authority;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
+
+use crate::node::Node;
+use crate::services::Stop;
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// News wait so long, so that a fold's old and new journals share one entry.
+const GATHER: Duration = Duration::from_secs(40);
+/// They wait less while a person waits for a target to be empty.
+const GATHER_WHILE_MOVING: Duration = Duration::from_secs(4);
+/// The copies of the journals that wait are read so often.
+const AUDIT_EVERY: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
+    let mut news_since = None;
+    let mut audited = Instant::now();
+    while stop.pause(LOOK_EVERY) {
+        if node.cluster.is_linked_with_majority() {
+            dropped("tell the zone of a journal", note(node, spool, &mut news_since));
+            dropped("audit the journals", audit(node, &mut audited));
+        }
+    }
+}
+
+fn note(node: &Arc<Node>, spool: &Spool, since: &mut Option<Instant>) -> Result<(), ZoneError> {
+    let state = node.view();
+    let needed = node.journaler.needed.lock().clone();
+    let is_spent = |id| needed.as_ref().is_some_and(|needed| !needed.contains(&id));
+    let Some(command) = news(&state, node.id(), spool.records(&state, node.id()), &is_spent) else {
+        *since = None;
+        return Ok(());
+    };
+    let gather = if state.targets.values().any(|target| target.leaving) { GATHER_WHILE_MOVING } else { GATHER };
+    if since.get_or_insert_with(Instant::now).elapsed() >= gather {
+        *since = None;
+        node.offer(command)?;
+    }
+    Ok(())
+}
+
+fn audit(node: &Arc<Node>, audited: &mut Instant) -> Result<(), ZoneError> {
+    if audited.elapsed() < AUDIT_EVERY || node.spares_line() {
+        return Ok(());
+    }
+    // A journal with changes is being written, so its disk is awake.
+    let is_changing = node.journaler.sources.lock().values().any(|(_, wish)| *wish != Default::default());
+    if is_changing && node.view().waiting_journals().any(|journal| journal.node == node.id()) {
+        *audited = Instant::now();
+        survey::audit(&mut node.zone(None)?, &[node.id()].into())?;
+    }
+    Ok(())
+}
