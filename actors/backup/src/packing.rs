@@ -10,6 +10,7 @@ pub(crate) mod reachable_base;
 pub mod sector_provider;
 mod sector_time;
 pub(crate) mod source_report;
+mod sudden;
 pub(crate) mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -198,6 +199,9 @@ fn pack_all(
             }
         }
     }
+    for r in packed.sources.iter_mut().filter(|r| r.refusal.is_none()) {
+        r.refusal = sudden::judge(zone, checkpoint, r).err();
+    }
     refusals
         .extend(packed.sources.extract_if(.., |r| r.refusal.is_some()).filter_map(|r| Some((r.source, r.refusal?))));
     for (source, e) in refusals {
@@ -213,6 +217,8 @@ fn pack_all(
             let counted = recount(zone, checkpoint, r.source);
             dropped("count the changes of a resumed backup", counted.map(|whole| r.whole = Some(whole)));
         }
+        // If that fails, the alarm stays.
+        dropped("compare the content of changed files", sudden::clear_restored(zone, checkpoint, r));
         if let Some(round) = r.round.take() {
             // Without the ledger, the next backup scans.
             dropped("sum up a watched source", round.end(zone, checkpoint, r.unread_scope()));

@@ -50,13 +50,14 @@ use zoneward_sectors::restore::{
 use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sources::folder::link::follow;
 use zoneward_sources::live_path;
+use zoneward_sources::sanity::note_back;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{Catalogs, above_of};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::log::chain;
+use zoneward_zone::log::{chain, dropped};
 use zoneward_zone::paths::absolute;
 
 use crate::tree::Branch;
@@ -223,6 +224,12 @@ pub fn restore_by_source(
         let done = work.restore(branch, progress, &mut report, &mut ways);
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
+        }
+        if request.to.is_none() && matches!(done, Ok(Some(_))) && report.failed_count == 0 {
+            // A request for some paths or patterns wants no other name in the source.
+            let is_whole = |held: &&Held| (request.wanted)(&absolute(&held.name, b"\0"), false);
+            let back = Vec::from_iter(branch.sources().filter(is_whole).map(|held| held.source));
+            dropped("note that sources are back", note_back(zone, &back));
         }
         tell(report);
         match done {

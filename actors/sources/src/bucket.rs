@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_consensus::names::{Bucket, SourceName};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::diff::Counts;
@@ -29,6 +29,7 @@ use zoneward_zone::{Zone, open_credentials, seal_credentials};
 use self::compare::Comparison;
 use self::fetch::Fetcher;
 use self::listing::Listing;
+use super::facts::{Facts, Nature};
 use super::folder::prepare::Prepared;
 use super::ready::{Changes, Ready, Shape, Verdict};
 use super::survey::{Base, Scanned, Survey};
@@ -135,10 +136,22 @@ impl SourceKind for BucketKind {
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
         let (prepared, objects) = (workload::begin(pass, source)?, open(pass.zone, &source.path, pass.stop.clone())?);
         let listing = Listing::of(&objects, source, pass.zone).map_err(|e| e.of(&source.path))?;
-        Ok(Box::new(Listed { source: source.clone(), prepared, objects, listing, failure: Arc::default() }))
+        let url = pass.zone.state().bucket_of(&source.path).map_or("", |bucket| bucket.url.as_str());
+        let facts = Facts::of_identity(url);
+        Ok(Box::new(Listed { source: source.clone(), prepared, objects, listing, facts, failure: Arc::default() }))
     }
 
-    fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Files
+    }
+
+    fn stored_facts(&self, zone: &Zone, _: &Checkpoint, source: &Source) -> Result<Option<Facts>, ZoneError> {
+        let mut facts = Facts::default();
+        facts.add("", "", Some(files_of(zone.state(), source.id)), None);
+        Ok(Some(facts))
+    }
+
+    fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
         let (state, counts) = (zone.state(), &scan.scanned.counts);
         let why = if counts.gone > 0 && source.name().dfs_name().and_then(|n| state.objects_to_restore(n)).is_some() {
             "the store has made the bucket again, and its objects are not restored yet"
@@ -171,6 +184,7 @@ struct Listed {
     prepared: Prepared,
     objects: Objects,
     listing: Listing,
+    facts: Facts,
     /// Why the fetching ended early.
     failure: Arc<Mutex<Option<WorkloadError>>>,
 }
@@ -184,8 +198,13 @@ impl Shape for Listed {
         let mut comparison = Comparison::new(&self.listing, base);
         let steps = comparison.by_ref().try_fold(0u64, |steps, step| step.map(|_| steps + 1))?;
         let counts = Counts { excluded: self.listing.excluded, ..comparison.counts };
+        self.facts.add("", "", Some(counts.files), None);
         let (scanned, relies_on) = (Scanned { counts, ..Scanned::default() }, comparison.relies_on);
         Ok(Survey { scanned, relies_on, any_change: steps > 0, live: source_path(&self.source), ..Survey::default() })
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        Some(self.facts.clone())
     }
 
     fn scan_again(&mut self, base: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {

@@ -13,6 +13,7 @@ mod redis;
 mod revival;
 mod server;
 mod site;
+mod sizes;
 pub mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +22,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_consensus::workloads::{Family, Workload};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::log::chain;
 
@@ -30,11 +32,13 @@ use self::load::Load;
 use self::private_copy::Folder;
 use self::server::Server;
 use self::site::{Call, Site};
+use super::facts::{Facts, Nature};
 use super::folder::rules::left_out;
 use super::ready::{Ready, Shape};
+use super::survey::Survey;
 use super::{Cleaning, Depth, Leaving, Pass, SourceKind};
 use crate::database::log_archive::slots;
-use crate::shared::dump::{Dump, Member};
+use crate::shared::dump::{Dump, Measured, Member};
 use crate::shared::tool::Patience;
 use crate::shared::workload::{self, ABOUT, GUIDE};
 
@@ -44,7 +48,6 @@ const TABLES: &str = "tables.json";
 const SETTINGS: &str = "settings.txt";
 /// The pause between two calls of a server that is starting.
 const RETRY: Duration = Duration::from_millis(500);
-const EMPTIED: &str = "the server held data and has none now";
 
 type Result<T, E = WorkloadError> = std::result::Result<T, E>;
 /// The names of tables, by database.
@@ -120,6 +123,14 @@ trait Engine: Sync {
 
     fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables>;
 
+    /// The rough size of each table, under the names of `tables`. `None` if only the dump tells: see `measured`.
+    fn facts(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Option<Facts>>;
+
+    /// A file of the dump that sets the facts when it has been read.
+    fn measured(&self, member: Member, _: &Measured) -> Member {
+        member
+    }
+
     /// The files of a dump.
     fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>>;
 
@@ -191,13 +202,29 @@ impl SourceKind for DatabaseServer {
         if source.continuous {
             return log_archive::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
         }
-        let (members, warnings) = members(source, &Patience::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
+        let patience = Patience::of(source, pass.stop);
+        let (members, warnings, facts) = members(source, &patience).map_err(|e| e.of(&source.path))?;
         let mut dump = Dump::new(pass, source, prepared, members);
-        if !pass.allow_empty && dump.gone().any(|path| path == TABLES) {
-            return Err(WorkloadError::Empty(EMPTIED).of(&source.path));
-        }
+        dump.facts = facts;
         warnings.iter().for_each(|warning| dump.note(warning));
         Ok(Box::new(dump))
+    }
+
+    fn nature(&self, source: &Source) -> Nature {
+        match source.workload() {
+            _ if source.continuous => Nature::Log,
+            Some(Workload::Database(Family::Redis)) => Nature::UnorderedDump,
+            _ => Nature::Dump,
+        }
+    }
+
+    fn stored_facts(&self, zone: &Zone, checkpoint: &Checkpoint, source: &Source) -> Result<Option<Facts>, ZoneError> {
+        let stored = stored::Stored::open(zone, checkpoint, source, Default::default())?;
+        sizes::of_backup(&stored).map(Some).map_err(|e| e.of(&source.path))
+    }
+
+    fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
     }
 
     fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
@@ -236,21 +263,24 @@ fn describe(source: &Source, patience: &Patience) -> Result<(Server, About)> {
     Ok((server, about))
 }
 
-/// All files of a backup, and its warnings.
-fn members(source: &Source, patience: &Patience) -> Result<(Vec<Member>, Vec<String>)> {
-    let (engine, (server, about)) = (engine_of(source)?, describe(source, patience)?);
+/// All files of a backup, its warnings, and its facts.
+fn members(source: &Source, patience: &Patience) -> Result<(Vec<Member>, Vec<String>, Measured)> {
+    let engine = engine_of(source)?;
+    let (server, mut about) = describe(source, patience)?;
+    let facts = sizes::measure(engine, &server, &mut about)?;
     let once_started = |member: Member| {
         let server = server.clone();
-        member.after(move || await_start(engine, &server))
+        engine.measured(member, &facts).after(move || await_start(engine, &server))
     };
     let mut all = Vec::from_iter(engine.members(&server, &about)?.into_iter().map(once_started));
     all.extend([
+        sizes::member(&facts),
         Member::folder(""),
         Member::text(GUIDE, engine.defaults().guide.into()),
         Member::text(ABOUT, workload::json(&about)),
     ]);
     all.extend(tables_member(engine, &server, &about)?);
-    Ok((all, about.warnings))
+    Ok((all, about.warnings, facts))
 }
 
 /// The list of tables, if there are any. Its path comes after those of the data. Only a table that was there before and

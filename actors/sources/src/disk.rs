@@ -12,21 +12,25 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::log::chain;
 
 use self::free::{Examined, FreeSpace, Used};
 use self::salvage::{Lost, Salvage};
+use super::facts::{Facts, Nature, birth_of};
 use super::folder::snapshot::{self, Taken};
 use super::ready::Ready;
+use super::survey::Survey;
 use super::{Cleaning, Leaving, Pass, Purpose, SourceKind};
 use crate::shared::image::Result;
 use crate::shared::image::device::{Device, is_logical_volume, unreadable};
 use crate::shared::image::partitions::Layout;
 use crate::shared::image::shape::{Hold, Image, Images, Opened};
+use crate::shared::image::stored::StoredImages;
 use crate::shared::image::window::{Window, served};
 use crate::shared::sandbox::Sandbox;
 use crate::shared::scratch::Scratch;
@@ -95,6 +99,19 @@ impl SourceKind for Disk {
         ))
     }
 
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Images
+    }
+
+    fn stored_facts(&self, zone: &Zone, checkpoint: &Checkpoint, source: &Source) -> Result<Option<Facts>, ZoneError> {
+        let about: About = StoredImages::open(zone, checkpoint, source)?.about().map_err(|e| e.of(&source.path))?;
+        Ok(file_systems(&about.layout))
+    }
+
+    fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
+    }
+
     fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {
         Vec::new()
     }
@@ -102,6 +119,14 @@ impl SourceKind for Disk {
     fn release(&self, _: Leaving<'_>) -> Vec<ZoneError> {
         Vec::new()
     }
+}
+
+/// A disk is known by its file systems, which keep their ids on another disk. `None` if it has none.
+fn file_systems(layout: &Layout) -> Option<Facts> {
+    let ids = Vec::from_iter(layout.partitions.iter().map(|partition| &*partition.uuid).filter(|id| !id.is_empty()));
+    let mut facts = Facts::of_identity(ids.concat());
+    ids.iter().for_each(|id| facts.add("", id, None, None));
+    (!ids.is_empty()).then_some(facts)
 }
 
 fn path_of(source: &Source) -> &Path {
@@ -205,12 +230,15 @@ fn open(
     if let Err(e) = look() {
         notes.push(format!("its free space is stored too: {e}"));
     }
+    let of_device = || Facts::of_identity(format!("{size}/{:?}", birth_of(path)));
+    let was_examined = !about.layout.partitions.is_empty();
+    let facts = was_examined.then(|| file_systems(&about.layout).unwrap_or_else(of_device));
     let files = files(&about, &free);
     let blocks = Box::new(Salvage { blocks, lost: lost.clone() });
     let images = vec![Image::new(IMAGE.into(), size, Some(Box::new(Used { blocks, free })))];
     let report = lost.clone().map(|lost| (salvage::LIST.into(), lost.list()));
     let hold = Reading { device, _snapshot: snapshot, _scratch: scratch, lost, layout: about.layout };
-    Ok(Opened { images, files, report, notes, hold: Some(Box::new(hold)) })
+    Ok(Opened { images, files, report, notes, facts, hold: Some(Box::new(hold)) })
 }
 
 fn files(about: &About, free: &FreeSpace) -> Vec<(String, Vec<u8>)> {

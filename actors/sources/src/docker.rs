@@ -8,15 +8,20 @@ mod passes;
 pub(crate) mod pause;
 pub(crate) mod project;
 mod revival;
+mod sizes;
 
 use std::path::Path;
 
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use self::passes::Passes;
 use self::project::Project;
+use self::sizes::Sizes;
+use super::facts::{Facts, Nature};
 use super::ready::Ready;
+use super::survey::Survey;
 use super::{Cleaning, Leaving, Pass, Purpose, SourceKind};
 use crate::shared::tool::Patience;
 use crate::shared::workload;
@@ -41,6 +46,26 @@ impl SourceKind for Docker {
         let folders: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
         prepared.notes.extend(project.warnings(|path| folders.iter().any(|folder| path.starts_with(folder))));
         Ok(Box::new(Passes::new(pass, source, prepared, project)?))
+    }
+
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Files
+    }
+
+    fn stored_facts(&self, zone: &Zone, checkpoint: &Checkpoint, source: &Source) -> Result<Option<Facts>, ZoneError> {
+        let task = checkpoint.tasks.iter().find(|task| task.source == source.id);
+        let opener = zone.opener();
+        let mut sizes = Sizes::default();
+        for entry in zone.catalogs(&opener).entries(task.map_or(&[][..], |task| &task.layers))? {
+            let entry = entry?;
+            sizes.see(&entry.path, &entry.meta);
+        }
+        Ok(Some(sizes.facts(&[])))
+    }
+
+    /// `prepare` has looked at its disks and its containers.
+    fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
     }
 
     fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {

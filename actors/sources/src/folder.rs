@@ -23,13 +23,14 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 pub use self::sanity_check::require_present;
 use self::tree::Tree;
+use super::facts::{Facts, Nature};
 use super::ready::Ready;
 use super::survey::Survey;
 use super::{Cleaning, Depth, Here, Leaving, Pass, Reviver, SourceKind, live_path, source_path};
@@ -55,7 +56,15 @@ impl SourceKind for Folder {
         Tree::open(pass, source, located(here.state, here.node, source)?).map(|tree| Box::new(tree) as Ready)
     }
 
-    fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Files
+    }
+
+    fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<Facts>, ZoneError> {
+        Ok(None)
+    }
+
+    fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
         sanity_check::check(zone, source, scan)
     }
 

@@ -6,6 +6,7 @@
 //! 2. `prepare` runs commands and makes snapshots. Its `Ready` has the members in one of a few shapes.
 //! 3. `Shape::survey` compares the members with the last backup, and `check_scan` judges the result.
 //! 4. The packer reads `Shape::task`, and `Shape::finish` cleans up and gives the verdict.
+//! 5. [`sanity::judge`] compares what was packed with the last backup.
 //!
 //! The same seam has the rest of a kind's life: [`clean_up`] and [`release`], and its [`revival`]. A kind is a folder
 //! beside `folder/`, a [`Workload`], an arm in `kind_of`, and an entry in `KINDS`. Guards lie in the steps, and a kind
@@ -18,6 +19,7 @@ pub mod database;
 pub mod discovery;
 pub mod disk;
 pub mod docker;
+pub mod facts;
 pub mod folder;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -25,6 +27,7 @@ pub mod guard;
 mod leftovers;
 pub mod ready;
 pub mod revival;
+pub mod sanity;
 pub mod shared;
 pub mod stream;
 pub mod survey;
@@ -36,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::workloads::Workload;
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -44,11 +47,13 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use self::allowed::Use;
+use self::facts::{Facts, Nature};
 pub use self::guard::{Admitted, admit, require_allowed};
 use self::leftovers::Leaving;
 pub use self::leftovers::{Cleaning, Depth, clean_up, own_workloads, release, release_all};
 use self::ready::Ready;
 use self::revival::Reviver;
+pub use self::sanity::check_scan;
 use self::survey::Survey;
 use crate::shared::tool::Patience;
 
@@ -106,10 +111,13 @@ trait SourceKind: Reviver + Sync {
     /// Makes the members ready to be read. Dropping `Ready` cleans up; after a crash, the next start does.
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError>;
 
-    /// Refuses a source that was emptied or exchanged.
-    fn check_scan(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
-        Ok(())
-    }
+    fn nature(&self, source: &Source) -> Nature;
+
+    /// The facts of a source in a checkpoint, for a device that does not remember them. Those of now come from its shape.
+    fn stored_facts(&self, zone: &Zone, checkpoint: &Checkpoint, source: &Source) -> Result<Option<Facts>, ZoneError>;
+
+    /// Refuses a source whose place shows what no facts can, such as a disk that is not mounted.
+    fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError>;
 
     /// See [`clean_up`].
     fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError>;
@@ -163,11 +171,6 @@ pub fn check(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
 
 pub fn prepare(pass: Pass<'_>, source: &Admitted) -> Result<Ready, ZoneError> {
     kind_in(pass.zone.state(), &source.path).prepare(pass, source)
-}
-
-/// Refuses a source that was emptied or exchanged, unless the pass allows that.
-pub fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
-    if pass.allow_empty { Ok(()) } else { kind_in(pass.zone.state(), &source.path).check_scan(pass.zone, source, scan) }
 }
 
 /// The path of a source's name on a node, with links not followed. `None` if the name has no folder there: then it has no

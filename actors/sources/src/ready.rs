@@ -11,6 +11,7 @@ use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::Task;
 use zoneward_zone::errors::ZoneError;
 
+use super::facts::Facts;
 use super::folder::tree::Tree;
 use super::survey::{Base, Scanned, Survey};
 
@@ -43,6 +44,9 @@ pub trait Shape: Send {
 
     /// Compares the members with the base.
     fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError>;
+
+    /// The source's identity and sizes, as far as they are known by now. It is asked after the survey, and after `finish`.
+    fn facts(&self) -> Option<Facts>;
 
     /// The one folder that holds the members. File events can spare its scan.
     fn as_tree(&mut self) -> Option<&mut Tree> {

@@ -5,10 +5,13 @@ pub mod input;
 use std::path::Path;
 use std::process::Command;
 
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
+use super::facts::{Facts, Nature};
 use super::ready::Ready;
+use super::survey::Survey;
 use super::{Cleaning, Leaving, Pass, Reviver, SourceKind};
 use crate::shared::dump::{Dump, Judged, Member};
 use crate::shared::tool::{Patience, Tool, which};
@@ -41,6 +44,19 @@ impl SourceKind for Stream {
             }))
         });
         Ok(Box::new(Dump::new(pass, source, prepared, vec![file])))
+    }
+
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Dump
+    }
+
+    /// A stream has only its bytes.
+    fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<Facts>, ZoneError> {
+        Ok(None)
+    }
+
+    fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
     }
 
     fn clean_up(&self, _: Cleaning<'_>) -> Vec<ZoneError> {

@@ -8,6 +8,8 @@ use zoneward_consensus::model::SourceMounts;
 use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::diff::{Change, Counts, Trouble, Unseen};
 
+use crate::facts::Facts;
+
 /// How a source is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compare {
@@ -62,6 +64,8 @@ pub struct Survey {
     pub live: PathBuf,
     /// The source's file systems.
     pub ground: SourceMounts,
+    /// Those of its shape, after the survey.
+    pub facts: Option<Facts>,
     /// Numbers of the sectors that hold the base's content.
     pub relies_on: BTreeSet<u32>,
     /// The first stored path that still exists and is now excluded.

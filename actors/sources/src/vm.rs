@@ -19,11 +19,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_consensus::workloads::Workload;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::home::{HomeFile, files, io_at};
 use zoneward_zone::log::chain;
@@ -32,8 +33,10 @@ use self::libvirt::Domain;
 pub use self::libvirt::URIS;
 use self::machine::Machine;
 use self::monitor::Monitor;
+use super::facts::{Facts, Nature, birth_of};
 use super::folder::rules::left_out;
 use super::ready::Ready;
+use super::survey::Survey;
 use super::{Cleaning, Leaving, Pass, Purpose, SourceKind, allowed};
 use crate::shared::image::Result;
 use crate::shared::image::device::Device;
@@ -107,6 +110,19 @@ impl SourceKind for Vm {
         let (home, node, purpose) = (pass.zone.home.dir().to_owned(), pass.zone.node(), pass.purpose);
         let backup = Backup { home, node, purpose, source: source.clone(), patience: Patience::of(source, pass.stop) };
         Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
+    }
+
+    fn nature(&self, _: &Source) -> Nature {
+        Nature::Images
+    }
+
+    /// A machine that is restored has new ids, so only its content tells.
+    fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<Facts>, ZoneError> {
+        Ok(None)
+    }
+
+    fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
     }
 
     /// Its leftovers are recorded beside the snapshots of folders.
@@ -258,7 +274,10 @@ struct Backup {
 
 impl Backup {
     fn open(&self, before: &Before) -> Result<Opened> {
-        let (mut machine, monitor) = describe(&self.source, &self.home, &self.patience)?;
+        let (mut machine, mut monitor) = describe(&self.source, &self.home, &self.patience)?;
+        // Another machine can take this one's place only with another process, or with other files.
+        let process = monitor.as_mut().map(Monitor::process).transpose()?;
+        let births = Vec::from_iter(machine.disks.iter().map(|disk| disk.path.as_deref().and_then(birth_of)));
         machine.has_agent &= self.source.reading.snapshot != SnapshotKind::Off;
         let mut opened = match monitor {
             Some(monitor) => moment::take(self, monitor, &mut machine, before)?,
@@ -271,6 +290,7 @@ impl Backup {
         let definition = machine.definition.map(|text| (definition::FILE, text));
         opened.files.extend(texts.into_iter().chain(definition).map(|(name, text)| (name.into(), text.into())));
         opened.notes.extend(machine.warnings);
+        opened.facts = Some(Facts::of_identity(format!("{process:?}{births:?}")));
         Ok(opened)
     }
 

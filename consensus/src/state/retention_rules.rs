@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
-use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState};
+use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState, TaskStats};
 use crate::planted::{Bug, planted};
 
 /// The rules of retention. `daily` keeps the newest checkpoint of each of that many days; the others work the same way.
@@ -60,7 +60,7 @@ pub struct Sudden {
     pub source: SourceId,
     /// Number of the checkpoint.
     pub seq: u64,
-    /// Files that were changed or are gone; `of` is the number of all files.
+    /// Files that were changed or are gone; `of` is the number of all files. A dump or an image has 100 in all: percent.
     pub files: u64,
     pub of: u64,
 }
@@ -75,9 +75,15 @@ pub const FILES_MIN: u64 = 20;
 /// How a task's warning begins if most files of its source are gone. `N of M` follows.
 pub const MOST_GONE: &str = "most stored files are gone: ";
 
-/// The files that a task found changed, or removed while others were added, and all files; if those are most.
+/// How the warning begins if most data of a dump or an image has changed or gone. The percent follows.
+pub const MOST_CHANGED: &str = "most stored data has changed or gone: ";
+
 fn changed(_: &Checkpoint, t: &Task) -> Option<(u64, u64)> {
-    let s = &t.stats;
+    most_changed(&t.stats)
+}
+
+/// The files that a task found changed, or removed while others were added, and all files; if those are most.
+pub fn most_changed(s: &TaskStats) -> Option<(u64, u64)> {
     let of = s.files.saturating_add(s.removed).saturating_sub(s.new_files);
     let files = s.changed_files.saturating_add(s.removed.min(s.new_files)).min(of);
     (of >= FILES_MIN && files > of / 2).then_some((files, of))
@@ -91,12 +97,25 @@ fn vanished(c: &Checkpoint, t: &Task) -> Option<(u64, u64)> {
     (!c.allow_empty && of >= FILES_MIN && files >= of - of / 10).then_some((files, of))
 }
 
-/// Sudden changes of the last 30 days, the oldest first.
-pub fn sudden(state: &State) -> Vec<Sudden> {
-    changes(state, |c, t| changed(c, t).or_else(|| vanished(c, t)))
+/// The percent of its data that a task found changed or gone, and 100; if its packer found that sudden.
+fn rewritten(t: &Task) -> Option<(u64, u64)> {
+    let percent = t.warnings.iter().rev().find_map(|w| w.strip_prefix(MOST_CHANGED))?.split(' ').next()?;
+    Some((percent.parse().ok()?, 100))
 }
 
-fn changes(state: &State, figures: fn(&Checkpoint, &Task) -> Option<(u64, u64)>) -> Vec<Sudden> {
+/// Each dump changes all its files, so their number says nothing.
+fn counts_files(state: &State, t: &Task) -> bool {
+    !state.source_ever(t.source).is_some_and(|s| s.is_dumped())
+}
+
+/// Sudden changes of the last 30 days, the oldest first.
+pub fn sudden(state: &State) -> Vec<Sudden> {
+    changes(state, |c, t| {
+        rewritten(t).or_else(|| changed(c, t).or_else(|| vanished(c, t)).filter(|_| counts_files(state, t)))
+    })
+}
+
+fn changes(state: &State, figures: impl Fn(&Checkpoint, &Task) -> Option<(u64, u64)>) -> Vec<Sudden> {
     let now = state.zone.as_ref().map_or(0, |z| z.credit_ms);
     let lately = |c: &&Checkpoint| now.saturating_sub(c.credit_ms) < PINNED_MS && c.rewrite.is_none();
     let recent = state.checkpoints.values().filter(|c| c.is_complete()).filter(lately);
@@ -104,17 +123,15 @@ fn changes(state: &State, figures: fn(&Checkpoint, &Task) -> Option<(u64, u64)>)
     let sudden = |(c, t): (&Checkpoint, &Task)| {
         figures(c, t).map(|(files, of)| Sudden { source: t.source, seq: c.seq, files, of })
     };
-    // Each dump changes all its files.
-    let tasks = tasks.filter(|(_, t)| !state.source_ever(t.source).is_some_and(|s| s.is_dumped()));
     let mut all: Vec<_> = tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect();
     all.sort_by_key(|change| change.seq);
     all
 }
 
 /// The checkpoints that only the owner may forget, each with its change. Every release must find the same ones, so files
-/// that only vanished pin nothing.
+/// that only vanished pin nothing, and neither do dumps and images.
 pub fn pinned(state: &State) -> BTreeMap<CheckpointId, Sudden> {
-    before(state, changes(state, changed))
+    before(state, changes(state, |c, t| changed(c, t).filter(|_| counts_files(state, t))))
 }
 
 /// The checkpoints that every rule keeps, each with its change.

@@ -27,7 +27,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
 use zoneward_zone::home::{Home, HomeError};
 use zoneward_zone::init::{TargetAccess, put_owner_key};
-use zoneward_zone::log::chain;
+use zoneward_zone::log::{chain, dropped};
 use zoneward_zone::{Zone, sealed_key};
 
 pub use self::devices::tell_steps;
@@ -252,5 +252,11 @@ pub fn end(home: &Path) -> Result<(), Failure> {
     if pending(home)?.is_none() {
         return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
     }
+    let release = |zone: Zone| {
+        let own = zone.state().sources.values().filter(|source| source.is_on(zone.node()));
+        zoneward_sources::sanity::note_back(&zone, &Vec::from_iter(own.map(|source| source.id)))
+    };
+    // Without the note, a backup asks about missing files once more.
+    dropped("note that sources are back", Zone::read_only_without_targets(home).and_then(release));
     Ok(finish(home)?)
 }

@@ -14,7 +14,8 @@ pub const PASSPHRASE: &str = "correct horse battery staple";
 /// The program, with no setting and no language of whoever runs the tests, in a time zone where it is noon: no day ends
 /// meanwhile, and what is due at night does not begin by itself.
 pub fn zoneward() -> Command {
-    zoneward_at(Path::new(env!("CARGO_BIN_EXE_zoneward")))
+    let other = std::env::var_os("ZONEWARD_TEST_PROGRAM");
+    zoneward_at(other.as_ref().map_or(Path::new(env!("CARGO_BIN_EXE_zoneward")), Path::new))
 }
 
 /// Like [`zoneward`], for a copy of the program.

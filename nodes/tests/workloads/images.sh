@@ -508,7 +508,8 @@ a_smaller_disk_takes_the_partitions_that_fit() {
         debugfs -R 'cat photo' "$table?offset=2097152" | cmp - files/photo
     done
     mkfs.ext4 -qF disk
-    zoneward -q backup disk://dos
+    says 4 exchanged backup disk://dos
+    zoneward -q backup disk://dos --allow-empty
     says 2 'needs 41943040' restore latest:disk://dos --into dos --overwrite always
 }
 

@@ -21,3 +21,4 @@ mod kills;
 mod servers;
 mod shell;
 mod streams;
+mod table;

@@ -1,6 +1,6 @@
 //! Names the stored files that a new backup no longer holds, where a person may not expect that.
 
-use zoneward_consensus::retention_rules::{FILES_MIN, MOST_GONE};
+use zoneward_consensus::retention_rules::{FILES_MIN, MOST_CHANGED, MOST_GONE};
 use zoneward_sectors::diff::{Counts, Dropped, Hiding};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Why;
@@ -14,7 +14,12 @@ const NO_LONGER: &str = "stored files that are no longer backed up: ";
 
 /// Whether a warning of a checkpoint is one of these.
 pub fn is_note(warning: &str) -> bool {
-    warning.starts_with(NO_LONGER) || warning.starts_with(MOST_GONE)
+    [NO_LONGER, MOST_GONE, MOST_CHANGED].iter().any(|start| warning.starts_with(start))
+}
+
+/// The warning that raises the alarm for a dump or an image.
+pub(super) fn most_changed(percent: u64) -> String {
+    format!("most stored data has changed or gone: {percent} percent. Earlier backups hold it")
 }
 
 /// The warnings for a source that held `before` files at its last backup.

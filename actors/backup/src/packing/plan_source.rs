@@ -178,7 +178,7 @@ pub(crate) fn plan_source(
         Some((round, tree)) => round.survey(zone, tree, &base, stored, is_long, request.threads),
         None => ready.survey(stored, request.threads, stop),
     };
-    let survey = survey.map_err(of_base)?;
+    let survey = Survey { facts: ready.facts(), ..survey.map_err(of_base)? };
     zoneward_sources::check_scan(pass, &source, &survey)?;
     if compare == Compare::Changes && is_long && survey.any_change {
         compare = Compare::WholeCatalog;

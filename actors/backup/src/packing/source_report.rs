@@ -6,14 +6,16 @@ use std::path::PathBuf;
 use zoneward_consensus::continuous::Step;
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{SourceMounts, TaskStats};
+use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::diff::{Counts, Difference, Trouble};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::pack::PackReport;
 use zoneward_sectors::walk::Scope;
+use zoneward_sources::facts::Facts;
 use zoneward_sources::folder::watch::round::Round;
 use zoneward_sources::ready::Verdict;
 use zoneward_sources::source_path;
-use zoneward_sources::survey::LeftOut;
+use zoneward_sources::survey::{Compare, LeftOut};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
@@ -46,6 +48,10 @@ pub struct SourceReport {
     pub notes: Vec<String>,
     /// The number of notes that report a failure.
     pub hooks_failed: u64,
+    /// Its identity and sizes, once it was read.
+    pub(super) facts: Option<Facts>,
+    /// Whether all unchanged content was taken over from the base.
+    pub(super) has_base: bool,
     /// Why the packed files do not count.
     pub(super) refusal: Option<ZoneError>,
     /// Set if moments can build on this reading.
@@ -116,6 +122,8 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         notes,
         hooks_failed: failures,
         read: p.source.continuous.then_some(Step::Read { read_ms: p.begun_ms, log }),
+        facts: p.ready.facts(),
+        has_base: p.compare != Compare::All && p.gone.is_empty() && !p.base.is_empty(),
         refusal,
         round: p.round,
     }
@@ -124,13 +132,23 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
 /// Compares a packed source with the checkpoint's base. A resumed scan takes what was stored before the cut for
 /// unchanged, and would hide a sudden change.
 pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<Difference, ZoneError> {
-    let (state, opener) = (zone.state(), zone.opener());
+    let (then, now) = base_and_result(zone, checkpoint, source)?;
+    Ok(Difference::between(then, now).map_err(CatalogsError::from)?)
+}
+
+/// The catalog that a packed source builds on, and its new one.
+pub(super) fn base_and_result(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    source: SourceId,
+) -> Result<(Merge, Merge), ZoneError> {
+    let state = zone.state();
+    let opener = zone.opener();
     let known = state.checkpoints.get(&checkpoint);
     let known = known.and_then(|c| Some((c.kind, c.tasks.iter().find(|t| t.source == source)?)));
     let (kind, task) = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let catalogs = zone.catalogs(&opener);
-    let (then, now) = (catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?);
-    Ok(Difference::between(then, now).map_err(CatalogsError::from)?)
+    Ok((catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?))
 }
 
 fn stats_of(r: &SourceReport) -> TaskStats {

@@ -8,6 +8,7 @@ pub(super) mod fuzz;
 mod limits;
 mod log;
 mod rename;
+mod sizes;
 mod time_zone;
 mod users;
 
@@ -27,6 +28,7 @@ use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
 use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables, quoted};
+use crate::facts::Facts;
 use crate::shared::dump::{Judged, Member};
 use crate::shared::tool::unexpected;
 
@@ -197,6 +199,10 @@ impl Engine for Mariadb {
             tables.entry(database).or_default().insert(name);
         }
         Ok(tables)
+    }
+
+    fn facts(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Option<Facts>> {
+        sizes::facts(server, databases).map(Some)
     }
 
     fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {

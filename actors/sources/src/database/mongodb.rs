@@ -1,5 +1,6 @@
 //! MongoDB: one archive by `mongodump`. No shell is needed, because the start of an archive describes the server.
 
+mod census;
 pub(super) mod prelude;
 
 use std::collections::BTreeSet;
@@ -9,6 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use zeroize::Zeroizing;
 use zoneward_zone::errors::WorkloadError;
 
+use self::census::Census;
 use self::prelude::Prelude;
 use super::address::Address;
 use super::load::{Errors, Load, bad_name};
@@ -17,7 +19,8 @@ use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
 use super::{About, Database, Engine, Result, ServerDefaults, Tables};
-use crate::shared::dump::{Judged, Member};
+use crate::facts::Facts;
+use crate::shared::dump::{Judged, Measured, Member};
 use crate::shared::tool::unexpected;
 
 const ARCHIVE: &str = "dump.archive";
@@ -114,6 +117,15 @@ impl Engine for Mongodb {
 
     fn tables(&self, server: &Server, _: &BTreeSet<String>) -> Result<Tables> {
         Ok(prelude(server)?.collections)
+    }
+
+    fn facts(&self, _: &Server, _: &BTreeSet<String>) -> Result<Option<Facts>> {
+        Ok(None)
+    }
+
+    fn measured(&self, archive: Member, facts: &Measured) -> Member {
+        let census = Census::new(facts.clone());
+        Member::file(ARCHIVE, move || Ok(Judged::new(archive.content()?.ok_or_else(|| unexpected("mongodump"))?, census)))
     }
 
     fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {

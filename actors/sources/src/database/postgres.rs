@@ -22,6 +22,7 @@ use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::Stored;
 use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables, quoted};
+use crate::facts::Facts;
 use crate::shared::dump::Member;
 use crate::shared::tool::{is_program, program_folders, unexpected};
 
@@ -251,6 +252,18 @@ impl Engine for Postgres {
     fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables> {
         let query = [include_str!("postgres/tables.sql"), r"select coalesce(json_agg(name), '[]') from own"].concat();
         databases.iter().map(|name| Ok((name.clone(), ask(server, name, &query)?))).collect()
+    }
+
+    fn facts(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Option<Facts>> {
+        let query = [include_str!("postgres/tables.sql"), include_str!("postgres/sizes.sql")].concat();
+        let mut facts = Facts::default();
+        for database in databases {
+            facts.add_group(database);
+            for (table, birth, rows) in ask::<Vec<(String, String, Option<u64>)>>(server, database, &query)? {
+                facts.add(database, &table, rows, Some(birth.as_str()));
+            }
+        }
+        Ok(Some(facts))
     }
 
     fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {

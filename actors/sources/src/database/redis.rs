@@ -13,6 +13,7 @@ use super::server::Server;
 use super::site::{Call, Site};
 use super::stored::{Joined, Stored};
 use super::{About, Database, Engine, Result, SETTINGS, ServerDefaults, Tables};
+use crate::facts::Facts;
 use crate::shared::dump::{Ending, Judged, Member};
 use crate::shared::scratch::Scratch;
 use crate::shared::tool::unexpected;
@@ -221,6 +222,23 @@ impl Engine for Redis {
             .filter(|(_, lasts)| *lasts)
             .map(|(name, _)| (name, [KEYS.into()].into()))
             .collect())
+    }
+
+    /// Keys that expire do not count.
+    fn facts(&self, server: &Server, _: &BTreeSet<String>) -> Result<Option<Facts>> {
+        let info = info(server)?;
+        if info.get("maxmemory_policy").is_some_and(|policy| policy.starts_with("allkeys-")) {
+            return Ok(Some(Facts::of_cache()));
+        }
+        let mut facts = Facts::default();
+        for (name, counts) in &info {
+            let count = |of: &str| counts.split(',').find_map(|field| field.strip_prefix(of)?.parse::<u64>().ok());
+            if let Some((name, keys)) = name.strip_prefix("db").zip(count("keys=")) {
+                let lasting = keys.saturating_sub(count("expires=").unwrap_or(0));
+                facts.add(name, KEYS, Some(lasting), info.get("run_id").map(String::as_str));
+            }
+        }
+        Ok(Some(facts))
     }
 
     fn members(&self, server: &Server, _: &About) -> Result<Vec<Member>> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, Source, SourceMounts};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::database::Databases;
@@ -24,6 +25,8 @@ use super::disks::checked_ground;
 use super::managers::Managers;
 use super::pause::Pause;
 use super::project::{FOLDER, Project, goes_on};
+use super::sizes::Sizes;
+use crate::facts::Facts;
 use crate::folder::prepare::{Prepared, own_kind};
 use crate::folder::rules::{Rules, left_out};
 use crate::folder::scan::{BaseEntries, Scan, survey_by, with_findings};
@@ -53,6 +56,8 @@ pub(super) struct Passes {
     patience: Patience,
     project: Project,
     ground: SourceMounts,
+    /// Those of the last survey.
+    facts: Option<Facts>,
     /// The rules of each root.
     rules: Vec<Rules>,
     stage: Stage,
@@ -89,6 +94,7 @@ impl Passes {
             patience,
             project,
             ground,
+            facts: None,
             rules,
             stage,
             unheld: Vec::new(),
@@ -185,6 +191,7 @@ impl Passes {
         gone: Arc<BTreeSet<u32>>,
         compare: Compare,
         threads: usize,
+        sizes: Arc<Mutex<Sizes>>,
     ) -> Scan<impl Iterator<Item = Found> + Send + use<>> {
         let (made, is_live, mut snapshots) = (self.made(), self.stage == Stage::Live, self.snapshots.iter());
         let base = base
@@ -205,6 +212,11 @@ impl Passes {
             };
             let failed = walk.as_ref().err().map(problem);
             walk.into_iter().flatten().chain(failed).map(move |found| found.below(root.at.as_bytes()))
+        });
+        let found = found.inspect(move |found| {
+            if let Found::Entry(seen) = found {
+                sizes.lock().see(&seen.path, &seen.meta);
+            }
         });
         Differ::new(found, Box::new(base) as BaseEntries, compare == Compare::All, compare == Compare::WholeCatalog)
             .without(gone)
@@ -278,8 +290,10 @@ impl Shape for Passes {
             })?,
             _ => {}
         }
-        let (mut survey, _) =
-            survey_by(|entries| Ok(self.scan(entries, base.gone, base.compare, threads)), base.entries, stop)?;
+        let sizes = Arc::new(Mutex::new(Sizes::default()));
+        let begin = |entries| Ok(self.scan(entries, base.gone, base.compare, threads, sizes.clone()));
+        let (mut survey, _) = survey_by(begin, base.entries, stop)?;
+        self.facts = Some(sizes.lock().facts(&self.project.roots));
         let changes = survey
             .changes
             .take()
@@ -288,8 +302,13 @@ impl Shape for Passes {
         Ok(Survey { changes, any_change: true, live: source_path(&self.source), ground: self.ground.clone(), ..survey })
     }
 
+    fn facts(&self) -> Option<Facts> {
+        self.facts.clone()
+    }
+
     fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
-        let (changes, found) = with_findings(self.scan(Box::new(base.entries), base.gone, base.compare, threads));
+        let scan = self.scan(Box::new(base.entries), base.gone, base.compare, threads, Arc::default());
+        let (changes, found) = with_findings(scan);
         Ok((self.with_made(changes), found))
     }
 

@@ -12,6 +12,7 @@ use zoneward_zone::errors::WorkloadError;
 use super::client::{self, Container, PROJECT, Volume};
 use super::managers::{Managers, is_own};
 use super::order::{self, Wave};
+use crate::folder::link::follow;
 use crate::folder::rules::left_out;
 use crate::shared::tool::Patience;
 
@@ -199,10 +200,15 @@ fn mentioned(file: &Path, dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Follows links, and drops the roots that lie in others. A link that leads out of the outer one is stored as a link.
+/// Where Docker itself follows no link, one that a user may change is not followed.
 fn outermost(mut all: Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<Vec<Root>, WorkloadError> {
     all.sort_by(|a, b| path_cmp(a.at.as_bytes(), b.at.as_bytes()));
     let mut kept: Vec<Root> = Vec::new();
     for root in all {
+        if !root.is_data && follow(&root.live).is_err() {
+            omitted.insert(root.live);
+            continue;
+        }
         let live = root.live.canonicalize().map_err(WorkloadError::at(&root.live))?;
         match kept.last_mut().filter(|outer| Path::new(&root.at).starts_with(&outer.at)) {
             Some(outer) if live.starts_with(&outer.live) => outer.is_data |= root.is_data,

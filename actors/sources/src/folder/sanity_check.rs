@@ -23,7 +23,6 @@ pub(super) fn check(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), Z
     if let Some(path) = scan.newly_out.as_ref().filter(|_| counts.files == 0 && files_of(zone.state(), source.id) > 0) {
         return Err(all_left_out(source, path));
     }
-    refuse_unrestored(zone, source, live, counts)?;
     let known = as_led(zone.state(), zone.node(), source);
     LastBackup::of(zone, &known, live, &scan.ground, &left_out(source)?).refuse_suspicious(live, &scan.ground, counts)
 }
@@ -72,19 +71,6 @@ impl LastBackup {
         }
         Ok(())
     }
-}
-
-/// Refuses a device's first backup of a source that it took over, if most of the stored files are missing there.
-fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &Counts) -> Result<(), ZoneError> {
-    if source.nodes.is_empty() || source.grounds.contains_key(&zone.node()) {
-        return Ok(());
-    }
-    let files = files_of(zone.state(), source.id);
-    // A backup without a base finds nothing gone, so the files are counted too.
-    if files > 0 && (c.gone > source.last_entries.max(files) / 2 || !holds(live, files.div_ceil(2))) {
-        return Err(ZoneError::SourceUnrestored { path: source_path(source) });
-    }
-    Ok(())
 }
 
 #[cfg(test)]

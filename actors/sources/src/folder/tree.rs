@@ -26,6 +26,7 @@ use super::prepare::{HookHost, Outcome, Prepared, make_ready};
 use super::rules::{Rules, Witness, copies_databases, left_out};
 use super::scan::{scan, survey, with_findings};
 use super::sqlite::Copies;
+use crate::facts::Facts;
 use crate::ready::{Changes, Shape, Verdict};
 use crate::survey::{Base, Scanned, Survey};
 use crate::{Pass, Purpose, source_path};
@@ -112,6 +113,11 @@ impl Shape for Tree {
         let (survey, server) = survey(&self.rules, &self.live, &self.prepared.root, base, threads, stop)?;
         self.note_server(server);
         Ok(survey)
+    }
+
+    /// The survey has a folder's file system and figures.
+    fn facts(&self) -> Option<Facts> {
+        None
     }
 
     fn as_tree(&mut self) -> Option<&mut Tree> {

@@ -14,12 +14,16 @@ use zoneward_sectors::pack::Task;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::workload::{self, Content};
+use crate::facts::Facts;
 use crate::folder::prepare::Prepared;
 use crate::ready::{Changes, Shape, Verdict};
 use crate::survey::{Base, Scanned, Survey};
 use crate::{Pass, source_path};
 
 type Open = Box<dyn FnOnce() -> Result<Content, WorkloadError> + Send>;
+
+/// The facts of a dump. Some are known only once it is read.
+pub(crate) type Measured = Arc<OnceLock<Facts>>;
 
 /// A file or folder of a dump.
 pub(crate) struct Member {
@@ -85,6 +89,7 @@ pub(crate) struct Dump {
     /// The paths and the size of the last backup.
     before: BTreeSet<String>,
     estimate: u64,
+    pub facts: Measured,
     tally: Arc<Mutex<Tally>>,
 }
 
@@ -99,11 +104,11 @@ impl Dump {
             estimate += entry.meta.size;
             before.insert(String::from_utf8_lossy(&entry.path).into_owned());
         }
-        Self { source: source.clone(), prepared, members, before, estimate, tally: Arc::default() }
+        Self { source: source.clone(), prepared, members, before, estimate, facts: Arc::default(), tally: Arc::default() }
     }
 
     /// The paths that only the last backup has.
-    pub fn gone(&self) -> impl Iterator<Item = &String> {
+    fn gone(&self) -> impl Iterator<Item = &String> {
         self.before.iter().filter(|path| !self.members.iter().any(|member| member.path == **path))
     }
 }
@@ -121,6 +126,10 @@ impl Shape for Dump {
         }
         let scanned = Scanned { counts, ..Scanned::default() };
         Ok(Survey { scanned, any_change: true, live: source_path(&self.source), ..Survey::default() })
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        self.facts.get().cloned()
     }
 
     fn scan_again(&mut self, _: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {

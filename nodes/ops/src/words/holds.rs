@@ -2,14 +2,23 @@
 
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::{Hold, Sudden};
+use zoneward_consensus::workloads::{SCHEMES, Workload};
 
 use crate::units::{bytes, show_path};
 
 pub(crate) const CHECK: &str = "zoneward check";
 pub(crate) const CONFIRM: &str = "zoneward forget --apply --owner";
 
+/// Whether the sudden changes of the source with this name are measured in percent of its data, not in files.
+pub(super) fn is_measured_in_percent(name: &str) -> bool {
+    SCHEMES.iter().any(|(scheme, kind)| *kind != Workload::Docker && name.contains(&format!("{scheme}://")))
+}
+
 /// A sudden change in words.
 pub(super) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> String {
+    if is_measured_in_percent(path) {
+        return format!("in backup {seq}, {files} percent of the data of {path} had changed or gone at once");
+    }
     format!("in backup {seq}, {files} of {of} files of {path} had changed or gone at once")
 }
 

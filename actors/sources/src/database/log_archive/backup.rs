@@ -14,7 +14,7 @@ use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::Task;
 use zoneward_zone::clock::now_ms;
-use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::errors::ZoneError;
 use zoneward_zone::following::LOOK_EVERY;
 
 use super::layout::{BASE, BaseName, LOG, Layout, MARKS, WHOLE, belongs_to};
@@ -22,7 +22,8 @@ use super::log_buffer::{Joint, LogBuffer};
 use super::mark::{Mark, Position};
 use super::receiver::{Access, FULL, IfFull, LogReceiver};
 use super::{About, Result, describe, engine_of, unfit};
-use crate::database::{EMPTIED, Engine, SETTINGS, await_start, tables_member};
+use crate::database::{Engine, SETTINGS, await_start, sizes, tables_member};
+use crate::facts::Facts;
 use crate::folder::prepare::Prepared;
 use crate::ready::{Changes, Ready, Shape, Verdict};
 use crate::shared::dump::{Member, Tally};
@@ -47,6 +48,7 @@ struct Backup {
     kept: Option<BaseName>,
     /// The bytes of the last base.
     base_len: u64,
+    facts: Option<Facts>,
     counts: Arc<Mutex<Counts>>,
     tally: Arc<Mutex<Tally>>,
     span: Arc<OnceLock<Span>>,
@@ -75,18 +77,25 @@ struct Reading {
 pub(in crate::database) fn prepare(pass: Pass<'_>, source: &Source, prepared: Prepared) -> Result<Ready> {
     let (zone, patience) = (pass.zone, Patience::of(source, pass.stop));
     let access = Access::of(Here::of(zone), source, &patience)?;
-    let (server, about) = describe(source, &access.slot.name, &patience)?;
+    let (server, mut about) = describe(source, &access.slot.name, &patience)?;
     // Without a readable catalog, this backup counts as the first.
     let stored =
         Layout::read(zone, &zone.state().base_chain(source.id, CheckpointKind::Incremental)).unwrap_or_default();
     let tables = tables_member(engine_of(source)?, &server, &about)?;
-    if stored.has_tables && tables.is_none() && !pass.allow_empty {
-        return Err(WorkloadError::Empty(EMPTIED));
-    }
-    let (reading, old, kept, counts, tally, span, warnings) = Default::default();
-    let base_len = stored.bases.last_key_value().map_or(0, |(_, len)| *len);
-    let mut backup =
-        Backup { source: source.clone(), prepared, reading, old, kept, base_len, counts, tally, span, warnings };
+    let measured = sizes::measure(engine_of(source)?, &server, &mut about)?;
+    let mut backup = Backup {
+        source: source.clone(),
+        prepared,
+        reading: None,
+        old: Vec::new(),
+        kept: None,
+        base_len: stored.bases.last_key_value().map_or(0, |(_, len)| *len),
+        facts: measured.get().cloned(),
+        counts: Arc::default(),
+        tally: Arc::default(),
+        span: Arc::default(),
+        warnings: Arc::default(),
+    };
     about.warnings.iter().for_each(|warning| backup.note(warning));
     if pass.purpose == Purpose::Backup {
         // The follower builds on the zone's last backup, not on a side backup.
@@ -98,7 +107,8 @@ pub(in crate::database) fn prepare(pass: Pass<'_>, source: &Source, prepared: Pr
             let why = buffer.why_apart();
             backup.note(&format!("a new history begins after a gap: {why}"));
         }
-        let last = [Member::text(SETTINGS, access.log.settings(&server)?)].into_iter().chain(tables).collect();
+        let settings = Member::text(SETTINGS, access.log.settings(&server)?);
+        let last = [settings, sizes::member(&measured)].into_iter().chain(tables).collect();
         let span = backup.span.clone();
         let warnings = backup.warnings.clone();
         let disproven_ms = source.drill.as_ref().filter(|drill| drill.failure.is_some()).map(|drill| drill.at_ms);
@@ -241,6 +251,10 @@ impl Shape for Backup {
         let counts = Counts { changed: 1, changed_bytes: len, changed_data: len, ..Counts::default() };
         let scanned = Scanned { counts, ..Scanned::default() };
         Ok(Survey { scanned, any_change: true, live: source_path(&self.source), relies_on, ..Survey::default() })
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        self.facts.clone()
     }
 
     fn scan_again(&mut self, base: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {

@@ -16,7 +16,6 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::mark::{FileName, Mark, Position};
 use super::{Log, Result, log_of};
-use crate::database::TABLES;
 
 pub(super) const BASE: &str = "base";
 pub(super) const LOG: &str = "log";
@@ -66,7 +65,6 @@ pub struct Layout {
     pub pieces: BTreeMap<Position, Piece>,
     /// The position of the last mark.
     pub end: Option<Position>,
-    pub has_tables: bool,
 }
 
 impl Layout {
@@ -79,7 +77,6 @@ impl Layout {
     }
 
     pub fn see(&mut self, entry: &Entry) {
-        self.has_tables |= entry.path == TABLES.as_bytes();
         match place_of(&entry.path).filter(|_| entry.meta.kind == Kind::File) {
             Some((BASE, name)) => *self.bases.entry(name).or_default() += entry.meta.size,
             Some((LOG, start)) => {

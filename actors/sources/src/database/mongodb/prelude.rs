@@ -9,7 +9,7 @@ use crate::shared::tool::ANSWER_LEN_MAX;
 const MAGIC: [u8; 4] = 0x8199_e26d_u32.to_le_bytes();
 /// Ends the prelude, and each later block.
 pub(super) const END: [u8; 4] = [0xff; 4];
-const DOCUMENT_LEN_MAX: usize = 17 << 20;
+pub(super) const DOCUMENT_LEN_MAX: usize = 17 << 20;
 pub(super) const OF_THE_SYSTEM: [&str; 4] = ["", "admin", "config", "local"];
 
 #[derive(Debug, Default, PartialEq)]
@@ -58,7 +58,7 @@ impl Prelude {
 }
 
 /// The fields of a document that are text. A prelude has only those, numbers and flags.
-fn texts(mut rest: &[u8]) -> Option<BTreeMap<&[u8], String>> {
+pub(super) fn texts(mut rest: &[u8]) -> Option<BTreeMap<&[u8], String>> {
     let mut all = BTreeMap::new();
     while let [kind @ 1..=u8::MAX, named @ ..] = rest {
         let (name, value) = named.split_at(named.iter().position(|b| *b == 0)?);

@@ -17,6 +17,7 @@ use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::{RAW, Result};
+use crate::facts::Facts;
 use crate::folder::prepare::Prepared;
 use crate::ready::{Changes, Ready, Shape, Verdict};
 use crate::shared::workload;
@@ -51,6 +52,7 @@ pub struct Opened {
     /// A file that is known only once the images are read. Its name comes after theirs.
     pub report: Option<(String, workload::Content)>,
     pub notes: Vec<String>,
+    pub facts: Option<Facts>,
     pub hold: Option<Box<dyn Hold>>,
 }
 
@@ -73,6 +75,7 @@ pub struct Images {
     opened: Opened,
     prepared: Prepared,
     before: Before,
+    facts: Option<Facts>,
     /// Images without data are refused. It stays set only if the last backup has data.
     needs_data: bool,
     tally: Arc<DiskTally>,
@@ -80,8 +83,16 @@ pub struct Images {
 
 impl Images {
     pub fn ready(source: &Source, prepared: Prepared, allow_empty: bool, open: Open) -> Ready {
-        let (opened, before, tally) = Default::default();
-        Box::new(Self { source: source.clone(), open, opened, prepared, before, needs_data: !allow_empty, tally })
+        Box::new(Self {
+            source: source.clone(),
+            open,
+            opened: Opened::default(),
+            prepared,
+            before: Before::new(),
+            facts: None,
+            needs_data: !allow_empty,
+            tally: Arc::default(),
+        })
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -107,6 +118,7 @@ impl Shape for Images {
         }
         self.needs_data &= self.before.iter().any(|(name, e)| name.ends_with(RAW) && e.extents.sums().data_len > 0);
         self.opened = (self.open)(&self.before).map_err(|e| e.of(&self.source.path))?;
+        self.facts = self.opened.facts.take();
         let lost = self.gone().filter(|name| name.ends_with(RAW));
         let lost: Vec<_> =
             lost.map(|name| format!("the last backup has the disk {name}, and this one does not")).collect();
@@ -126,6 +138,10 @@ impl Shape for Images {
         let relies_on = self.before.values().flat_map(|entry| entry.extents.sectors()).collect();
         let scanned = Scanned { counts, ..Scanned::default() };
         Ok(Survey { scanned, any_change: true, live: source_path(&self.source), relies_on, ..Survey::default() })
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        self.facts.clone()
     }
 
     fn scan_again(&mut self, base: Base, _: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {

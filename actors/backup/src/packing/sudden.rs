@@ -1,0 +1,53 @@
+//! Judges a packed source: it is refused after all, raises the alarm of a sudden change, or is cleared of that.
+
+use zoneward_consensus::model::TaskStats;
+use zoneward_consensus::retention_rules::most_changed;
+use zoneward_sectors::diff::Difference;
+use zoneward_sectors::entry::{Entry, path_cmp};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::sanity::{self, Reading};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use super::SourceReport;
+use super::source_report::base_and_result;
+
+/// Has the guards judge a source that is no folder. A folder's survey has told them all.
+pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport) -> Result<(), ZoneError> {
+    let state = zone.state();
+    let source = state.sources.get(&r.source).filter(|source| !state.is_folder(source));
+    let Some((checkpoint, source)) = state.checkpoints.get(&checkpoint).zip(source) else { return Ok(()) };
+    let reading = Reading { checkpoint, source, facts: r.facts.as_ref(), bytes: r.counts.bytes, has_base: r.has_base };
+    let judgement = sanity::judge(zone, reading)?;
+    r.ground.mount = judgement.record;
+    if let Some(percent) = judgement.sudden_percent {
+        r.notes.insert(0, super::dropped::most_changed(percent));
+    }
+    Ok(())
+}
+
+/// Counts only the files with other content as changed, if that ends an alarm. A restore gives all files new times.
+pub(super) fn clear_restored(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport) -> Result<(), ZoneError> {
+    let stats = r.stats();
+    if most_changed(&stats).is_none() {
+        return Ok(());
+    }
+    let (then, now) = base_and_result(zone, checkpoint, r.source)?;
+    let mut then = then.peekable();
+    let mut changed = 0;
+    for new in now {
+        let new = new?;
+        while let Some(old) = then.next_if(|old| !old.as_ref().is_ok_and(|old| path_cmp(&old.path, &new.path).is_gt())) {
+            let old = old?;
+            changed += u64::from(old.path == new.path && !is_same(&old, &new));
+        }
+    }
+    if most_changed(&TaskStats { changed_files: changed, ..stats }).is_none() {
+        r.whole = Some(Difference { new: stats.new_files, changed, gone: stats.removed });
+    }
+    Ok(())
+}
+
+fn is_same(a: &Entry, b: &Entry) -> bool {
+    (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link) && a.extents.has_content_of(&b.extents)
+}

@@ -1,0 +1,47 @@
+//! The rows of each table. InnoDB only estimates them, and may say 0 of a filled table, so few rows are counted.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{Result, Server, quoted, rows, unexpected};
+use crate::facts::Facts;
+
+/// Rows that are counted at most.
+const COUNTED_MAX: u64 = 1000;
+/// MySQL would answer with yesterday's figures.
+const TABLES: &str = r"/*!80003 set information_schema_stats_expiry = 0 */;
+    select json_array(table_schema, table_name, engine, table_rows, unix_timestamp(create_time))
+    from information_schema.tables where table_type <> 'VIEW'
+    and table_schema not in ('information_schema', 'mysql', 'performance_schema', 'sys')";
+
+/// Its database, name, engine, estimated rows, and birth.
+type Table = (String, String, Option<String>, Option<u64>, Value);
+
+fn is_counted((_, _, engine, estimate, _): &Table) -> bool {
+    engine.as_deref() == Some("InnoDB") && estimate.is_some_and(|rows| rows < COUNTED_MAX)
+}
+
+pub(super) fn facts(server: &Server, databases: &BTreeSet<String>) -> Result<Facts> {
+    let mut tables: Vec<Table> = rows(server, TABLES)?;
+    tables.retain(|table| databases.contains(&table.0));
+    let mut script = String::from(r"set lock_wait_timeout = 0;");
+    for (database, name, ..) in tables.iter().filter(|table| is_counted(table)) {
+        let table = [quoted(database, "`"), quoted(name, "`")].join(".");
+        script += &format!(r"select count(*) from (select 1 from {table} limit {COUNTED_MAX}) as counted;");
+        script.push('\n');
+    }
+    let mut counts = rows::<u64>(server, &script)?.into_iter();
+    let mut facts = Facts::default();
+    databases.iter().for_each(|database| facts.add_group(database));
+    for table in &tables {
+        let (database, name, _, estimate, birth) = table;
+        let size = match is_counted(table) {
+            // At the limit, the count says only that there may be more.
+            true => Some(counts.next().ok_or_else(|| unexpected("mariadb"))?).filter(|count| *count < COUNTED_MAX),
+            false => *estimate,
+        };
+        facts.add(database, name, size, (!birth.is_null()).then(|| birth.to_string()).as_deref());
+    }
+    Ok(facts)
+}

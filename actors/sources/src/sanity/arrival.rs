@@ -1,0 +1,73 @@
+//! A source on a device that has taken it over, after `recover`, `node replace`, `invite --as` or a move.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::model::{Source, Task, TaskState};
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{HomeFile, files};
+
+use super::refusal;
+use crate::folder::mounts::holds;
+use crate::survey::Survey;
+use crate::{files_of, source_path};
+
+pub(super) const UNRESTORED: &str = "it lacks most of its stored data on its new device: restore it first";
+const HALF_RESTORED: &str = "some of its stored files are not back on its new device: restore them first";
+
+/// Whether this device has never backed a source up. One that all devices share is new only after a recovery.
+pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
+    let me = zone.node();
+    let has_ground = source.grounds.contains_key(&me) || (source.nodes.is_empty() && !source.grounds.is_empty());
+    // The zone takes no ground from a side backup.
+    let is_read_aside = |task: &Task| task.source == source.id && task.state == TaskState::Done && task.side.is_some();
+    let mut own = zone.state().checkpoints.values().filter(|c| c.node == me && c.rewrite.is_none());
+    !has_ground && !own.any(|c| c.tasks.iter().any(is_read_aside))
+}
+
+/// Whether a scan lacks most entries of the last backup.
+pub(super) fn is_most_gone(zone: &Zone, source: &Source, scan: &Survey) -> bool {
+    let files = files_of(zone.state(), source.id);
+    files > 0 && scan.scanned.counts.gone > source.last_entries.max(files) / 2
+}
+
+fn list(zone: &Zone) -> HomeFile<BTreeSet<SourceId>> {
+    HomeFile::of(&files::SOURCES_BACK, zone.home.dir())
+}
+
+/// Notes that the files of these sources are in their places. A few may then go before the first backup here.
+pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
+    let waits = |id: &SourceId| zone.state().sources.get(id).is_some_and(|source| is_new_here(zone, source));
+    if !sources.iter().any(waits) {
+        return Ok(());
+    }
+    let mut all = list(zone).load_if_readable().unwrap_or_default();
+    all.extend(sources);
+    all.retain(waits);
+    Ok(list(zone).store(&all)?)
+}
+
+/// Refuses a device's first backup of a source that it took over, if stored files are missing there.
+pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+    if !is_new_here(zone, source) {
+        return Ok(());
+    }
+    let counts = &scan.scanned.counts;
+    let files = files_of(zone.state(), source.id);
+    let is_most_gone = is_most_gone(zone, source, scan);
+    if !zone.state().is_folder(source) {
+        return if is_most_gone { Err(refusal(source, UNRESTORED)) } else { Ok(()) };
+    }
+    // A backup without a base finds nothing gone, so the files are counted too.
+    if is_most_gone || (files > 0 && !holds(&scan.live, files.div_ceil(2))) {
+        return Err(ZoneError::SourceUnrestored { path: source_path(source) });
+    }
+    // A restore cannot set an entry's time of change. If one has its stored time, this is the stored folder itself.
+    let is_copy = counts.new + counts.changed >= counts.files + counts.dirs + counts.others;
+    let is_cut = is_copy && counts.gone > 0 && counts.dropped.is_empty() && source.mirrors.is_empty();
+    match is_cut && !list(zone).load_if_readable().is_some_and(|all| all.contains(&source.id)) {
+        true => Err(refusal(source, HALF_RESTORED)),
+        false => Ok(()),
+    }
+}

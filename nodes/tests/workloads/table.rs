@@ -1,0 +1,152 @@
+//! The promises that every kind of source keeps. Each is written once, in `table/rows.rs`. Each kind is a column, with
+//! a real server and a script in `table/`.
+//!
+//! `ZONEWARD_TEST_ROWS=2,3` picks rows. `ZONEWARD_TEST_PROGRAM` names another program, which must be called `zoneward`.
+
+mod fixture;
+mod rows;
+
+use std::io::Write;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use zoneward_consensus::model::Source;
+use zoneward_consensus::workloads::{Family, SCHEMES, Workload};
+use zoneward_sectors::ids::SourceId;
+
+use self::fixture::Fixture;
+use self::rows::ROWS;
+use crate::servers::{self, MARIADB, MONGODB, POSTGRES, REDIS};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Folder,
+    Bucket,
+    Workload(Workload),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Column {
+    kind: Kind,
+    is_continuous: bool,
+}
+
+/// Why a cell is not tried, or only in part.
+enum Limit {
+    Whole(&'static str),
+    Part(&'static str),
+}
+
+impl Column {
+    /// The name of its script, and the programs of its server. A new kind needs an arm here.
+    fn script(self) -> (&'static str, Option<servers::Kind>) {
+        match self.kind {
+            Kind::Folder => ("folder", None),
+            Kind::Bucket => ("bucket", None),
+            Kind::Workload(Workload::Stream) => ("stream", None),
+            Kind::Workload(Workload::Docker) => ("docker", None),
+            Kind::Workload(Workload::Disk) => ("disk", None),
+            Kind::Workload(Workload::Vm) => ("vm", None),
+            Kind::Workload(Workload::Database(Family::Postgres)) => ("postgres", Some(POSTGRES)),
+            Kind::Workload(Workload::Database(Family::Mariadb)) => ("mariadb", Some(MARIADB)),
+            Kind::Workload(Workload::Database(Family::Mongodb)) => ("mongodb", Some(MONGODB)),
+            Kind::Workload(Workload::Database(Family::Redis)) => ("redis", Some(REDIS)),
+        }
+    }
+
+    fn limit(self, row: usize) -> Option<Limit> {
+        Some(match (row, self.script().0) {
+            (1, "postgres" | "mariadb" | "mongodb" | "redis" | "docker" | "vm") => {
+                Limit::Whole("waits for a test on a computer without the old settings; row 3 restores on the same one")
+            }
+            (2, "stream") => Limit::Part("a stream has no identity, so none is exchanged"),
+            (3, "bucket") => Limit::Part("all devices share a bucket, so none is replaced"),
+            (4, "postgres" | "mariadb") if self.is_continuous => {
+                Limit::Part("a log shows lost rows, but not rewritten ones")
+            }
+            (4, "redis") => Limit::Part("each restart shuffles its dump, which shows only lost keys"),
+            (7, "bucket") => Limit::Whole("it reads nothing of a device"),
+            (9, "stream") => Limit::Whole("it is one file, which is stored whole or not at all"),
+            (9, "mongodb") => Limit::Whole("its archive has all databases, and it takes no patterns"),
+            (9, "disk") => Limit::Whole("all used blocks are stored; images.sh has a disk with unreadable ones"),
+            (13, "stream") => Limit::Whole("it has no names inside"),
+            (13, "vm") => Limit::Whole("a machine whose disks have no plain names is refused"),
+            _ => return None,
+        })
+    }
+
+    /// Tries every cell, prints the column, and fails if a cell has.
+    fn run(self, title: &str) {
+        let Some(shell) = Fixture::shell(self) else { return };
+        let Some(fixture) = Fixture::new(&shell, self) else { return };
+        let picked = std::env::var("ZONEWARD_TEST_ROWS").ok();
+        let mut printed = format!("\n{title}\n");
+        let mut failed = Vec::new();
+        for (number, (promise, row)) in (1..).zip(ROWS) {
+            if picked.as_ref().is_some_and(|list| list.split(',').all(|word| word.parse::<usize>() != Ok(number))) {
+                continue;
+            }
+            let passes = || {
+                catch_unwind(AssertUnwindSafe(|| {
+                    fixture.reset();
+                    row(&fixture);
+                }))
+                .is_ok()
+            };
+            let cell = match self.limit(number) {
+                Some(Limit::Whole(why)) => format!("not tried: {why}"),
+                _ if !passes() => {
+                    failed.push(number);
+                    "FAILS".into()
+                }
+                Some(Limit::Part(why)) => format!("passes; {why}"),
+                None => "passes".into(),
+            };
+            printed += &format!("{number:>4}  {promise:<46}{cell}\n");
+        }
+        // `print!` would be shown only after a failure.
+        std::io::stderr().write_all(printed.as_bytes()).unwrap();
+        assert!(failed.is_empty(), "{title} fails in the rows {failed:?}");
+    }
+}
+
+macro_rules! columns {
+    ($($name:ident: $kind:expr, $is_continuous:literal;)*) => {
+        const COLUMNS: &[Column] = &[$(Column { kind: $kind, is_continuous: $is_continuous }),*];
+        $(
+            #[test]
+            fn $name() {
+                Column { kind: $kind, is_continuous: $is_continuous }.run(stringify!($name));
+            }
+        )*
+    };
+}
+
+const fn database(family: Family) -> Kind {
+    Kind::Workload(Workload::Database(family))
+}
+
+columns! {
+    folder: Kind::Folder, false;
+    continuous_folder: Kind::Folder, true;
+    stream: Kind::Workload(Workload::Stream), false;
+    postgres: database(Family::Postgres), false;
+    postgres_log: database(Family::Postgres), true;
+    mariadb: database(Family::Mariadb), false;
+    mariadb_log: database(Family::Mariadb), true;
+    mongodb: database(Family::Mongodb), false;
+    redis: database(Family::Redis), false;
+    compose_project: Kind::Workload(Workload::Docker), false;
+    disk: Kind::Workload(Workload::Disk), false;
+    machine: Kind::Workload(Workload::Vm), false;
+    bucket: Kind::Bucket, false;
+}
+
+#[test]
+fn every_kind_has_its_columns() {
+    for (scheme, workload) in SCHEMES {
+        let source = Source::new(SourceId([1; 16]), format!("{scheme}://main").into_bytes(), Vec::new());
+        for is_continuous in [false, source.can_be_continuous()] {
+            assert!(COLUMNS.contains(&Column { kind: Kind::Workload(workload), is_continuous }), "{scheme}");
+        }
+    }
+}

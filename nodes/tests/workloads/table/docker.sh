@@ -1,0 +1,49 @@
+# shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
+# shellcheck source=/dev/null
+. "$TESTS/docker.sh"
+SOURCE=docker://$NAME
+OMITTED='outside, which this source does not store'
+
+needs() { is_root; command -v busybox; docker info; docker compose version || command -v docker-compose; }
+up() { compose -f "$NAME/docker-compose.yml" up -d >&2; }
+set_up() {
+    image
+    mkdir "$NAME" outside
+    cat >"$NAME/docker-compose.yml" <<END
+version: "3"
+services:
+  app:
+    image: $NAME
+    network_mode: none
+    volumes: ["data:/a", "$PWD/outside:/o"]
+    command: [/bin/sh, -c, 'trap exit TERM; while :; do usleep 100000; done']
+volumes: {data: {}}
+END
+}
+tear_down() { remove; docker rmi "$NAME"; }
+is_well() { [ "$(running)" ]; }
+empty() { local files; files=$(at _data); find "${files:?}" -mindepth 1 -delete; }
+fill() {
+    chmod 755 "$NAME"
+    rm -f "$NAME/.env"
+    echo KEY=1 >"$NAME/.env"
+    is_well || up
+    empty
+    files=$(at _data)
+    letters "${files:?}" first
+}
+add() { zoneward source add "$SOURCE"; }
+look() { look_at "$(at _data)"; }
+change() { local files; files=$(at _data); echo "$PLAIN $RANDOM" >>"${files:?}/1"; }
+ravage() { local files; files=$(at _data); letters "${files:?}" encrypted; }
+exchange() { local files; remove; up; files=$(at _data); echo 3 >"${files:?}/version"; }
+back() { remove; zoneward restore "latest:$SOURCE" --into "$SOURCE"; up; }
+beside() {
+    says 4 'exists already' restore "latest:$SOURCE" --into "$SOURCE"
+    zoneward restore "latest:$SOURCE" --into "${SOURCE}2"
+    look_at "$(at 2_data)"
+}
+by_hand() { remove; guide; look; }
+omit() { :; }
+redirect() { chmod 777 "$NAME"; ln -sf ../private/secret "$NAME/.env"; }
+traces() { docker ps -aq --filter "ancestor=$NAME" --filter status=exited --filter status=paused; }

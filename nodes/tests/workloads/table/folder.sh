@@ -1,0 +1,20 @@
+# shellcheck shell=bash disable=SC2154,SC2034,SC2086 # See common.sh.
+SOURCE=$PWD/live/files
+OMITTED='(7): a pattern'
+
+needs() { is_root; mount -t tmpfs other m; umount m; }
+tear_down() { if mountpoint -q "$SOURCE"; then umount "$SOURCE"; fi; }
+fill() { tear_down; rm -rf live; letters "$SOURCE" first; }
+add() { zoneward source add "$SOURCE" $CONTINUOUS; }
+look() { look_at "$SOURCE"; }
+change() { echo "$PLAIN $RANDOM" >>"$SOURCE/1"; }
+ravage() { letters "$SOURCE" encrypted; }
+empty() { find "$SOURCE" -mindepth 1 -delete; }
+exchange() { mount -t tmpfs other "$SOURCE"; letters "$SOURCE" other; }
+fresh() { empty; echo new >"$SOURCE/.bashrc"; }
+half() { cp -a "$SOURCE" live/copy; rm -r "$SOURCE" live/copy/24; mv live/copy "$SOURCE"; }
+back() { rm -r "$SOURCE"; zoneward restore latest "$SOURCE" --in-place; }
+beside() { latest >&2; look_at out; }
+by_hand() { look_at "rescued$SOURCE"; }
+omit() { zoneward source set "$SOURCE" --exclude 7; }
+redirect() { chmod 777 live; rm -r "$SOURCE"; ln -s ../private "$SOURCE"; }

@@ -1,0 +1,205 @@
+//! The promises. Each begins with a zone that has one backup, and a live thing that holds the same.
+
+use rustix::process::Signal;
+
+use super::fixture::Fixture;
+use crate::shell::{descendants, signal};
+use crate::support::{daemon, flip, flip_at, until};
+
+type Row = fn(&Fixture<'_>);
+
+pub const ROWS: [(&str, Row); 14] = [
+    ("comes back from the kit and one target", comes_back_after_a_fire),
+    ("is refused if emptied or exchanged", is_refused_if_emptied_or_exchanged),
+    ("is not backed up until it is back", waits_until_it_is_back),
+    ("raises the alarm at a sudden change", raises_the_alarm),
+    ("runs on after a backup, a failure and a kill", runs_on),
+    ("is unharmed by restores and drills", is_unharmed_by_restores),
+    ("is read only where it was allowed", is_read_only_where_allowed),
+    ("gets nothing from a removed device", gets_nothing_from_a_removed_device),
+    ("has named whatever is left out", names_what_is_left_out),
+    ("keeps its last copy, or says so", keeps_its_last_copy),
+    ("has a damaged copy made again", is_mended),
+    ("leaves nothing behind", leaves_nothing_behind),
+    ("keeps names as text", keeps_names_as_text),
+    ("comes back without Zoneward", is_rescued),
+];
+
+const REFUSED: &str = "says 4 ZW-1401 backup";
+const SECOND_TARGET: &str = r#"zoneward target add "$PWD/second" --name second"#;
+
+fn comes_back_after_a_fire(it: &Fixture<'_>) {
+    it.types("fresh");
+    it.burn();
+    it.shows_first("beside");
+}
+
+fn is_refused_if_emptied_or_exchanged(it: &Fixture<'_>) {
+    let stored = it.latest();
+    it.types(&format!("empty; {REFUSED}"));
+    assert_eq!(it.latest(), stored);
+    if it.has("exchange") {
+        it.types("fill; exchange; says 4 --allow-empty backup");
+        assert_eq!(it.latest(), stored);
+    }
+    it.types(r#"zoneward backup "$SOURCE" --allow-empty"#);
+    assert_ne!(it.latest(), stored);
+    it.types("change; zoneward backup");
+}
+
+fn waits_until_it_is_back(it: &Fixture<'_>) {
+    // The daemon begins the first backup of a continuous source by itself.
+    let is_refused = |on: &str| {
+        if it.is_continuous {
+            until("the refusal", || it.sh.trouble("source-refused"));
+        } else {
+            it.types(&format!("{on} {REFUSED}"));
+        }
+    };
+    let stored = it.latest();
+    it.types("fresh");
+    it.burn();
+    let up = daemon(it.sh);
+    is_refused("");
+    assert_eq!(it.latest(), stored);
+    drop(up);
+    it.shows_first("back; zoneward backup; look");
+    assert_eq!(it.sh.trouble("sudden-change"), None);
+    if it.has("is_shared") {
+        return;
+    }
+
+    it.reset();
+    let pair = it.pair();
+    it.types(&format!("on_other zoneward node replace {} other --keep; half; on_other allow", pair.first_id));
+    is_refused("on_other");
+    it.types(&format!(r#"on_other {REFUSED}; on_other zoneward backup "$SOURCE" --allow-empty"#));
+}
+
+fn raises_the_alarm(it: &Fixture<'_>) {
+    it.types("back; zoneward backup");
+    assert_eq!(it.sh.trouble("sudden-change"), None);
+    it.types("ravage; zoneward backup; says 0 'before a sudden change' forget --keep-last 1");
+    assert!(it.sh.trouble("sudden-change").is_some());
+}
+
+fn runs_on(it: &Fixture<'_>) {
+    // All sources are made ready before this one is read.
+    it.types(
+        r#"is_well; zoneward source add stream://slow --priority 9 \
+            --command "cd '$PWD'; touch waiting; until [ -e go ]; do sleep 0.1; done; echo""#,
+    );
+    for fault in [Signal::INT, Signal::KILL] {
+        let backup = it.sh.begin(&["backup"]);
+        until("the moment", || std::fs::remove_file(it.sh.path("waiting")).ok());
+        let started = descendants(backup.id());
+        if fault == Signal::KILL {
+            // None of them may clean up after another.
+            started.iter().for_each(|(pid, _)| signal(*pid, Signal::STOP));
+        }
+        signal(backup.id(), fault);
+        started.iter().filter(|_| fault == Signal::KILL).for_each(|(pid, _)| signal(*pid, fault));
+        assert!(!backup.wait_with_output().status.success());
+        it.shows_first("zoneward tidy; till is_well; look");
+    }
+    it.types("touch go; change; zoneward backup; till is_well");
+    assert_ne!(it.types("look"), it.first_look);
+}
+
+fn is_unharmed_by_restores(it: &Fixture<'_>) {
+    it.types("change");
+    let live = it.types("look");
+    assert_ne!(live, it.first_look);
+    it.shows_first("latest; drill; beside");
+    assert_eq!(it.types("is_well >&2; look"), live);
+}
+
+fn is_read_only_where_allowed(it: &Fixture<'_>) {
+    let stored = it.latest();
+    let pair = it.pair();
+    it.types(r#"zoneward source set "$SOURCE" --node other; says 4 'nobody has allowed' backup"#);
+    drop(pair);
+    // Until the move, the first device has recorded moments.
+    assert!(it.is_continuous || it.latest() == stored);
+    if it.has("redirect") {
+        it.reset();
+        it.types(
+            "mkdir -pm 700 private; echo only-for-root >private/secret; redirect; zoneward backup || true
+            latest; not grep -rqa only-for-root out",
+        );
+    }
+}
+
+fn gets_nothing_from_a_removed_device(it: &Fixture<'_>) {
+    let pair = it.pair();
+    it.types(r#"on_other zoneward source set "$SOURCE" --node other; on_other allow; on_other zoneward backup"#);
+    drop(pair.other);
+    it.types("zoneward node remove other --yes");
+    drop(pair.first);
+    let stored = it.latest();
+    let journal_len = it.types("change >&2; journal_len target");
+    // It hears nothing of the zone, and still reaches the target.
+    let other = it.other_daemon();
+    if it.is_continuous {
+        it.types(&format!("till journal_exceeds {journal_len}"));
+    }
+    it.types(r#"had=$(find target | sort); on_other zoneward backup || true; [ "$(find target | sort)" != "$had" ]"#);
+    drop(other);
+    it.types("touch src/file; zoneward backup src");
+    assert_eq!(it.latest(), stored);
+}
+
+fn names_what_is_left_out(it: &Fixture<'_>) {
+    it.types(r#"omit; zoneward backup >said 2>&1 || [ $? = 3 ]; grep -F "$OMITTED" said || not cat said >&2"#);
+}
+
+fn keeps_its_last_copy(it: &Fixture<'_>) {
+    let stored = it.latest();
+    it.types(&format!(
+        "zoneward check; says 4 owner forget 1 --apply; zoneward forget --keep-last 1 --apply; zoneward prune --apply
+        {SECOND_TARGET}; says 4 --lose-copies target remove first"
+    ));
+    assert_eq!(it.latest(), stored);
+    it.reset();
+    std::fs::remove_file(it.sector()).unwrap();
+    it.sh.expect(5, &["check"]);
+    assert!(it.sh.status()["troubles"].as_array().unwrap().iter().any(|trouble| trouble["severity"] == "error"));
+    if it.is_continuous {
+        it.reset();
+        it.types(&format!("{SECOND_TARGET}; zoneward backup; mv second away"));
+        drop(it.follow());
+        it.types("mv away second; says 4 --lose-copies target remove first");
+    }
+}
+
+fn is_mended(it: &Fixture<'_>) {
+    let damaged = it.sector();
+    it.types(&format!("{SECOND_TARGET}; zoneward backup"));
+    flip(&damaged);
+    it.types("says 5 '' check --read-data; zoneward backup; zoneward check --read-data");
+    it.types(r#"mv second away; zoneward restore "1:$SOURCE" --to out; mv away second"#);
+    if it.is_continuous {
+        let _up = it.follow();
+        flip_at(&it.sh.path(&it.types("find target -name '*.zwj' | sed -n 1p")), 4200);
+        it.types("not zoneward check --read-data; pause=2 till zoneward check --read-data");
+    }
+}
+
+fn leaves_nothing_behind(it: &Fixture<'_>) {
+    for leave in [r#"zoneward source remove "$SOURCE""#, "touch zone/wipe-begun; says 0 'was wiped' up"] {
+        it.types(r#"change; zoneward backup; [ -z "$HAS_TRACES" ] || [ "$(traces)" ]"#);
+        it.types(&format!(r#"{leave}; same "$(traces)" ''; not grep -rsqaF "$PLAIN" zone target; is_well"#));
+        it.reset();
+    }
+}
+
+fn keeps_names_as_text(it: &Fixture<'_>) {
+    it.shows_first("back; finds_odd; look");
+    assert_eq!(it.types("find . -name ran"), "");
+}
+
+fn is_rescued(it: &Fixture<'_>) {
+    if it.sh.rescue("target", "rescued") {
+        it.shows_first("by_hand");
+    }
+}

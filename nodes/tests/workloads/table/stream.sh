@@ -1,0 +1,13 @@
+# shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
+SOURCE=stream://main
+
+fill() { { echo "$PLAIN"; seq 100000; } >dump; }
+add() { zoneward source add $SOURCE --command "cat '$PWD/dump'"; }
+look() { cksum <dump; }
+change() { echo "$PLAIN $RANDOM" >>dump; }
+ravage() { seq 200000 300000 >dump; }
+empty() { : >dump; }
+fresh() { echo 'no rows' >dump; }
+back() { zoneward cat latest $SOURCE >dump; }
+beside() { zoneward cat latest $SOURCE | cksum; }
+by_hand() { cksum <rescued/$SOURCE; }
