@@ -86,7 +86,7 @@ class Zone:
         self.home, self.sources = host.with_suffix(".home"), [DATABASE, *map(str, folders)]
         self.program: list[str | Path] = [program, "--home", self.home]
         run(*self.program, "init", "--target", host.with_suffix(".target"))
-        run(*self.program, "source", "add", DATABASE, "--from", host / ".s.PGSQL.5432", "--continuous")
+        run(*self.program, "source", "add", DATABASE, "--from", host / ".s.PGSQL.5432", "--continuous", "--auto-drill=no")
         for folder in folders:
             run(*self.program, "source", "add", folder, "--continuous")
         run(*self.program, "backup")

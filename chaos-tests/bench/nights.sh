@@ -18,7 +18,7 @@ pgbench -iq -s "$scale" 2>/dev/null
 [ -z "${FILLED:-}" ] || psql -Xqc 'alter table pgbench_accounts alter filler type char(84) using md5(aid::text)' -c vacuum -c checkpoint
 psql -XAtc 'select pg_size_pretty(pg_database_size(current_database()))'
 "$program" -q init --target target >/dev/null
-"$program" -q source add postgres://main --from "$work/pg"
+"$program" -q source add postgres://main --from "$work/pg" --auto-drill=no
 restic -q init
 pgbench -n -R 100 -T 86400 >/dev/null 2>&1 &
 

@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod check;
 pub mod drill;
+pub mod unasked_drill;
 pub mod identify;
 pub mod proof;
 pub mod smart;

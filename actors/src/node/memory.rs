@@ -1,6 +1,7 @@
 //! Memory of a node between two looks. None of it is in the state, and each start begins without it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(crate) struct Memory {
     pruning: Mutex<Pruning>,
     stalled: Mutex<Stalled>,
     failed: Mutex<Failed>,
+    /// The last drill that nobody had asked for was stopped.
+    pub is_drill_cut: AtomicBool,
     /// Refusals of targets that had no room.
     pub refused: zoneward_backup::copies::target_capacity::Refused,
 }

@@ -20,6 +20,9 @@ fn digest(settings: &impl Serialize) -> Digest {
 pub fn of_source(s: &Source) -> Digest {
     let Source { id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading, .. } = s;
     let settings = (id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading);
+    if let Some(auto_drill) = s.drills.is_on {
+        return digest(&(settings, s.write_only, &s.targets, s.continuous, auto_drill));
+    }
     if s.continuous {
         return digest(&(settings, s.write_only, &s.targets, "continuous"));
     }

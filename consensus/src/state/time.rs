@@ -124,7 +124,8 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) {
     for s in state.sources.values_mut() {
         let drills = s.drill.iter_mut().flat_map(|d| d.proven_ms.iter_mut().chain([&mut d.at_ms]));
         let moves = s.mirrors.moves.iter_mut().map(|m| &mut m.at_ms);
-        put(rows, Row::Source(s.id), now, now, drills.chain(moves).chain([&mut s.added_ms]));
+        let put_off = s.drills.put_off.iter_mut().map(|p| &mut p.at_ms);
+        put(rows, Row::Source(s.id), now, now, drills.chain(put_off).chain(moves).chain([&mut s.added_ms]));
     }
     for s in state.former.values_mut() {
         put(rows, Row::Former(s.id), now, now, [&mut s.added_ms]);

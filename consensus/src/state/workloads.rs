@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
 
+use crate::levels::{DAY_MS, WEEK_MS};
 use crate::model::{Source, State};
 use crate::names::SourceName;
 
@@ -10,6 +11,8 @@ use crate::names::SourceName;
 pub const LEVEL: u32 = 3;
 /// The feature level of [`Drills`].
 pub const DRILLS_LEVEL: u32 = 4;
+/// A drill ends after its backup began, so a week or a day later the backup at that hour comes a little early.
+const EARLY_MS: u64 = DAY_MS / 2;
 
 /// The `KIND` of a source `KIND://NAME`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +64,20 @@ pub struct Drill {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Drills {
-    pub is_on: bool,
+    /// `None` until somebody has chosen. They are off then.
+    pub is_on: Option<bool>,
+    /// The drills in a row that failed or were not run.
+    pub misses: u8,
+    /// Set if the last one was not run.
+    pub put_off: Option<PutOff>,
+}
+
+/// A drill that its device could not make. That says nothing of the backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutOff {
+    pub at_ms: u64,
+    pub seq: u64,
+    pub why: String,
 }
 
 impl Drills {
@@ -74,6 +90,19 @@ impl Drills {
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum DrillsChange {
     Switch { on: bool },
+    PutOff { seq: u64, why: String },
+}
+
+impl State {
+    /// Whether [`Drills`] can apply to a source. A schedule of drills takes their place, also while it is paused.
+    pub fn may_drill_unasked(&self, source: &Source) -> bool {
+        let is_scheduled = || self.policy.schedules.values().any(|s| s.drill.is_some() && s.covers(source));
+        source.is_database() && !source.write_only && !is_scheduled()
+    }
+
+    pub fn drills_unasked(&self, source: &Source) -> bool {
+        source.has_auto_drill() && self.may_drill_unasked(source)
+    }
 }
 
 /// The settings of a schedule that drills its sources instead of backing them up.
@@ -115,6 +144,23 @@ impl Source {
         self.is_database() || self.workload() == Some(Workload::Vm)
     }
 
+    pub fn has_auto_drill(&self) -> bool {
+        self.drills.is_on == Some(true)
+    }
+
+    /// Whether the backup of this number, which read the source at this time, is to be drilled.
+    pub fn awaits_drill(&self, seq: u64, read_ms: u64) -> bool {
+        let drilled = self.drill.as_ref().map(|last| (last.seq, last.at_ms));
+        let put_off = self.drills.put_off.as_ref().map(|last| (last.seq, last.at_ms));
+        let pause_ms = match self.drills.misses {
+            0 => WEEK_MS - EARLY_MS,
+            1 => 0,
+            _ => DAY_MS - EARLY_MS,
+        };
+        // A drill that a wrong clock has dated ahead must not end them.
+        put_off.or(drilled).is_none_or(|(tried, at_ms)| seq > tried && read_ms.abs_diff(at_ms) >= pause_ms)
+    }
+
     /// Whether a program writes all of its files anew for each backup.
     pub fn is_dumped(&self) -> bool {
         self.is_database() || self.workload() == Some(Workload::Stream)
@@ -123,5 +169,30 @@ impl Source {
     /// Whether it comes from standard input. Only a backup that names it reads it.
     pub fn is_piped(&self) -> bool {
         self.workload() == Some(Workload::Stream) && self.reading.command.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_base::ids::SourceId;
+
+    use super::*;
+
+    #[test]
+    fn a_drill_follows_the_first_backup_then_one_in_a_week_and_after_misses_one_in_a_day() {
+        let mut source = Source::new(SourceId([1; 16]), "postgres://main".into(), Vec::new());
+        assert!(source.awaits_drill(1, 0));
+        let at_ms = 100 * DAY_MS + 600_000;
+        source.drill = Some(Drill { at_ms, node: NodeId([1; 16]), seq: 5, failure: None, proven_ms: Some(at_ms) });
+        // The last one was made after a wrong clock was put right.
+        let backups = [(5, 107), (6, 100), (6, 101), (6, 106), (6, 107), (6, 1)];
+        let due = |source: &Source| backups.map(|(seq, day)| source.awaits_drill(seq, day * DAY_MS));
+        assert_eq!(due(&source), [false, false, false, false, true, true]);
+        source.drills.misses = 1;
+        assert_eq!(due(&source), [false, true, true, true, true, true]);
+        source.drills.misses = 2;
+        assert_eq!(due(&source), [false, false, true, true, true, true]);
+        source.drills.put_off = Some(PutOff { at_ms, seq: 6, why: String::new() });
+        assert_eq!(due(&source), [false; 6]);
     }
 }

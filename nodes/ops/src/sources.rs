@@ -7,6 +7,7 @@ pub(crate) mod choice;
 pub mod consent;
 mod continuous;
 pub mod devices;
+mod drills;
 pub mod paths;
 pub mod patterns;
 mod settings;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use zoneward_backup::health::drill::{self, Chooser, Finding};
 use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::workloads::DRILLS_LEVEL;
 use zoneward_restore::destination::{self, Shape};
 use zoneward_restore::sources_of;
 use zoneward_restore::stored_files::CheckpointFiles;
@@ -163,12 +164,20 @@ impl DrillView {
     }
 }
 
-/// Says of each database and machine when it was last proven.
-pub fn proof_lines(state: &State) -> impl Iterator<Item = String> {
-    state.sources.values().filter(|s| s.takes_drills()).map(|s| {
-        match (show_path(&s.path), s.drill.as_ref().and_then(|d| d.proven_ms)) {
-            (name, Some(ms)) => format!("{name} was last proven by a drill on {}", local_time(ms)),
-            (name, None) => format!("no drill has proven {name} yet: zoneward check --drill {name}"),
+/// Says of each database and machine when it was last proven, and offers drills to a database whose owner has not chosen.
+pub fn proof_lines(state: &State) -> Vec<String> {
+    let mut lines = Vec::new();
+    for source in state.sources.values().filter(|s| s.takes_drills()) {
+        let name = show_path(&source.path);
+        if let Some(ms) = source.drill.as_ref().and_then(|last| last.proven_ms) {
+            lines.push(format!("{name} was last proven by a drill on {}", local_time(ms)));
+        } else if drill::newest_of(state, source).is_some() {
+            let words = if source.write_only { format!("{name} --with-owner-key") } else { name.clone() };
+            lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
         }
-    })
+        if source.drills.is_on.is_none() && state.feature_level() >= DRILLS_LEVEL && state.may_drill_unasked(source) {
+            lines.push(format!("to have {name} drilled each week: zoneward source set {name} --auto-drill"));
+        }
+    }
+    lines
 }

@@ -83,6 +83,9 @@ pub struct SourceArgs {
     /// Record each change of a folder, PostgreSQL or MariaDB within seconds. This needs a running daemon. `=no` ends it
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub continuous: Option<bool>,
+    /// Drill a database after its first backup, and then each week. `=no` ends it [initially: yes]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
+    pub auto_drill: Option<bool>,
     #[command(flatten)]
     pub reading: ReadingArgs,
 }

@@ -1,5 +1,6 @@
 //! `backup`.
 
+mod drills;
 mod side;
 mod stdin;
 mod stop;
@@ -203,7 +204,9 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         super::prune::after_backup(g, out, &mut zone, done.as_ref().err());
     }
     let code = done.and_then(|code| back.and(tagged).map(|()| code))?;
+    let due = drills::due(a, &zone, &asked);
     index(g, a, zone);
+    drills::make(g, out, &due);
     Ok(code)
 }
 
@@ -287,7 +290,7 @@ pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest
     Ok(while_packing(g, |progress, tell| run_backup(zone, request, progress, tell))?)
 }
 
-/// Indexes long catalogs. This comes last, so that it may be ended at any moment.
+/// Indexes long catalogs. This comes after the result, so that it may be ended at any moment.
 fn index(g: &Global, a: &BackupArgs, zone: Zone) {
     // A daemon does this by itself.
     if zone.has_workers() || zone.is_aside() || a.dry_run || !History::watched(&zone, Arc::default()).lacks_index() {

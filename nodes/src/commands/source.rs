@@ -48,6 +48,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             tell_patterns(&change, false);
             notes::tell_dropped(zone.state(), &change);
             tell_readers(&zone, out, &change.source, change.before.as_ref());
+            notes::tell_drills(zone.state(), out, &change);
             Some(match change.source.is_piped() {
                 true => format!(
                     "it has no --command, so only this backs it up: zoneward backup {} --stdin",
@@ -69,6 +70,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
                 notes::tell_commands(&zone, out, source);
             }
             tell_readers(&zone, out, source, before);
+            notes::tell_drills(state, out, &change);
             if let Some(step) = before.and_then(|old| devices::restore_step(state, source, &old.nodes)) {
                 out.say_elsewhere(step);
             }
@@ -114,7 +116,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
         "continuous": s.continuous, "kind": state.kind_name(s), "command": s.reading.command, "from": s.reading.from, "password_file": s.reading.password_file,
-        "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
+        "auto_drill": s.has_auto_drill(), "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
     })).collect::<Vec<_>>()}));
     for s in all {
         let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
@@ -129,6 +131,9 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         }
         if s.continuous {
             out.row("      continuous: a running daemon records each change");
+        }
+        if state.drills_unasked(s) {
+            out.row("      drilled each week (--auto-drill)");
         }
         if s.write_only {
             out.row("      write-only: restoring asks for the owner's key");

@@ -68,10 +68,10 @@ def test_a_database_is_drilled_and_gets_a_time_for_that(zone: Zone, browser: Bro
     zone.stack.callback(redis.kill)
     put = ["redis-cli", "-e", "-p", port, "set", "a", "b"]
     wait("Redis", lambda: subprocess.run(put, capture_output=True, check=False).returncode == 0)
-    nas.run("source", "add", "redis://cache", "--from", f"127.0.0.1:{port}")
+    nas.run("source", "add", "redis://cache", "--from", f"127.0.0.1:{port}", "--auto-drill=no")
     nas.run("backup")
     nas.sign_in(browser, "checks")
-    browser.see("No drill yet", "#drills")
+    browser.see("Stored, not yet proven", "#drills")
     browser.press("Drill now")
     browser.see("redis://cache passed its drill", "h1")
     browser.see("Passed today", "#drills")

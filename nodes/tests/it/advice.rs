@@ -240,7 +240,8 @@ const LEFT_OUT: [(&str, &str); 11] = [
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
     (
         "the tests in `workloads/` have the servers that these need",
-        "log-unsafe drill-failed drill-late database-in-folder database-uncovered project-uncovered machine-uncovered",
+        "log-unsafe drill-failed drill-not-run drill-late database-in-folder database-uncovered \
+         project-uncovered machine-uncovered",
     ),
     (
         "`retention.rs` and `patches.rs` have the zones that these need, and type their advice",

@@ -42,7 +42,7 @@ impl Asked {
             self.path(name)
         });
         let live = Server::filled(&self.sh, REDIS, "live");
-        zone.ok(NAS, &["source", "add", DATABASE, "--from", &live.socket]);
+        zone.ok(NAS, &["source", "add", DATABASE, "--from", &live.socket, "--auto-drill=no"]);
         zone.catch_up(LAPTOP, NAS);
         for args in [&[&*own][..], &[&hooked], &[&letters, "--write-only"]] {
             zone.ok(LAPTOP, &[&["source", "add"], args].concat());
@@ -170,6 +170,17 @@ fn a_schedule_consents_to_nothing() {
     let status = asked.zone.json(NAS, &["status"]);
     let failed = status["troubles"].as_array().unwrap().iter().find(|trouble| trouble["kind"] == "drill-failed");
     assert!(failed.unwrap().to_string().contains("nobody has allowed"), "{status}");
+}
+
+#[test]
+fn drills_that_another_device_switches_on_consent_to_nothing() {
+    let Some(asked) = Asked::new() else { return };
+    asked.zone.ok(NAS, &["source", "set", DATABASE, "--auto-drill"]);
+    let trouble = until("the refusal", || {
+        let status = asked.zone.json(NAS, &["status"]);
+        status["troubles"].as_array().unwrap().iter().find(|trouble| trouble["kind"] == "drill-not-run").cloned()
+    });
+    assert!(trouble.to_string().contains("nobody has allowed") && asked.drill(NAS).is_null(), "{trouble}");
 }
 
 #[test]

@@ -27,7 +27,7 @@ impl<'a> Followed<'a> {
     fn new(shell: &'a Shell, kind: Kind) -> Self {
         let mut it = Self { shell, kind, server: Server::filled(shell, kind, "live"), source: kind.source("main") };
         let (source, socket) = (it.source.clone(), it.server.socket.clone());
-        let add = ["source", "add", &source, "--from", &socket, "--continuous"];
+        let add = ["source", "add", &source, "--from", &socket, "--continuous", "--auto-drill=no"];
         let refusal = shell.expect(8, &add);
         if kind.family == "postgres" {
             let advice = refusal.split_once("type: ").unwrap().1.lines().next().unwrap();
@@ -322,6 +322,30 @@ fn a_statement_that_fails_costs_its_own_database_until_the_next_base() {
     db.sql("set global binlog_format = 'ROW'");
     shell.types(trouble["commands"][0].as_str().unwrap());
     assert_eq!(shell.trouble("log-unsafe"), None);
+}
+
+#[test]
+fn a_failed_drill_of_a_log_names_a_time_that_replays() {
+    let Some(shell) = POSTGRES.shell() else { return };
+    let db = Followed::new(&shell, POSTGRES);
+    db.add(2);
+    db.add(0);
+    db.backup("");
+    db.add(4);
+    db.sql("select pg_logical_emit_message(true, 'x', repeat('SPOIL', 9000))");
+    // The server's disk changes a byte in a page of the log that is full, before that is fetched.
+    shell.types(
+        r#"IFS=: read -r file at _ < <(grep -aboH SPOIL live/data/pg_wal/0* | sed -n 2000p)
+        printf x | dd of="$file" bs=1 seek="$at" conv=notrunc status=none"#,
+    );
+    db.add(8);
+    shell.expect(0, &["source", "set", &db.source, "--auto-drill"]);
+    let said = shell.says(0, &["backup"], "its drill failed");
+    let time = said.split_once("known to replay is ").unwrap().1.split_whitespace().next().unwrap();
+    assert_eq!(db.sum(Some(time)), "3");
+    assert!(shell.trouble("drill-failed").unwrap().to_string().contains(time));
+    shell.says(0, &["backup"], "is proven by a drill");
+    assert_eq!(shell.trouble("drill-failed"), None);
 }
 
 #[test]

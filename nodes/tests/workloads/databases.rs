@@ -277,7 +277,7 @@ fn a_load_keeps_out_of_the_folders_of_tables_and_leaves_the_settings_as_they_wer
         ));
         assert_eq!(live.types("sql old 'select length(b), any_() from far'"), "1500000\t1");
         let own = kind.source("own");
-        sh.expect(0, &["source", "add", &own, "--from", &format!("own@{}", live.socket)]);
+        sh.expect(0, &["source", "add", &own, "--from", &format!("own@{}", live.socket), "--auto-drill=no"]);
         sh.says(
             8,
             &["restore", &format!("latest:{main}/shop"), "--into", &format!("{own}/mine")],
@@ -347,7 +347,7 @@ fn a_user_from_whom_the_server_hides_triggers_is_told_so() {
         live.types(
             "sql mysql 'create user own; grant select, show view, event on *.* to own; grant all on zoo.* to own'",
         );
-        sh.expect(0, &["source", "add", &main, "--from", &format!("own@{}", live.socket)]);
+        sh.expect(0, &["source", "add", &main, "--from", &format!("own@{}", live.socket), "--auto-drill=no"]);
         sh.says(0, &["backup"], "lacks these rights on *.*: TRIGGER");
         live.types("sql mysql 'grant trigger on *.* to own'");
         assert!(!sh.expect(0, &["backup"]).contains("lacks these rights"));

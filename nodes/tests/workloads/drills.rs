@@ -1,11 +1,91 @@
-//! Drills: by hand, on a schedule, and on another device.
+//! Drills: unasked, by hand, on a schedule, and on another device.
 
 use serde_json::{Value, json};
 
 use crate::schema::Schemas;
-use crate::servers::{POSTGRES, REDIS, Server};
+use crate::servers::{MARIADB, POSTGRES, REDIS, Server};
 use crate::shell::{descendants, parent};
-use crate::support::{Zone, json_lines, rest, start, text, until};
+use crate::support::{Disk, Zone, daemon, ends, json_lines, names, rest, set_mode, start, text, until};
+
+#[test]
+fn a_backup_without_a_daemon_drills_and_keeps_its_exit_code_and_its_json() {
+    let Some(sh) = REDIS.shell() else { return };
+    let live = Server::filled(&sh, REDIS, "live");
+    let test = format!("echo >>{}; test -e {}", sh.arg("drills"), sh.arg("good"));
+    let drills = || sh.types("wc -l <drills");
+    sh.says(0, &["source", "add", "redis://main", "--from", &live.socket, "--drill", &test], "drilled each week");
+    let done = sh.run(&["--json", "backup"]);
+    ends(&done, 0, "its drill failed");
+    assert!(!String::from_utf8_lossy(&done.stdout).contains("drill"), "{}", text(&done));
+    assert!(sh.trouble("drill-failed").is_some());
+    sh.says(0, &["status"], "redis://main is stored, not yet proven");
+
+    sh.write("good", "");
+    sh.says(0, &["backup"], "redis://main is proven by a drill");
+    sh.expect(0, &["backup"]);
+    assert_eq!(drills(), "2");
+    assert_eq!(sh.trouble("drill-failed"), None);
+    assert!(!sh.says(0, &["status"], "was last proven").contains("--auto-drill"));
+}
+
+#[test]
+fn no_drill_follows_a_backup_if_it_is_off_write_only_or_scheduled() {
+    let Some(sh) = REDIS.shell() else { return };
+    let live = Server::filled(&sh, REDIS, "live");
+    sh.types(&format!(
+        "add() {{ zoneward source add redis://$1 --from {} \"${{@:2}}\"; }}
+        add off --auto-drill=no; add secret --write-only; add planned
+        zoneward schedule set yearly --kind drill --cron '0 4 1 1 *' --source redis://planned",
+        live.socket
+    ));
+    assert!(!sh.expect(0, &["backup"]).contains("drill"));
+    let said = sh.says(0, &["status"], "check --drill redis://secret --with-owner-key");
+    assert!(said.matches("stored, not yet proven").count() == 3 && !said.contains("--auto-drill"), "{said}");
+    sh.says(2, &["source", "add", "stream://date", "--command", "date", "--auto-drill"], "no database server");
+}
+
+#[test]
+fn a_drill_of_the_daemon_makes_way_for_a_backup() {
+    let Some(sh) = REDIS.shell() else { return };
+    let live = Server::filled(&sh, REDIS, "live");
+    // The first drill never ends by itself, and the second backup waits for its end.
+    let seen = sh.arg("seen");
+    let test = format!("[ -e {seen} ] || {{ echo $$ >{seen}.new; mv {seen}.new {seen}; sleep 86400; }}");
+    let wait = format!("while [ -e {seen} ] && kill -0 $(cat {seen}); do sleep 0.1; done");
+    sh.expect(0, &["source", "add", "redis://main", "--from", &live.socket, "--drill", &test, "--before", &wait]);
+    let _daemon = daemon(&sh);
+    sh.expect(0, &["backup"]);
+    until("the drill's test", || sh.path("seen").exists().then_some(()));
+    sh.expect(0, &["backup"]);
+    let drill = until("a drill", || Some(sh.status()["databases"][0]["drill"].clone()).filter(|d| !d.is_null()));
+    assert!(drill["passed"] == true && drill["checkpoint"] == 2, "{drill}");
+}
+
+#[test]
+fn a_drill_leaves_the_disk_its_last_room_and_says_so() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    // It has room for the dump, but not for a server.
+    let Some(disk) = Disk::small(&sh.path("small"), "140m") else { return };
+    set_mode(disk.path(), 0o755);
+    let live = Server::filled(&sh, POSTGRES, "live");
+    sh.expect(0, &["source", "add", "postgres://main", "--from", &live.socket]);
+    ends(&sh.command(&["backup"]).env("TMPDIR", disk.path()).output().unwrap(), 0, "needs more room");
+    assert_eq!(names(disk.path()), [""; 0]);
+    assert_eq!(sh.trouble("drill-failed"), None);
+    sh.types(sh.trouble("drill-not-run").unwrap()["commands"][0].as_str().unwrap());
+    assert_eq!(sh.trouble("drill-not-run"), None);
+}
+
+#[test]
+fn a_drill_fails_where_the_settings_of_its_source_refuse_the_dump() {
+    let Some(sh) = MARIADB.shell() else { return };
+    let live = Server::filled(&sh, MARIADB, "live");
+    let main = live.add_as("main");
+    live.types("sql shop 'create table bare(n int); set global innodb_force_primary_key = 1'");
+    sh.expect(0, &["backup"]);
+    sh.says(8, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/old")], "primary key");
+    sh.says(5, &["check", "--drill"], "primary key");
+}
 
 #[test]
 fn a_drill_judges_the_backup_and_not_the_live_server() {
@@ -104,7 +184,7 @@ fn a_schedule_drills_on_another_device_once_that_allows_it() {
     let Some(sh) = REDIS.shell() else { return };
     let (live, mut zone) = (Server::filled(&sh, REDIS, "live"), Zone::new().apart());
     zone.join(1, "second");
-    zone.ok(0, &["source", "add", "redis://main", "--from", &live.socket]);
+    zone.ok(0, &["source", "add", "redis://main", "--from", &live.socket, "--auto-drill=no"]);
     zone.ok(0, &["backup"]);
     let socket = live.socket.clone();
     drop(live);
@@ -143,6 +223,8 @@ fn a_server_that_a_token_names_is_called_only_after_a_typed_command() {
     sh.expect(0, &["check", "--drill"]);
     let sources = ask("GET /api/v1/sources", "").1;
     assert!(sources.contains(r#""kind":"redis""#) && sources.contains(r#""passed":true"#), "{sources}");
+    assert!(sources.contains(r#""auto_drill":true"#), "{sources}");
+    assert_eq!(add(json!({"path": "stream://date", "auto_drill": true})).0, 422);
     let metrics = ask("GET /metrics", "").1;
     assert!(metrics.contains(r#"zoneward_last_drill_success{source="redis://main"} 1"#), "{metrics}");
     sh.expect(0, &["source", "disallow", "redis://main"]);

@@ -51,7 +51,7 @@ fn survives_kills(kind: Kind) {
     let Some(sh) = kind.shell() else { return };
     let (mut live, main, socket) = (Server::filled(&sh, kind, "live"), kind.source("main"), sh.arg(kind.socket));
     let relay = Relay::new(&socket, live.socket.clone());
-    sh.expect(0, &["source", "add", &main, "--from", &socket]);
+    sh.expect(0, &["source", "add", &main, "--from", &socket, "--auto-drill=no"]);
     sh.expect(0, &["backup"]);
     let latest = || {
         sh.types(&format!(
@@ -132,7 +132,7 @@ fn documents_of_two_moments_that_break_an_index_still_start() {
     let socket = sh.arg(MONGODB.socket);
     let relay = Relay::new(&socket, live.socket.clone());
     live.types(r#"py 'c.shop.t.insert_many({"k": n, "s": "x" * 100000} for n in range(200)); c.shop.t.create_index("k", unique=True)'"#);
-    sh.expect(0, &["source", "add", "mongodb://main", "--from", &socket]);
+    sh.expect(0, &["source", "add", "mongodb://main", "--from", &socket, "--auto-drill=no"]);
     relay.limit.store(1_000_000, SeqCst);
     let backup = sh.begin(&["backup"]);
     until("the first documents", || relay.holds.load(SeqCst).then_some(()));

@@ -123,7 +123,7 @@ impl<'a> Server<'a> {
 
     pub fn add_as(&self, name: &str) -> String {
         let source = self.kind.source(name);
-        self.shell.expect(0, &["source", "add", &source, "--from", &self.socket]);
+        self.shell.expect(0, &["source", "add", &source, "--from", &self.socket, "--auto-drill=no"]);
         source
     }
 }

@@ -116,7 +116,10 @@ impl PrivateCopy {
             Some(replay) => replay.log.set_up(site, &copy.folder, replay),
             None => engine.set_up(site, &copy.folder, stored),
         };
-        let call = call?.through(LOGGED, top).through(TETHER, defaults.stop_signal);
+        // A copy that may skip errors is to hold all that it can.
+        let is_like_source = replay.is_none() && errors == Errors::Fail;
+        let settings = if is_like_source { engine.load_settings(stored)? } else { Vec::new() };
+        let call = call?.args(settings).through(LOGGED, top).through(TETHER, defaults.stop_signal);
         copy.process = Some(call.start(&Patience::unstoppable(STOP_S))?);
         let since = Instant::now();
         loop {

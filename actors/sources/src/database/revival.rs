@@ -1,6 +1,7 @@
 //! Loads stored databases into a live server, and starts or drills a private copy.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
@@ -12,7 +13,9 @@ use crate::revival::{
     Drill, Load, NEEDS_DATABASE, NO_DATABASE, NOT_STARTABLE, Restored, Revival, Reviver, Running, Unrevived, Warned,
     unloadable,
 };
+use crate::shared::lookout::with_lookout;
 use crate::shared::scratch::Scratch;
+use crate::shared::tool::Patience;
 use crate::{Here, admit};
 
 impl Reviver for DatabaseServer {
@@ -51,12 +54,28 @@ impl Reviver for DatabaseServer {
 
     fn drill(&self, drill: &Drill<'_>) -> Result<usize, ZoneError> {
         let stored = Stored::open(drill.zone, drill.checkpoint, drill.source, drill.read.clone())?;
-        let test = || {
-            let scratch = Scratch::new(drill.zone.node())?;
-            let copy = PrivateCopy::temporary(&stored, &scratch, Errors::Fail, &drill.patience.stop)?;
-            let tables = copy.check_tables(&stored)?;
-            drill.own_test(copy.socket().as_ref(), None).unwrap_or(Ok(())).map(|()| tables)
-        };
-        test().map_err(|e| e.of(&drill.source.path))
+        let task = drill.checkpoint.tasks.iter().find(|task| task.source == drill.source.id);
+        // A dump may have two digits for each byte, and a history two bases.
+        let len_min = task.map_or(0, |task| task.stats.bytes / 2);
+        test_with_room(drill, &stored, len_min).map_err(|e| e.of(&drill.source.path))
     }
+}
+
+/// Nothing says how large a copy gets, so the disk is watched while it grows.
+fn test_with_room(drill: &Drill<'_>, stored: &Stored, len_min: u64) -> Result<usize, WorkloadError> {
+    let scratch = Scratch::new(drill.zone.node())?;
+    scratch.check_room(len_min)?;
+    let outer = &drill.patience.stop;
+    let danger = || match outer.load(Ordering::Relaxed) {
+        true => Some(WorkloadError::Stopped),
+        false => scratch.check_room(0).err(),
+    };
+    let (tested, seen) = with_lookout(danger, |stop| -> Result<usize, WorkloadError> {
+        let patience = Patience { silence: drill.patience.silence, stop: stop.clone() };
+        let drill = Drill { read: drill.read.clone(), patience, ..*drill };
+        let copy = PrivateCopy::temporary(stored, &scratch, Errors::Fail, stop)?;
+        let tables = copy.check_tables(stored)?;
+        drill.own_test(copy.socket().as_ref(), None).unwrap_or(Ok(())).map(|()| tables)
+    });
+    tested.map_err(|e| seen.unwrap_or(e))
 }

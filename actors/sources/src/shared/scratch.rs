@@ -19,6 +19,9 @@ type Result<T> = std::result::Result<T, WorkloadError>;
 /// Bytes of the folder's path, so that the path of a socket in it has at most 107.
 const PATH_LEN_MAX: usize = 80;
 const FOLDER: &str = "copy";
+/// Bytes of a disk that a drill leaves free, because a live server may write there too: a twentieth, within these.
+const RESERVE_LEN_MIN: u64 = 128 << 20;
+const RESERVE_LEN_MAX: u64 = 2 << 30;
 
 /// Starts a server in a new or empty folder. After a failure the folder is as it was.
 pub(crate) fn in_new_folder<T>(dir: &Path, start: impl FnOnce(&str) -> Result<T>) -> Result<T> {
@@ -79,6 +82,21 @@ impl Scratch {
 
     pub fn folder(&self) -> PathBuf {
         self.path.join(FOLDER)
+    }
+
+    /// Fails unless so many more bytes fit, and leave the disk its reserve.
+    pub(crate) fn check_room(&self, len: u64) -> Result<()> {
+        let disk = statvfs(&self.path).map_err(|e| WorkloadError::at(&self.path)(e.into()))?;
+        let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 20).clamp(RESERVE_LEN_MIN, RESERVE_LEN_MAX);
+        // Some file systems tell no size.
+        if disk.f_blocks == 0 || disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve.saturating_add(len) {
+            return Ok(());
+        }
+        Err(WorkloadError::Missing(format!(
+            "a drill needs more room in {}, where it leaves {} MiB free. Make room, or set TMPDIR to a larger disk",
+            Self::parent().display(),
+            reserve >> 20
+        )))
     }
 
     /// Makes the folder, for this user alone.

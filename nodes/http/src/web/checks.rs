@@ -165,6 +165,7 @@ fn drill(v: &Visit, s: &Drillable, is_free: bool) -> Markup {
                 p { @match &s.last {
                     Some(last) if last.passed => (state(Tone::Good, say!(v, "Passed {at}", "{at} 通过", at = v.when(&last.time)))),
                     Some(last) => (state(Tone::Bad, say!(v, "Failed {at}", "{at} 失败", at = v.when(&last.time)))),
+                    None if s.is_stored => (state(Tone::Plain, say!(v, "Stored, not yet proven", "已存储，尚未验证"))),
                     None => (state(Tone::Plain, say!(v, "No drill yet", "尚未演练"))),
                 } }
             }
@@ -214,6 +215,7 @@ pub fn examples() -> Vec<super::Example> {
             name: "postgres://shop".into(),
             devices: vec!["nas".into()],
             last: None,
+            is_stored: is_here,
             is_here,
         };
         let last = verdict.map(|verdict| Examination { subject, started_ms, progress, verdict });

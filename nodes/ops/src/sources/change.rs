@@ -16,7 +16,7 @@ use zoneward_zone::log::chain;
 use super::devices::{self, Before};
 use super::settings::{Settings, checked_readers};
 use super::typed_patterns::Notes;
-use super::{choice, continuous, known, workload};
+use super::{choice, continuous, drills, known, workload};
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 use crate::{Asker, Context, Outcome};
@@ -191,6 +191,9 @@ impl Put<'_> {
         }
         continuous::check(cx, &source)?;
         self.notes.extend(continuous::switch_on(cx, before.as_ref(), &source)?);
+        // The zone's level cannot be taken back.
+        let is_new = before.is_none() && !self.dry_run;
+        let switch = drills::switch(cx, is_new, &source, self.settings.auto_drill, &mut self.notes)?;
         self.make_way(cx, &source)?;
         if source.workload().is_some() {
             let warnings = workload::admit(cx, before.as_ref(), &source, &self.settings.reading, self.dry_run)?;
@@ -220,6 +223,9 @@ impl Put<'_> {
         }
         if before.as_ref().is_some_and(|old| old.write_only != write_only) {
             cx.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
+        }
+        if let Some(command) = switch {
+            cx.propose(command)?;
         }
         self.notes
             .extend(before.iter().filter(|old| old.continuous).flat_map(|old| release(cx, old)).map(Note::Workload));

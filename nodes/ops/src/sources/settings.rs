@@ -26,6 +26,8 @@ pub struct Settings {
     pub one_file_system: Option<bool>,
     pub write_only: Option<bool>,
     pub continuous: Option<bool>,
+    /// Whether a database is drilled without being asked.
+    pub auto_drill: Option<bool>,
     /// Only the command line sets its commands: they may run on this device from then on.
     pub reading: ReadChange,
 }

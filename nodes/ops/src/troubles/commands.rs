@@ -92,6 +92,13 @@ impl Trouble {
             Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {
                 format!("zoneward check --drill {}", typed(path))
             }
+            Kind::DrillNotRun { path, .. } => {
+                let path = typed(path);
+                return vec![
+                    format!("zoneward check --drill {path}"),
+                    format!("zoneward source set {path} --auto-drill=no"),
+                ];
+            }
             Kind::MirrorBehind { path, .. } => format!("zoneward mirror update {}", typed(path)),
             Kind::MirrorApart { path } => format!("zoneward mirror rejoin {}", typed(path)),
             Kind::MomentsNeedDaemon {} => "zoneward up".into(),

@@ -108,6 +108,7 @@ kinds! {
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     LogUnsafe { path: String } = "log-unsafe", Warning, Source;
     DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;
+    DrillNotRun { path: String, why: String } = "drill-not-run", Warning, Source;
     DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
     MirrorBehind { path: String, why: String } = "mirror-behind", Warning, Source;
     MirrorApart { path: String } = "mirror-apart", Warning, Source;
@@ -229,6 +230,7 @@ impl Kind {
             | Self::SourcePassed { why: text, .. }
             | Self::KitInHome { path: text }
             | Self::DrillFailed { why: text, .. }
+            | Self::DrillNotRun { why: text, .. }
             | Self::MirrorBehind { why: text, .. }
             | Self::MomentsStopped { why: text, .. }
             | Self::MomentsUnsent { why: Some(text) }

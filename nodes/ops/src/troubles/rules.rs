@@ -272,6 +272,11 @@ impl Sight<'_> {
             let kind = Kind::DrillFailed { path: path(), checkpoint: last.seq, why };
             all.push(self.on_source(s.id, kind).on(device_name(state, last.node)).since(last.at_ms));
         }
+        if let Some(put_off) = s.drills.put_off.as_ref().filter(|_| state.drills_unasked(s)) {
+            let kind = Kind::DrillNotRun { path: path(), why: put_off.why.clone() };
+            let device = s.nodes.first().map(|node| device_name(state, *node));
+            all.push(self.on_source(s.id, kind).on(device).since(put_off.at_ms));
+        }
         let drills = state.policy.schedules.iter().filter(|(_, x)| x.drill.is_some() && !x.paused && x.covers(s));
         let late = drills
             .filter_map(|(name, x)| Some((late_at(x, s.drill.as_ref().map_or(s.added_ms, |d| d.at_ms))?, name)))

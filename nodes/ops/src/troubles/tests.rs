@@ -200,6 +200,33 @@ fn the_first_line_tells_the_worst_fact() {
 }
 
 #[test]
+fn drills_are_offered_once_the_zone_can_have_them_and_until_somebody_chooses() {
+    let mut h = House::new();
+    h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
+    let is_offered = |h: &House| crate::workloads::proof_lines(&h.state).concat().contains("--auto-drill");
+    let create = zoneward_consensus::command::Command::CreateZone {
+        zone: zoneward_sectors::ids::ZoneId([1; 16]),
+        name: "home".into(),
+        owner_fingerprint: zoneward_sectors::ids::Digest([0; 32]),
+        owner_public: String::new(),
+        owner_sign_public: String::new(),
+        sector_min_log2: 31,
+        sector_max_log2: 36,
+        zstd_level: 3,
+        secret_epoch: 1,
+    };
+    let mut new = zoneward_consensus::model::State::default();
+    let done = zoneward_consensus::apply::apply(&mut new, 1, 0, node(0), &create).0;
+    assert_eq!(done, zoneward_consensus::Outcome::Done);
+    h.state.zone = new.zone;
+    assert!(!is_offered(&h));
+    h.state.zone.as_mut().unwrap().feature_level = zoneward_consensus::workloads::DRILLS_LEVEL;
+    assert!(is_offered(&h));
+    h.state.sources.values_mut().for_each(|s| s.drills.is_on = Some(false));
+    assert!(!is_offered(&h));
+}
+
+#[test]
 fn a_schedule_of_drills_that_comes_twice_in_vain_is_a_trouble() {
     let mut h = House::new();
     h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());

@@ -32,6 +32,19 @@ pub(super) fn tell_path(change: &Change) {
     }
 }
 
+/// Says what follows from drills that were just switched on.
+pub(super) fn tell_drills(state: &State, out: Out, change: &Change) {
+    let was_on = change.before.as_ref().is_some_and(Source::has_auto_drill);
+    match state.sources.get(&change.source.id).filter(|source| source.has_auto_drill() && !was_on) {
+        Some(source) if source.write_only => out.say("it is write-only, so only a typed drill can prove it"),
+        Some(source) if state.drills_unasked(source) => {
+            out.say("its backup is drilled each week, in a temporary copy of the server. --auto-drill=no ends that");
+        }
+        Some(_) => out.say("a schedule makes its drills"),
+        None => {}
+    }
+}
+
 /// Prints how the typed patterns are understood, and which match nothing.
 pub(crate) fn tell_patterns(change: &Change, is_try: bool) {
     let path = show_path(&change.source.path);

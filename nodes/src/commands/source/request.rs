@@ -76,6 +76,7 @@ fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure> {
         one_file_system: a.rules.one_file_system,
         write_only: (a.write_only || a.zone_readable).then_some(a.write_only),
         continuous: a.continuous,
+        auto_drill: a.auto_drill,
         reading: ReadChange {
             before: a.reading.before.clone(),
             after: a.reading.after.clone(),

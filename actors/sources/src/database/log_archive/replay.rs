@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read};
 
+use zoneward_zone::errors::WorkloadError;
+
 use super::layout::{BASE, BaseName, MARKS, WHOLE};
 use super::mark::{FileName, Mark, Position};
 use super::{Log, Result, Site, no_log, unfit};
@@ -18,6 +20,9 @@ pub(in crate::database) struct Replay<'a> {
     /// The base is of no use without the log up to here.
     pub whole: Position,
     pub stop: Stop,
+    /// The time of the base's end, and the marks after it, in order.
+    whole_ms: u64,
+    marks: Vec<Mark>,
 }
 
 /// The result of a replay that has reached its stop.
@@ -78,9 +83,26 @@ impl<'a> Replay<'a> {
         let mut marks = lines.map(|line| parse(&line?)).collect::<Result<Vec<_>>>()?;
         marks.retain(|mark| mark.end >= whole.end);
         marks.sort();
-        let (log, stop) = (stored.engine.log().ok_or_else(no_log)?, Stop::at(at_ms, &whole, &marks));
-        stored.layout.check_between(log, &base.file, &stop.most)?;
-        Ok(Some(Self { stored, log, base, whole: whole.end, stop }))
+        let log = stored.engine.log().ok_or_else(no_log)?;
+        let stop = Stop::at(at_ms, &whole, &marks);
+        let replay = Self { stored, log, base, whole: whole.end, stop, whole_ms: whole.seen_ms, marks };
+        let check = |end: &Position| stored.layout.check_between(log, &replay.base.file, end);
+        check(&replay.stop.most).map_err(|e| replay.with_last_time(e, |end| check(end).is_ok()))?;
+        Ok(Some(replay))
+    }
+
+    /// Adds to a failure the time of the last mark that the replay has reached.
+    pub fn with_last_time(&self, e: WorkloadError, is_reached: impl Fn(&Position) -> bool) -> WorkloadError {
+        let reached = &self.marks[..self.marks.partition_point(|mark| is_reached(&mark.end))];
+        // The mark's own time could count as one after it.
+        let second = reached.last().map(|mark| mark.sure_ms.saturating_sub(1) / 1000);
+        let covered = second.filter(|second| second * 1000 >= self.whole_ms);
+        match (e, covered.and_then(|second| jiff::Timestamp::from_second(second.try_into().ok()?).ok())) {
+            (WorkloadError::Failed(why), Some(time)) => {
+                WorkloadError::Failed(format!("{why}; the last time that is known to replay is {time}"))
+            }
+            (e, _) => e,
+        }
     }
 
     pub fn base(&self) -> Result<Content> {

@@ -12,6 +12,7 @@ use zoneward_zone::errors::WorkloadError;
 
 use super::floats::{self, Snapshot};
 use super::rename::{is_blank, tokens};
+use super::settings::{DECISIVE, setting};
 use super::{
     DUMP, Filter, LAX, Mariadb, all_tables, client, dump_call, failures, is_mariadb, is_whole, lacking, led_to, sql,
     time_zone,
@@ -25,7 +26,7 @@ use crate::database::private_copy::Folder;
 use crate::database::server::Server;
 use crate::database::site::{Call, Site};
 use crate::database::stored::{Joined, Stored};
-use crate::database::{About, Engine, Result, SETTINGS, quoted};
+use crate::database::{About, Engine, Result, quoted};
 use crate::shared::dump::Judged;
 use crate::shared::tool::{Patience, unexpected};
 use crate::shared::workload::Content;
@@ -39,8 +40,6 @@ const PLAIN_TABLES: &str = "tables-without-transactions";
 const OPEN_TO_ROOT: &str = r"
 set sql_mode = ''; create or replace user root@localhost; grant all on *.* to root@localhost with grant option;
 select 'replayed';";
-/// The settings of a server that change the result of a statement, and that its log does not name.
-const DECISIVE: [&str; 3] = ["default_week_format", "div_precision_increment", "group_concat_max_len"];
 /// How often a dump is begun, until no commit falls between its snapshot and that of the floats.
 const TRIES: usize = 100;
 /// Bytes of a dump within which it names its place in the log.
@@ -162,12 +161,6 @@ fn exact_base(server: &Server, dump: Call, tables: Vec<floats::Table>) -> Result
         }
     }
     Ok(None)
-}
-
-/// A value in the stored list of the server's settings.
-fn setting(stored: &Stored, name: &str) -> Result<Option<String>> {
-    let all = stored.text(SETTINGS)?;
-    Ok(all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')).map(str::to_owned))
 }
 
 /// The warning about a backup that lacks the rules of its server's time zone.

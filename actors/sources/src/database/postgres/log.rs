@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::Deserialize;
 use zoneward_zone::errors::WorkloadError;
 
-use super::wal::{Wal, lsn_text, position};
+use super::wal::{Wal, lsn_text, position, reached};
 use super::{BUILT_IN, Postgres, ask, client, connected, locale, major, program, psql, serve};
 use crate::database::load::some;
 use crate::database::log_archive::mark::Position;
@@ -29,6 +29,8 @@ for name in postgresql.conf postgresql.auto.conf pg_hba.conf pg_ident.conf; do
 done
 echo 'local all all trust' >pg_hba.conf; cat >postgresql.conf
 rm -f standby.signal backup_manifest; : >recovery.signal; exec "$@" backup_label"#;
+/// Keeps the messages of a program that fails in the file `$0`.
+const KEEP_MESSAGES: &str = r#""$@" 2>"$0" && exec rm "$0"; code=$?; tail -c 60000 "$0" >&2; exit $code"#;
 const RECOVERY: [&str; 6] = [
     "--restore_command=false",
     "--recovery_target_timeline=current",
@@ -203,12 +205,19 @@ impl Log for Postgres {
             let place = [format!("of={dir}/{}", at.file.as_str()), format!("seek={}", at.offset)];
             site.call("dd").args(["bs=1", "conv=notrunc"]).args(place).feed(bytes).map(drop)
         };
-        let wal = Wal::open((&dir).into(), file_len, number("page")?, &label, &replay.whole, &replay.stop)?;
-        let last = wal.last_wanted(&site.patience, &mut write)?;
+        let mut wal = Wal::open((&dir).into(), file_len, number("page")?, &label, &replay.whole, &replay.stop)?;
+        let last = wal.last_wanted(&site.patience, &mut write);
+        let last = last.map_err(|e| replay.with_last_time(e, |end| *end <= wal.position()))?;
         // The server fails unless it reaches this record. Alone, it is ready when it ends, and names a failure's cause.
         let libraries = about.facts.get("libraries").map(|names| format!("--shared_preload_libraries={names}"));
         let target = format!("--recovery_target_lsn={}", lsn_text(last));
-        postgres.clone().args(["--single", "-D", data, &target]).args(libraries).args(RECOVERY).text()?;
+        let recovery = postgres.clone().args(["--single", "-D", data, &target]).args(libraries).args(RECOVERY);
+        let messages = format!("{}/replay.log", folder.top);
+        recovery.through(KEEP_MESSAGES, &messages).text().map_err(|e| {
+            let lsn = site.call("tail").args(["-c", "60000", &messages]).text().ok().and_then(|text| reached(&text));
+            let at = lsn.and_then(|lsn| position(replay.whole.file.as_str(), file_len, lsn));
+            replay.with_last_time(e, |end| at.as_ref().is_some_and(|at| end <= at))
+        })?;
         Ok(serve(postgres, folder, about))
     }
 

@@ -54,7 +54,16 @@ pub(super) fn lsn_text(lsn: u64) -> String {
 }
 
 fn start_in(label: &str) -> Option<u64> {
-    let (high, low) = label.strip_prefix(r"START WAL LOCATION: ")?.split(' ').next()?.split_once('/')?;
+    first_lsn(label.strip_prefix(r"START WAL LOCATION: ")?)
+}
+
+/// The log sequence number up to which a replay went, by the server's messages.
+pub(super) fn reached(messages: &str) -> Option<u64> {
+    [r"redo done at ", r"WAL redo at "].into_iter().find_map(|words| first_lsn(messages.rsplit_once(words)?.1))
+}
+
+fn first_lsn(text: &str) -> Option<u64> {
+    let (high, low) = text.split_whitespace().next()?.split_once('/')?;
     let lsn = u64::from_str_radix(high, 16).ok()? << 32 | u64::from_str_radix(low, 16).ok()?;
     // The walk adds to it.
     i64::try_from(lsn).is_ok().then_some(lsn)
@@ -140,7 +149,7 @@ impl Wal {
         })
     }
 
-    fn position(&self) -> Position {
+    pub fn position(&self) -> Position {
         position(self.base_end.file.as_str(), self.file_len, self.at + 1).unwrap_or_else(|| self.base_end.clone())
     }
 
@@ -218,7 +227,7 @@ impl Wal {
     }
 
     /// The start of the last wanted commit, or else of the base's last record. Tablespaces on the way are made harmless.
-    pub fn last_wanted(mut self, patience: &Patience, write: Overwrite<'_>) -> Result<u64> {
+    pub fn last_wanted(&mut self, patience: &Patience, write: Overwrite<'_>) -> Result<u64> {
         let until_us = i64::try_from(self.clock_ms).map_or(i64::MAX, |ms| (ms - EPOCH_MS).saturating_mul(1000));
         let (mut head, mut last, since) = (Vec::new(), None, Instant::now());
         while let Some(start) = self.next(&mut head)? {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use actix_web::web::Data;
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_backup::health::check::{CheckProgress, CheckReport, Depth, check};
-use zoneward_backup::health::drill::Chooser;
+use zoneward_backup::health::drill::{Chooser, newest_of};
 use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::edit_check::of_audits;
@@ -86,6 +86,7 @@ pub struct Drillable {
     pub name: String,
     pub devices: Vec<String>,
     pub last: Option<DrillView>,
+    pub is_stored: bool,
     /// This device has or allows it.
     pub is_here: bool,
 }
@@ -107,6 +108,7 @@ pub async fn view(api: &Data<Api>) -> Result<ChecksView, Problem> {
         name: show_path(&s.path),
         devices: devices_of(&state, [s]),
         last: DrillView::of(&state, s),
+        is_stored: newest_of(&state, s).is_some(),
         is_here: here.contains(&s.id),
     });
     let (audits, last) = (state.policy.audits, api.examinations.last().clone());

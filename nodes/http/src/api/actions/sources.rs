@@ -65,6 +65,9 @@ pub struct NewSource {
     /// A daemon records each change. Only for folders, PostgreSQL and MariaDB.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub continuous: bool,
+    /// A database is drilled after its first backup, and then each week. If nothing is said: yes, if all devices can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_drill: Option<bool>,
     /// Ids of the nodes that can read it; `[]`: all; the answering node if nothing is said.
     #[serde(default)]
     pub nodes: Option<Vec<String>>,
@@ -94,6 +97,8 @@ pub struct SourcePatch {
     #[serde(default)]
     pub continuous: Option<bool>,
     #[serde(default)]
+    pub auto_drill: Option<bool>,
+    #[serde(default)]
     pub nodes: Option<Vec<String>>,
 }
 
@@ -118,6 +123,7 @@ pub async fn add(api: &web::Data<Api>, by: Asker, id: SourceId, new: NewSource) 
         exclude_caches: Some(new.exclude_caches),
         one_file_system: Some(new.one_file_system),
         continuous: Some(new.continuous),
+        auto_drill: new.auto_drill,
         reading: ReadChange { from: new.from, password_file: new.password_file, ..ReadChange::default() },
         ..Settings::default()
     };
@@ -148,6 +154,7 @@ pub async fn change(
         exclude_caches: body.exclude_caches,
         one_file_system: body.one_file_system,
         continuous: body.continuous,
+        auto_drill: body.auto_drill,
         ..Settings::default()
     };
     let request = ChangeSource { id, readers, settings, seen };

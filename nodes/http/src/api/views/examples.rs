@@ -16,6 +16,7 @@ pub fn source(device: &str, path: &str, bytes: u64) -> SourceView {
         kind: "folder".into(),
         from: None,
         drill: None,
+        auto_drill: false,
         mirrors: Vec::new(),
         moves: Vec::new(),
         id: id(path),

@@ -32,6 +32,8 @@ pub struct SourceView {
     pub from: Option<String>,
     /// The last drill of a database server or a machine.
     pub drill: Option<DrillView>,
+    /// A database is drilled after its first backup, and then each week, unless it is write-only or a schedule drills it.
+    pub auto_drill: bool,
     /// The live folder and its mirrors; empty without mirrors. They are set on the command line only.
     pub mirrors: Vec<MirrorView>,
     /// Its last moves to a mirror, newest first.
@@ -118,6 +120,7 @@ impl SourceView {
             kind: state.kind_name(s).into(),
             from: s.reading.from.clone(),
             drill: DrillView::of(state, s),
+            auto_drill: s.has_auto_drill(),
             mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_heard(id))
                 .into_iter()
                 .map(|folder| MirrorView { why: folder.why.map(|why| api.outside(&why)), ..folder })

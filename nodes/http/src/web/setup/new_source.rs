@@ -37,6 +37,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
         let new = NewSource {
             from: None,
             password_file: None,
+            auto_drill: None,
             targets: None,
             path,
             priority,

@@ -38,6 +38,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
     let saved = async {
         let new = Settings::typed(&fields)?;
         let old = queries::setup::sources(&api, &api.node.cluster.view()).into_iter().find(|s| s.id == *id);
+        let auto_drill = new.auto_drill.filter(|on| old.as_ref().is_some_and(|old| old.auto_drill != *on));
         // A pattern with a line break would not survive the field.
         let same = old.is_some_and(|old| old.excludes.join("\n") == new.excludes.join("\n"));
         let patch = SourcePatch {
@@ -47,6 +48,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
             exclude_caches: Some(new.exclude_caches),
             one_file_system: Some(new.one_file_system),
             continuous: Some(new.continuous),
+            auto_drill,
             nodes: None,
             targets: None,
         };
@@ -191,7 +193,8 @@ fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
                 dt { (say!(v, "Proven by a drill", "通过演练验证")) }
                 dd { @match s.drill.as_ref().and_then(|last| last.proven.as_ref()) {
                     Some(at) => (v.moment(at)),
-                    None => { (say!(v, "Not yet", "尚未验证")) (command(v, &format!("zoneward check --drill {}", typed(&s.path)))) }
+                    None if s.last_success.is_none() => (say!(v, "Not yet", "尚未验证")),
+                    None => { (say!(v, "Stored, not yet proven", "已存储，尚未验证")) (command(v, &format!("zoneward check --drill {}", typed(&s.path)))) }
                 } }
             }
             @if let Some(coverage) = &s.coverage {
@@ -230,6 +233,8 @@ pub struct Settings {
     pub continuous: bool,
     /// Its kind or its other settings rule that out.
     pub hides_continuous: bool,
+    /// The form shows it only for a database.
+    pub auto_drill: Option<bool>,
 }
 
 impl Settings {
@@ -246,6 +251,7 @@ impl Settings {
             one_file_system,
             continuous,
             hides_continuous,
+            auto_drill: source.is_database().then_some(s.auto_drill),
         }
     }
 
@@ -263,6 +269,7 @@ impl Settings {
             one_file_system: fields.has("one_file_system"),
             continuous: fields.has("continuous"),
             hides_continuous: false,
+            auto_drill: Some(fields.has("auto_drill")),
         })
     }
 
@@ -302,6 +309,9 @@ impl Settings {
             div.stack {
                 (tick("exclude_caches", self.exclude_caches, say!(v, "Leave out folders that are marked as caches", "排除标记为缓存的文件夹")))
                 (tick("one_file_system", self.one_file_system, say!(v, "Leave out other disks that are mounted inside", "排除挂载在其中的其他磁盘")))
+                @if let Some(is_on) = self.auto_drill {
+                    (tick("auto_drill", is_on, say!(v, "Prove its backup with a drill each week", "每周通过演练验证它的备份")))
+                }
                 @if !self.hides_continuous {
                     (tick("continuous", self.continuous, say!(v, "Continuous: record each change within seconds, while its device is on", "持续保护：设备开机期间，在几秒内记录每次更改")))
                 }

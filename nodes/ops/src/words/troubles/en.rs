@@ -187,6 +187,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::DrillFailed { checkpoint, why, .. } => {
             format!("the drill of {name} in backup {checkpoint} failed: {why}")
         }
+        Kind::DrillNotRun { why, .. } => format!("the drill of {name} was not run: {why}"),
         Kind::DrillLate { schedule, .. } => format!("schedule {schedule} has come twice without a drill of {name}"),
         Kind::MirrorBehind { path, why } => format!("the mirror {path} lacks the newest backup of {name}: {why}"),
         Kind::MomentsNeedDaemon {} => format!("{name} is continuous, but no daemon runs here to record its changes"),

@@ -152,6 +152,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::LogUnsafe { .. } => format!("{name} 的日志重放后可能得到不同的数据：请以 binlog_format=ROW 重启其服务器"),
         Kind::DrillFailed { checkpoint, why, .. } => format!("备份 {checkpoint} 中 {name} 的演练失败：{}", told(why)),
+        Kind::DrillNotRun { why, .. } => format!("{name} 的演练未能进行：{}", told(why)),
         Kind::DrillLate { schedule, .. } => format!("计划 {schedule} 已两次到期，但 {name} 仍未演练"),
         Kind::MirrorBehind { path, why } => format!("镜像 {path} 还没有 {name} 的最新备份：{}", told(why)),
         Kind::MomentsNeedDaemon {} => format!("{name} 已启用持续保护，但本设备没有运行守护进程来记录它的更改"),

@@ -1,0 +1,45 @@
+//! The rules for the drills that a database gets without being asked.
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Source;
+use zoneward_consensus::workloads::DrillsChange;
+
+use super::Note;
+use super::devices::demand_level;
+use crate::Context;
+use crate::errors::{Failure, table};
+use crate::units::show_path;
+
+/// The command that follows the other settings of a source, if one is needed. A new database gets drills unless `asked`
+/// says no. Beside an older device it is added without them, and gets a note.
+pub(super) fn switch(
+    cx: &Context,
+    is_new: bool,
+    source: &Source,
+    asked: Option<bool>,
+    notes: &mut Vec<Note>,
+) -> Result<Option<Command>, Failure> {
+    let name = show_path(&source.path);
+    if !source.is_database() {
+        let what = format!("{name} is no database server, so it takes no --auto-drill");
+        return match asked {
+            Some(true) => Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/auto_drill", what)),
+            _ => Ok(None),
+        };
+    }
+    let Some(on) = asked.or(is_new.then_some(true)).filter(|on| source.drills.is_on != Some(*on)) else {
+        return Ok(None);
+    };
+    let command = Command::Drills { source: source.id, change: DrillsChange::Switch { on } };
+    match (demand_level(cx, &cx.state(), &command, "the zone cannot have drills yet"), asked) {
+        (Ok(()), _) => Ok(Some(command)),
+        (Err(e), Some(true)) => Err(e),
+        // They are off in such a zone.
+        (Err(_), Some(false)) => Ok(None),
+        (Err(e), None) => {
+            let advice = e.help.unwrap_or_default();
+            notes.push(Note::Workload(format!("{name} is not drilled by itself until status offers that: {advice}")));
+            Ok(None)
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The drills that follow a backup while no daemon runs. They change neither its exit code nor its standard output.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use zoneward_backup::health::unasked_drill::{self, Attempt};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::interrupt;
+use zoneward_ops::units::show_path;
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::WorkloadError;
+
+use crate::cli::{BackupArgs, Global};
+use crate::commands::{Purpose, damage, home, open_home};
+use crate::output::{Out, tell};
+
+/// A script may wait for the end of `backup`, so a drill gets no longer.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Those of a backup's sources that this command is to drill.
+pub(super) fn due(a: &BackupArgs, zone: &Zone, asked: &[SourceId]) -> Vec<SourceId> {
+    if zone.has_workers() || zone.is_aside() || a.dry_run {
+        return Vec::new();
+    }
+    unasked_drill::due(zone.state(), zone.node()).map(|(source, _)| source.id).filter(|id| asked.contains(id)).collect()
+}
+
+/// The home must be free. It stays so during a drill, so that another backup can begin.
+pub(super) fn make(g: &Global, out: Out, due: &[SourceId]) {
+    for id in due.iter().take_while(|_| !interrupt::is_set()) {
+        if let Err(e) = make_one(g, out, *id) {
+            out.warn(format!("the drill is not recorded: {}", e.what));
+        }
+    }
+}
+
+fn make_one(g: &Global, out: Out, id: SourceId) -> Result<(), Failure> {
+    let zone = Zone::read_only(&home(g)?)?;
+    let Some((source, checkpoint)) = unasked_drill::due(zone.state(), zone.node()).find(|(s, _)| s.id == id) else {
+        return Ok(());
+    };
+    let name = show_path(&source.path);
+    let say = |line: String| {
+        if !out.quiet && !out.json {
+            tell(&line);
+        }
+    };
+    let stop = interrupt::stop();
+    say(format!("the backup is done. Now {name} is drilled, for at most a minute. Ctrl-C skips that"));
+    let since = Instant::now();
+    let halt = || match stop.load(Ordering::Relaxed) {
+        true => Some(WorkloadError::Stopped),
+        false => (since.elapsed() > LIMIT)
+            .then(|| WorkloadError::Unfit("it takes over a minute, and only a daemon waits longer".into())),
+    };
+    let attempt = unasked_drill::attempt(&zone, checkpoint, source, halt);
+    match &attempt {
+        Attempt::Made(Ok(_)) => say(format!("{name} is proven by a drill")),
+        Attempt::Made(Err(why)) => out.warn(format!("{name} is stored, but its drill failed: {why}")),
+        Attempt::PutOff(why) => out.warn(format!("the drill of {name} was not run: {why}")),
+        Attempt::Stopped => {}
+    }
+    damage::record_later(g, zone.suspects());
+    if let Some(command) = attempt.record(checkpoint, source) {
+        open_home(g, Purpose::Change)?.propose(command)?;
+    }
+    Ok(())
+}
