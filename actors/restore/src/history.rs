@@ -1,7 +1,8 @@
 //! Answers questions about stored files: what a folder held, where a name occurs, which versions a file has.
 //!
 //! The answers come from an index beside each part of a catalog, made by a long backup or the first look (decision
-//! 0069). It is only a cache: all answers are those of [`crate::tree`] over the whole catalogs.
+//! 0069). It is only a cache: all answers are those of [`crate::tree`] over the whole catalogs. They know only backups,
+//! unless the history is made [`History::with_moments`].
 //!
 //! A *name* is a path as this device shows it, with another device's label where one is needed.
 
@@ -12,8 +13,11 @@ mod folder;
 mod follow;
 mod index;
 mod kept;
+mod life;
+mod moments;
 mod parts;
 mod plain;
+mod saves;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -38,10 +42,14 @@ use zoneward_zone::paths::is_within;
 
 use self::chain::Chain;
 pub use self::content::{content, each_below};
-pub use self::folder::{Gone, Page};
+pub use self::folder::Page;
 pub use self::kept::Kept;
+pub use self::life::{Detail, Life, Position, Saved, Step};
+use self::moments::Moments;
+pub use self::moments::followed;
 use self::parts::Parts;
 pub use self::parts::sweep;
+pub use self::saves::{Pick, Save, Sighting};
 pub use self::search::{Search, Sought};
 pub use self::threads::aside;
 pub use self::versions::{Moment, Past, Version, Versions};
@@ -113,6 +121,7 @@ pub struct History {
     parts: Arc<Parts>,
     me: NodeId,
     last: Mutex<Option<Arc<Sources>>>,
+    moments: Option<Arc<Moments>>,
 }
 
 /// The sources of the checkpoint that was asked last. Each row of a page needs them, and a branch of nested sources
@@ -136,7 +145,7 @@ impl History {
         let (home, table) = (zone.home.clone(), zone.table().clone());
         let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
         parts.watch = watch;
-        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default() }
+        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default(), moments: None }
     }
 
     /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search

@@ -52,6 +52,23 @@ pub struct View {
     pub doubts: Vec<NoCopy>,
 }
 
+impl View {
+    /// The same under an id of its own. The backup whose id it had is as `own` has it again.
+    pub fn beside(self, own: &State) -> Self {
+        let id = CheckpointId::random();
+        let mut state = self.zone.state().clone();
+        let moment = state.checkpoints.remove(&self.checkpoint);
+        state.checkpoints.extend(moment.map(|c| (id, Checkpoint { id, ..c })));
+        state.checkpoints.extend(own.checkpoints.get(&self.checkpoint).map(|c| (c.id, c.clone())));
+        Self { zone: self.zone.showing(state), checkpoint: id, taken: self.taken, doubts: self.doubts }
+    }
+
+    /// The time of its newest moment; `None` if it has only backups as they were made.
+    pub fn moment_ms(&self) -> Option<u64> {
+        self.taken.iter().filter(|taken| taken.is_moment).map(|taken| taken.at_ms).max()
+    }
+}
+
 /// The place from which a source is taken.
 struct Choice<'a> {
     checkpoint: &'a Checkpoint,
@@ -123,7 +140,7 @@ pub fn newest(zone: &Zone, sources: &[SourceId], stop: &Arc<AtomicBool>) -> Resu
 }
 
 /// A handle with numbers of its own, and the moments that it can read.
-fn open(zone: &Zone) -> Result<(Zone, Changes), ZoneError> {
+pub(crate) fn open(zone: &Zone) -> Result<(Zone, Changes), ZoneError> {
     let mut own = zone.with_private(zone.state().clone(), Default::default())?;
     own.renumber(None);
     let changes = Changes::new(&own, Timeline::read(zone));

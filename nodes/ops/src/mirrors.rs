@@ -3,6 +3,7 @@
 //! Each operation is about this device's own folder, so only the command line and the daemon's [`Keeper`] call them.
 
 mod keeper;
+mod last_moment;
 mod moves;
 mod program;
 mod setup;

@@ -30,6 +30,13 @@ pub struct AtArg {
 }
 
 #[derive(Debug, Args)]
+pub struct MomentsArg {
+    /// Include the moments of continuous sources, also in a pipe and with --json
+    #[arg(long)]
+    pub moments: bool,
+}
+
+#[derive(Debug, Args)]
 pub struct LsArgs {
     /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     #[arg(default_value = "latest")]
@@ -48,24 +55,31 @@ pub struct FindArgs {
     /// Pattern for a name, as in '*.jpg'. With a / in it, it is for the whole path
     pub pattern: String,
     /// Backup to search [default: all]
-    #[arg(long, value_name = "CP")]
+    #[arg(long, value_name = "CP", conflicts_with = "moments")]
     pub checkpoint: Option<String>,
+    #[command(flatten)]
+    pub with: MomentsArg,
 }
 
 #[derive(Debug, Args)]
 pub struct VersionsArgs {
     /// Path of the file. It need not exist any more
     pub path: PathBuf,
+    /// List each version that a moment of a continuous source has, also in a pipe and with --json
+    #[arg(long)]
+    pub moments: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// First backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// First backup: latest, its number, its id, the beginning of its id, or a time. CP:PATH names a path in it
     pub from: OsString,
     /// Second backup, named in the same way. Two different paths are compared with each other
     pub to: OsString,
     /// Absolute path to compare, with everything below it [default: everything]
     pub path: Option<PathBuf>,
+    #[command(flatten)]
+    pub with: MomentsArg,
 }
 
 #[derive(Debug, Args)]
@@ -165,6 +179,10 @@ pub struct MountArgs {
     /// all]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
+    #[command(flatten)]
+    pub time: AtArg,
+    #[command(flatten)]
+    pub with: MomentsArg,
     /// Let other users of this device in. Each sees what modes and ACLs allow
     #[arg(long)]
     pub allow_other: bool,

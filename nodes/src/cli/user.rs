@@ -120,6 +120,8 @@ pub struct UserExportArgs {
     /// Backup: latest, its number, its id or the beginning of its id [default: the newest that holds data of the user]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
+    #[command(flatten)]
+    pub time: super::restore::AtArg,
     /// JSON file with the credentials of storage on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,

@@ -7,7 +7,7 @@ mod open;
 mod versions;
 
 use std::collections::HashSet;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
@@ -19,7 +19,7 @@ use zoneward_ops::sources::patterns;
 use zoneward_ops::stored_names::{Listed, Reach, meant, other_name, patterns, touched};
 use zoneward_ops::targets::alone::disks_needed;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
-use zoneward_restore::history::{History, Item, Order, Search, content};
+use zoneward_restore::history::{History, Item, Order, Search, content, followed};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
@@ -30,7 +30,7 @@ pub use self::diff::diff;
 use self::open::{to_look, with_journals};
 pub use self::versions::versions;
 use super::source::find_source_ever;
-use super::stored_names::Spot;
+use super::stored_names::{Spot, is_for_person, tell_doubts};
 use super::{Purpose, in_image, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
 use crate::columns::{listed, word};
@@ -237,7 +237,14 @@ fn list(g: &Global, out: Out, (own, zone): (&Zone, &Zone), spot: &Spot, a: &LsAr
 }
 
 pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
-    let zone = to_look(g)?;
+    let mut zone = to_look(g)?;
+    let for_person = is_for_person(out);
+    let mut sources: Vec<_> = followed(zone.state(), zone.node(), b"/").iter().map(|source| source.id).collect();
+    sources.retain(|_| a.checkpoint.is_none());
+    let wanted = if for_person || a.with.moments { &sources[..] } else { &[] };
+    if !wanted.is_empty() {
+        zone = with_journals(g, zone)?;
+    }
     let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false).map_err(|e| {
         Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(e.to_string()).help(patterns::HELP)
     })?;
@@ -245,16 +252,16 @@ pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
         Some(text) => zone.state().find_checkpoint(text).map(|c| vec![(c.id, c.seq)])?,
         None => zone.state().complete().iter().map(|c| (c.id, c.seq)).collect(),
     };
-    let history = History::new(&zone);
-    let for_person = !out.json && std::io::stdout().is_terminal();
+    let history = History::new(&zone).with_moments(&zone, wanted)?;
     let n = match for_person {
         true => found::by_file(out, &history, &chosen, rules.clone().into(), None)?,
-        false => by_backup(out, &history, &chosen, rules.clone())?,
+        false => by_backup(out, &history, &chosen, rules.clone())? + covered::by_base(out, &history, rules.clone())?,
     };
+    tell_doubts(out, &history);
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.find/1", "found": n}));
     if n == 0 && !out.json && !out.quiet {
-        let has_more = a.checkpoint.is_none() && zone.state().has_moments();
-        if has_more && covered::tell_matches(out, &with_journals(g, zone)?, &rules)? {
+        let has_more = wanted.len() < sources.len();
+        if has_more && covered::tell_matches(out, &with_journals(g, zone)?, &sources, rules)? {
             return Ok(exit::FAILED);
         }
         if for_person && found::wider(out, &history, &chosen, &a.pattern)? {

@@ -183,16 +183,23 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Versi
 }
 
 fn tell_moved(out: Out, state: &State, moved: &[Moved], to: NodeId, applied: bool) -> i32 {
-    let (device, mut all) = (state.label(to), Vec::new());
-    for Moved { source, path, version } in moved {
+    let device = state.label(to);
+    let mut all = Vec::new();
+    for Moved { source, path, version, moment_ms } in moved {
         let task = state.checkpoints.get(&version.checkpoint).and_then(|c| c.content_of(*source));
-        let (path, seq, as_of_ms) = (show_path(path), version.seq, task.map_or(0, |task| task.as_of_ms));
+        let path = show_path(path);
+        let seq = version.seq;
+        let as_of_ms = moment_ms.unwrap_or(task.map_or(0, |task| task.as_of_ms));
         let time = local_time(as_of_ms);
-        out.say(match applied {
-            true => format!("{path} is live on {device}, with the files of {time} (backup {seq})"),
-            false => format!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
+        let is_moment = moment_ms.is_some();
+        out.say(match (applied, is_moment) {
+            (true, false) => format!("{path} is live on {device}, with the files of {time} (backup {seq})"),
+            (false, false) => format!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
+            (true, true) => format!("{path} is live on {device}, as it was at its last moment, {time}"),
+            (false, true) => format!("{path} would be live on {device}, as it was at its last moment, {time}"),
         });
-        all.push(json!({"path": path, "seq": seq, "as_of": zoneward_ops::units::utc_time(as_of_ms)}));
+        let as_of = zoneward_ops::units::utc_time(as_of_ms);
+        all.push(json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment}));
     }
     if !applied {
         out.say("later work stays on the other device. Make sure that it is off, then add --apply");

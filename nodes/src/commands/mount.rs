@@ -15,16 +15,18 @@ use zoneward_backup::copies::keyless::closed;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::stored_names::absolute;
+use zoneward_ops::moments::{self, When};
+use zoneward_ops::stored_names::{Reach, absolute, view_of};
 use zoneward_ops::units::{local_stamp, plural, shown};
 use zoneward_restore::mount::{Shown, View};
-use zoneward_restore::sources_of;
+use zoneward_restore::{moment, sources_of};
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
 use zoneward_zone::home::{real, target_around};
 use zoneward_zone::log::chain;
 
+use super::stored_names::{is_for_person, tell_taken, warn_of_moments};
 use super::{Purpose, damage, open_for};
 use crate::cli::{Global, MountArgs};
 use crate::output::Out;
@@ -102,7 +104,17 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     let dir = absolute(&a.dir)?;
     let zone = open_for(g, Purpose::Read)?;
     check_place(&zone, &dir)?;
-    let (shown_all, bytes) = what_is_shown(&zone, a.checkpoint.as_deref())?;
+    let (mut shown_all, bytes) = what_is_shown(&zone, a.checkpoint.as_deref())?;
+    let is_alone = a.checkpoint.is_some() || a.time.at.is_some();
+    let zone = match moment_of(out, &zone, a)? {
+        Some(view) => {
+            shown_all.retain(|_| !is_alone);
+            shown_all.extend(moment_folder(&view));
+            drop(zone);
+            view.zone
+        }
+        None => zone,
+    };
     for t in zone.unreachable() {
         out.warn(format!("target {} cannot be reached: data that only this target has cannot be read", t.name));
     }
@@ -120,7 +132,7 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
         let teller = teller.clone();
         Box::new(move |text: &str| teller.tell(text))
     };
-    let view = Arc::new(View::new(still, &shown_all, a.checkpoint.is_some(), owner, tell));
+    let view = Arc::new(View::new(still, &shown_all, is_alone, owner, tell));
     let fs = Fs::new(view, teller, bytes, a.allow_other)
         .map_err(|e| Failure::new(table::MOUNT_FAILED, "no threads can be started").why(e.to_string()))?;
     let mut config = Config::default();
@@ -141,6 +153,36 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     stop.store(false, Ordering::Relaxed);
     damage::record_later(g, &suspects);
     ended
+}
+
+/// The time that is asked for, or the newest moment, as a further checkpoint.
+fn moment_of(out: Out, zone: &Zone, a: &MountArgs) -> Result<Option<moment::View>, Failure> {
+    let when = moments::when(zone.state(), a.checkpoint.as_deref().unwrap_or("latest"), a.time.at)?;
+    if when == When::Newest && !a.with.moments && !is_for_person(out) {
+        warn_of_moments(out, zone);
+        return Ok(None);
+    }
+    let newest = zone.state().find_checkpoint("latest")?.id;
+    let view = match view_of(zone, newest, when, &[], Reach::All, &out) {
+        // The backups are of use without it.
+        Err(e) if when == When::Newest && a.checkpoint.is_none() => {
+            out.warn(e.what);
+            None
+        }
+        view => view?,
+    };
+    view.iter().for_each(|view| tell_taken(out, zone, view, when));
+    let is_shown = |view: &moment::View| when != When::Newest || view.moment_ms().is_some();
+    Ok(view.filter(is_shown).map(|view| view.beside(zone.state())))
+}
+
+/// A moment's folder. It follows that of the newest backup.
+fn moment_folder(view: &moment::View) -> Option<Shown> {
+    let checkpoint = view.zone.state().checkpoints.get(&view.checkpoint)?;
+    let started_ms = view.moment_ms().unwrap_or(checkpoint.started_ms);
+    let mut shown = folder(&Checkpoint { started_ms, ..checkpoint.clone() }, checkpoint.seq);
+    shown.name.extend_from_slice(b"_moment");
+    Some(shown)
 }
 
 /// The checkpoints that are shown, oldest first, and how much the newest of them holds.

@@ -6,4 +6,4 @@ mod then;
 
 pub(super) use self::gone::versions_of;
 pub(super) use self::spot::Spot;
-pub(super) use self::then::{print_json, tell_taken};
+pub(super) use self::then::{Then, is_for_person, print_json, tell_doubts, tell_taken, warn_of_moments};

@@ -14,7 +14,7 @@ use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::following::Following;
 
 use crate::json::schema::Schemas;
-use crate::support::{Bench, daemon, files_below, json_lines, text, until};
+use crate::support::{Bench, Terminal, daemon, files_below, json_lines, text, until};
 
 #[test]
 fn times_are_read_as_people_type_them() {
@@ -189,6 +189,43 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     b.says(0, &["forget", "1"], "go with them: 1");
     b.expect(0, &["source", "set", "src", "--continuous=no", "--write-only"]);
     b.says(0, &["source", "forget-keys", "src"], "in a journal");
+}
+
+#[test]
+fn a_person_finds_what_only_moments_have_and_a_script_asks_for_it() {
+    let b = Bench::with_zone();
+    b.write("src/note", "stored");
+    b.expect(0, &["source", "add", "src", "--continuous"]);
+    b.expect(0, &["backup"]);
+    let _up = daemon(&b);
+    let first = saved(&b, "src/speech", "first");
+    let second = saved(&b, "src/speech", "second");
+    let shown = |args: &[&str]| {
+        let (code, shown) = Terminal::run(b.command(args));
+        assert_eq!(code, Some(0), "{shown}");
+        shown
+    };
+    assert!(shown(&["diff", "1", "latest"]).contains("src/speech"));
+    assert!(!b.expect(0, &["diff", "1", "latest"]).contains("src/speech"));
+    b.says(0, &["diff", "1", "latest", "--moments"], "src/speech");
+    fs::remove_file(b.path("src/speech")).unwrap();
+    until("it is gone", || (b.run(&["cat", "latest", "src/speech"]).status.code() == Some(1)).then_some(()));
+
+    for place in ["a journal", "a fold"] {
+        let found = shown(&["find", "SPEE"]);
+        assert!(found.contains("moment") && found.contains("src/speech  (deleted since)"), "{place}: {found}");
+        b.expect(1, &["--json", "find", "speech"]);
+        let rows = checked(&b, &["find", "speech", "--moments"]);
+        assert_eq!((rows.len(), cat_at(&b, "src/speech", rows[0]["moment"].as_str().unwrap())), (2, "second".into()));
+
+        assert_eq!(checked(&b, &["versions", "src/speech"]).len(), 1, "{place}");
+        let rows = checked(&b, &["versions", "src/speech", "--moments"]);
+        let times = rows.iter().filter(|row| row["size"].as_u64() > Some(0)).map(|row| row["moment"].as_str().unwrap());
+        assert_eq!(times.map(|time| cat_at(&b, "src/speech", time)).collect::<Vec<_>>(), ["first", "second"]);
+        assert_eq!(rows[rows.len() - 2]["gone"], true, "{place}");
+        b.says(0, &["diff", &first, &second, "src/speech"], "M content");
+        b.expect(0, &["backup"]);
+    }
 }
 
 fn rating(h: &mut House, kind: &str, minutes: u64) -> Option<Severity> {

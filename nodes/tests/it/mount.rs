@@ -426,6 +426,25 @@ fn a_mount_ends_on_an_interrupt_or_umount() {
 }
 
 #[test]
+fn the_newest_moment_is_a_folder_beside_the_backups_for_who_asks() {
+    let Some(b) = bench() else { return };
+    b.write("src/a", b"stored");
+    b.expect(0, &["source", "add", "src", "--continuous"]);
+    b.expect(0, &["backup"]);
+    let _up = daemon(&b);
+    b.write("src/a", b"saved since");
+    until("it is recorded", || (b.run(&["cat", "latest", "src/a"]).stdout == b"saved since").then_some(()));
+    let file = b.path("src/a").canonicalize().unwrap();
+    let read = |m: &Mounted, folder: &str| {
+        fs::read_to_string(m.at.join(folder).join(file.strip_prefix("/").unwrap())).unwrap()
+    };
+    assert_eq!(read(&mount(&b, "backups", &[]), "latest"), "stored");
+    let m = mount(&b, "all", &["--moments"]);
+    assert_eq!([read(&m, m.told["names"][0].as_str().unwrap()), read(&m, "latest")], ["stored", "saved since"]);
+    assert_eq!(read(&mount(&b, "then", &["--at", "now"]), ""), "saved since");
+}
+
+#[test]
 fn a_missing_used_or_protected_mount_point_is_refused() {
     let Some(b) = bench() else { return };
     b.write("src/a", b"a");

@@ -74,8 +74,8 @@ impl Changes {
         Moving { sectors: self, leaves: &self.numbers, overlaps: None, foreign: None }
     }
 
-    /// The lines of a moment in a journal. Fails unless all records with its content are whole.
-    pub fn lines(&self, source: SourceId, (journal, moment): &(usize, Moment)) -> Result<Vec<Line>, NoCopy> {
+    /// The lines of a moment in a journal. The records that have only its content are not read.
+    pub fn listed(&self, source: SourceId, (journal, moment): &(usize, Moment)) -> Result<Vec<Line>, NoCopy> {
         let mut lines = Vec::new();
         for (part, (sector, offset, len)) in (0..).zip(&moment.parts) {
             let number = self.table.number(*sector);
@@ -86,6 +86,12 @@ impl Changes {
             let read = PartReader::new(Cursor::new(text), &self.table, *sector, source, moment.id, part);
             lines.extend(read.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|e| damage(chain(&e)))?);
         }
+        Ok(lines)
+    }
+
+    /// Like [`Self::listed`]. Fails unless all records with its content are whole.
+    pub fn lines(&self, source: SourceId, recorded: &(usize, Moment)) -> Result<Vec<Line>, NoCopy> {
+        let mut lines = self.listed(source, recorded)?;
         for number in entries(&mut lines).flat_map(|entry| entry.extents.sectors().collect::<Vec<_>>()) {
             if self.numbers.contains(&number) && !self.whole.lock().contains(&number) {
                 self.open(number)?;

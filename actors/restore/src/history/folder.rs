@@ -8,7 +8,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::{absolute, is_within};
 
-use super::{History, Item, Moment};
+use super::{History, Item, Moment, Pick, Sighting};
 use crate::tree::below;
 use crate::{Held, held_by};
 
@@ -20,17 +20,8 @@ pub struct Page {
     pub ways: Vec<Vec<u8>>,
     /// The name after which the next page begins, if there is one.
     pub next: Option<Vec<u8>>,
-    /// Entries of earlier checkpoints only. [`History::folder`] has none.
-    pub gone: Vec<Gone>,
-}
-
-/// An entry as the last checkpoint that held it has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gone {
-    pub name: Vec<u8>,
-    /// `None` for a folder that only led to a source.
-    pub item: Option<Item>,
-    pub last: Moment,
+    /// Entries of earlier checkpoints and moments only. [`History::folder`] has none.
+    pub gone: Vec<Sighting>,
 }
 
 /// A folder's name, and the name after which a page of it begins.
@@ -63,7 +54,7 @@ impl History {
         (names.len() < 2).then(|| Ok(self.page(checkpoint, name, 1, names)?.0)).transpose()
     }
 
-    /// Like [`Self::folder`], with the entries that only earlier checkpoints hold.
+    /// Like [`Self::folder`], with the entries that only earlier checkpoints hold, or the history's moments.
     pub fn folder_ever(
         &self,
         checkpoint: CheckpointId,
@@ -79,12 +70,18 @@ impl History {
             let new: Vec<_> = source.layers.iter().copied().filter(|layer| seen.insert(*layer)).collect();
             new.into_iter().map(move |layer| Held { layers: vec![layer], ..source.clone() })
         });
-        let (mut page, others) = self.page(checkpoint, name, limit, self.names((name, after), limit, layers)?)?;
+        let mut names = self.names((name, after), limit, layers)?;
+        let mut saves = self.last_saves(Pick::Children(name, after), limit.saturating_add(1))?;
+        names.extend(saves.keys().cloned());
+        names.sort_by(|a, b| path_cmp(a, b));
+        names.dedup();
+        let (mut page, others) = self.page(checkpoint, name, limit, names)?;
         let up_to = past.first().map_or(0, |at| at.seq);
         for (child, told) in others.iter().zip(self.pasts(&others, up_to)?) {
             let led = |at: &&Moment| held(at).iter().any(|source| way(name, &source.name).as_ref() == Some(child));
             let last = told.last.map(|(at, item)| (at, Some(item))).or_else(|| Some((*past.iter().find(led)?, None)));
-            page.gone.extend(last.map(|(last, item)| Gone { name: child.clone(), item, last }));
+            let held = last.map(|(last, item)| Sighting { name: child.clone(), item, last, moment_ms: None });
+            page.gone.extend(Sighting::later(held, saves.remove(child)));
         }
         Ok(page)
     }

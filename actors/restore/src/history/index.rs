@@ -54,6 +54,19 @@ pub(super) fn mark_in(entry: &Entry) -> u64 {
     if let Some(Extent::Data { fingerprint, .. }) = entry.extents.first() { first_number(&fingerprint) } else { 0 }
 }
 
+/// A line as an index gives it back.
+pub(super) fn as_indexed(line: Line) -> Line {
+    match line {
+        Line::Entry(entry) if !entry.extents.is_empty() => {
+            let mut fingerprint = [0; 32];
+            fingerprint[..8].copy_from_slice(&entry.extents.mark().to_le_bytes());
+            let extent = Extent::Data { sector: u32::MAX, offset: 0, len: entry.meta.size, fingerprint };
+            Line::Entry(Entry { extents: std::iter::once(extent).collect(), ..entry })
+        }
+        line => line,
+    }
+}
+
 fn first_number(hash: &[u8; 32]) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|i| hash[i]))
 }

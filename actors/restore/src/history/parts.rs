@@ -50,6 +50,8 @@ pub(super) struct Parts {
     starts: Cache<PartId, Option<Vec<u8>>>,
     indexes: Cache<PartId, Index>,
     blocks: Cache<(PartId, usize), Block>,
+    /// The indexes of layers that no sector holds. Each has one part, and an empty identity.
+    unstored: HashMap<LayerId, Index>,
 }
 
 impl Parts {
@@ -66,6 +68,23 @@ impl Parts {
             starts,
             indexes,
             blocks,
+            unstored: HashMap::new(),
+        }
+    }
+
+    /// The same for a state that has these further layers.
+    pub fn with_unstored(&self, state: Arc<State>, unstored: HashMap<LayerId, Index>) -> Self {
+        Self {
+            state,
+            watch: self.watch.clone(),
+            home: self.home.clone(),
+            table: self.table.clone(),
+            closed: self.closed.clone(),
+            targets: self.targets.clone(),
+            starts: Cache::new(),
+            indexes: Cache::new(),
+            blocks: Cache::new(),
+            unstored,
         }
     }
 
@@ -132,6 +151,9 @@ impl Parts {
     pub fn load(&self, id: PartId) -> Result<Index, CatalogError> {
         if self.watch.stop.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::Interrupted).into());
+        }
+        if let Some(index) = self.unstored.get(&id.0) {
+            return Index::open("", index.bytes().to_vec()).ok_or(CatalogError::Other);
         }
         let (layer, part) = self.record(id)?;
         let identity = format!("{} {} {} {} {}\n", layer.id, part.part, part.sector, part.offset, part.length);

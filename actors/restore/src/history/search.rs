@@ -19,7 +19,7 @@ use super::chain::Run;
 use super::parts::{PartId, Parts, weight};
 use super::plain::plain;
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
-use super::{History, Item, Moment, aside, or_error};
+use super::{History, Item, Moment, Pick, Sighting, aside, or_error};
 use crate::tree::{Branch, join, tree_of};
 use crate::{Held, held_by};
 
@@ -63,7 +63,7 @@ impl Sought {
     }
 
     /// The positions of the names that may match. A zero byte follows each name.
-    fn candidates(&self, names: &[u8]) -> Vec<usize> {
+    pub(super) fn candidates(&self, names: &[u8]) -> Vec<usize> {
         let words = match self {
             Self::Patterns(patterns) => return patterns.candidates(names),
             Self::AnyCase(pattern) => return pattern.candidates(plain(names).as_bytes()),
@@ -76,7 +76,7 @@ impl Sought {
         text.split_terminator('\0').enumerate().filter(|(_, name)| has_all(name)).map(|(i, _)| i).collect()
     }
 
-    fn fits(&self, name: &[u8], kind: Kind) -> bool {
+    pub(super) fn fits(&self, name: &[u8], kind: Kind) -> bool {
         match self {
             Self::Patterns(patterns) => matches(patterns, name, kind),
             Self::AnyCase(pattern) => matches(pattern, plain(name).as_bytes(), kind),
@@ -157,6 +157,21 @@ impl Search<'_> {
                 }
             }
         }
+        Ok(all)
+    }
+
+    /// Like [`Self::first`], in a checkpoint, in all before it, and in the history's moments.
+    pub fn first_ever(self, checkpoint: CheckpointId, limit: usize) -> Result<Vec<Sighting>, ZoneError> {
+        let history = self.history;
+        // Up to `limit` of these names are hits of the checkpoints too.
+        let mut saves = history.last_saves(Pick::Fitting(&self.scanner.sought), limit.saturating_mul(2))?;
+        let mut all = Vec::new();
+        for (last, item) in self.first(&history.back_from(checkpoint), limit)? {
+            let save = saves.remove(&item.name);
+            all.extend(Sighting::later(Some(Sighting::of(last, item)), save));
+        }
+        let room = limit.saturating_sub(all.len());
+        all.extend(saves.into_values().filter_map(|save| Sighting::later(None, Some(save))).take(room));
         Ok(all)
     }
 

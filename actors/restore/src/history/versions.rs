@@ -70,11 +70,16 @@ impl Versions {
 impl History {
     /// The versions of the entry of this name. A change of owner, mode or time alone makes no new one.
     pub fn versions(&self, name: &[u8]) -> Result<Versions, ZoneError> {
-        let (mut out, outlook) = (Versions::default(), Outlook::of_now(self.state()));
-        self.follow(&[name.to_vec()], |_, run, seen| {
-            out.add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(Kept::NoEnd));
+        Ok(self.versions_of_each(&[name.to_vec()])?.pop().unwrap_or_default())
+    }
+
+    pub(super) fn versions_of_each(&self, names: &[Vec<u8>]) -> Result<Vec<Versions>, ZoneError> {
+        let mut all = vec![Versions::default(); names.len()];
+        let outlook = Outlook::of_now(self.state());
+        self.follow(names, |i, run, seen| {
+            all[i].add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(Kept::NoEnd));
         })?;
-        Ok(out)
+        Ok(all)
     }
 
     /// The histories of many names, in one pass over the checkpoints. `up_to` is a checkpoint's number.
@@ -96,6 +101,6 @@ impl History {
     }
 }
 
-fn is_same(a: Option<&Item>, b: Option<&Item>) -> bool {
+pub(super) fn is_same(a: Option<&Item>, b: Option<&Item>) -> bool {
     a.zip(b).map_or(a.is_none() && b.is_none(), |(a, b)| a.has_content_of(b))
 }

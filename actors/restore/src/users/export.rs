@@ -39,6 +39,7 @@ use zoneward_zone::{Zone, create_store};
 
 use super::{UserError, key, of_url, remove_all};
 use crate::tree::region_of;
+use crate::when::When;
 use crate::{Held, sources_of};
 
 /// The name of an export's only node and only target. Names from the exporting zone are not included.
@@ -49,6 +50,8 @@ pub(crate) const NAME: &str = "export";
 pub struct Wish<'a> {
     pub user: &'a User,
     pub checkpoint: CheckpointId,
+    /// The time that the checkpoint stands for, if the zone is the view of one.
+    pub when: Option<When>,
     pub place: &'a TargetAccess,
     /// Tags for the export's checkpoint, in addition to those of the original.
     pub tags: BTreeSet<String>,
@@ -75,6 +78,8 @@ struct Note {
     format: u32,
     checkpoint: CheckpointId,
     sources: Vec<SourceId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    when: Option<When>,
 }
 
 /// A user's sources in a checkpoint.
@@ -104,7 +109,7 @@ pub fn export(zone: &Zone, wish: &Wish<'_>, progress: &Arc<Progress>) -> Result<
     let dir = files::EXPORTS.path(zone.home.dir()).join(format!("{}-{}", user.id, of_url(&wish.place.url)));
     let mut sources: Vec<SourceId> = held.iter().map(|h| h.source).collect();
     sources.sort();
-    let note = Note { format: 1, checkpoint: wish.checkpoint, sources };
+    let note = Note { format: 1, checkpoint: wish.checkpoint, sources, when: wish.when };
     let resumed =
         fsx::size(&files::STATE.path(&dir)).map_err(io_at("look at", &dir)).map_err(ZoneError::from)?.is_some();
     let mut work = match resumed {

@@ -28,7 +28,7 @@ use zoneward_zone::errors::ZoneError;
 pub use self::archive::archive;
 use super::file_jobs::unread;
 use super::names::segment;
-use super::queries::files::stored_name;
+use super::queries::files::{chosen, stored_name};
 use super::share::Share;
 use super::{Api, HttpResult, Problem};
 
@@ -74,7 +74,8 @@ async fn begin(
 }
 
 async fn file((api, share): Reader<'_>, of: &str, on: Option<&str>) -> Result<Body, Problem> {
-    let (name, on) = (stored_name("of", of)?, share.chosen(&api.now(), on).map(|(c, when)| (c.id, when))?);
+    let name = stored_name("of", of)?;
+    let on = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     // An opened image is kept for all who ask.
     if !share.holds(&api.now(), api.node.id(), &name) {
         return Err(missing());

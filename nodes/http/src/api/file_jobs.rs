@@ -24,7 +24,7 @@ use zoneward_ops::moments::When;
 use zoneward_restore::history::{History, Watch, aside};
 use zoneward_restore::moment::View;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::dropped;
@@ -198,18 +198,30 @@ pub fn prepare(api: &Api) {
 }
 
 /// The answer to a question, or how far it is after `patience`. `question` has everything that `work` depends on.
+/// The history has the moments of the `followed` folders. If there are any, the answer is given once.
 pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &Share),
     (lane, patience): (Lane, Duration),
+    followed: Vec<SourceId>,
     question: Q,
     work: fn(&Zone, &History, Q) -> Result<T, ZoneError>,
 ) -> Result<Result<T, Pending>, Problem> {
-    let (key, own, share) = (key_of::<T>(api, lane, &(share, &question)), api.clone(), share.clone());
-    let work = move |watch| {
-        let answer = share.zone(&own.node).and_then(|zone| work(&zone, &History::watched(&zone, watch), question));
+    let key = key_of::<T>(api, lane, &(share, &followed, &question));
+    let has_moments = !followed.is_empty();
+    let own = api.clone();
+    let share = share.clone();
+    let work = move |watch: Arc<Watch>| {
+        let answer = share.zone(&own.node).and_then(|zone| {
+            let history = History::watched(&zone, watch).with_moments(&zone, &followed)?;
+            work(&zone, &history, question)
+        });
         answer.map_err(|e| unread(&own, e))
     };
-    api.file_jobs.ask((lane, &key), patience, work).await
+    let answer = api.file_jobs.ask((lane, &key), patience, work).await?;
+    if has_moments && answer.is_ok() {
+        api.file_jobs.asked().remove(&key);
+    }
+    Ok(answer)
 }
 
 /// Like [`run_job`], for the sources around some names in a checkpoint or at a moment. An answer about the newest moment

@@ -31,10 +31,13 @@ pub struct Folder {
     before: Option<String>,
     /// Entries that only earlier checkpoints hold are listed too.
     deleted: Option<bool>,
+    /// Continuous folders are shown at their newest moment, and `deleted` looks into earlier ones. Not with `on` or
+    /// `before`.
+    moments: Option<bool>,
     /// Items of one answer.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// `next` of the page before. Send `on` with it.
+    /// `next` of the page before. Send `on` or `moments` with it.
     cursor: Option<String>,
 }
 
@@ -49,6 +52,8 @@ pub struct Search {
     on: Option<String>,
     /// All earlier checkpoints are searched too.
     deleted: Option<bool>,
+    /// Continuous folders are searched at their newest moment, and `deleted` looks into earlier ones. Not with `on`.
+    moments: Option<bool>,
 }
 
 /// The versions of a path.
@@ -58,6 +63,8 @@ pub struct Search {
 pub struct Versions {
     /// The path as answers show it.
     of: String,
+    /// The versions in the moments of continuous folders are listed too.
+    moments: Option<bool>,
     /// Items of one answer.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
@@ -86,8 +93,18 @@ pub fn whole_or_later(reading: Option<Pending>, view: &impl Serialize) -> HttpRe
     Ok(answer)
 }
 
-fn manner(on: Option<String>, deleted: Option<bool>) -> Manner {
-    Manner { share: Share::All, on, before_ms: None, deleted: deleted.unwrap_or(false), patience: (PATIENCE, PATIENCE) }
+fn manner(
+    on: Option<String>,
+    before_ms: Option<u64>,
+    deleted: Option<bool>,
+    moments: Option<bool>,
+) -> Result<Manner, Problem> {
+    let moments = moments.unwrap_or(false);
+    if moments && (on.is_some() || before_ms.is_some()) {
+        return Err(Problem::value("moments", "it does not go with on or before"));
+    }
+    let deleted = deleted.unwrap_or(false);
+    Ok(Manner { share: Share::All, on, before_ms, deleted, moments, patience: (PATIENCE, PATIENCE) })
 }
 
 /// The entries directly in a folder of a checkpoint. The image of a disk is a folder of its partitions.
@@ -95,10 +112,10 @@ fn manner(on: Option<String>, deleted: Option<bool>) -> Manner {
     responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
 #[get("/api/v1/files")]
 pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
-    let Folder { at, on, before, deleted, limit, cursor } = q.into_inner();
+    let Folder { at, on, before, deleted, moments, limit, cursor } = q.into_inner();
     let before = before.map(|text| text.parse::<jiff::Timestamp>()).transpose();
     let before = before.map_err(|_| Problem::value("before", "a time as in 2026-12-18T09:30:00Z"))?;
-    let manner = Manner { before_ms: before.map(|t| t.as_millisecond().max(0).unsigned_abs()), ..manner(on, deleted) };
+    let manner = manner(on, before.map(|t| t.as_millisecond().max(0).unsigned_abs()), deleted, moments)?;
     let page = (cursor.as_deref(), Page { limit, ..Page::default() }.limit()?);
     let view = queries::folder(&api, at.as_deref().unwrap_or("/"), page, &manner).await?;
     whole_or_later(view.reading, &view)
@@ -109,7 +126,7 @@ pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
 #[get("/api/v1/files/search")]
 pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
-    let view = queries::search(&api, &q.q, &manner(q.on.clone(), q.deleted)).await?;
+    let view = queries::search(&api, &q.q, &manner(q.on.clone(), None, q.deleted, q.moments)?).await?;
     whole_or_later(view.reading, &view)
 }
 
@@ -119,7 +136,8 @@ pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
 #[get("/api/v1/files/versions")]
 pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResult {
     let page = (q.cursor.as_deref(), Page { limit: q.limit, ..Page::default() }.limit()?);
-    let view = queries::versions::versions((&api, &Share::All), &q.of, page, PATIENCE).await?;
+    let moments = q.moments.unwrap_or(false);
+    let view = queries::versions::versions((&api, &Share::All), (q.of.as_str(), moments), page, PATIENCE).await?;
     whole_or_later(view.reading, &view)
 }
 

@@ -1,22 +1,19 @@
 //! The part of the backups that a request may read (decision 0191).
 //!
 //! Answers are not filtered afterwards. A member's question is put to a zone whose checkpoints hold only their sources, so
-//! no list, count or error can tell of another's.
+//! no list, count or error can tell of another's. That holds for moments too: one counts only on a backup of that zone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zoneward_actors::node::Node;
-use zoneward_actors::roles::restorer::Ask;
-use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_ops::moments::When;
+use zoneward_actors::roles::restorer::{Ask, Job};
+use zoneward_consensus::model::{Source, State};
+use zoneward_restore::history::followed;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::is_within;
-
-use super::Problem;
-use super::queries::files::chosen;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Share {
@@ -59,12 +56,15 @@ impl Share {
         zone.with_only(|source| own.contains(&source))
     }
 
-    /// The state that the parameter `on` means. Moments are built from the journals of all sources, so a member gets backups only.
-    pub fn chosen<'a>(&self, state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint, When), Problem> {
-        match (self, chosen(state, on)?) {
-            (Self::All, any) => Ok(any),
-            (_, (_, When::At(_))) => Err(Problem::value("on", "only an owner can choose a moment between backups")),
-            (_, (checkpoint, _)) => Ok((checkpoint, When::Checkpoint)),
-        }
+    /// Its folders that may have moments, in and around a name.
+    pub fn followed<'a>(&self, state: &'a State, me: NodeId, name: &[u8]) -> Vec<&'a Source> {
+        followed(state, me, name).into_iter().filter(|source| self.covers(state, source)).collect()
+    }
+
+    /// A restore without its word on other sources. It takes those around its paths too, and names their late files.
+    pub fn narrowed(&self, state: &State, mut job: Job) -> Job {
+        let is_own = |id: SourceId| state.source_ever(id).is_some_and(|source| self.covers(state, source));
+        job.taken.retain(|taken| *self == Self::All || is_own(taken.source));
+        job
     }
 }

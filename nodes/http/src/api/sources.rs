@@ -17,6 +17,7 @@ use super::queries::estimate::Estimate;
 use super::queries::folders::Folders;
 use super::queries::setup::Allowed;
 use super::reads::id;
+use super::share::Share;
 use super::views::{SourceView, Stored};
 use super::{Api, HttpResult, Problem, files, queries, reply};
 
@@ -73,7 +74,7 @@ pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Pat
     responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
 #[get("/api/v1/sources/{id}/covered")]
 pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    let view = queries::covered::covered(&api, &path, files::PATIENCE).await?;
+    let view = queries::covered::covered((&api, &Share::All), &path, files::PATIENCE).await?;
     files::whole_or_later(view.reading, &view)
 }
 

@@ -24,7 +24,7 @@ use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
 use crate::api::download::{self, download};
 use crate::api::queries::files as queries;
-use crate::api::queries::files::{FilesView, Manner, Pending};
+use crate::api::queries::files::{FileView, FilesView, Manner, Pending};
 use crate::api::{Api, PAGE, Problem};
 
 #[cfg(test)]
@@ -51,6 +51,8 @@ struct Asked {
     /// A chosen time, in RFC 3339. It comes before `on`.
     time: Option<String>,
     deleted: bool,
+    /// Continuous folders are shown at their newest moment.
+    moments: bool,
     /// It is not the first page of its folder.
     is_further: bool,
 }
@@ -63,7 +65,7 @@ impl Asked {
 
     /// The same for a page that shows this checkpoint.
     fn shown(&self, seq: u64) -> String {
-        self.time.clone().unwrap_or_else(|| seq.to_string())
+        self.time.clone().unwrap_or_else(|| if self.moments { "latest".into() } else { seq.to_string() })
     }
 
     fn address(&self) -> String {
@@ -78,7 +80,16 @@ impl Asked {
     }
 
     fn with_on(&self, on: Option<u64>) -> Self {
-        Self { on, time: None, ..self.clone() }
+        Self { on, time: None, moments: false, ..self.clone() }
+    }
+
+    /// The state in which an entry of this page is there.
+    fn holding(&self, file: &FileView) -> Self {
+        match (&file.last_moment, &file.last_seen) {
+            (Some(time), _) => Self { time: Some(time.clone()), deleted: false, ..self.with_on(None) },
+            (None, Some(seen)) => self.with_on(Some(seen.seq)),
+            (None, None) => self.clone(),
+        }
     }
 
     /// The folder is a stored image, or lies in one. No catalog knows the files there.
@@ -114,10 +125,11 @@ fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<Manner, Problem>
     let before_ms = end.map(|end| end.timestamp().as_millisecond().max(0).unsigned_abs());
     Ok(Manner {
         share: own.share(),
-        // The links of a page need a state that stays, and the newest moment does not.
+        // Without `on`, the page has the newest moments too, and reads only their names.
         on: exact(fields, "on").filter(|on| on != "latest"),
         before_ms,
         deleted: fields.has("deleted"),
+        moments: true,
         patience: (PATIENCE, COUNT_PATIENCE),
     })
 }
@@ -142,15 +154,9 @@ pub async fn files(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fie
         return Ok(v.redirect(if around.is_in_image() { around.address() } else { versions::address(&at) }));
     }
     let on = view.on.as_ref().filter(|_| manner.on.is_some() || manner.before_ms.is_some()).map(|on| on.seq);
-    v.show(
-        &api,
-        page(
-            &v,
-            &Asked { at, q, on, time: view.time.clone(), deleted: manner.deleted, is_further: cursor.is_some() },
-            &view,
-        ),
-    )
-    .await
+    let time = view.time.clone();
+    let asked = Asked { at, q, on, time, deleted: manner.deleted, moments: view.moments, is_further: cursor.is_some() };
+    v.show(&api, page(&v, &asked, &view)).await
 }
 
 /// A name that the backup lacks is probably that of a deleted file, so the search goes on in earlier ones.
@@ -250,6 +256,8 @@ fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                 (say!(v, "At the moment of {time}.", "来自{time} 的时刻。", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
                 @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last backup before it.", "未启用持续保护的备份源显示此前的最后一次备份。")) }
             },
+            (true, _) if a.moments => (say!(v, "As last saved, with deleted files from all backups and from the moments between them.", "最近一次保存的状态，也包括所有备份以及备份之间各时刻中已删除的文件。")),
+            _ if a.moments => (say!(v, "As last saved: the newest backup, made {when}, and the changes that were recorded since.", "最近一次保存的状态：最新的备份（{when}），加上此后记录的更改。")),
             _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.", "没有那么早的备份。这是最早的一次（{when}）。")),
             (true, _) => (say!(v, "In the backup of {when}, with deleted files from all earlier backups.", "来自{when} 的备份，也包括更早的备份中已删除的文件。")),
             (false, true) => (say!(v, "In the newest backup, made {when}.", "来自最新的备份（{when}）。")),
@@ -293,16 +301,17 @@ fn moments(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     let day = started.map(|at| at.to_zoned(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
+    // The newest backup lies before the newest moment.
+    let earlier = if a.moments { &f.on } else { &f.earlier };
+    let has_newer = f.later.is_some() || (a.on.is_some() && !f.continuous.is_empty());
     html! {
         @if a.time.is_some() {
-            div.row { (link(a.with_on(None), say!(v, "Newest backup", "最新的备份"))) }
-        } @else if f.earlier.is_some() || f.later.is_some() {
+            div.row { (link(a.with_on(None), say!(v, "Newest", "最新"))) }
+        } @else if earlier.is_some() || has_newer {
             div.row.moments {
-                @if let Some(earlier) = &f.earlier { (link(a.with_on(Some(earlier.seq)), say!(v, "‹ Earlier", "‹ 更早"))) }
-                @if let Some(later) = &f.later {
-                    (link(a.with_on(Some(later.seq)), say!(v, "Later ›", "更晚 ›")))
-                    (link(a.with_on(None), say!(v, "Newest", "最新")))
-                }
+                @if let Some(earlier) = earlier { (link(a.with_on(Some(earlier.seq)), say!(v, "‹ Earlier", "‹ 更早"))) }
+                @if let Some(later) = &f.later { (link(a.with_on(Some(later.seq)), say!(v, "Later ›", "更晚 ›"))) }
+                @if has_newer { (link(a.with_on(None), say!(v, "Newest", "最新"))) }
                 form.row action=(v.to("files")) {
                     @if a.q.is_empty() { input type="hidden" name="at" value=(a.at); } @else { input type="hidden" name="q" value=(a.q); }
                     @if a.deleted { input type="hidden" name="deleted"; }
@@ -325,7 +334,7 @@ fn continuous(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                 a href=(v.to(super::moments::address(id) + &time)) { (say!(v, "Choose a moment", "选择时刻")) }
             }
         }
-        (super::moments::warnings(v, &f.taken, &[]))
+        (super::moments::warnings(v, &f.taken, &f.doubts))
     }
 }
 

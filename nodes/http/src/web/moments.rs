@@ -1,7 +1,7 @@
 //! `sources/ID/moments`: the covered times of a continuous source as a line, and the way back to one of them.
 
 use actix_web::get;
-use actix_web::web::{Data, Path};
+use actix_web::web::{Data, Path, ReqData};
 use maud::{Markup, html};
 use zoneward_consensus::continuous::Span;
 use zoneward_ops::errors::typed;
@@ -12,6 +12,7 @@ use zoneward_ops::units::utc_time;
 use zoneward_ops::words::capital;
 
 use super::form::{Field, Fields};
+use super::front::SignedIn;
 use super::parts::{Tone, back, callout, command, english_sentence, name, state};
 use super::restores::new_address;
 use super::time::Moment;
@@ -42,9 +43,9 @@ pub fn address(source: &str) -> String {
 }
 
 #[get("/sources/{id}/moments")]
-pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
+pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>, fields: Fields) -> Answer {
     let asked = Asked { time: fields.text("time"), hours: fields.text("hours").parse().ok() };
-    let view = covered(&api, &id, super::files::PATIENCE).await?;
+    let view = covered((&api, &own.share()), &id, super::files::PATIENCE).await?;
     v.show(&api, page(&v, &asked, &view)).await
 }
 
@@ -68,8 +69,9 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
     };
     // Each look asks the targets, so the page is live only until it has its answer.
     let waits = view.reading.is_some();
+    let above = if v.is_owner() { format!("sources/{}", view.id) } else { format!("files?at={}", encoded(&view.name)) };
     let body = html! {
-        (back(v, &format!("sources/{}", view.id), name(&view.name)))
+        (back(v, &above, name(&view.name)))
         div #heading .heading data-live[waits] { h1 { (title) } p { (d.summary()) } }
         div #line .stack data-live[waits] {
             @for why in view.doubts.iter().take(3) { (callout(Tone::Warn, html! { p { (english_sentence(v, &doubt_text(why))) } })) }
@@ -268,6 +270,7 @@ pub fn examples() -> Vec<super::Example> {
     let all: [(_, Draw); _] = [
         ("moments-empty", |v| page(v, &at("25:00"), &of(&[]))),
         ("moments-good", |v| page(v, &at("2026-12-17 18:00"), &of(&DAYS))),
+        ("moments-member", |v| page(v, &at("2026-12-17 18:00"), &of(&DAYS))),
         ("moments-gap", |v| page(v, &at("2026-12-17 03:00"), &of(&DAYS))),
         ("moments-database", |v| {
             let many: Vec<_> = (0..500).rev().map(|n| (f64::from(n) + 0.9, f64::from(n))).collect();

@@ -25,6 +25,7 @@ use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::home::mirrors::{Lock, Program, Records, Settings};
 use zoneward_zone::log::again;
 
+use super::last_moment::catch_up;
 use super::program::{Commands, running};
 use super::{Watch, change, in_brief, known, path_of, require_folder, switch, update};
 use crate::errors::{Failure, exit, table};
@@ -400,15 +401,21 @@ impl Post {
         let has_tried = source.mirror_on(self.me()).is_some_and(|mirror| {
             state.is_ready(source, mirror) || (state.is_current(source, mirror) && mirror.report.failure.is_some())
         });
-        let Some(trees) = Trees::try_lock(&self.home, self.id)?.filter(|_| has_tried) else { return Ok(()) };
+        let Some(mut trees) = Trees::try_lock(&self.home, self.id)?.filter(|_| has_tried) else { return Ok(()) };
         trees.require_present()?;
         if source.mirror_on(self.me()).is_some_and(|mirror| mirror.report.failure.is_some()) {
             // The update may have failed while it mended the folder.
             self.context().read_zone(|zone| Ok(trees.require_whole(zone, &self.node.stop)?))?;
         }
+        let Some(backup) = source.mirror_on(self.me()).and_then(|mirror| mirror.report.holds) else { return Ok(()) };
+        let moment = catch_up(&self.context(), (self.id, backup), Some(&mut trees), &self.watch())?;
         let sources = vec![(self.id, source.mirrors.turn)];
         self.context().propose(Command::MoveSources { sources, to: self.me(), how: How::Auto })?;
-        warn!(source = %self.id, "taken over: the live device is silent");
+        let at = moment.value.map(crate::units::utc_time);
+        warn!(source = %self.id, seq = backup.seq, moment = at, "taken over: the live device is silent");
+        if !moment.warnings.is_empty() {
+            warn!(source = %self.id, "the folder may lack its last moments: zoneward versions lists them");
+        }
         Ok(())
     }
 }

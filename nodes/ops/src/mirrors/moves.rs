@@ -12,6 +12,7 @@ use zoneward_restore::mirror::moving::Readiness;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_zone::home::mirrors::{Lock, Records};
 
+use super::last_moment::catch_up;
 use super::program::{self, Commands};
 use super::setup::refuse_overlap;
 use super::update::{bring, newest, outcome};
@@ -31,12 +32,14 @@ pub struct Moved {
     pub source: SourceId,
     pub path: Vec<u8>,
     pub version: Version,
+    /// The time of the moment after that backup to which a takeover has brought the folder.
+    pub moment_ms: Option<u64>,
 }
 
 #[derive(Debug)]
 pub struct Takeover {
     pub sources: Vec<SourceId>,
-    /// `None`: the newest that can be had.
+    /// `None`: the newest that can be had, and the moments after it.
     pub checkpoint: Option<CheckpointId>,
     /// Without it, the result only says what would be done.
     pub apply: bool,
@@ -156,7 +159,7 @@ impl Waiter<'_, '_> {
     fn moved(&self, state: &State) -> Vec<Moved> {
         let one = |id: &SourceId| {
             let mirror = state.sources.get(id)?.mirror_on(self.to)?;
-            Some(Moved { source: *id, path: mirror.path.clone(), version: mirror.report.holds? })
+            Some(Moved { source: *id, path: mirror.path.clone(), version: mirror.report.holds?, moment_ms: None })
         };
         self.sources.iter().filter_map(one).collect()
     }
@@ -306,10 +309,21 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         // The live device is lost, so nothing of this may hold the takeover up.
         let ready = Readiness::of(cx.home(), source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(travel::obstacle(&state, source, me, ready));
-        planned.push(Moved { source: *id, path, version });
+        planned.push(Moved { source: *id, path, version, moment_ms: None });
         turns.push((*id, source.mirrors.turn));
     }
+    let go_on = |one: &mut Moved, trees: Option<&mut Trees>| -> Result<Vec<String>, Failure> {
+        if request.checkpoint.is_some() {
+            return Ok(Vec::new());
+        }
+        let done = catch_up(cx, (one.source, one.version), trees, watch)?;
+        one.moment_ms = done.value;
+        Ok(done.warnings)
+    };
     if !request.apply {
+        for one in &mut planned {
+            warnings.extend(go_on(one, None)?);
+        }
         return Ok(Outcome::with_warnings(planned, warnings));
     }
     let mut locked = Vec::new();
@@ -334,7 +348,12 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         locked.push(trees);
     }
     let waiter = Waiter { cx, watch, sources: &request.sources, to: me };
-    let moved = waiter.moved(&cx.newest_state());
+    let mut moved = waiter.moved(&cx.newest_state());
+    for (id, trees) in request.sources.iter().zip(&mut locked) {
+        if let Some(one) = moved.iter_mut().find(|one| one.source == *id) {
+            warnings.extend(go_on(one, Some(trees))?);
+        }
+    }
     cx.propose(Command::MoveSources { sources: turns, to: me, how: How::Takeover }).map_err(|e| match e.refusal() {
         Some(RefusalCode::State) => not_moved("the live device has come back, or another mirror was quicker"),
         _ => e,

@@ -8,6 +8,7 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::retention_rules::sudden;
 use zoneward_restore::mirror::{self, Divergence, Keep, Trees, UpdateRequest, Updated};
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::{Lock, Program, Records};
 
 use super::program::Commands;
@@ -65,6 +66,14 @@ pub(super) fn outcome((version, updated, told): Brought) -> Outcome<(Version, Up
     Outcome::with_warnings((version, updated), untold.into_iter().chain(untidy).collect())
 }
 
+/// An update to a version, with the mirror's settings.
+pub(super) fn request(cx: &Context, zone: &Zone, id: SourceId, version: Version) -> Result<UpdateRequest, Failure> {
+    let settings = Records::of(cx.home(), id).settings()?;
+    let keep = Keep { newest: settings.keep.into(), before_seq: first_sudden(zone.state(), id) };
+    let threads = zone.pace().threads(crate::machine::threads());
+    Ok(UpdateRequest { version, keep, as_stored: settings.as_stored, threads })
+}
+
 /// Brings the mirror to a version, or else to the newest, and tells the zone how that went.
 pub(super) fn bring(
     cx: &Context,
@@ -77,14 +86,7 @@ pub(super) fn bring(
     let source = known(&state, id)?;
     let before = &own_mirror(&state, source, cx.me())?.report;
     let version = version.map_or_else(|| newest(&state, source), Ok)?;
-    let done = Records::of(cx.home(), id).settings().map_err(Failure::from).and_then(|settings| {
-        let keep = Keep { newest: settings.keep.into(), before_seq: first_sudden(&state, id) };
-        cx.read_zone(|zone| {
-            let threads = zone.pace().threads(crate::machine::threads());
-            let request = UpdateRequest { version, keep, as_stored: settings.as_stored, threads };
-            Ok(trees.update(zone, &request, watch.progress)?)
-        })
-    });
+    let done = cx.read_zone(|zone| Ok(trees.update(zone, &request(cx, zone, id, version)?, watch.progress)?));
     let report = match &done {
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e.clone()),
         // Without its disk, nothing is known of the files that were put aside.

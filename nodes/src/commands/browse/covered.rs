@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use zoneward_backup::journal::saves::each_save;
-use zoneward_backup::journal::timeline::{Timeline, joined};
+use zoneward_backup::journal::timeline::joined;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::moments::coverage::{SpanView, has_moments, in_seconds};
-use zoneward_ops::moments::doubt_text;
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::units::{bytes, duration, utc_time};
 use zoneward_ops::words::next;
+use zoneward_restore::history::{History, Pick, Save, Sought};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
+use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
 use zoneward_zone::paths::is_within;
 
+use super::{entry_json, long_line};
+use crate::commands::stored_names::tell_doubts;
 use crate::output::Out;
 
 /// The versions or names in moments that a person is shown.
@@ -36,23 +38,33 @@ pub(super) fn sources_around<'z>(zone: &'z Zone, name: &[u8]) -> Vec<&'z Source>
 /// The times of the moments that wrote a name, with its size unless it is a folder.
 pub(super) type Saves = BTreeMap<u64, Option<u64>>;
 
-pub(super) fn saves(zone: &Zone, name: &[u8]) -> Result<Saves, Failure> {
-    let (mut all, mut last, mut sources) = (Saves::new(), None, sources_around(zone, name));
-    sources.retain(|s| zone.state().name_on(zone.node(), s) != name);
-    each_save(zone, &sources, |saved, ms, meta| {
+pub(super) fn saves(zone: &Zone, history: &History, name: &[u8]) -> Result<Saves, Failure> {
+    let sources = sources_around(zone, name);
+    let mut all = Saves::new();
+    let mut last = None;
+    let read = history.each_save(Pick::Names(&[name.to_vec()]), |save| {
+        let Some(item) = save.item.filter(|_| sources.iter().any(|source| source.id == save.source)) else { return };
+        let meta = item.meta;
         // Each start of the daemon records the changes since the last backup again.
-        if saved == name && last.replace((meta.mtime, meta.size)) != last {
-            all.insert(ms, (meta.kind != Kind::Dir).then_some(meta.size));
+        if last.replace((meta.mtime, meta.size)) != last {
+            all.insert(save.at_ms, (meta.kind != Kind::Dir).then_some(meta.size));
         }
-    })?;
+    });
+    history.tolerate(read)?;
     Ok(all)
 }
 
-/// Prints the lines, and adds their fields to the summary.
-pub(super) fn tell(out: Out, zone: &Zone, name: &[u8], saves: &Saves, summary: &mut Value) {
+/// Prints the covered times, and adds their fields to the summary. `are_listed`: the saves have rows already.
+pub(super) fn tell(
+    out: Out,
+    (zone, history): (&Zone, &History),
+    name: &[u8],
+    (saves, are_listed): (&Saves, bool),
+    summary: &mut Value,
+) {
     let sources = sources_around(zone, name);
-    let Some(source) = sources.first() else { return };
-    let (timeline, mut end) = (Timeline::read(zone), None);
+    let Some((source, timeline)) = sources.first().zip(history.timeline()) else { return };
+    let mut end = None;
     let covered = joined(sources.iter().flat_map(|s| timeline.covered(s.id)).collect());
     for span in covered.iter().copied().map(in_seconds) {
         if let Some(ms) = end.replace(span.until_ms) {
@@ -61,10 +73,10 @@ pub(super) fn tell(out: Out, zone: &Zone, name: &[u8], saves: &Saves, summary: &
         out.row(format!("covered from {} until {}", exact(span.from_ms), exact(span.until_ms)));
     }
     let older = saves.len().saturating_sub(SHOWN_MAX);
-    if older > 0 {
+    if older > 0 && !are_listed {
         out.say(format!("--json also lists its {older} earlier changes"));
     }
-    for (ms, size) in saves.iter().skip(older) {
+    for (ms, size) in saves.iter().skip(older).filter(|_| !are_listed) {
         out.row(
             format!("changed in the moment {}", exact(*ms))
                 + &size.map(|n| format!(": {}", bytes(n))).unwrap_or_default(),
@@ -84,22 +96,52 @@ pub(super) fn tell(out: Out, zone: &Zone, name: &[u8], saves: &Saves, summary: &
         None if end.is_none() => out.say("no moment of it is recorded"),
         None => {}
     }
-    out.warn_some(timeline.doubts.iter().map(|doubt| doubt_text(&doubt.why)), timeline.doubts.len() as u64);
+    tell_doubts(out, history);
     summary["covered"] = json!(covered.into_iter().map(SpanView::from).collect::<Vec<_>>());
     summary["moments"] = saves.iter().map(|(ms, size)| json!({"at": utc_time(*ms), "size": size})).collect();
-    summary["doubts"] = timeline.doubts.iter().map(|doubt| &*doubt.why).collect();
+    summary["doubts"] = json!(history.doubts());
 }
 
-/// Names the first matches of a pattern in moments. Returns whether there are any.
-pub(super) fn tell_matches(out: Out, zone: &Zone, rules: &Excludes) -> Result<bool, Failure> {
-    let mut names = Vec::new();
-    each_save(zone, &zone.state().sources_ever().collect::<Vec<_>>(), |name, _, meta| {
-        let path = bare(&name);
-        let fits = rules.matches(path.get(1..).unwrap_or_default(), path, meta.kind == Kind::Dir);
-        if fits && names.len() <= SHOWN_MAX && !names.contains(&name) {
-            names.push(name);
+/// The rows of `find --moments`: for each backup, the last save of each match in the moments after it. Returns their
+/// number.
+pub(super) fn by_base(out: Out, history: &History, rules: Excludes) -> Result<u64, Failure> {
+    let sought = Sought::from(rules);
+    let mut rows = BTreeMap::<Vec<u8>, (Save, u64)>::new();
+    let mut base = None;
+    let mut count = 0;
+    let read = history.each_save(Pick::Fitting(&sought), |save| {
+        if base.replace(save.base.seq) != Some(save.base.seq) {
+            count += print_rows(out, std::mem::take(&mut rows));
         }
-    })?;
+        if save.item.is_some() {
+            let saves = rows.get(&save.name).map_or(1, |(_, before)| before + 1);
+            rows.insert(save.name.clone(), (save, saves));
+        }
+    });
+    count += print_rows(out, rows);
+    read?;
+    Ok(count)
+}
+
+fn print_rows(out: Out, rows: BTreeMap<Vec<u8>, (Save, u64)>) -> u64 {
+    for (save, saves) in rows.values() {
+        let Some(item) = &save.item else { continue };
+        let mut row = entry_json(item);
+        row["checkpoint"] = json!(save.base.seq);
+        row["moment"] = json!(utc_time(save.at_ms));
+        row["saves"] = json!(saves);
+        out.json(&row);
+        out.answer(format!("{}  {}", exact(save.at_ms), long_line(item)));
+    }
+    rows.len() as u64
+}
+
+/// Names the first matches of a pattern in the moments of these sources. Returns whether there are any.
+pub(super) fn tell_matches(out: Out, zone: &Zone, sources: &[SourceId], rules: Excludes) -> Result<bool, Failure> {
+    let history = History::new(zone).with_moments(zone, sources)?;
+    let saves = history.last_saves(Pick::Fitting(&Sought::from(rules)), SHOWN_MAX + 1)?;
+    let names: Vec<_> = saves.into_values().filter(|save| save.item.is_some()).map(|save| save.name).collect();
+    tell_doubts(out, &history);
     for name in names.iter().take(SHOWN_MAX) {
         out.say(format!("in no backup, but in a moment: zoneward versions {}", next::path(name)));
     }

@@ -1,22 +1,22 @@
-//! `diff`: the differences between two checkpoints, or between two folders in them.
+//! `diff`: the differences between two checkpoints or moments, or between two folders in them.
 
 use std::cmp::Ordering;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::names;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::stored_names::{FIND, Listed, hold, name, one_name};
+use zoneward_ops::stored_names::{FIND, Listed, Reach, hold, name, one_name};
 use zoneward_ops::units::show_path;
 use zoneward_restore::history::{History, Item, Order};
 use zoneward_sectors::entry::{Kind, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::paths::is_within;
 
-use super::to_look;
+use super::{to_look, with_journals};
 use crate::cli::{DiffArgs, Global};
 use crate::columns::{self, word};
-use crate::commands::stored_names::Spot;
+use crate::commands::stored_names::{Spot, Then, is_for_person, warn_of_moments};
 use crate::output::Out;
 
 /// The difference between two entries of one path, as a word.
@@ -74,10 +74,11 @@ impl Side {
     }
 }
 
-fn sides(zone: &Zone, from: &Spot, to: &Spot) -> Result<[Side; 2], Failure> {
+/// `then` are the zones that have the two spots.
+fn sides(zone: &Zone, then: [&Zone; 2], from: &Spot, to: &Spot) -> Result<[Side; 2], Failure> {
     let both = [from.checkpoint, to.checkpoint];
     let listed = match (&from.path, &to.path) {
-        (Some(a), Some(b)) if a != b => return Ok([Side::apart(zone, from, a)?, Side::apart(zone, to, b)?]),
+        (Some(a), Some(b)) if a != b => return Ok([Side::apart(then[0], from, a)?, Side::apart(then[1], to, b)?]),
         (Some(path), _) | (_, Some(path)) => match Listed::new(zone, &both, path)? {
             Listed { path, names: None } => Listed { path: name(zone, &both, path)?, names: None },
             listed => listed,
@@ -89,15 +90,29 @@ fn sides(zone: &Zone, from: &Spot, to: &Spot) -> Result<[Side; 2], Failure> {
 }
 
 pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
-    let zone = to_look(g)?;
-    let (from, to) = (Spot::new(&zone, &a.from)?.with(&a.path)?, Spot::new(&zone, &a.to)?.with(&a.path)?);
-    if [&from, &to].iter().any(|spot| spot.text == "latest") && zone.state().sources.values().any(|s| s.continuous) {
-        out.warn(
-            "diff compares backups, so latest lacks the newer moments. To include them, first run zoneward backup",
-        );
+    let mut zone = to_look(g)?;
+    let (from, from_ms) = Spot::or_time(&zone, &a.from)?;
+    let (to, to_ms) = Spot::or_time(&zone, &a.to)?;
+    let mut from = from.with(&a.path)?;
+    let mut to = to.with(&a.path)?;
+    let has_time = from_ms.is_some() || to_ms.is_some();
+    let has_latest = from.text == "latest" || to.text == "latest";
+    let wants_newest = has_latest && zone.state().has_moments() && (a.with.moments || is_for_person(out));
+    let mut then = [Then::default(), Then::default()];
+    if has_time || wants_newest {
+        zone = with_journals(g, zone)?;
+        // A path on one side counts for both.
+        let paths: Vec<PathBuf> = from.path.iter().chain(&to.path).cloned().collect();
+        then = [from.go_to(out, &zone, from_ms, &paths, Reach::All)?, to.go_to(out, &zone, to_ms, &paths, Reach::All)?];
+        then.iter().for_each(|then| then.json(out));
+    } else if has_latest {
+        warn_of_moments(out, &zone);
     }
-    let (history, [old, new]) = (History::new(&zone), sides(&zone, &from, &to)?);
-    let (mut left, mut right) = (old.items(&history, &from).peekable(), new.items(&history, &to).peekable());
+    let zones = [then[0].zone(&zone), then[1].zone(&zone)];
+    let histories = zones.map(History::new);
+    let [old, new] = sides(&zone, zones, &from, &to)?;
+    let mut left = old.items(&histories[0], &from).peekable();
+    let mut right = new.items(&histories[1], &to).peekable();
     if (from.path.is_some() || to.path.is_some()) && left.peek().is_none() && right.peek().is_none() {
         let text = format!("neither {} nor {} holds {}", from.text, to.text, old.listed.text());
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(FIND));
@@ -129,5 +144,5 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         "type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed,
     }));
     out.say(format!("{added} new, {changed} changed, {gone} gone"));
-    Ok(0)
+    Ok(then.iter().fold(0, |code, then| then.exit(code)))
 }

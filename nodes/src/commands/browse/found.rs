@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::units::{bytes, kind_name, show_path};
 use zoneward_ops::words::next;
-use zoneward_restore::history::{History, Item, Sought};
+use zoneward_restore::history::{History, Item, Pick, Sought};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
@@ -16,7 +16,15 @@ use crate::output::Out;
 
 const ROWS_MAX: usize = 1000;
 
-/// Shows each name that fits, as the last of these backups has it. `lead` stands before the rows. Returns their number.
+/// The last version of a name.
+struct Row {
+    /// The number of its backup; `None` if a later moment has it.
+    seq: Option<u64>,
+    item: Item,
+}
+
+/// Shows each name that fits, as the last of these backups or of the history's moments has it. `lead` stands before the
+/// rows. Returns their number.
 pub fn by_file(
     out: Out,
     history: &History,
@@ -24,11 +32,14 @@ pub fn by_file(
     sought: Sought,
     lead: Option<&str>,
 ) -> Result<u64, Failure> {
-    let (search, mut rows) = (history.search(sought, threads()), BTreeMap::<Vec<u8>, (u64, Item)>::new());
-    let (mut has_more, mut failed) = (false, None);
+    let saves = history.last_saves(Pick::Fitting(&sought), ROWS_MAX + 1)?;
+    let search = history.search(sought, threads());
+    let mut rows = BTreeMap::<Vec<u8>, Row>::new();
+    let mut has_more = false;
+    let mut failed = None;
     for hit in matches(&search, chosen) {
         match hit {
-            Ok((seq, item)) => drop(rows.insert(item.name.clone(), (seq, item))),
+            Ok((seq, item)) => drop(rows.insert(item.name.clone(), Row { seq: Some(seq), item })),
             Err(e) => {
                 failed = Some(e);
                 break;
@@ -36,20 +47,28 @@ pub fn by_file(
         }
         has_more |= rows.len() > ROWS_MAX && rows.pop_last().is_some();
     }
+    for (name, save) in saves {
+        let is_later = rows.get(&name).and_then(|row| row.seq).is_none_or(|seq| save.is_after(seq));
+        rows.extend(save.item.filter(|_| is_later).map(|item| (name, Row { seq: None, item })));
+        has_more |= rows.len() > ROWS_MAX && rows.pop_last().is_some();
+    }
+    let now = if rows.is_empty() { None } else { history.newest()? };
     if !rows.is_empty() {
         lead.into_iter().for_each(|lead| out.say(lead));
         out.head([right(&word("backup"), 6), left(&word("changed"), 19), right(&word("size"), 10)].join("  "));
     }
     let newest = chosen.last().map(|(_, seq)| *seq);
-    for (seq, Item { name, meta, .. }) in rows.values() {
+    for Row { seq, item: Item { name, meta, .. } } in rows.values() {
         let size = if meta.kind == Kind::File { bytes(meta.size) } else { word(kind_name(meta.kind)) };
-        let gone = if Some(*seq) == newest { String::new() } else { format!("  ({})", listed("not in later backups")) };
-        out.answer(format!(
-            "{seq:>6}  {}  {}  {}{gone}",
-            changed_at(meta.mtime.secs),
-            right(&size, 10),
-            show_path(name)
-        ));
+        let is_deleted = now.as_ref().is_some_and(|(now, on)| matches!(now.item(on.checkpoint, name), Ok(None)));
+        let gone = match seq {
+            Some(_) if *seq != newest => format!("  ({})", listed("not in later backups")),
+            _ if is_deleted => format!("  ({})", listed("deleted since")),
+            _ => String::new(),
+        };
+        let place = right(&seq.map_or_else(|| word("moment"), |seq| seq.to_string()), 6);
+        let changed = changed_at(meta.mtime.secs);
+        out.answer(format!("{place}  {changed}  {}  {}{gone}", right(&size, 10), show_path(name)));
     }
     if has_more {
         out.say(format!("these are the first {ROWS_MAX} names. A pipe gets all, as with | less"));
@@ -57,9 +76,9 @@ pub fn by_file(
     if let Some(e) = failed {
         return Err(e.into());
     }
-    if let Some((seq, item)) = rows.values().find(|(_, item)| item.meta.kind != Kind::Dir) {
+    if let Some(Row { seq, item }) = rows.values().find(|row| row.item.meta.kind != Kind::Dir) {
         // With `--checkpoint`, the file alone would mean another version.
-        let on = if chosen.len() == 1 { format!("{seq}:") } else { String::new() };
+        let on = seq.filter(|_| chosen.len() == 1).map(|seq| format!("{seq}:")).unwrap_or_default();
         let place = if on.is_empty() { "" } else { " --in-place" };
         let command = format!("zoneward restore {on}{}{place}", next::path(&item.name));
         out.say(format!("to put a file back in its place: {command}"));

@@ -1,43 +1,88 @@
 //! `versions`: each content that a path has had.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::Path;
+
 use serde_json::{Value, json};
 use zoneward_consensus::devices::bare;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::moments::typed_time::exact;
+use zoneward_ops::sources::paths::other_names;
 use zoneward_ops::stored_names::{FIND, one_name};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_ops::words::next;
-use zoneward_restore::history::{Item, Kept, Moment, Version};
+use zoneward_restore::history::{Detail, History, Item, Kept, Moment, Saved, Step, Version, followed};
 use zoneward_sectors::entry::Kind;
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
 
 use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{Global, VersionsArgs};
 use crate::columns::{left, listed, right, word};
-use crate::commands::stored_names::versions_of;
+use crate::commands::stored_names::{is_for_person, tell_doubts, versions_of};
 use crate::output::Out;
+
+/// The saves that `--moments` lists one by one. Older ones are grouped.
+const SINGLES_MAX: usize = 100_000;
+
+/// The name under which moments may have a path that no backup has. It may be typed through a link.
+fn name_in_moments(zone: &Zone, typed: &[u8]) -> Vec<u8> {
+    let linked = other_names(zone.state(), Path::new(OsStr::from_bytes(typed)));
+    let linked = linked.into_iter().map(|name| name.into_os_string().into_vec());
+    let mut names = std::iter::once(typed.to_vec()).chain(linked);
+    names.find(|name| !covered::sources_around(zone, name).is_empty()).unwrap_or_else(|| typed.to_vec())
+}
 
 pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> {
     let zone = to_look(g)?;
     let checkpoints: Vec<_> = zone.state().complete().iter().map(|c| c.id).collect();
     let typed = one_name(&zone, &checkpoints, &a.path)?;
     let found = versions_of(&zone, &typed)?;
-    let name = found.all.iter().rev().find_map(|v| v.item.as_ref()).map_or(&typed, |item| &item.name);
-    let zone = if covered::sources_around(&zone, name).is_empty() { zone } else { with_journals(g, zone)? };
-    let saves = covered::saves(&zone, name)?;
+    let stored = found.all.iter().rev().find_map(|v| v.item.as_ref());
+    let name = &stored.map_or_else(|| name_in_moments(&zone, &typed), |item| item.name.clone());
+    let mut around = followed(zone.state(), zone.node(), name);
+    around.retain(|source| is_within(name, &zone.state().name_on(zone.node(), source)));
+    around.extend(covered::sources_around(&zone, name));
+    let mut sources: Vec<_> = around.iter().map(|source| source.id).collect();
+    sources.sort_unstable();
+    sources.dedup();
+    let zone = if sources.is_empty() { zone } else { with_journals(g, zone)? };
+    let history = History::new(&zone).with_moments(&zone, &sources)?;
+    let saves = covered::saves(&zone, &history, name)?;
+    let is_merged = a.moments || is_for_person(out);
+    let detail = if a.moments { Detail { before: None, singles: SINGLES_MAX } } else { Detail::default() };
+    let steps: Vec<Step> = match is_merged {
+        true => history.life(name, found.clone(), detail)?.steps,
+        false => found.all.iter().cloned().map(Step::Stored).collect(),
+    };
     let newest = found.all.iter().rfind(|v| v.item.is_some()).map(|v| v.last.seq);
-    if newest.is_none() && saves.is_empty() {
+    if steps.is_empty() && saves.is_empty() {
+        tell_doubts(out, &history);
         return Err(match found.closed.is_empty() {
             true => Failure::new(table::NO_SUCH_PATH, format!("no backup holds {}", show_path(&typed))).help(FIND),
             false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
         });
     }
     let head = [left(&word("checkpoints"), 13), left(&word("changed"), 19), right(&word("size"), 10)];
-    if newest.is_some() {
+    if !steps.is_empty() {
         out.head(head.join(" "));
     }
-    for version in &found.all {
-        out.json(&as_json(name, version));
-        out.answer(line(version));
+    for step in &steps {
+        match step {
+            Step::Stored(version) => {
+                out.json(&as_json(name, version));
+                out.answer(line(version));
+            }
+            Step::Saved(saved) => {
+                out.json(&saved_json(name, saved));
+                out.answer(saved_line(saved));
+            }
+        }
+    }
+    if !a.moments && steps.iter().any(|step| matches!(step, Step::Saved(saved) if saved.earlier > 0)) {
+        out.say("--moments gives each version a row");
     }
     let closed: Vec<u64> = found.closed.iter().map(|m| m.seq).collect();
     let count = found.all.iter().filter(|v| v.item.is_some()).count();
@@ -45,7 +90,7 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
     if let Some(newest) = newest {
         out.say(format!("to get one back: zoneward restore {newest}:{} --to DIR", next::path(name)));
     }
-    covered::tell(out, &zone, name, &saves, &mut summary);
+    covered::tell(out, (&zone, &history), name, (&saves, is_merged), &mut summary);
     out.json(&summary);
     if closed.is_empty() {
         return Ok(0);
@@ -67,14 +112,41 @@ fn as_json(name: &[u8], v: &Version) -> Value {
     all
 }
 
+/// Like a version of the backup that the moment builds on.
+fn saved_json(name: &[u8], Saved { save, earlier, .. }: &Saved) -> Value {
+    let version = Version { item: save.item.clone(), first: save.base, last: save.base, kept: Kept::NoEnd };
+    let mut all = as_json(name, &version);
+    all["kept"] = Value::Null;
+    all["moment"] = json!(utc_time(save.at_ms));
+    all["saves"] = json!(earlier + 1);
+    all
+}
+
+fn size_of_item(item: &Item) -> String {
+    if item.meta.kind == Kind::File { bytes(item.meta.size) } else { word(kind_name(item.meta.kind)) }
+}
+
+fn saved_line(Saved { save, earlier, since, .. }: &Saved) -> String {
+    let place = left(&word("moment"), 13);
+    let Some(item) = &save.item else {
+        return format!("{place} {}", listed(&format!("gone by {}", local_time(save.at_ms))));
+    };
+    let size = right(&size_of_item(item), 10);
+    let row = [place, changed_at(item.meta.mtime.secs), size, " --at".into(), exact(save.at_ms)].join(" ");
+    match earlier {
+        0 => row,
+        _ => format!("{row}  ({})", listed(&format!("and {earlier} earlier, since {}", local_time(since.at_ms)))),
+    }
+}
+
 fn line(v: &Version) -> String {
     let (first, last) = (v.first.seq, v.last.seq);
     let span = if first == last { first.to_string() } else { format!("{first}-{last}") };
-    let Some(Item { meta, link, unsteady, .. }) = &v.item else {
+    let Some(item @ Item { meta, link, unsteady, .. }) = &v.item else {
         let gone = format!("gone by {}", local_time(v.first.time_ms));
         return format!("{span:<13} {}", listed(&gone));
     };
-    let size = if meta.kind == Kind::File { bytes(meta.size) } else { word(kind_name(meta.kind)) };
+    let size = size_of_item(item);
     let notes = [
         (meta.kind == Kind::Symlink).then(|| format!("  -> {}", show_path(link))),
         unsteady.then(|| format!("  {}", listed("changed while it was read"))),

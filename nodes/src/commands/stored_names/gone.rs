@@ -6,7 +6,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use clap::ValueEnum;
-use zoneward_backup::journal::saves::each_save;
 use zoneward_consensus::devices::meet;
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::moments::typed_time::exact;
@@ -14,11 +13,10 @@ use zoneward_ops::sources::paths::other_names;
 use zoneward_ops::stored_names::{FIND, hold, one_name};
 use zoneward_ops::units::{local_time, show_path};
 use zoneward_ops::words::next;
-use zoneward_restore::history::{History, Moment, Order, Versions};
+use zoneward_restore::history::{History, Moment, Order, Pick, Versions, followed};
 use zoneward_sectors::entry::Kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
 
 use super::Spot;
 use crate::cli::{Global, RestoreArgs};
@@ -45,9 +43,12 @@ fn last_holder(zone: &Zone, name: &[u8]) -> Result<Option<(Moment, Vec<u8>)>, Fa
 
 /// The last moment at which a name was saved, if that is after its source was read for `holder`.
 fn later_save(zone: &Zone, name: &[u8], holder: Option<Moment>) -> Result<Option<u64>, Failure> {
-    let (state, mut seen) = (zone.state(), None);
+    let state = zone.state();
     let near: Vec<_> = state.sources_ever().filter(|s| meet(name, &state.name_on(zone.node(), s))).collect();
-    each_save(zone, &near, |saved, ms, _| seen = seen.max(is_within(&saved, name).then_some(ms)))?;
+    let sources: Vec<_> = followed(state, zone.node(), name).iter().map(|source| source.id).collect();
+    let history = History::new(zone).with_moments(zone, &sources)?;
+    let mut seen: Option<u64> = None;
+    history.each_save(Pick::Within(name), |save| seen = seen.max(save.item.is_some().then_some(save.at_ms)))?;
     // A backup may only carry an older reading.
     let tasks = holder.iter().filter_map(|last| state.checkpoints.get(&last.checkpoint)).flat_map(|c| &c.tasks);
     let read_ms = tasks.filter(|task| near.iter().any(|s| s.id == task.source)).map(|task| task.as_of_ms).max();

@@ -75,6 +75,20 @@ impl Spot {
         Ok(Self { checkpoint: checkpoint.id, text, path: path.map(expanded), moment_ms: None })
     }
 
+    /// Like [`Self::new`]. A time may stand for the checkpoint, and comes with `latest` then.
+    pub fn or_time(zone: &Zone, typed: &OsStr) -> Result<(Self, Option<u64>), Failure> {
+        let failure = match Self::new(zone, typed) {
+            Ok(spot) => return Ok((spot, None)),
+            Err(failure) => failure,
+        };
+        for (text, path) in [(typed.as_bytes(), None), split(typed.as_bytes())] {
+            if let Ok(ms) = typed_time::parse(&String::from_utf8_lossy(text)) {
+                return Ok((Self { path: path.map(expanded), ..Self::new(zone, OsStr::new("latest"))? }, Some(ms)));
+            }
+        }
+        Err(failure)
+    }
+
     /// Takes the path that was given as an argument of its own.
     pub fn with(self, path: &Option<PathBuf>) -> Result<Self, Failure> {
         match (&self.path, path) {

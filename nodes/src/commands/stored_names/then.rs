@@ -1,5 +1,6 @@
 //! The option `--at`, and `latest` for continuous sources.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -7,6 +8,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::moments::{self, TakenView, When};
 use zoneward_ops::stored_names::{Reach, view_of};
+use zoneward_restore::history::History;
 use zoneward_restore::moment::View;
 use zoneward_zone::Zone;
 use zoneward_zone::paths::is_within;
@@ -15,7 +17,26 @@ use super::Spot;
 use crate::output::{Out, tell};
 
 /// The moment that a command reads, unless that is one of the zone's own checkpoints.
+#[derive(Default)]
 pub(in crate::commands) struct Then(Option<View>);
+
+/// A person gets moments among the backups. A script gets them only if it asks.
+pub fn is_for_person(out: Out) -> bool {
+    !out.json && std::io::stdout().is_terminal()
+}
+
+/// For a script whose `latest` is the newest backup.
+pub fn warn_of_moments(out: Out, zone: &Zone) {
+    if zone.state().sources.values().any(|source| source.continuous) {
+        out.warn("latest is a backup here, and lacks the newer moments. To include them, add --moments");
+    }
+}
+
+/// Warns of the moments that a history could not read.
+pub fn tell_doubts(out: Out, history: &History) {
+    let doubts = history.doubts();
+    out.warn_some(doubts.iter().map(|why| moments::doubt_text(why)), doubts.len() as u64);
+}
 
 impl Spot {
     /// Moves to a time, or from `latest` to the newest moment, and says so. `more` are the paths besides its own.
@@ -31,7 +52,7 @@ impl Spot {
         let paths = [self.path.as_slice(), more].concat();
         let Some(view) = view_of(zone, self.checkpoint, when, &paths, reach, &out)? else { return Ok(Then(None)) };
         self.checkpoint = view.checkpoint;
-        self.moment_ms = view.taken.iter().filter(|taken| taken.is_moment).map(|taken| taken.at_ms).max();
+        self.moment_ms = view.moment_ms();
         if self.moment_ms.is_none() {
             self.text = zone.state().checkpoints.get(&view.checkpoint).map_or(0, |c| c.seq).to_string();
         }

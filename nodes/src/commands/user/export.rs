@@ -9,8 +9,10 @@ use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::users::User;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::moments;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_ops::users::{find_user, path_of, refuse_locked};
+use zoneward_restore::moment::View;
 use zoneward_restore::users::UserError;
 use zoneward_restore::users::export::{Exported, Wish, export as write_export, held, newest};
 use zoneward_sectors::pack::{PackError, Progress};
@@ -21,6 +23,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
 use crate::cli::{Global, UserExportArgs};
+use crate::commands::stored_names::tell_taken;
 use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
 use crate::output::Out;
@@ -33,7 +36,8 @@ pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> 
     if user.key.is_none() {
         return Err(failed(UserError::NoKey(user.name)));
     }
-    let checkpoint = checkpoint_of(&zone, &user, a.checkpoint.as_deref())?.clone();
+    let backup = checkpoint_of(&zone, &user, a.checkpoint.as_deref())?;
+    let when = moments::when(zone.state(), a.checkpoint.as_deref().unwrap_or("latest"), a.time.at)?;
     let place = place(parse_url(&a.to)?, a.credentials_file.as_deref())?;
     apart(zone.home.dir(), std::slice::from_ref(&place.url))?;
     let others: Vec<Url> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
@@ -46,10 +50,23 @@ pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> 
             .help("give another place; nothing was changed"));
     }
     let started = Instant::now();
+    let sources: Vec<_> = user.sources.iter().filter_map(|id| zone.state().source_ever(*id)).collect();
+    let view = when.view(&zone, &sources, &zoneward_ops::interrupt::stop())?;
+    view.iter().for_each(|view| tell_taken(out, &zone, view, when));
+    let checkpoint = view.as_ref().and_then(dated).unwrap_or_else(|| backup.clone());
+    let then = view.as_ref().map_or(&zone, |view| &view.zone);
     let tags = BTreeSet::from([format!("as of {}", utc_time(checkpoint.content_ms()))]);
-    let wish = Wish { user: &user, checkpoint: checkpoint.id, place: &place, tags, threads: threads() };
-    let done = with_progress(g, &zone, &wish)?;
-    Ok(tell(out, &zone, &wish, &checkpoint, &done, started.elapsed().as_secs_f64()))
+    let when = view.is_some().then_some(when);
+    let wish = Wish { user: &user, checkpoint: checkpoint.id, when, place: &place, tags, threads: threads() };
+    let done = with_progress(g, then, &wish)?;
+    let code = tell(out, then, &wish, &checkpoint, &done, started.elapsed().as_secs_f64());
+    Ok(moments::exit_code(view.as_ref(), code))
+}
+
+/// The checkpoint of a view, with the time of its newest moment.
+fn dated(view: &View) -> Option<Checkpoint> {
+    let checkpoint = view.zone.state().checkpoints.get(&view.checkpoint)?;
+    Some(Checkpoint { started_ms: view.moment_ms().unwrap_or(checkpoint.started_ms), ..checkpoint.clone() })
 }
 
 fn checkpoint_of<'z>(zone: &'z Zone, user: &User, asked: Option<&str>) -> Result<&'z Checkpoint, Failure> {

@@ -5,6 +5,8 @@ use std::fs;
 use serde_json::json;
 
 use super::Daemon;
+use super::console::says;
+use super::people::settled;
 use crate::support::until;
 
 #[test]
@@ -70,4 +72,56 @@ fn another_device_shows_the_covered_times_and_restores_one() {
         303
     );
     until("the page's restore", || fs::read(to.join("documents/file")).ok().filter(|bytes| bytes == b"draft"));
+}
+
+#[test]
+fn a_member_finds_and_puts_back_what_only_moments_have_and_sees_nothing_of_anothers() {
+    let d = Daemon::new();
+    let t = d.token(&["admin"]);
+    let [ann, bo] = ["ann", "hidden-bo"].map(|name| d.source(name));
+    d.ok(&["source", "add", &ann, "--continuous"]);
+    d.ok(&["source", "add", &bo, "--continuous"]);
+    d.ok(&["backup"]);
+    let owner = d.cookie();
+    d.person(&owner, "Ann", &format!("role=member&source={}", d.source_id(&ann)));
+    let hers = d.cookie_of("Ann");
+    let newest = |path: &str| d.get(&t, &format!("/api/v1/files/content?of={path}&on=latest"));
+    let save = |path: &str, text: &str| {
+        fs::write(path, text).unwrap();
+        until("the change is recorded", || (newest(path).body == text.as_bytes()).then_some(()));
+    };
+    let speech = format!("{ann}/speech");
+    save(&format!("{bo}/speech"), "not for Ann");
+    save(&format!("{ann}/fresh"), "in no backup");
+    save(&speech, "first");
+    save(&speech, "second");
+    fs::remove_file(&speech).unwrap();
+    until("the deletion is recorded", || (newest(&speech).status == 404).then_some(()));
+
+    // The content behind each link to a download, as Ann gets it.
+    let downloads = |page: &str| -> Vec<String> {
+        let html = String::from_utf8(settled(&d, &hers, page).body).unwrap();
+        assert!(!html.contains("hidden-bo"), "{page}");
+        let queries = html.split("files/content?").skip(1).map(|rest| rest.split('"').next().unwrap());
+        let bodies = queries.map(|query| d.page(&hers, &format!("/files/content?{}", query.replace("&amp;", "&"))).body);
+        bodies.map(|body| String::from_utf8(body).unwrap()).filter(|text| !text.is_empty()).collect()
+    };
+    let whole = |route: &str| until(route, || Some(d.get(&t, route)).filter(|a| a.status != 202)).ok(200);
+    for place in ["a journal", "a fold"] {
+        assert_eq!(downloads("/files?q=speech"), ["second"], "{place}");
+        assert_eq!(downloads(&format!("/files?at={ann}")), ["the content of ann", "in no backup"], "{place}");
+        assert_eq!(downloads(&format!("/files?at={ann}&deleted"))[2..], ["second"], "{place}");
+        assert_eq!(downloads(&format!("/files/versions?of={speech}")), ["second", "first"], "{place}");
+        assert_eq!(whole(&format!("/api/v1/files?at={ann}&deleted=true")).to_string().matches("speech").count(), 0);
+        d.ok(&["backup"]);
+    }
+    assert!(says(&settled(&d, &owner, "/files?q=speech"), "hidden-bo"));
+    let line = |source: &str| settled(&d, &hers, &format!("/sources/{}/moments", d.source_id(source))).status;
+    assert_eq!([line(&ann), line(&bo)], [200, 404]);
+
+    let found = whole(&format!("/api/v1/files/search?q={speech}&deleted=true&moments=true"));
+    let time = found["items"][0]["last_moment"].as_str().unwrap();
+    assert_eq!(d.page(&hers, &format!("/files/content?of={bo}/speech&on={time}")).status, 404);
+    assert_eq!(d.form(&hers, &format!("/restores/back?path={speech}"), &format!("on={time}")).status, 303);
+    until("the file is back", || fs::read(&speech).ok().filter(|bytes| bytes == b"second"));
 }

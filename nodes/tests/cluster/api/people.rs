@@ -20,7 +20,7 @@ const PASSWORD: &str = "cobalt+meadow+ferry";
 const OF_ANYBODY: [&str; 3] = ["GET /assets/{name}", "GET /login", "POST /login"];
 const OF_SIGNED_IN: [&str; 6] =
     ["GET /account", "POST /account", "POST /account/out", "GET /language", "GET /live", "POST /live"];
-const OF_MEMBERS: [&str; 11] = [
+const OF_MEMBERS: [&str; 12] = [
     "GET /files",
     "GET /files/archive",
     "GET /files/content",
@@ -29,6 +29,7 @@ const OF_MEMBERS: [&str; 11] = [
     "GET /files/versions",
     "GET /restores/new",
     "GET /restores/{id}",
+    "GET /sources/{id}/moments",
     "POST /restores/back",
     "POST /restores/{id}/retry",
     "POST /restores/{id}/stop",
@@ -55,7 +56,7 @@ impl Daemon {
         self.form("", "/login", &format!("name={name}&secret={password}"))
     }
 
-    fn cookie_of(&self, name: &str) -> String {
+    pub(super) fn cookie_of(&self, name: &str) -> String {
         cookie_of(&self.enter_as(name, PASSWORD))
     }
 
@@ -239,7 +240,8 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
     assert_eq!(["stop", "retry"].map(|verb| d.form(&hers, &format!("{restore}/{verb}"), "").status), [404, 404]);
     let device = d.get(&d.token(&["admin"]), "/api/v1/nodes").ok(200)["items"][0]["id"].as_str().unwrap().to_owned();
     assert_eq!([&owner, &hers].map(|who| d.page(who, &format!("{restore}?device={device}")).status), [200, 404]);
-    assert!(says(&d.page(&hers, "/files?on=2020-01-01T00:00:00Z"), "nly an owner can choose a moment"));
+    let too_early = settled(&d, &hers, "/files?on=2020-01-01T00:00:00Z");
+    assert!(says(&too_early, "ZW-1434") && !tells(&too_early));
 
     d.put_back(&hers, &format!("{ann}/letter.txt"), 1);
     assert_eq!(fs::read_to_string(format!("{ann}/letter.txt")).unwrap(), "Dear Bo");
@@ -260,7 +262,7 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
 }
 
 /// A page once its lists are read.
-fn settled(d: &Daemon, cookie: &str, page: &str) -> Answer {
+pub(super) fn settled(d: &Daemon, cookie: &str, page: &str) -> Answer {
     crate::support::until(page, || Some(d.page(cookie, page)).filter(|answer| !says(answer, "data-busy")))
 }
 

@@ -190,6 +190,43 @@ fn without_a_person_the_program_moves_and_never_runs_twice() {
     until("a sign of life", || watchdog.recv(&mut said).ok().filter(|len| said[..*len] == *b"WATCHDOG=1\n"));
 }
 
+/// Lets `nas` die after changes that only its journal has.
+fn death_after_a_moment(more: &[&str]) -> House {
+    let mut house = House::new(3).with_program(more);
+    house.ok(NAS, &["source", "set", &house.arg(NAS), "--continuous"]);
+    ["draft", "stays"].iter().for_each(|name| house.write(NAS, name, "stored"));
+    house.back_up(NAS, ATTIC);
+    fs::remove_file(house.folder(NAS).join("draft")).unwrap();
+    house.write(NAS, "book", "rewritten");
+    house.write(NAS, "invoice", "paid");
+    let invoice = format!("nas:{}/invoice", house.arg(NAS));
+    until("the target has it", || (house.run(ATTIC, &["cat", "latest", &invoice]).stdout == b"paid").then_some(()));
+    house.0.kill(NAS);
+    house
+}
+
+#[track_caller]
+fn has_the_moment(house: &House) {
+    house.sees("start-attic");
+    assert_eq!(names(&house.folder(ATTIC)), ["book", "invoice", "stays"]);
+    assert_eq!([house.read(ATTIC, "book"), house.read(ATTIC, "invoice")], ["rewritten", "paid"]);
+    until("the older versions are gone", || names(&house.work(ATTIC)).is_empty().then_some(()));
+}
+
+#[test]
+fn a_takeover_goes_on_from_the_last_moment() {
+    let house = death_after_a_moment(&[]);
+    let takeover = ["mirror", "takeover", &house.arg(ATTIC), "--apply"];
+    until("nas counts as dead", || house.run(ATTIC, &takeover[..3]).status.success().then_some(()));
+    house.mirror(ATTIC, &takeover[1..]);
+    has_the_moment(&house);
+}
+
+#[test]
+fn a_takeover_without_a_person_goes_on_from_the_last_moment() {
+    has_the_moment(&death_after_a_moment(&["--auto", "30"]));
+}
+
 #[test]
 fn a_takeover_without_a_target_tells_that_the_mirror_has_lost_a_file() {
     let mut house = House::new(3).with_program(&[]);

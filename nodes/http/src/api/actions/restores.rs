@@ -13,7 +13,7 @@ use zoneward_sources::allowed;
 
 use crate::api::changes::{aside, ask_zone};
 use crate::api::file_jobs::unread;
-use crate::api::queries::files::stored_names;
+use crate::api::queries::files::{chosen, stored_names};
 use crate::api::queries::restores::{RestoreView, job, on_device, one};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
@@ -60,7 +60,7 @@ pub async fn put_back(
     paths: &[String],
 ) -> Result<RestoreView, Problem> {
     let (state, names) = (api.now(), stored_names(paths)?);
-    let (checkpoint, when) = share.chosen(&state, on).map(|(c, when)| (c.id, when))?;
+    let (checkpoint, when) = chosen(&state, on).map(|(c, when)| (c.id, when))?;
     let nowhere = || Problem::value("/paths", "these files have no place on one device of the zone");
     let are_own = names.iter().all(|name| share.holds(&state, api.node.id(), name));
     let device = device_of(&state, api.node.id(), &names).filter(|_| are_own).ok_or_else(nowhere)?;

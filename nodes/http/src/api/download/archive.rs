@@ -23,7 +23,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::{AHEAD_LEN, Piece, Reader, answer, attachment, begin, missing};
 use crate::api::file_jobs::unread;
-use crate::api::queries::files::stored_name;
+use crate::api::queries::files::{chosen, stored_name};
 use crate::api::{Api, HttpResult, Problem};
 
 /// Entries of one archive, and the bytes of their names.
@@ -37,7 +37,7 @@ const LARGE_LEN: u64 = 0xffff_0000;
 /// `note` is the first line of the list of what was left out.
 pub async fn archive((api, share): Reader<'_>, of: &str, on: Option<&str>, note: String) -> HttpResult {
     let name = stored_name("of", of)?;
-    let (checkpoint, when) = share.chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
+    let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let top = safe_name(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
     let saved = (CONTENT_DISPOSITION, attachment(format!("{top}.zip").as_bytes()));
     let share = share.clone();

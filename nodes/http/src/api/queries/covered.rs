@@ -9,8 +9,10 @@ use zoneward_backup::journal::timeline::Timeline;
 use zoneward_ops::moments::coverage::SpanView;
 use zoneward_ops::units::show_path;
 use zoneward_restore::history::Watch;
+use zoneward_sectors::ids::SourceId;
 
 use crate::api::file_jobs::{Lane, Pending, run_job_once};
+use crate::api::share::Share;
 use crate::api::{Api, Problem, reads};
 
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
@@ -29,16 +31,17 @@ pub struct CoveredView {
     pub doubts: Vec<String>,
 }
 
-pub async fn covered(api: &Data<Api>, id: &str, patience: Duration) -> Result<CoveredView, Problem> {
+pub async fn covered((api, share): (&Data<Api>, &Share), id: &str, patience: Duration) -> Result<CoveredView, Problem> {
     let state = api.now();
-    let source = state.source_ever(reads::id(id)?).ok_or_else(|| Problem::not_found("no source has this id"))?;
-    let read = |api: &Api, _: &Watch, source| {
-        let timeline = Timeline::read(&api.node.zone(None)?);
+    let source = state.source_ever(reads::id(id)?).filter(|source| share.covers(&state, source));
+    let source = source.ok_or_else(|| Problem::not_found("no source has this id"))?;
+    let read = |api: &Api, _: &Watch, (share, source): (Share, SourceId)| {
+        let timeline = Timeline::read(&share.zone(&api.node)?);
         let covered = timeline.covered(source).into_iter().map(SpanView::from).collect();
         let doubts = timeline.doubts.iter().map(|doubt| api.outside(&doubt.why)).collect();
         Ok(CoveredView { covered, doubts, ..CoveredView::default() })
     };
-    let found = run_job_once(api, (Lane::History, patience), source.id, read).await?;
+    let found = run_job_once(api, (Lane::History, patience), (share.clone(), source.id), read).await?;
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let (name, kind) = (show_path(&state.name_on(api.node.id(), source)), state.kind_name(source).into());
     Ok(CoveredView { id: source.id.to_string(), name, kind, ..found })

@@ -16,16 +16,16 @@ use utoipa::ToSchema;
 use zoneward_actors::roles::restorer::PATHS_MAX;
 use zoneward_actors::roles::restorer::put_back::device_of;
 use zoneward_consensus::devices::split;
-use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_ops::activity_log::devices_of;
 use zoneward_ops::moments::{self, TakenView, When, typed_time};
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{kind_name, show_path, utc_time};
-use zoneward_restore::history::{History, Item, Moment, Page, Sought};
+use zoneward_restore::history::{History, Item, Moment, Page, Sighting, Sought};
 use zoneward_restore::moment::View;
 use zoneward_restore::{Held, sources_of};
 use zoneward_sectors::entry::{Kind, path_cmp};
-use zoneward_sectors::ids::{CheckpointId, SectorId};
+use zoneward_sectors::ids::{CheckpointId, SectorId, SourceId};
 use zoneward_sources::shared::image::inside::InnerPath;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -75,10 +75,14 @@ pub struct FileView {
     pub changed: Option<String>,
     /// The target of a symbolic link.
     pub link: Option<String>,
-    /// Its different contents in all checkpoints. `null` for a folder, and while they are counted.
+    /// Its different contents in all checkpoints, and with `moments` in those too. `null` for a folder, and while they
+    /// are counted.
     pub versions: Option<usize>,
     /// If this checkpoint lacks it: the last one that holds it.
     pub last_seen: Option<MomentView>,
+    /// With `last_seen`: the time of a moment after that checkpoint that has its last version. Give it as `on`.
+    #[schema(format = DateTime)]
+    pub last_moment: Option<String>,
     /// With `last_seen`: its source was removed, or leaves it out. So it need not be deleted.
     pub left_out: bool,
     /// Only the owner's key opens its content.
@@ -105,9 +109,14 @@ impl FileView {
     }
 
     /// An entry that the checkpoint `on` lacks.
-    fn gone(history: &History, on: CheckpointId, last: Moment, name: &[u8], item: Option<&Item>) -> Self {
-        let view = Self::of(name, item);
-        Self { last_seen: Some(last.into()), left_out: !history.covers(on, name, view.is_folder()), ..view }
+    fn gone(history: &History, on: CheckpointId, seen: &Sighting) -> Self {
+        let view = Self::of(&seen.name, seen.item.as_ref());
+        Self {
+            last_seen: Some(seen.last.into()),
+            last_moment: seen.moment_ms.map(utc_time),
+            left_out: !history.covers(on, &seen.name, view.is_folder()),
+            ..view
+        }
     }
 
     pub fn is_folder(&self) -> bool {
@@ -126,6 +135,10 @@ pub struct FilesView {
     pub time: Option<String>,
     /// With a time, or `latest` of a continuous source: the state that is shown of each source.
     pub taken: Vec<TakenView>,
+    /// Continuous folders are shown at their newest moment, which is later than `on`. Their content needs `on=latest`.
+    pub moments: bool,
+    /// Why moments may be missing.
+    pub doubts: Vec<String>,
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]
     pub continuous: Vec<(String, String)>,
@@ -161,8 +174,22 @@ pub struct Manner {
     pub before_ms: Option<u64>,
     /// Entries that only earlier checkpoints hold are listed too.
     pub deleted: bool,
+    /// Without `on` and `before_ms`: the moments of continuous folders count too.
+    pub moments: bool,
     /// How long to wait for the entries, and then for their numbers of versions.
     pub patience: (Duration, Duration),
+}
+
+impl Manner {
+    /// The folders in and around a name whose moments count, with their own names.
+    fn followed(&self, api: &Api, name: &[u8]) -> Vec<(SourceId, Vec<u8>)> {
+        if !self.moments || self.on.is_some() || self.before_ms.is_some() {
+            return Vec::new();
+        }
+        let state = api.node.cluster.view();
+        let all = self.share.followed(&state, api.node.id(), name);
+        all.iter().map(|source| (source.id, state.name_on(api.node.id(), source))).collect()
+    }
 }
 
 /// The stored name that answers show as this text. `pointer` names the parameter.
@@ -247,7 +274,7 @@ fn all_held(
 fn frame(state: &State, manner: &Manner) -> Result<(FilesView, Option<(Moment, When)>), Problem> {
     let view = FilesView { backing_up: state.running().is_some(), ..FilesView::default() };
     let kept: Vec<Moment> = state.complete().into_iter().filter(|c| c.forgotten.is_none()).map(Moment::of).collect();
-    let (named, when) = manner.on.as_deref().map(|on| manner.share.chosen(state, Some(on))).transpose()?.unzip();
+    let (named, when) = manner.on.as_deref().map(|on| chosen(state, Some(on))).transpose()?.unzip();
     // Deleted files are found by comparing checkpoints.
     let when = match when.unwrap_or_default() {
         When::At(_) if manner.deleted => return Err(Problem::value("deleted", "it does not go with a time")),
@@ -276,27 +303,29 @@ async fn fill(
     found: Result<FilesView, Pending>,
     manner: &Manner,
 ) -> Result<FilesView, Problem> {
-    let FilesView { this, owner_only, mut items, next, more, taken, .. } = match found {
+    let FilesView { this, owner_only, mut items, next, more, taken, doubts, .. } = match found {
         Ok(found) => found,
         Err(reading) => return Ok(FilesView { reading: Some(reading), ..view }),
     };
+    let doubts: Vec<String> = doubts.iter().map(|why| api.outside(why)).collect();
     let mut files: Vec<&mut FileView> = items.iter_mut().filter(|item| !item.is_folder()).collect();
     let names = files.iter().map(|file| stored_name("path", &file.path)).collect::<Result<Vec<_>, _>>()?;
-    let count = |_: &Zone, history: &History, names: Vec<Vec<u8>>| {
-        Ok(history.pasts(&names, 0)?.iter().map(|past| past.versions).collect::<Vec<_>>())
-    };
+    let mut followed = manner.followed(api, b"/");
+    followed.retain(|(_, top)| names.iter().any(|name| is_within(name, top)));
+    let followed: Vec<SourceId> = followed.into_iter().map(|(id, _)| id).collect();
+    let count = |_: &Zone, history: &History, names: Vec<Vec<u8>>| history.counts(&names);
     // An old catalog that cannot be read must not hide today's files. The page of a file's versions tells the reason.
     let counts = if names.is_empty() {
         None
     } else {
-        run_job((api, &manner.share), (Lane::History, manner.patience.1), names, count).await.ok()
+        run_job((api, &manner.share), (Lane::History, manner.patience.1), followed, names, count).await.ok()
     };
     let counting = matches!(counts, Some(Err(_)));
     files
         .iter_mut()
         .zip(counts.and_then(Result::ok).unwrap_or_default())
         .for_each(|(f, n)| f.versions = Some(n).filter(|n| *n > 0));
-    Ok(FilesView { this, owner_only, items, next, more, taken, counting, ..view })
+    Ok(FilesView { this, owner_only, items, next, more, taken, doubts, counting, ..view })
 }
 
 #[derive(Debug)]
@@ -306,6 +335,8 @@ struct Folder {
     after: Option<Vec<u8>>,
     limit: usize,
     deleted: bool,
+    /// Folders that are never joined with one in them, because their moments may have more.
+    stops: Vec<Vec<u8>>,
 }
 
 /// One page of a folder, in the order of the bytes of its names.
@@ -322,11 +353,10 @@ pub async fn folder(
     let (view, on) = frame(&api.now(), manner)?;
     let Some((on, when)) = on else { return Ok(view) };
     let (state, me, names) = (api.node.cluster.view(), api.node.id(), vec![at.clone()]);
-    let near = if manner.share == Share::All && state.sources.values().any(|s| s.continuous) {
-        When::Newest.sources(&state, me, &names)
-    } else {
-        Vec::new()
-    };
+    let mut near: Vec<&Source> = Vec::new();
+    if state.sources.values().any(|s| s.continuous) {
+        near.extend(When::Newest.sources(&state, me, &names).into_iter().filter(|s| manner.share.covers(&state, s)));
+    }
     let continuous = near.iter().filter(|s| s.continuous).map(|s| (s.id.to_string(), show_path(&state.name_on(me, s))));
     let view = FilesView { continuous: continuous.collect(), ..view };
     let is_image = InnerPath::parse(&at).is_some();
@@ -334,7 +364,16 @@ pub async fn folder(
     if is_image && !manner.share.holds(&state, me, &at) {
         return Ok(view);
     }
-    let question = Folder { checkpoint: on.checkpoint, at, after, limit, deleted: manner.deleted };
+    let followed = if is_image { Vec::new() } else { manner.followed(api, &at) };
+    let view = FilesView { moments: !followed.is_empty(), ..view };
+    // A folder that only leads to continuous ones asks no target.
+    let has_moments = followed.iter().any(|(_, top)| is_within(&at, top));
+    let (sources, stops): (Vec<SourceId>, Vec<Vec<u8>>) = followed.into_iter().unzip();
+    let question = Folder { checkpoint: on.checkpoint, at, after, limit, deleted: manner.deleted, stops };
+    if has_moments {
+        let found = run_job((api, &manner.share), (Lane::Folder, manner.patience.0), sources, question, list).await?;
+        return fill(api, view, found, manner).await;
+    }
     let work = |view: &View, history: &History, q: Folder| {
         let list = if InnerPath::parse(&q.at).is_some() { in_image::list } else { list };
         Ok(FilesView { taken: taken(view), ..list(&view.zone, history, Folder { checkpoint: view.checkpoint, ..q })? })
@@ -356,18 +395,25 @@ pub async fn folder(
 }
 
 fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneError> {
+    let newest = history.newest()?;
+    // Only the history knows the checkpoint of the newest moment.
+    let stored = q.checkpoint;
+    let (history, checkpoint) = newest.as_ref().map_or((history, stored), |(history, on)| (history, on.checkpoint));
+    let q = Folder { checkpoint, ..q };
     let read = if q.deleted { History::folder_ever } else { History::folder };
     let Page { items, ways, next, gone } = read(history, q.checkpoint, &q.at, q.after.as_deref(), q.limit)?;
-    let (mut all, mut shut, held) = (Vec::new(), Shut::of(zone), sources_of(zone, q.checkpoint));
+    let mut all = Vec::new();
+    let mut shut = Shut::of(zone);
+    let held = sources_of(zone, stored);
     for (name, item) in items.into_iter().map(|i| (i.name.clone(), Some(i))).chain(ways.into_iter().map(|w| (w, None)))
     {
-        let owner_only = shut.holds(q.checkpoint, &name);
+        let owner_only = shut.holds(stored, &name);
         let view = joined(history, &q, &name, item)?;
         let devices = devices(zone, &held, |source| is_within(source, &name));
         all.push((FileView { owner_only, devices, ..view }, name));
     }
     for g in gone {
-        let view = FileView::gone(history, q.checkpoint, g.last, &g.name, g.item.as_ref());
+        let view = FileView::gone(history, q.checkpoint, &g);
         all.push((FileView { owner_only: shut.holds(g.last.checkpoint, &g.name), ..view }, g.name));
     }
     all.sort_by(|a, b| path_cmp(&a.1, &b.1));
@@ -375,9 +421,9 @@ fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneErro
         Err(ZoneError::OwnerOnly(_)) => None,
         item => item?.map(|item| FileView::of(&q.at, Some(&item))),
     };
-    let owner_only = shut.among(q.checkpoint, |source| is_within(&q.at, source));
+    let owner_only = shut.among(stored, |source| is_within(&q.at, source));
     let (items, next) = (all.into_iter().map(|(view, _)| view).collect(), next.as_deref().map(show_path));
-    Ok(FilesView { this, owner_only, items, next, ..FilesView::default() })
+    Ok(FilesView { this, owner_only, items, next, doubts: history.doubts(), ..FilesView::default() })
 }
 
 /// The devices of those sources whose names are chosen.
@@ -391,7 +437,7 @@ fn joined(history: &History, q: &Folder, first: &[u8], mut item: Option<Item>) -
     let mut name = first.to_vec();
     for _ in 0..JOINED_MAX {
         // A stored folder may have deleted entries too.
-        if item.as_ref().is_some_and(|item| item.meta.kind != Kind::Dir || q.deleted) {
+        if item.as_ref().is_some_and(|item| item.meta.kind != Kind::Dir || q.deleted) || q.stops.contains(&name) {
             break;
         }
         let Some(mut page) = history.lone(q.checkpoint, &name)? else { break };
@@ -444,39 +490,61 @@ pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<File
     };
     let (view, on) = frame(&api.now(), manner)?;
     let Some((on, when)) = on else { return Ok(view) };
-    let question = (on, sought, manner.deleted, api.node.threads);
-    let found = run_job_at(
-        (api, &manner.share),
-        (Lane::Search, manner.patience.0),
-        (on.checkpoint, when, Vec::new()),
-        question,
-        find,
-    );
-    fill(api, view, found.await?, manner).await
+    let followed: Vec<SourceId> = manner.followed(api, b"/").into_iter().map(|(id, _)| id).collect();
+    let view = FilesView { moments: !followed.is_empty(), ..view };
+    let question = Query { on, sought, deleted: manner.deleted, threads: api.node.threads };
+    let reader = (api, &manner.share);
+    let lane = (Lane::Search, manner.patience.0);
+    let found = match view.moments {
+        true => run_job(reader, lane, followed, question, find).await?,
+        false => run_job_at(reader, lane, (on.checkpoint, when, Vec::new()), question, find_in_view).await?,
+    };
+    fill(api, view, found, manner).await
 }
 
-fn find(view: &View, history: &History, question: (Moment, Sought, bool, usize)) -> Result<FilesView, ZoneError> {
-    let (on, sought, deleted, threads) = question;
-    let (zone, on) = (&view.zone, Moment { checkpoint: view.checkpoint, ..on });
-    let checkpoints = if deleted { history.back_from(on.checkpoint) } else { vec![on] };
-    let mut hits = history.search(sought, threads).first(&checkpoints, HITS_MAX + 1)?;
+#[derive(Debug)]
+struct Query {
+    on: Moment,
+    sought: Sought,
+    deleted: bool,
+    threads: usize,
+}
+
+fn find_in_view(view: &View, history: &History, q: Query) -> Result<FilesView, ZoneError> {
+    let on = Moment { checkpoint: view.checkpoint, ..q.on };
+    Ok(FilesView { taken: taken(view), ..find(&view.zone, history, Query { on, ..q })? })
+}
+
+fn find(zone: &Zone, history: &History, q: Query) -> Result<FilesView, ZoneError> {
+    let newest = history.newest()?;
+    let (history, on) = newest.as_ref().map_or((history, q.on), |(history, on)| (history, *on));
+    let search = history.search(q.sought, q.threads);
+    let mut hits: Vec<Sighting> = match q.deleted {
+        true => search.first_ever(on.checkpoint, HITS_MAX + 1)?,
+        false => search.first(&[on], HITS_MAX + 1)?.into_iter().map(|(at, item)| Sighting::of(at, item)).collect(),
+    };
     let more = hits.len() > HITS_MAX;
     hits.truncate(HITS_MAX);
-    hits.sort_by(|a, b| b.0.seq.cmp(&a.0.seq).then_with(|| path_cmp(&a.1.name, &b.1.name)));
-    let (mut items, mut shut, mut held) = (Vec::new(), Shut::of(zone), BTreeMap::new());
-    for (at, mut item) in hits {
+    hits.sort_by(|a, b| b.last.seq.cmp(&a.last.seq).then_with(|| path_cmp(&a.name, &b.name)));
+    let mut items = Vec::new();
+    let mut shut = Shut::of(zone);
+    let mut held = BTreeMap::new();
+    for mut hit in hits {
         // A further name of a file is stored without its size.
-        if item.meta.kind == Kind::HardLink {
-            item = history.item(at.checkpoint, &item.name)?.unwrap_or(item);
+        if hit.moment_ms.is_none() && hit.item.as_ref().is_some_and(|item| item.meta.kind == Kind::HardLink) {
+            hit.item = history.item(hit.last.checkpoint, &hit.name)?.or(hit.item.take());
         }
-        let view = match at == on {
-            true => FileView::of(&item.name, Some(&item)),
-            false => FileView::gone(history, on.checkpoint, at, &item.name, Some(&item)),
+        let is_there = hit.last.checkpoint == on.checkpoint;
+        let view = match is_there {
+            true => FileView::of(&hit.name, hit.item.as_ref()),
+            false => FileView::gone(history, on.checkpoint, &hit),
         };
-        let held = held.entry(at.checkpoint).or_insert_with(|| sources_of(zone, at.checkpoint));
-        let devices = devices(zone, held, |source| is_within(&item.name, source));
-        items.push(FileView { owner_only: shut.holds(at.checkpoint, &item.name), devices, ..view });
+        // Only the history knows the checkpoint of the newest moment.
+        let stored = if is_there { q.on.checkpoint } else { hit.last.checkpoint };
+        let held = held.entry(stored).or_insert_with(|| sources_of(zone, stored));
+        let devices = devices(zone, held, |source| is_within(&hit.name, source));
+        items.push(FileView { owner_only: shut.holds(stored, &hit.name), devices, ..view });
     }
     let owner_only = history.closed(on.checkpoint).iter().map(|held| show_path(&held.name)).collect();
-    Ok(FilesView { items, more, owner_only, taken: taken(view), ..FilesView::default() })
+    Ok(FilesView { items, more, owner_only, doubts: history.doubts(), ..FilesView::default() })
 }

@@ -190,12 +190,11 @@ pub async fn on_device((api, share): (&Data<Api>, &Share), device: NodeId, call:
         let problem = Problem::conflict(why);
         Problem::new(problem.status, problem.failure.help(help))
     };
+    let view = |job: Job| RestoreView::of(api, &share.narrowed(&api.now(), job));
     match aside(move || put_back::call(&node, device, call)).await? {
         Ok(Reply::Job(job)) if !share.has_restore(&api.now(), device, &job.ask) => Err(no_restore()),
-        Ok(Reply::Job(job)) if device == api.node.id() => Ok(RestoreView::of(api, &job)),
-        Ok(Reply::Job(job)) => {
-            Ok(RestoreView { device: name, elsewhere: Some(device), waits_for: None, ..RestoreView::of(api, &job) })
-        }
+        Ok(Reply::Job(job)) if device == api.node.id() => Ok(view(*job)),
+        Ok(Reply::Job(job)) => Ok(RestoreView { device: name, elsewhere: Some(device), waits_for: None, ..view(*job) }),
         Ok(Reply::NoSuchJob) => Err(no_restore()),
         Ok(Reply::Refused(why)) => Err(Problem::conflict(api.outside(&why))),
         Ok(Reply::NotAllowed) => Err(refused(
@@ -211,7 +210,7 @@ pub async fn on_device((api, share): (&Data<Api>, &Share), device: NodeId, call:
 /// Like [`one`], for somebody who may not see all.
 pub fn shared(api: &Api, share: &Share, text: &str) -> Result<RestoreView, Problem> {
     let job = Some(job(api, text)?).filter(|job| share.has_restore(&api.now(), api.node.id(), &job.ask));
-    Ok(RestoreView::of(api, &job.ok_or_else(no_restore)?))
+    Ok(RestoreView::of(api, &share.narrowed(&api.now(), job.ok_or_else(no_restore)?)))
 }
 
 fn no_restore() -> Problem {

@@ -2,7 +2,7 @@ use zoneward_ops::words::Lang;
 
 use super::{Asked, content_preview, page, versions};
 use crate::api::queries::files::content_preview::{Content, ContentPreview};
-use crate::api::queries::files::versions::{VersionView, VersionsView};
+use crate::api::queries::files::versions::{SavedView, VersionView, VersionsView};
 use crate::api::queries::files::{FileView, FilesView, MomentView, Pending};
 use crate::web::tests::{hours_ago, visit};
 use crate::web::{Example, Page, Visit};
@@ -68,6 +68,7 @@ fn of_thesis(v: &Visit, items: Vec<VersionView>) -> Page {
             versions: count,
             items,
             put_back_on: Some("laptop".into()),
+            moments_kept_s: Some(7 * 86_400),
             ..VersionsView::default()
         },
     )
@@ -108,6 +109,19 @@ pub fn examples() -> Vec<Example> {
         }),
         ("files-member", |v| folder(v, &newest(documents()))),
         ("versions-member", |v| of_thesis(v, vec![version(40, 40, Some(3_412_880)), version(1, 39, Some(3_390_000))])),
+        ("files-moments", |v| {
+            let items = [documents(), vec![FileView { last_moment: Some(hours_ago(0.2)), ..gone("speech.txt") }]];
+            page(v, &Asked { at: AT.into(), deleted: true, moments: true, ..Asked::default() }, &newest(items.concat()))
+        }),
+        ("versions-moments", |v| {
+            let saved = |hours: f64, earlier: usize, size: Option<u64>| {
+                let earlier_cursor = (earlier > 0).then(|| "40-1".to_owned());
+                let moment = SavedView { at: hours_ago(hours), earlier, since: hours_ago(7.0), earlier_cursor };
+                VersionView { moment: Some(moment), ..version(40, 40, size) }
+            };
+            let stored = version(1, 40, Some(3_390_000));
+            of_thesis(v, vec![saved(0.1, 0, None), saved(0.2, 0, Some(3_412_880)), saved(0.3, 489, Some(9)), stored])
+        }),
         ("files-many", |v| folder(v, &many(100))),
         ("files-bad", |v| folder(v, &FilesView { owner_only: vec![AT.into()], ..newest(Vec::new()) })),
         ("search-good", |v| {

@@ -74,7 +74,7 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
         @if !a.q.is_empty() && (f.more || next.is_some()) {
             p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", "这里只列出前 {n} 个。输入更完整的名称可以找到其他文件。", n = rows.len())) }
         } @else if next.is_some() || a.is_further {
-            @let here = (Asked { on: Some(seq), ..a.clone() }).address();
+            @let here = (Asked { on: (!a.moments).then_some(seq), ..a.clone() }).address();
             nav.row aria-label=(say!(v, "Pages of this folder", "此文件夹的分页")) {
                 @if a.is_further { a href=(v.to(&here)) { (say!(v, "‹ First page", "‹ 第一页")) } }
                 @if let Some(next) = next { a href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›", "下一页 ›")) } }
@@ -99,8 +99,8 @@ fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
 
 fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup {
     let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
-    let then = file.last_seen.as_ref().map_or_else(|| a.clone(), |seen| a.with_on(Some(seen.seq)));
-    // The page of versions knows only backups.
+    let then = a.holding(file);
+    // Who has chosen a time wants that version, and not a list of all.
     let is_moment = a.time.is_some() && InnerPath::parse(file.path.as_bytes()).is_none();
     let address = if is_moment && file.kind == "file" {
         versions::of_version("preview", &file.path, a.shown(seq))
@@ -124,7 +124,7 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
                 @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (breakable(above)) } (on_devices(v, &file.devices)) } }
                 @else if !file.devices.is_empty() { span.hush { (name(file.devices.join(", "))) } }
                 @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }
-                @if let Some(day) = file.last_seen.as_ref().map(|seen| v.day(&seen.started)) {
+                @if let Some(day) = file.last_seen.as_ref().map(|seen| v.day(file.last_moment.as_ref().unwrap_or(&seen.started))) {
                     span.hush {
                         @if file.left_out { (say!(v, "No longer backed up, last seen ", "已不再备份，最后见于")) }
                         @else { (say!(v, "Deleted, last seen ", "已删除，最后见于")) }

@@ -34,7 +34,7 @@ pub fn of_version(page: &str, path: &str, on: impl ToString) -> String {
 #[get("/files/versions")]
 pub async fn versions(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> Answer {
     let (of, cursor) = (exact(&fields, "of").unwrap_or_default(), exact(&fields, "before"));
-    let view = queries::versions((&api, &own.share()), &of, (cursor.as_deref(), PAGE), PATIENCE).await?;
+    let view = queries::versions((&api, &own.share()), (of.as_str(), true), (cursor.as_deref(), PAGE), PATIENCE).await?;
     v.show(&api, page(&v, &view)).await
 }
 
@@ -59,13 +59,16 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
         (put_back_form(v, &format!("path={}", encoded(&f.path))))
     };
     let list = f.reading.map_or_else(|| list(v, f, top.0.len()), |reading| being_read(v, reading));
-    Page::new(Entry::Files, last, html! { (top) section #list data-live { (list) } }).busy(f.reading.is_some())
+    // Each look at moments asks the targets, so such a page is live only until it has its answer.
+    let is_live = f.reading.is_some() || f.moments_kept_s.is_none();
+    let body = html! { (top) section #list data-live[is_live] { (list) } };
+    Page::new(Entry::Files, last, body).busy(f.reading.is_some())
 }
 
 fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
     let rows = fitting(f.items.iter().map(|version| row(v, f, version)), taken + 2 * encoded(&f.path).len());
     let last_shown = f.items.get(rows.len().wrapping_sub(1)).filter(|_| rows.len() < f.items.len());
-    let next = last_shown.map(|version| version.first.seq.to_string()).or_else(|| f.next.clone());
+    let next = last_shown.map(|version| version.cursor.clone()).or_else(|| f.next.clone());
     let shut = f.items.iter().find(|version| version.hindrance == Some("owner_only"));
     html! {
         @if let Some(version) = shut {
@@ -75,6 +78,7 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
             (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}", "有 {backups}中的名称只有所有者密钥才能打开"),
                 &format!("zoneward --with-owner-key versions {}", typed(&f.path))))
         }
+        (crate::web::moments::warnings(v, &[], &f.doubts))
         @if !rows.is_empty() {
             table.versions {
                 thead { tr {
@@ -91,8 +95,11 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
 }
 
 fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
-    let (from, to) = (v.when(&version.first.started), v.when(&version.last.started));
-    let span = if from == to {
+    let from = v.when(&version.first.started);
+    let to = v.when(&version.last.started);
+    let span = if let Some(moment) = &version.moment {
+        say!(v, "Moment of {time}", "{time} 的时刻", time = v.second(&moment.at))
+    } else if from == to {
         zoneward_ops::words::capital(&from)
     } else {
         say!(v, "From {from} to {to}", "{from} 至 {to}")
@@ -117,17 +124,30 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) }
                 span.hush.narrow { (say!(v, "In the backups: ", "所在的备份：")) (span) }
-                span.hush.narrow { (kept(v, version)) }
+                span.hush.narrow { (kept(v, f, version)) }
+                (earlier(v, f, version))
                 @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete", "备份时文件正在改动，可能不完整")) } }
             }
-            td.wide { (span) div.hush { (kept(v, version)) } }
+            td.wide { (span) div.hush { (kept(v, f, version)) } }
             td.wide.number[file.size.is_some()] { (size) }
             td { (actions(v, f, version, file.kind == "file")) }
         }
     }
 }
 
-fn kept(v: &Visit, version: &VersionView) -> String {
+/// The way to the versions that share a row.
+fn earlier(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
+    let Some(moment) = &version.moment else { return html! {} };
+    let Some(cursor) = &moment.earlier_cursor else { return html! {} };
+    let count = v.many(moment.earlier as u64, "earlier version", "earlier versions", "个更早的版本");
+    let label = say!(v, "{count} since {time}", "自{time} 起还有 {count}", time = v.when(&moment.since));
+    html! { div.hush { a href=(v.to(format!("{}&before={cursor}", address(&f.path)))) { (label) } } }
+}
+
+fn kept(v: &Visit, f: &VersionsView, version: &VersionView) -> String {
+    if let Some(seconds) = f.moments_kept_s.filter(|_| version.moment.is_some()) {
+        return say!(v, "Moments are kept for {long}", "时刻会保留 {long}", long = v.span(seconds.into()));
+    }
     match (version.kept, version.kept_until.as_ref().map(|until| v.day(until))) {
         (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}", "已遗忘，保留到 {day}"),
         (_, Some(day)) => say!(v, "Kept at least until {day}", "至少保留到 {day}"),
@@ -138,13 +158,14 @@ fn kept(v: &Visit, version: &VersionView) -> String {
 }
 
 fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) -> Markup {
-    let (seq, path) = (version.last.seq, &f.path);
+    let on = version.moment.as_ref().map_or_else(|| version.last.seq.to_string(), |moment| moment.at.clone());
+    let path = &f.path;
     let buttons = html! {
         div.row {
-            @if f.put_back_on.is_some() { (put_back_button(v, seq, true)) }
-            @if is_file { a.button.quiet.small href=(v.to(of_version("preview", path, seq))) { (say!(v, "Preview", "预览")) } }
-            @if is_file { a.button.quiet.small href=(v.to(download_address(path, seq))) { (say!(v, "Download", "下载")) } }
-            @if v.is_owner() { a.button.quiet.small href=(v.to(new_address(seq, path))) { (say!(v, "Restore", "恢复")) } }
+            @if f.put_back_on.is_some() { (put_back_button(v, &on, true)) }
+            @if is_file { a.button.quiet.small href=(v.to(of_version("preview", path, &on))) { (say!(v, "Preview", "预览")) } }
+            @if is_file { a.button.quiet.small href=(v.to(download_address(path, &on))) { (say!(v, "Download", "下载")) } }
+            @if v.is_owner() { a.button.quiet.small href=(v.to(new_address(&on, path))) { (say!(v, "Restore", "恢复")) } }
         }
     };
     match version.hindrance {

@@ -38,7 +38,7 @@ impl Chosen {
     }
 
     fn ask(&self, node: &Node, to: Option<&str>) -> Result<Ask, Problem> {
-        into_new_folder((node, &self.share), self.on.as_deref(), &self.paths, to)
+        into_new_folder(node, self.on.as_deref(), &self.paths, to)
     }
 
     async fn preview(self, api: &Data<Api>, to: Option<String>) -> Result<PreviewView, Problem> {
@@ -126,7 +126,7 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
         Some(at) => say!(v, "moment of {when}", "{when} 的时刻", when = v.second(at)),
         None => say!(v, "backup of {when}", "{when} 的备份", when = v.when(&p.on.started)),
     };
-    let on = p.at.as_ref().map_or_else(|| p.on.seq.to_string(), encoded);
+    let on = p.at.clone().unwrap_or_else(|| if p.is_newest { "latest".into() } else { p.on.seq.to_string() });
     let second = say!(
         v,
         "{size}From the {origin}. Nothing on your disk is lost.",
@@ -139,7 +139,7 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
     };
     let above = parted(p.paths.first().map_or("/", String::as_str)).0;
     let body = html! {
-        (back(v, &format!("files?at={}&on={on}", encoded(above)), name(above)))
+        (back(v, &format!("files?at={}&on={}", encoded(above), encoded(&on)), name(above)))
         (heading(first, second))
         @if let Some(problem) = problem.filter(|_| fault.is_none()) { (failed::notice(v, problem)) }
         div #warnings .stack data-live { (warnings(v, p)) (crate::web::moments::warnings(v, &p.taken, &[])) }
@@ -147,7 +147,7 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
             div.field { strong { (say!(v, "Files and folders", "文件和文件夹")) } (paths(v, &p.paths)) }
             @if let Some(device) = &p.put_back_on {
                 p { (put_back_effect(v, device)) }
-                div { (put_back_button(v, p.at.clone().unwrap_or_else(|| p.on.seq.to_string()), false)) }
+                div { (put_back_button(v, &on, false)) }
                 (put_back_form(v, &v.query))
             } @else if !v.is_owner() {
                 p { (say!(v, "These cannot be put back together. Choose files in one of your folders, or download them.", "这些内容无法一起放回。请在您的某个文件夹中选择文件，或者直接下载。")) }

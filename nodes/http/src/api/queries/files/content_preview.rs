@@ -3,7 +3,7 @@
 use actix_web::web::Data;
 use zoneward_ops::units::{show_path, utc_time};
 
-use super::{put_back_on, stored_name};
+use super::{chosen, put_back_on, stored_name};
 use crate::api::download::{beginning, picture_type};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
@@ -36,7 +36,7 @@ pub async fn content_preview(
     on: Option<&str>,
 ) -> Result<ContentPreview, Problem> {
     let (state, name) = (api.now(), stored_name("of", of)?);
-    let (checkpoint, when) = share.chosen(&state, on)?;
+    let (checkpoint, when) = chosen(&state, on)?;
     let on = when.at_ms().and(on).map_or_else(|| checkpoint.seq.to_string(), str::to_owned);
     let (bytes, size) = beginning((api, share), of, Some(&on), TEXT_LEN_MAX).await?;
     Ok(ContentPreview {

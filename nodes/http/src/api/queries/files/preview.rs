@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use zoneward_actors::node::Node;
 use zoneward_actors::roles::restorer::{Ask, Refused, check_new, folder_around};
 use zoneward_consensus::devices::meet;
-use zoneward_ops::moments::TakenView;
+use zoneward_ops::moments::{TakenView, When};
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_restore::history::{History, Item, Moment};
@@ -23,7 +23,7 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::is_within;
 
-use super::{MomentView, Pending, Shut, all_held, checkpoint, put_back_on, stored_names, taken};
+use super::{MomentView, Pending, Shut, all_held, checkpoint, chosen, put_back_on, stored_names, taken};
 use crate::api::changes::ask_zone;
 use crate::api::file_jobs::{Lane, run_job_at};
 use crate::api::names::on_this_device;
@@ -38,6 +38,9 @@ pub struct PreviewView {
     /// The time that was asked for.
     #[schema(format = DateTime)]
     pub at: Option<String>,
+    /// The newest moments were asked for.
+    #[serde(skip)]
+    pub is_newest: bool,
     /// With a time, or `latest` of a continuous source: the state of each source.
     pub taken: Vec<TakenView>,
     pub paths: Vec<String>,
@@ -62,7 +65,7 @@ pub struct PreviewView {
 
 /// A restore of names, as answers show them, into a new folder. This may wait for a disk.
 pub fn into_new_folder(
-    (node, share): (&Node, &Share),
+    node: &Node,
     on: Option<&str>,
     paths: &[String],
     to: Option<&str>,
@@ -71,7 +74,7 @@ pub fn into_new_folder(
     if to.is_some_and(|to| to.contains('\0')) {
         return Err(Problem::value("/to", "a path must not contain a zero byte"));
     }
-    let (checkpoint, when) = share.chosen(&node.cluster.view(), on).map(|(c, when)| (c.id, when))?;
+    let (checkpoint, when) = chosen(&node.cluster.view(), on).map(|(c, when)| (c.id, when))?;
     let ask = Ask { checkpoint, when, new_folder_for: Some(folder_around(&paths)), paths, ..Ask::default() };
     Ok(Ask { to: to.map_or_else(|| suggestion(node, &ask), on_this_device), ..ask })
 }
@@ -112,6 +115,7 @@ pub async fn preview(
     Ok(PreviewView {
         on: Moment::of(checkpoint(&state, Some(&ask.checkpoint.to_string()))?).into(),
         at: ask.when.at_ms().map(utc_time),
+        is_newest: ask.when == When::Newest,
         paths: ask.paths.iter().map(|path| show_path(path)).collect(),
         device: device_name(&state, api.node.id()),
         to: show_path(ask.to.as_os_str().as_bytes()),

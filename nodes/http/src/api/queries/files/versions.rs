@@ -7,10 +7,11 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_ops::units::{show_path, utc_time};
-use zoneward_restore::history::{History, Kept, Version};
+use zoneward_restore::history::{Detail, History, Kept, Position, Saved, Step, Version};
 use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::is_within;
 
 use super::{FileView, MomentView, Pending, put_back_on, stored_name};
 use crate::api::file_jobs::{Lane, run_job};
@@ -38,6 +39,26 @@ pub struct VersionView {
     pub hindrance: Option<&'static str>,
     /// The targets that are `away`.
     pub targets: Vec<String>,
+    /// Set if a moment has it. `first` and `last` are the checkpoint that this builds on, and `kept` is `null`.
+    pub moment: Option<SavedView>,
+    /// The cursor of a page that begins after it.
+    #[serde(skip)]
+    pub cursor: String,
+}
+
+/// The moment of a version. The newest ones have an item each; older ones between two checkpoints share one.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = FileMoment)]
+pub struct SavedView {
+    /// Give it as `on`.
+    #[schema(format = DateTime)]
+    pub at: String,
+    /// The versions before it that share its item, and the time of the first.
+    pub earlier: usize,
+    #[schema(format = DateTime)]
+    pub since: String,
+    /// The cursor of a page that begins with those, one by one.
+    pub earlier_cursor: Option<String>,
 }
 
 /// The versions of a path, the newest first.
@@ -53,6 +74,11 @@ pub struct VersionsView {
     pub closed: usize,
     pub items: Vec<VersionView>,
     pub next: Option<String>,
+    /// Why moments may be missing.
+    pub doubts: Vec<String>,
+    /// For how many seconds moments are kept, if the list includes them.
+    #[serde(skip)]
+    pub moments_kept_s: Option<u32>,
     /// The device on which the console can put it back.
     #[serde(skip)]
     pub put_back_on: Option<String>,
@@ -61,7 +87,7 @@ pub struct VersionsView {
 #[derive(Debug)]
 struct Question {
     name: Vec<u8>,
-    before: u64,
+    before: Option<Position>,
     limit: usize,
     hindered: BTreeMap<SectorId, Hindrance>,
 }
@@ -90,36 +116,88 @@ fn hindered(zone: &Zone) -> BTreeMap<SectorId, Hindrance> {
     all
 }
 
-/// `cursor` is a checkpoint's number: the page has the versions that began before it.
+/// A checkpoint's number, and the time of a moment after it.
+fn cursor_of(Position { seq, at_ms }: Position) -> String {
+    if at_ms == 0 { seq.to_string() } else { format!("{seq}-{at_ms}") }
+}
+
+fn position_of(cursor: &str) -> Result<Position, Problem> {
+    let bad = || Problem::value("cursor", "take it from the field next of the previous page");
+    let number = |text: &str| text.parse::<u64>().map_err(|_| bad());
+    let (seq, at_ms) = cursor.split_once('-').unwrap_or((cursor, "0"));
+    Ok(Position { seq: number(seq)?, at_ms: number(at_ms)? })
+}
+
+/// The page has the versions that began before `cursor`.
 pub async fn versions(
     (api, share): (&Data<Api>, &Share),
-    of: &str,
+    (of, with_moments): (&str, bool),
     (cursor, limit): (Option<&str>, usize),
     patience: Duration,
 ) -> Result<VersionsView, Problem> {
-    let bad = |_| Problem::value("cursor", "take it from the field next of the previous page");
-    let (name, before) = (stored_name("of", of)?, cursor.map_or(Ok(u64::MAX), str::parse).map_err(bad)?);
+    let name = stored_name("of", of)?;
+    let before = cursor.map(position_of).transpose()?;
     let zone = api.node.zone(None).map_err(|e| crate::api::file_jobs::unread(api, e))?;
-    let put_back_on = put_back_on(api, share, std::slice::from_ref(&name));
-    let (path, question) = (show_path(&name), Question { name, before, limit, hindered: hindered(&zone) });
-    match run_job((api, share), (Lane::History, patience), question, list).await? {
-        Err(reading) => Ok(VersionsView { path, put_back_on, reading: Some(reading), ..VersionsView::default() }),
-        Ok(view) if view.versions + view.closed == 0 => Err(Problem::not_found("no backup holds this path")),
-        Ok(view) => Ok(VersionsView { path, put_back_on, ..view }),
+    let mut around = if with_moments { share.followed(zone.state(), zone.node(), &name) } else { Vec::new() };
+    around.retain(|source| is_within(&name, &zone.state().name_on(zone.node(), source)));
+    let followed: Vec<_> = around.iter().map(|source| source.id).collect();
+    let frame = VersionsView {
+        path: show_path(&name),
+        put_back_on: put_back_on(api, share, std::slice::from_ref(&name)),
+        moments_kept_s: (!followed.is_empty()).then(|| zone.state().keep_moments_s()),
+        ..VersionsView::default()
+    };
+    let question = Question { name, before, limit, hindered: hindered(&zone) };
+    match run_job((api, share), (Lane::History, patience), followed, question, list).await? {
+        Err(reading) => Ok(VersionsView { reading: Some(reading), ..frame }),
+        Ok(view) if view.versions + view.closed + view.doubts.len() == 0 => {
+            Err(Problem::not_found("no backup holds this path"))
+        }
+        Ok(view) => {
+            let doubts = view.doubts.iter().map(|why| api.outside(why)).collect();
+            let VersionsView { path, put_back_on, moments_kept_s, .. } = frame;
+            Ok(VersionsView { path, put_back_on, moments_kept_s, doubts, ..view })
+        }
     }
 }
 
 fn list(zone: &Zone, history: &History, q: Question) -> Result<VersionsView, ZoneError> {
-    let found = history.versions(&q.name)?;
-    let mut rest = found.all.iter().rev().filter(|version| version.first.seq < q.before);
-    let items: Vec<_> = rest.by_ref().take(q.limit).map(|version| view(zone, history, &q, version)).collect();
+    let detail = if q.before.is_some() { Detail { before: q.before, singles: q.limit } } else { Detail::default() };
+    let life = history.life(&q.name, history.versions(&q.name)?, detail)?;
+    let item = |step: &Step| {
+        let item = match step {
+            Step::Stored(version) => view(zone, history, &q, version),
+            Step::Saved(saved) => saved_view(saved),
+        };
+        VersionView { cursor: cursor_of(step.since()), ..item }
+    };
+    let items: Vec<_> = life.steps.iter().rev().take(q.limit).map(item).collect();
     Ok(VersionsView {
-        versions: found.all.iter().filter(|version| version.item.is_some()).count(),
-        closed: found.closed.len(),
-        next: items.last().filter(|_| rest.next().is_some()).map(|last| last.first.seq.to_string()),
+        versions: life.versions,
+        closed: life.closed.len(),
+        next: items.last().filter(|_| life.steps.len() > q.limit).map(|last| last.cursor.clone()),
         items,
+        doubts: history.doubts(),
         ..VersionsView::default()
     })
+}
+
+fn saved_view(saved: &Saved) -> VersionView {
+    let save = &saved.save;
+    let moment = SavedView {
+        at: utc_time(save.at_ms),
+        earlier: saved.earlier,
+        since: utc_time(saved.since.at_ms),
+        earlier_cursor: (saved.earlier > 0).then(|| cursor_of(saved.position())),
+    };
+    VersionView {
+        file: save.item.as_ref().map(|item| FileView::of(&save.name, Some(item))),
+        first: save.base.into(),
+        last: save.base.into(),
+        unsteady: save.item.as_ref().is_some_and(|item| item.unsteady),
+        moment: Some(moment),
+        ..VersionView::default()
+    }
 }
 
 fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> VersionView {
@@ -140,6 +218,7 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> Vers
         unsteady: version.item.as_ref().is_some_and(|item| item.unsteady),
         hindrance,
         targets: targets.iter().filter_map(|id| Some(zone.state().targets.get(id)?.name.clone())).collect(),
+        ..VersionView::default()
     }
 }
 

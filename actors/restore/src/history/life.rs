@@ -1,0 +1,296 @@
+//! The versions of a path in backups and in moments, as one list.
+//!
+//! The newest saves have a step each. Older ones between the same two versions of the backups share a step, so that a
+//! file which is saved all day does not push its older versions out of sight.
+
+use std::collections::{HashMap, VecDeque};
+
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::SourceId;
+use zoneward_zone::errors::ZoneError;
+
+use super::saves::{Pick, Save};
+use super::versions::is_same;
+use super::{History, Item, Moment, Version, Versions};
+
+/// The newest saves that a person is shown one by one.
+const SINGLES: usize = 10;
+
+/// A place in the history: a backup's number, and the time of a moment that builds on it, or 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub seq: u64,
+    pub at_ms: u64,
+}
+
+/// The part of a life that is wanted.
+#[derive(Clone, Copy, Debug)]
+pub struct Detail {
+    /// Only the steps before this. Of those, only saves right before it are single.
+    pub before: Option<Position>,
+    /// Saves with a step of their own; at least one.
+    pub singles: usize,
+}
+
+impl Default for Detail {
+    fn default() -> Self {
+        Self { before: None, singles: SINGLES }
+    }
+}
+
+/// A version in a moment, or a deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Saved {
+    pub save: Save,
+    /// The versions before it that share its step.
+    pub earlier: usize,
+    /// The position of the first of them, or its own.
+    pub since: Position,
+    /// The number of versions that the backups have before it.
+    stretch: usize,
+}
+
+impl Saved {
+    pub fn position(&self) -> Position {
+        Position { seq: self.save.base.seq, at_ms: self.save.at_ms }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    Stored(Version),
+    Saved(Saved),
+}
+
+impl Step {
+    /// Where it begins.
+    pub fn since(&self) -> Position {
+        match self {
+            Self::Stored(version) => Position { seq: version.first.seq, at_ms: 0 },
+            Self::Saved(saved) => saved.since,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Life {
+    /// Oldest first.
+    pub steps: Vec<Step>,
+    /// All its versions, also those outside the [`Detail`]. A time in which it was gone is not counted.
+    pub versions: usize,
+    /// The checkpoints in which only the owner's key could tell.
+    pub closed: Vec<Moment>,
+}
+
+/// Makes a life of saves that come in their order.
+struct Grouping {
+    stored: Versions,
+    detail: Detail,
+    /// The last change. It is dropped if the next backup has the same.
+    last: Option<Saved>,
+    /// The source and the time of the last save. Sources that lie in each other tell the same twice.
+    heard: Option<(SourceId, u64)>,
+    singles: VecDeque<Saved>,
+    groups: Vec<Saved>,
+    count: usize,
+}
+
+/// A further name of a file has no fingerprints, so its time has to tell.
+fn is_unchanged(a: Option<&Item>, b: Option<&Item>) -> bool {
+    is_same(a, b) && a.zip(b).is_none_or(|(a, b)| a.meta.kind != Kind::HardLink || a.meta.mtime == b.meta.mtime)
+}
+
+impl Grouping {
+    fn new(stored: Versions, detail: Detail) -> Self {
+        Self { stored, detail, last: None, heard: None, singles: VecDeque::new(), groups: Vec::new(), count: 0 }
+    }
+
+    fn stretch_of(&self, seq: u64) -> usize {
+        self.stored.all.partition_point(|version| version.first.seq <= seq)
+    }
+
+    fn add(&mut self, save: Save) {
+        if self.heard.is_some_and(|(source, at_ms)| source != save.source && save.at_ms <= at_ms) {
+            return;
+        }
+        self.heard = Some((save.source, save.at_ms));
+        let stretch = self.stretch_of(save.base.seq);
+        if self.last.as_ref().is_some_and(|last| last.stretch != stretch) {
+            self.end_stretch();
+        }
+        let before = match &self.last {
+            Some(last) => last.save.item.as_ref(),
+            None => self.stored.all[..stretch].last().and_then(|version| version.item.as_ref()),
+        };
+        // Each start of the daemon records the changes since the last backup again.
+        if is_unchanged(before, save.item.as_ref()) {
+            return;
+        }
+        let since = Position { seq: save.base.seq, at_ms: save.at_ms };
+        if let Some(last) = self.last.replace(Saved { save, earlier: 0, since, stretch }) {
+            self.keep(last);
+        }
+    }
+
+    fn end_stretch(&mut self) {
+        let Some(last) = self.last.take() else { return };
+        let next = self.stored.all.get(last.stretch);
+        if !next.is_some_and(|next| is_same(next.item.as_ref(), last.save.item.as_ref())) {
+            self.keep(last);
+        }
+    }
+
+    fn keep(&mut self, saved: Saved) {
+        self.count += usize::from(saved.save.item.is_some());
+        if self.detail.before.is_none_or(|before| saved.since < before) {
+            self.singles.push_back(saved);
+        }
+        if self.singles.len() > self.detail.singles.max(1) {
+            self.group_oldest();
+        }
+    }
+
+    fn group_oldest(&mut self) {
+        let Some(saved) = self.singles.pop_front().filter(|saved| saved.save.item.is_some()) else { return };
+        match self.groups.last_mut().filter(|group| group.stretch == saved.stretch) {
+            Some(group) => *group = Saved { earlier: group.earlier + 1, since: group.since, ..saved },
+            None => self.groups.push(saved),
+        }
+    }
+
+    fn finish(mut self) -> Life {
+        self.end_stretch();
+        let before = self.detail.before;
+        let opened = before.map_or(0, |before| self.stretch_of(before.seq));
+        while self.singles.front().is_some_and(|saved| saved.stretch < opened) {
+            self.group_oldest();
+        }
+        let Versions { all, closed } = self.stored;
+        let versions = self.count + all.iter().filter(|version| version.item.is_some()).count();
+        let saved = self.groups.into_iter().chain(self.singles).map(Step::Saved);
+        let mut steps: Vec<Step> = all.into_iter().map(Step::Stored).chain(saved).collect();
+        steps.retain(|step| before.is_none_or(|before| step.since() < before));
+        steps.sort_by_key(Step::since);
+        Life { steps, versions, closed }
+    }
+}
+
+impl History {
+    /// The life of each of these names, from its [`Self::versions`] and one pass over the moments. Failures of that
+    /// pass become [`Self::doubts`].
+    pub fn lives(&self, names: &[Vec<u8>], stored: Vec<Versions>, detail: Detail) -> Result<Vec<Life>, ZoneError> {
+        let numbers: HashMap<&[u8], usize> = names.iter().map(Vec::as_slice).zip(0..).collect();
+        let mut all: Vec<Grouping> = stored.into_iter().map(|versions| Grouping::new(versions, detail)).collect();
+        let add = |save: Save| {
+            let number = numbers.get(save.name.as_slice()).copied();
+            if let Some(grouping) = number.and_then(|number| all.get_mut(number)) {
+                grouping.add(save);
+            }
+        };
+        self.tolerate(self.each_save(Pick::Names(names), add))?;
+        Ok(all.into_iter().map(Grouping::finish).collect())
+    }
+
+    /// Like [`Self::lives`], for one name.
+    pub fn life(&self, name: &[u8], stored: Versions, detail: Detail) -> Result<Life, ZoneError> {
+        Ok(self.lives(&[name.to_vec()], vec![stored], detail)?.pop().unwrap_or_default())
+    }
+
+    /// The number of versions of each name.
+    pub fn counts(&self, names: &[Vec<u8>]) -> Result<Vec<usize>, ZoneError> {
+        if self.moments.is_none() {
+            return Ok(self.pasts(names, 0)?.iter().map(|past| past.versions).collect());
+        }
+        let lives = self.lives(names, self.versions_of_each(names)?, Detail { before: None, singles: 1 })?;
+        Ok(lives.iter().map(|life| life.versions).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_sectors::entry::{Meta, Stamp};
+    use zoneward_sectors::ids::CheckpointId;
+
+    use super::*;
+    use crate::history::Kept;
+
+    fn backup(seq: u64) -> Moment {
+        Moment { checkpoint: CheckpointId([0; 16]), seq, time_ms: 0 }
+    }
+
+    /// Content 0 stands for a deletion.
+    fn item(content: u64) -> Option<Item> {
+        let time = Stamp::default();
+        let meta = Meta {
+            kind: Kind::File,
+            mode: 0,
+            uid: 0,
+            gid: 0,
+            mtime: time,
+            ctime: time,
+            ino: 0,
+            nlink: 1,
+            size: 1,
+            rdev: (0, 0),
+        };
+        let item =
+            Item { name: vec![], meta, xattrs: vec![], link: vec![], holder: None, content, unsteady: false };
+        (content > 0).then_some(item)
+    }
+
+    /// `stored` has the content in backup 1, 2 and so on. A save is a source, its base, a time and a content.
+    fn life(stored: &[u64], saves: &[(u8, u64, u64, u64)], detail: Detail) -> Life {
+        let version = |(content, seq): (&u64, u64)| Version {
+            item: item(*content),
+            first: backup(seq),
+            last: backup(seq),
+            kept: Kept::NoEnd,
+        };
+        let all = stored.iter().zip(1..).map(version).collect();
+        let mut grouping = Grouping::new(Versions { all, closed: Vec::new() }, detail);
+        for &(source, seq, at_ms, content) in saves {
+            grouping.add(Save {
+                source: SourceId([source; 16]),
+                name: Vec::new(),
+                item: item(content),
+                at_ms,
+                base: backup(seq),
+                carried_seq: seq,
+                follows_gap: false,
+            });
+        }
+        grouping.finish()
+    }
+
+    /// Each step's content: `b` marks a backup, and `+` the earlier versions of a group.
+    fn told(life: &Life) -> String {
+        let content = |item: &Option<Item>| item.as_ref().map_or(0, |item| item.content);
+        let word = |step: &Step| match step {
+            Step::Stored(version) => format!("b{}", content(&version.item)),
+            Step::Saved(saved) if saved.earlier > 0 => format!("{}+{}", content(&saved.save.item), saved.earlier),
+            Step::Saved(saved) => content(&saved.save.item).to_string(),
+        };
+        life.steps.iter().map(word).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_file_saved_500_times_keeps_its_backups_in_sight_and_each_save_can_be_reached() {
+        let saves: Vec<_> = (2..=501).map(|n| (1, if n <= 300 { 1 } else { 2 }, n, n)).collect();
+        let first = life(&[1, 300], &saves, Detail { before: None, singles: 2 });
+        assert_eq!(told(&first), "b1 299+297 b300 499+198 500 501");
+        assert_eq!(first.versions, 501);
+        let before = |seq, at_ms| life(&[1, 300], &saves, Detail { before: Some(Position { seq, at_ms }), singles: 2 });
+        assert_eq!(told(&before(1, 299)), "b1 296+294 297 298");
+        assert_eq!(told(&before(2, 302)), "b1 299+297 b300 301");
+        assert_eq!(told(&before(2, 0)), "b1 299+297");
+        assert_eq!(before(2, 0).versions, 501);
+    }
+
+    #[test]
+    fn a_version_that_is_told_again_by_a_restart_a_backup_or_an_inner_source_is_one_step() {
+        let all = Detail::default();
+        assert_eq!(told(&life(&[1], &[(1, 1, 5, 1), (1, 1, 6, 2), (1, 1, 9, 2), (1, 1, 10, 0)], all)), "b1 2 0");
+        assert_eq!(told(&life(&[1, 0], &[(1, 1, 6, 2), (1, 1, 7, 0)], all)), "b1 2 b0");
+        assert_eq!(told(&life(&[], &[(1, 1, 6, 2), (1, 1, 8, 3), (2, 1, 7, 2), (2, 1, 9, 3)], all)), "2 3");
+    }
+}

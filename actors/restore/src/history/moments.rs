@@ -1,0 +1,217 @@
+//! The moments of continuous folders, as a part of the history (decision 0305).
+//!
+//! A fold is a catalog, so its index serves as that of a backup does. Of the journals only the lines are read.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use zoneward_backup::journal::changes::Changes;
+use zoneward_backup::journal::saves::{folded_line, folded_moment, moment_folder};
+use zoneward_backup::journal::timeline::{Run, Timeline};
+use zoneward_consensus::model::{Checkpoint, Layer, Part, Source, State, TaskState};
+use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::entry::path_cmp;
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
+use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+use zoneward_zone::paths::is_within;
+
+use super::chain::{Chain, Run as Lines};
+use super::index::{Index, as_indexed};
+use super::{History, Moment};
+
+/// Doubts that are kept. More would only repeat them.
+const DOUBTS_MAX: usize = 20;
+
+/// The positions of the wanted lines of a part, from its file names. A zero byte follows each name.
+pub(super) type Positions<'a> = &'a dyn Fn(&[u8]) -> Vec<usize>;
+
+pub(super) struct Moments {
+    pub changes: Changes,
+    /// The folders whose moments count.
+    pub sources: Vec<SourceId>,
+    /// For each base of a source: the first checkpoint that holds it, and the number of the last.
+    pub bases: HashMap<(SourceId, CheckpointId), (Moment, u64)>,
+    doubts: Mutex<Vec<String>>,
+}
+
+impl Moments {
+    fn doubt(&self, why: String) {
+        let mut all = self.doubts.lock();
+        if all.len() < DOUBTS_MAX && !all.contains(&why) {
+            all.push(why);
+        }
+    }
+}
+
+/// The folders that may have moments, in and around a name as device `me` shows it.
+pub fn followed<'s>(state: &'s State, me: NodeId, name: &[u8]) -> Vec<&'s Source> {
+    if !state.has_moments() {
+        return Vec::new();
+    }
+    let is_near = |source: &&Source| {
+        let top = state.name_on(me, source);
+        source.workload().is_none() && (is_within(name, &top) || is_within(&top, name))
+    };
+    state.sources_ever().filter(is_near).filter(|source| !state.bases(source.id).is_empty()).collect()
+}
+
+pub(super) fn every_position(names: &[u8]) -> Vec<usize> {
+    (0..names.iter().filter(|b| **b == 0).count()).collect()
+}
+
+impl History {
+    /// Adds the moments of these sources, as far as the zone's targets and its home have them. Without a source,
+    /// nobody is asked.
+    pub fn with_moments(self, zone: &Zone, sources: &[SourceId]) -> Result<Self, ZoneError> {
+        if sources.is_empty() {
+            return Ok(self);
+        }
+        let (_, changes) = crate::moment::open(zone)?;
+        let mut sources = sources.to_vec();
+        sources.retain(|id| self.state().source_ever(*id).is_some_and(|source| source.workload().is_none()));
+        let mut bases = HashMap::new();
+        for c in self.state().complete() {
+            for task in &c.tasks {
+                let Some(base) = &task.base else { continue };
+                bases.entry((task.source, base.id)).or_insert((Moment::of(c), c.seq)).1 = c.seq;
+            }
+        }
+        let doubts = changes.timeline.doubts.iter().take(DOUBTS_MAX).map(|doubt| doubt.why.clone()).collect();
+        let moments = Moments { changes, sources, bases, doubts: Mutex::new(doubts) };
+        Ok(Self { moments: Some(Arc::new(moments)), ..self })
+    }
+
+    /// `None` without [`Self::with_moments`].
+    pub fn timeline(&self) -> Option<&Timeline> {
+        self.moments.as_ref().map(|moments| &moments.changes.timeline)
+    }
+
+    /// Why the answers so far may lack moments.
+    pub fn doubts(&self) -> Vec<String> {
+        self.moments.as_ref().map(|moments| moments.doubts.lock().clone()).unwrap_or_default()
+    }
+
+    /// Makes a failure a doubt: a fold that cannot be read must not hide all other files.
+    pub fn tolerate(&self, read: Result<(), ZoneError>) -> Result<(), ZoneError> {
+        match (read, &self.moments) {
+            (Err(e), Some(moments)) if !self.is_stopped() => moments.doubt(chain(&e)),
+            (read, _) => read?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.parts.watch.stop.load(Ordering::Relaxed)
+    }
+
+    /// A history with one more checkpoint, in which each folder is at its newest moment. That one has only names: its
+    /// content comes from [`crate::moment::newest`]. `None` without moments.
+    pub fn newest(&self) -> Result<Option<(Self, Moment)>, ZoneError> {
+        let Some((moments, last)) = self.moments.as_ref().zip(self.state().newest()) else { return Ok(None) };
+        let mut state = self.state().clone();
+        let mut indexes = HashMap::new();
+        let id = CheckpointId::random();
+        let mut checkpoint = Checkpoint { id, seq: last.seq + 1, folds: Vec::new(), ..last.clone() };
+        for task in checkpoint.tasks.iter_mut().filter(|task| moments.sources.contains(&task.source)) {
+            let run = task.base.as_deref().and_then(|base| moments.changes.timeline.newest_run(task.source, base));
+            let Some(run) = run else { continue };
+            let lines = self.last_lines(moments, run)?;
+            task.layers.clone_from(&run.layers);
+            task.state = TaskState::Done;
+            task.as_of_ms = run.whole.spans.last().map_or(task.as_of_ms, |span| span.until_ms);
+            if lines.is_empty() {
+                continue;
+            }
+            let part = Part { sector: SectorId::random(), part: 0, offset: 0, length: 0, entries: lines.len() as u64 };
+            let layer = Layer {
+                id: LayerId::random(),
+                source: task.source,
+                checkpoint: id,
+                full: false,
+                parts: vec![part],
+                refs: None,
+            };
+            indexes.insert(layer.id, Index::build("", lines.into_iter().map(Ok))?);
+            task.layers.push(layer.id);
+            state.layers.insert(layer.id, layer);
+        }
+        let on = Moment::of(&checkpoint);
+        state.checkpoints.insert(id, checkpoint);
+        let parts = Arc::new(self.parts.with_unstored(Arc::new(state), indexes));
+        Ok(Some((Self { parts, me: self.me, last: Mutex::default(), moments: Some(moments.clone()) }, on)))
+    }
+
+    /// The difference between a run's base and its last moment that can be read, in path order.
+    fn last_lines(&self, moments: &Moments, run: &Run) -> Result<Vec<Line>, ZoneError> {
+        let mut last: HashMap<Vec<u8>, Line> = HashMap::new();
+        let mut keep = |_: &Recorded, line: Line| drop(last.insert(line.path().to_vec(), line));
+        self.tolerate(self.each_line(moments, run, &every_position, &mut keep))?;
+        let mut lines: Vec<Line> = last.into_values().collect();
+        lines.sort_unstable_by(|a, b| path_cmp(a.path(), b.path()));
+        Ok(lines)
+    }
+
+    /// Hands out the lines of a run in the order of its moments, as an index has them. `positions` narrows those of
+    /// folds only. No moment after an unreadable one can be restored, so the run ends there.
+    pub(super) fn each_line(
+        &self,
+        moments: &Moments,
+        run: &Run,
+        positions: Positions<'_>,
+        each: &mut dyn FnMut(&Recorded, Line),
+    ) -> Result<(), ZoneError> {
+        for layers in &run.folds {
+            self.each_folded(run.whole.run, layers, positions, each)?;
+        }
+        for recorded in &run.unfolded {
+            if self.is_stopped() {
+                return Err(ZoneError::Interrupted);
+            }
+            match moments.changes.listed(run.source, recorded) {
+                Ok(lines) => lines.into_iter().for_each(|line| each(&recorded.1, as_indexed(line))),
+                Err(e) => {
+                    moments.doubt(e.why);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn each_folded(
+        &self,
+        run: LayerId,
+        layers: &[LayerId],
+        positions: Positions<'_>,
+        each: &mut dyn FnMut(&Recorded, Line),
+    ) -> Result<(), ZoneError> {
+        let fold = Chain::new(&self.parts, layers)?;
+        let mut picked: Vec<Lines> = Vec::new();
+        for layer in layers {
+            let mut lines = Vec::new();
+            for part in 0..self.parts.count(*layer) {
+                let index = self.parts.load((*layer, part))?;
+                lines.extend(index.lines_at(&positions(&index.names()?))?);
+            }
+            picked.push(Box::new(lines.into_iter().map(Ok::<Line, CatalogError>)));
+        }
+        let mut known: Option<(Vec<u8>, Recorded)> = None;
+        for entry in Merge::new(picked)? {
+            let entry = entry?;
+            let folder = moment_folder(&entry.path).to_vec();
+            let Some(line) = folded_line(run, entry)? else { continue };
+            let moment = match known.take().filter(|(at, _)| *at == folder) {
+                Some((_, moment)) => moment,
+                None => folded_moment(run, fold.get(&folder)?.ok_or(CatalogError::Other)?.0)?,
+            };
+            each(&moment, line);
+            known = Some((folder, moment));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,183 @@
+//! Finds the entries that moments have written or deleted. A backup may never have seen them.
+
+use std::collections::{BTreeMap, HashSet};
+
+use zoneward_backup::journal::saves::ROOT_NAME;
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::paths::{absolute, is_within};
+
+use super::moments::every_position;
+use super::{History, Item, Moment, Sought};
+use crate::tree::below;
+
+/// After so many unreadable folds no further one is tried. Each may have waited for a target.
+const FAILURES_MAX: usize = 8;
+
+/// The word of one moment on one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Save {
+    pub source: SourceId,
+    pub name: Vec<u8>,
+    /// `None`: it was deleted.
+    pub item: Option<Item>,
+    pub at_ms: u64,
+    /// The backup that the moment builds on.
+    pub base: Moment,
+    /// The number of the last backup that has the same reading of the source.
+    pub(super) carried_seq: u64,
+    /// The time right before the moment is not covered.
+    pub(super) follows_gap: bool,
+}
+
+impl Save {
+    /// Whether it is newer than the content of the backup of this number.
+    pub fn is_after(&self, seq: u64) -> bool {
+        seq <= self.carried_seq
+    }
+}
+
+/// An entry as it was last seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sighting {
+    pub name: Vec<u8>,
+    /// `None` for a folder that only led to a source.
+    pub item: Option<Item>,
+    /// The last checkpoint that holds it, or the one that its moment builds on.
+    pub last: Moment,
+    /// Set if a moment after that checkpoint has it.
+    pub moment_ms: Option<u64>,
+}
+
+impl Sighting {
+    /// An entry of a checkpoint.
+    pub fn of(last: Moment, item: Item) -> Self {
+        Self { name: item.name.clone(), item: Some(item), last, moment_ms: None }
+    }
+
+    /// The later of what the checkpoints and [`History::last_saves`] say of one name.
+    pub(super) fn later(held: Option<Self>, save: Option<Save>) -> Option<Self> {
+        let is_later = |save: &Save| held.as_ref().is_none_or(|held| save.is_after(held.last.seq));
+        let Some(Save { name, item, at_ms, base, .. }) = save.filter(is_later) else { return held };
+        let item = item.or(held.and_then(|held| held.item))?;
+        Some(Self { name, item: Some(item), last: base, moment_ms: Some(at_ms) })
+    }
+}
+
+/// The names whose saves are wanted.
+#[derive(Clone, Copy, Debug)]
+pub enum Pick<'a> {
+    Fitting(&'a Sought),
+    Names(&'a [Vec<u8>]),
+    /// A name, and all below it.
+    Within(&'a [u8]),
+    /// The entries directly in a folder that come after a name.
+    Children(&'a [u8], Option<&'a [u8]>),
+}
+
+/// The positions of the chosen names. A zero byte follows each name.
+fn positions_of(names: &[u8], is_chosen: impl Fn(&[u8]) -> bool) -> Vec<usize> {
+    names.split(|b| *b == 0).enumerate().filter(|(_, name)| !name.is_empty() && is_chosen(name)).map(|n| n.0).collect()
+}
+
+impl Pick<'_> {
+    fn fits(self, name: &[u8], kind: Kind) -> bool {
+        match self {
+            Self::Fitting(sought) => sought.fits(name, kind),
+            Self::Names(all) => all.iter().any(|one| one == name),
+            Self::Within(top) => is_within(name, top),
+            Self::Children(folder, after) => {
+                let is_child = name != folder && is_within(name, folder) && !below(name, folder).contains(&b'/');
+                is_child && name.first() == folder.first() && after.is_none_or(|after| name > after)
+            }
+        }
+    }
+
+    /// The lines of a fold's part that may fit. `top` is the name of the source.
+    fn positions(self, names: &[u8], top: &[u8]) -> Vec<usize> {
+        let mut all = match self {
+            Self::Fitting(sought) => sought.candidates(names),
+            Self::Names(all) => {
+                let last: HashSet<&[u8]> = all.iter().filter_map(|name| name.rsplit(|b| *b == b'/').next()).collect();
+                positions_of(names, |name| last.contains(name))
+            }
+            Self::Within(_) | Self::Children(..) => return every_position(names),
+        };
+        // A source may be a single file.
+        if self.fits(top, Kind::File) {
+            all.extend(positions_of(names, |name| name == ROOT_NAME));
+            all.sort_unstable();
+            all.dedup();
+        }
+        all
+    }
+
+    /// The name and the entry of a line, if it fits. The root of a folder changes with every file in it, and never
+    /// does.
+    fn take(self, top: &[u8], line: Line) -> Option<(Vec<u8>, Option<Item>)> {
+        let name = absolute(top, line.path());
+        let Line::Entry(entry) = line else {
+            return (self.fits(&name, Kind::File) || self.fits(&name, Kind::Dir)).then_some((name, None));
+        };
+        let kind = entry.meta.kind;
+        if (entry.path.is_empty() && kind == Kind::Dir) || !self.fits(&name, kind) {
+            return None;
+        }
+        let holder = (kind == Kind::HardLink).then(|| absolute(top, &entry.link));
+        Some((name.clone(), Some(Item::new(name, holder, entry))))
+    }
+}
+
+impl History {
+    /// Tells of each save that fits, by the order of the backups that they build on. It goes on after a fold that
+    /// cannot be read, and fails in the end.
+    pub fn each_save(&self, pick: Pick<'_>, mut each: impl FnMut(Save)) -> Result<(), ZoneError> {
+        let Some(moments) = &self.moments else { return Ok(()) };
+        let runs = moments.sources.iter().flat_map(|source| moments.changes.timeline.runs(*source));
+        let mut runs: Vec<_> =
+            runs.filter_map(|run| Some((run, *moments.bases.get(&(run.source, run.base.id))?))).collect();
+        runs.sort_by_key(|(_, (base, _))| base.seq);
+        let mut failures = Vec::new();
+        for (run, (base, carried_seq)) in runs {
+            let is_given_up = failures.len() >= FAILURES_MAX && !run.folds.is_empty();
+            let Some(source) = self.state().source_ever(run.source).filter(|_| !is_given_up) else { continue };
+            let top = self.state().name_on(self.me, source);
+            let mut tell = |moment: &Recorded, line: Line| {
+                let Some((name, item)) = pick.take(&top, line) else { return };
+                let follows_gap = moment.from_ms >= moment.at_ms;
+                each(Save { source: source.id, name, item, at_ms: moment.at_ms, base, carried_seq, follows_gap });
+            };
+            let positions = |names: &[u8]| pick.positions(names, &top);
+            failures.extend(self.each_line(moments, run, &positions, &mut tell).err());
+            if self.is_stopped() {
+                return Err(ZoneError::Interrupted);
+            }
+        }
+        failures.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// For the first `limit` names that fit: the last time at which a moment is known to have the name. One that was
+    /// only deleted has no item, because a backup has that. Failures become [`Self::doubts`].
+    pub fn last_saves(&self, pick: Pick<'_>, limit: usize) -> Result<BTreeMap<Vec<u8>, Save>, ZoneError> {
+        let mut all = BTreeMap::<Vec<u8>, Save>::new();
+        let keep = |mut save: Save| {
+            if save.item.is_none() {
+                if save.follows_gap {
+                    return;
+                }
+                // Right before its deletion, a folder has the last version of each file in it.
+                save.at_ms -= 1;
+                save.item = all.remove(&save.name).filter(|last| last.base == save.base).and_then(|last| last.item);
+            }
+            all.insert(save.name.clone(), save);
+            if all.len() > limit {
+                all.pop_last();
+            }
+        };
+        self.tolerate(self.each_save(pick, keep))?;
+        Ok(all)
+    }
+}
