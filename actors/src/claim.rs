@@ -140,6 +140,11 @@ impl Daemon for Step<'_> {
         self.node.answers(nodes)
     }
 
+    fn has_readers(&self) -> bool {
+        self.node.reports();
+        self.node.hears_of_reader()
+    }
+
     fn doubt(&self, target: TargetId) {
         self.node.doubt(target);
     }

@@ -1165,6 +1165,15 @@ def extents_of(extents, known, prints):
             yield (known[e[0]], number(e[1], 0, 2**62), number(e[2], 0, MAX_EXTENT), str(e[3]))[:3 + prints]
 
 
+def parts_in(base, extents):
+    """The place that the base has at the position of each extent with a fingerprint, by its length and fingerprint."""
+    starts = [0, *itertools.accumulate(x[2] for x in base)]
+    for at, x in zip([0, *itertools.accumulate(x[2] for x in extents)], extents):
+        i = bisect.bisect_right(starts, at) - 1
+        if x[3:] and i < len(base) and base[i][0] is not None and at + x[2] <= starts[i + 1]:
+            yield x[2:], (base[i][0], base[i][1] + at - starts[i], x[2])
+
+
 def lines(pieces):
     rest = b""
     for piece in pieces:
@@ -1475,8 +1484,14 @@ class Timeline:
                 raise
             self.tell.problem(e, "source %s: %s; an earlier one is taken" % (self.name(source), e))
         places = {x[2:]: x[:3] for entry in changes.values() for x in entry.extents if x[3:]}
+        wholes: set = set()
+        parts: dict = {}
         for entry in merged(self.sectors, chain, self.tell, [], prints=True) if places else ():
             places.update((x[2:], x[:3]) for x in entry.extents if x[2:] in places)
+            wholes.update(x[2:] for x in entry.extents if x[2:] in places)
+            if entry.key in changes:
+                parts.update(parts_in(entry.extents, changes[entry.key].extents))
+        places.update((key, place) for key, place in parts.items() if key not in wholes)
         for entry in changes.values():
             entry.extents = [places.get(x[2:], x) for x in entry.extents]
         if last:

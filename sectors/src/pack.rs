@@ -33,6 +33,7 @@ mod work;
 pub use disk::{Blocks, Disk, DiskTally, is_zero};
 pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexSystem};
 pub use moving::{Alive, Overlaps};
+pub use tracking::Hashing;
 pub use untold::Untold;
 
 use std::collections::HashSet;
@@ -185,6 +186,7 @@ pub struct Settings {
     pub bounds: Bounds,
     /// The folder of block hashes, which has a folder for each source. Without it none are kept.
     pub blocks: Option<PathBuf>,
+    pub hashing: Hashing,
     /// Whether an extent may name a part of an older one, and a file's extents may fill several parts. Both need
     /// feature level 3.
     pub patches: bool,
@@ -205,6 +207,7 @@ impl Settings {
             whole_len,
             bounds,
             blocks: None,
+            hashing: Hashing::Kept,
             patches: false,
         }
     }

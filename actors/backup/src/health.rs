@@ -3,9 +3,9 @@
 pub mod audit;
 pub mod check;
 pub mod drill;
-pub mod unasked_drill;
 pub mod identify;
 pub mod proof;
 pub mod smart;
 pub mod suspects;
+pub mod unasked_drill;
 pub(crate) mod verify_copy;

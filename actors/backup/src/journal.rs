@@ -2,13 +2,13 @@
 //!
 //! A device appends records to a file in its home (`spool`), and sends that to its targets (`sender`). Readers gather
 //! all copies (`files`), join their moments with the folded ones ([`timeline`]), and read the changes (`changes`).
-//! A [`survey`] tells the zone what the targets have, and any device folds the `orphans` among them.
+//! A [`survey`] tells the zone what the targets have.
 
 pub mod changes;
 pub mod files;
 pub(crate) mod fold;
 pub(crate) mod folded;
-pub(crate) mod orphans;
+pub mod room;
 pub mod saves;
 pub mod sender;
 pub mod spool;

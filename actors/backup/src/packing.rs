@@ -4,6 +4,7 @@
 pub(crate) mod chunk_index;
 pub mod dropped;
 mod fold;
+pub(crate) mod orphans;
 pub mod patches;
 pub mod plan_source;
 pub(crate) mod reachable_base;

@@ -135,7 +135,8 @@ impl Outlook {
 
 /// Checkpoints that stay when the next one is stored.
 fn staying(state: &State) -> impl Iterator<Item = &Checkpoint> {
-    state.checkpoints.values().filter(|c| c.is_complete() && !retention_rules::grace_is_over(state, c))
+    let over: BTreeSet<CheckpointId> = retention_rules::over(state).into_iter().collect();
+    state.checkpoints.values().filter(move |c| c.is_complete() && !over.contains(&c.id))
 }
 
 /// Everything needed to read catalogs without borrowing the zone.
@@ -161,15 +162,9 @@ impl Reading {
         let merge_room = free.min().map_or(u64::MAX, |free| free / 2);
         let unwritable = zone.state().sources_ever().filter(|s| !zone.targets().is_empty() && lacks_target(zone, s));
         let unwritable = unwritable.map(|s| s.id).collect();
-        Self {
-            home: zone.home.clone(),
-            state: zone.state().clone(),
-            opener: zone.opener(),
-            absent,
-            unwritable,
-            held,
-            merge_room,
-        }
+        let mut state = zone.state().clone();
+        state.drop_baseless_folds(&retention_rules::over(zone.state()));
+        Self { home: zone.home.clone(), state, opener: zone.opener(), absent, unwritable, held, merge_room }
     }
 
     fn held_layers(&self) -> BTreeSet<LayerId> {
@@ -208,13 +203,14 @@ impl Reading {
 /// Measures the live content of each sector, and chooses the sectors to empty.
 pub fn outlook(zone: &Zone, max_waste: u8) -> Result<Outlook, ZoneError> {
     let reading = Reading::of(zone);
-    look(&reading, &Runs::of(staying(zone.state())), max_waste)
+    look(&reading, &Runs::of(staying(&reading.state)), max_waste)
 }
 
 /// The preview of a prune after the grace of these checkpoints, and so of all that were forgotten before them.
 pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Result<Outlook, ZoneError> {
     let mut reading = Reading::of(zone);
     reading.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
+    reading.state.drop_baseless_folds(&[]);
     look(&reading, &Runs::of(staying(&reading.state)), max_waste)
 }
 

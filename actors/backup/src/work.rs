@@ -31,6 +31,7 @@ use crate::heads::system;
 use crate::health::audit::audit;
 use crate::packing::plan_source::Surveyed;
 use crate::packing::{Event, Packed, pack_sources};
+use crate::repack::readers;
 use crate::repack::rewrite::{self, Rewritten};
 
 /// A daemon's backup waits so long for the heads of its targets. One that hangs must not hold up the others.
@@ -40,6 +41,8 @@ const HEADS_WAIT: Duration = Duration::from_secs(10);
 pub trait Daemon {
     /// Whether one of these nodes answers now.
     fn answers(&self, nodes: &[NodeId]) -> bool;
+    /// Whether any device reads stored data by an older state. This asks them.
+    fn has_readers(&self) -> bool;
     /// Notes that a target kept silent.
     fn doubt(&self, target: TargetId);
     /// Fetches a sector from the one node that can read it.
@@ -118,7 +121,12 @@ pub fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, 
         Work::Publish { target } => system::publish(zone, target)?,
         Work::RemoveCopy { target, .. } => {
             system::demand_known_head(zone, target)?;
+            let is_read = work.iter().any(|w| readers::waits_for_them(zone.state(), w))
+                && cx.daemon.map_or_else(|| readers::any(&zone.home), |daemon| daemon.has_readers());
             for w in work {
+                if is_read && readers::waits_for_them(zone.state(), w) {
+                    continue;
+                }
                 let Work::RemoveCopy { target: of, copy } = *w else { continue };
                 if of != target {
                     system::demand_known_head(zone, of)?;

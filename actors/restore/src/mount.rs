@@ -218,6 +218,10 @@ impl View {
         }
     }
 
+    pub fn home(&self) -> &std::path::Path {
+        self.still.home().dir()
+    }
+
     /// True if a look at this answers without waiting: the trees that it needs have their indexes.
     pub fn is_quick(&self, ino: u64, name: Option<&[u8]>) -> bool {
         let quick = |r: &Ref| match r {

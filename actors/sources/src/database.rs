@@ -44,7 +44,7 @@ use crate::shared::workload::{self, ABOUT, GUIDE};
 
 /// Lists the tables that a drill must find. A server without any has no such file.
 const TABLES: &str = "tables.json";
-/// The server's settings, for a person to read. They name its paths and ports, so they are never applied.
+/// The server's settings, for a person to read. They name its paths and ports, so private copies take only a few.
 const SETTINGS: &str = "settings.txt";
 /// The pause between two calls of a server that is starting.
 const RETRY: Duration = Duration::from_millis(500);
@@ -136,6 +136,11 @@ trait Engine: Sync {
 
     /// Makes an empty data folder, and returns the call that serves it on the folder's socket alone.
     fn set_up(&self, site: &Site, folder: &Folder, stored: &stored::Stored) -> Result<Call>;
+
+    /// The stored settings that decide whether a dump loads, as further options for the call of `set_up`.
+    fn load_settings(&self, _: &stored::Stored) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
 
     /// Loads stored databases under names that the server does not have.
     fn load(&self, load: &mut Load<'_>) -> Result<()>;

@@ -9,7 +9,7 @@ use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::model::{Head, State};
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -58,6 +58,10 @@ impl Authority for Node {
 
     fn close_journals(&self) {
         self.journaler.close();
+    }
+
+    fn give_up_journals(&self, sources: &BTreeSet<SourceId>) -> Vec<CopyId> {
+        self.journaler.give_up(sources)
     }
 
     fn following(&self) -> Vec<Following> {

@@ -40,6 +40,9 @@ const REPORT_MS: u64 = 1_000;
 /// How often a node asks the others at least.
 const HEAR_EVERY: Duration = Duration::from_secs(30);
 
+/// A node that fell silent while it was reading is waited for so long, ms.
+const READER_SILENT_MS: u64 = 3_600_000;
+
 /// This node's knowledge of the other nodes.
 #[derive(Default)]
 pub(super) struct Others {
@@ -93,7 +96,7 @@ pub struct NodeReport {
     /// The last backup for which it found no room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_room: Option<NoRoom>,
-    /// It restores or checks stored data, so the zone's own prune waits.
+    /// It reads stored data, so the zone's own prune waits, and so does the deletion of freed files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads: bool,
     /// Where it found targets and sources.
@@ -127,6 +130,11 @@ pub struct NodeReport {
 impl NodeReport {
     fn said(&self) -> Said {
         Said { clock_ms: self.at_ms, level: self.level, incarnation: self.incarnation }
+    }
+
+    /// Whether freed files stay for this node.
+    pub fn is_waited_for(&self, now_ms: u64) -> bool {
+        self.reads && now_ms.abs_diff(self.at_ms) < READER_SILENT_MS
     }
 
     /// The node's feature level, unless it has started again since. Whoever raises the zone's level goes by this.
@@ -176,7 +184,7 @@ impl Node {
             backlog: self.backlog(),
             dead_data: self.memory.pruning(|p| p.measured),
             no_room: self.memory.pruning(|p| p.no_room),
-            reads: self.restores.waits() || self.parts.as_ref().is_some_and(|parts| readers::any(&parts.home)),
+            reads: self.reads_stored(),
             places: self.places.of(self.id()),
             told: self.target_terms(),
             guards: self.guards(),
@@ -187,6 +195,16 @@ impl Node {
             store: self.store.report().map(Box::new),
             mirrors: self.readiness(),
         }
+    }
+
+    fn reads_stored(&self) -> bool {
+        self.restores.waits() || self.parts.as_ref().is_some_and(|parts| readers::any(&parts.home))
+    }
+
+    /// True if this node reads stored data, or another one said so last. Asks nobody.
+    pub(crate) fn hears_of_reader(&self) -> bool {
+        let is_told = self.others.heard.lock().values().any(|r| r.node != self.id() && r.is_waited_for(now_ms()));
+        is_told || self.reads_stored()
     }
 
     fn readiness(&self) -> BTreeMap<SourceId, Readiness> {

@@ -120,7 +120,7 @@ fn due(node: &Node) -> Option<Due> {
     }
     seen.searched.retain(|id, _| reached.contains_key(id));
     seen.silent = silent;
-    if !may_adopt || seen.last_search.is_some_and(|at| now - at < SEARCH_PAUSE) {
+    if !may_adopt {
         return None;
     }
     let has_kept = has_kept(node);
@@ -133,7 +133,7 @@ fn due(node: &Node) -> Option<Due> {
     let targets: Vec<TargetId> = reached.into_keys().filter(|id| has_kept || is_due(id)).collect();
     // Without any target, nothing tells which files of a kept backup are there.
     if !targets.is_empty() {
-        return Some(Due::Search(targets));
+        return seen.last_search.is_none_or(|at| now - at >= SEARCH_PAUSE).then_some(Due::Search(targets));
     }
     // A journal may build on a side backup, so those come first.
     journals::due(node, &state, &seen.silent).map(Due::Journals)

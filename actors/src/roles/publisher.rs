@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use zoneward_backup::repack::readers;
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
@@ -17,7 +18,9 @@ pub(super) const ROLE: Role = Role { name: "publisher", width: 1, choose, run };
 fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
     // The other history of a fork may need the copies.
     let is_safe = |work: &Work| !(matches!(work, Work::RemoveCopy { .. }) && node.hears_of_fork());
-    claim::choose(Kind::Publish, state, node, busy, is_safe)
+    let is_read = std::cell::LazyCell::new(|| node.hears_of_reader());
+    let is_spared = |work: &Work| readers::waits_for_them(state, work) && *is_read;
+    claim::choose(Kind::Publish, state, node, busy, |work| is_safe(work) && !is_spared(work))
 }
 
 fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {

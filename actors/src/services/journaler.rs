@@ -43,6 +43,10 @@ pub(crate) struct Board {
 }
 
 impl Board {
+    pub fn give_up(&self, sources: &BTreeSet<SourceId>) -> Vec<CopyId> {
+        self.spool.get().map(|spool| spool.give_up(sources)).unwrap_or_default()
+    }
+
     /// Closes the journals, and waits a little for moments that are being written.
     pub fn close(&self) {
         if let Some(spool) = self.spool.get() {

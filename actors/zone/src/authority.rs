@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Head, State};
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 
 use crate::borrowed_targets::Lenders;
@@ -82,6 +82,11 @@ pub trait Authority: Send + Sync {
 
     /// Lets this device's later moments go into new journals, so that a fold can empty the present ones.
     fn close_journals(&self) {}
+
+    /// Takes this device's journals of these sources out of use, and names them. All runs begin again.
+    fn give_up_journals(&self, _: &BTreeSet<SourceId>) -> Vec<CopyId> {
+        Vec::new()
+    }
 
     /// The daemon by way of which a command uses the targets of other devices.
     fn ways(&self) -> Option<Arc<dyn Lenders>> {

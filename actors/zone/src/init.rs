@@ -286,11 +286,12 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: Edit) -> Result<(), Zone
     Ok(())
 }
 
-/// Puts the owner's sealed key on every target that can be reached.
+/// Puts the owner's sealed key on every target at hand. The others get it before their next head.
 pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: bool) -> Result<(), ZoneError> {
     let bytes = if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() };
     let hash = sha256(&[&bytes]);
-    let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
+    let at_hand = zone.targets().iter().filter(|(_, t)| t.through().is_none());
+    let targets: Vec<_> = at_hand.map(|(id, t)| (*id, t.clone())).collect();
     let mut refused = None;
     for (id, target) in targets {
         // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check
@@ -304,7 +305,7 @@ pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: b
 /// Puts the owner's sealed key that each target holds onto it once more: one that takes nothing now shows itself before
 /// anything is changed.
 pub fn try_owner_key(zone: &Zone) -> Result<(), ZoneError> {
-    for (id, target) in zone.targets() {
+    for (id, target) in zone.targets().iter().filter(|(_, t)| t.through().is_none()) {
         let alias = zone.keys().alias(*id);
         match target.get_object(alias, ObjectName::OwnerKey, 1 << 16) {
             Ok(bytes) => target.put_object(alias, ObjectName::OwnerKey, &bytes)?,

@@ -158,6 +158,14 @@ impl Zone {
         self.authority.close_journals();
     }
 
+    /// See [`Authority::give_up_journals`].
+    pub fn give_up_journals(
+        &self,
+        sources: &BTreeSet<zoneward_sectors::ids::SourceId>,
+    ) -> Vec<zoneward_sectors::ids::CopyId> {
+        self.authority.give_up_journals(sources)
+    }
+
     /// See [`Authority::following`].
     pub fn following(&self) -> Vec<following::Following> {
         self.authority.following()

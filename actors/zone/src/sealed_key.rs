@@ -3,6 +3,7 @@
 //! knows: it stays, and the known one lies beside it.
 
 mod remembered;
+mod renewal;
 mod unknown;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use zoneward_targets::{ObjectName, Target, TargetError};
 
 pub use self::remembered::remember;
 use self::remembered::{remembered, remembered_if_whole};
+pub use self::renewal::behind;
 pub use self::unknown::retire;
 use self::unknown::{Resealed, former, resealed};
 use crate::Zone;
@@ -261,6 +263,13 @@ pub fn faults(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<Wrong> {
 /// Puts both files right before a head is published: without them, words and target no longer open anything. What cannot be
 /// read now is left alone, and a check names it. Fails if the target is left without a key file.
 pub fn put_back(zone: &mut Zone, id: TargetId, target: &dyn Target, faults: Option<Wrong>) -> Result<(), ZoneError> {
+    if !renewal::renew(zone, id, target)? {
+        put_recorded(zone, id, target, faults)?;
+    }
+    renewal::demand_key(zone, id, target)
+}
+
+fn put_recorded(zone: &mut Zone, id: TargetId, target: &dyn Target, faults: Option<Wrong>) -> Result<(), ZoneError> {
     let Some(wanted) = zone.state().targets.get(&id).and_then(|t| t.owner_key_hash) else {
         put_first(zone, id, target)?;
         let has_one = zone.state().targets.get(&id).is_some_and(|t| t.owner_key_hash.is_some());

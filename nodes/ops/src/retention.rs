@@ -1,6 +1,7 @@
 //! The operations that decide which checkpoints stay, and advice on making room.
 
 mod forget;
+mod halves;
 mod owner;
 pub mod prune;
 pub mod room;
@@ -9,7 +10,7 @@ mod tags;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::retention_rules::{Rules, grace_is_over};
+use zoneward_consensus::retention_rules::{Rules, over};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use crate::Context;
@@ -57,8 +58,9 @@ pub fn numbers(state: &State, ids: &[CheckpointId]) -> String {
 
 /// Forgotten checkpoints that can still be taken back, oldest first.
 fn in_grace(state: &State) -> Vec<CheckpointId> {
+    let over = over(state);
     let all = state.complete().into_iter();
-    all.filter(|c| c.forgotten.is_some() && !grace_is_over(state, c)).map(|c| c.id).collect()
+    all.filter(|c| c.forgotten.is_some() && !over.contains(&c.id)).map(|c| c.id).collect()
 }
 
 /// Proposes commands. The first one counts only while its checkpoint is as it was seen.

@@ -8,13 +8,15 @@ use zeroize::Zeroizing;
 use zoneward_backup::heads::freshness::demand_newest;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Standing;
-use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::kit::file::{refuse_foreign, settle, stage};
 use zoneward_ops::kit::printing::{OTHER_KEY_FILE, kit_for};
 use zoneward_ops::recover::slips::fault_of_words;
+use zoneward_ops::targets::alone::older_keys;
 use zoneward_ops::terms::day;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
+use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::ObjectName;
@@ -252,9 +254,13 @@ fn tell_kit(out: Out, zone: &Zone, kit: &Path) {
     let fingerprint = zone.state().zone.as_ref().map(|z| z.owner_fingerprint);
     out.json(&serde_json::json!({"schema": "zoneward.key/1", "recovery_kit": zoneward_ops::units::shown(kit), "owner_fingerprint": fingerprint}));
     out.say(format!("The new recovery kit is in {}", kit.display()));
-    out.say(
-        "Print it, store it outside this zone, delete the file. Older kits no longer open this zone: destroy them.",
-    );
+    let waiting = older_keys(zone);
+    out.say(if waiting.is_empty() {
+        "Print it, store it outside this zone, delete the file. Older kits no longer open this zone: destroy them."
+    } else {
+        "Print it, store it outside this zone, delete the file. Do not destroy the older kit yet."
+    });
+    waiting.iter().for_each(|line| out.warn(line));
     if let Some(until) = kept_until(zone) {
         out.say(format!(
             "Until {} the old words still open the old key, because targets keep replaced files that long",
@@ -327,17 +333,30 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     Ok(0)
 }
 
+/// Refuses a change while a target is away that would keep the old key file. Only disks in turns may get the new one later.
+fn demand_targets(zone: &Zone) -> Result<(), Failure> {
+    let record = |id: TargetId| zone.state().targets.get(&id);
+    let has_one = zone.targets().values().any(|target| target.through().is_none());
+    let may_wait = |id| has_one && record(id).is_some_and(|target| target.is_swapped());
+    let Some(away) = zone.not_at_hand().find(|away| !may_wait(away.target)) else { return Ok(()) };
+    let mut help =
+        "keys are changed on all targets at once: bring it back and try again, on the device that has it".to_owned();
+    if has_one && record(away.target).is_some_and(|target| target.is_disk()) {
+        let name = typed(&away.name);
+        let in_turns = format!("If it is used in turns, say so first: zoneward target set {name} --swap-every 7d");
+        help = [help, in_turns].join(". ");
+    }
+    Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", away.name))
+        .why(chain(&away.error))
+        .help(help))
+}
+
 pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     if let KeyCommand::ShowRecovery { kit, same_words: true, .. } = &command {
         return same_words(g, out, kit.as_deref());
     }
     let mut zone = open(g)?;
-    if let Some(u) = zone.not_at_hand().next() {
-        // A target that keeps the old key file would open with the old words alone: say so before anything changes.
-        return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", u.name))
-            .why(chain(&u.error))
-            .help("keys are changed on all targets at once: bring it back and try again, on the device that has it"));
-    }
+    demand_targets(&zone)?;
     // Of two changes at once, the second would print a kit for keys that the first replaces.
     let _one = zone.home.lock_keys()?;
     settle(&zone.home, true)?;
@@ -387,6 +406,7 @@ fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit
         use_key(zone, &u.keys)?;
         out.json(&serde_json::json!({"schema": "zoneward.key/1", "passphrase_changed": true}));
         out.say("the passphrase is changed; the 24 words stay as they are");
+        older_keys(zone).iter().for_each(|line| out.warn(line));
         return Ok(());
     }
     if let KeyCommand::Rotate { rsa_bits, .. } = command {
@@ -395,7 +415,7 @@ fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit
     }
     let words = Words::generate();
     let file = OwnerKeyFile::seal(&u.keys, &words, passphrase).map_err(|e| wrong(&e))?;
-    // The file that opens old and new sectors is everywhere before the first sector needs the new key.
+    // Each target has the file that opens old and new sectors before its first head needs the new key.
     write_new_kit(zone, &u.keys, &words, kit, &file)?;
     tell_kit(out, zone, kit);
     if let KeyCommand::Rotate { .. } = command {

@@ -5,6 +5,7 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Instant;
 
+use zoneward_backup::journal::room;
 use zoneward_backup::packing::Event;
 use zoneward_backup::repack::{Outlook, outlook};
 use zoneward_backup::work::checkpoint::synthesize;
@@ -32,6 +33,8 @@ pub(super) use upkeep::after_backup;
 /// The most rounds of a prune on targets that are short of room. Each has more room than the one before.
 const ROUNDS_MAX: usize = 32;
 const PART: &str = "room was short, so only a part is freed. For the rest: zoneward prune --apply --owner";
+const MOMENTS: &str = "the moments since the last backup may not fit on any target. If they still do not after \
+    zoneward prune --apply --owner, the next backup gives them up";
 
 pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
@@ -48,7 +51,14 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         let (device, len) = (zone.state().label(*device), bytes(*len));
         out.say(format!("{len} stay as they are until {device} is back or removed: it may be building on them"));
     }
-    if seen.is_empty() {
+    // Another device may have more moments than the targets show.
+    let has_waiting = zone.state().has_moments() && !backups::waiting_for_room(&context(g, &mut zone)).is_empty();
+    let is_cramped = has_waiting || room::is_short(&zone);
+    if is_cramped {
+        out.warn(MOMENTS);
+    }
+    // The checkpoint of a prune carries the owner's word for that.
+    if seen.is_empty() && !(is_cramped && a.apply && a.owner) {
         // Finish the work of an interrupted run: deletions, copies and heads.
         let left = match a.apply && !zone.has_workers() {
             true => with_progress(g, |p| {
@@ -81,6 +91,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let (started, lacks_room) = (Instant::now(), zone.has_workers() && seen.lacks_room(&zone));
     let made = in_rounds(g, &mut zone, a.max_waste, owner.as_ref())?;
     let seconds = started.elapsed().as_secs_f64();
+    prune::awaited_readers(&context(g, &mut zone)).iter().for_each(|line| out.warn(line));
     if made.rewritten.is_some() {
         return Ok(made.tell_with(out, zone.state(), seconds, &document(&seen, Some((&made, seconds)))));
     }

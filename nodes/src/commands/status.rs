@@ -191,6 +191,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     ));
     out.extend(look.room.iter().cloned());
     out.extend(zone.borrowed_lines());
+    out.extend(alone::older_keys(zone));
     if state.targets.len() > 1 {
         let absent = zone.absent();
         out.extend(state.targets.values().filter_map(|t| alone::line(state, t, absent.contains(&t.id))));

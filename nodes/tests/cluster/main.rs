@@ -49,3 +49,4 @@ mod store;
 mod supervision;
 mod through;
 mod votes;
+mod ways_out;

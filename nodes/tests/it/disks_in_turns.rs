@@ -411,3 +411,36 @@ fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
     assert!(text(&b.run(&["backup"])).contains("ZW-1206"));
     assert_eq!(fs::read(pointer(&b.path("b"))).unwrap(), head);
 }
+
+#[test]
+fn keys_are_rotated_while_a_disk_is_away_and_each_disk_recovers_alone() {
+    let b = zone(&["a", "b"]);
+    let recovers = |disk: &str, words: &str, to: &str| {
+        let home = format!("{to}.home");
+        let mut recover = b.command(&["--home", &home, "recover", "--target", disk, "--only-this-target", "--to", to]);
+        let done = recover.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
+        done.status.success() && tree(&b.restored(to)) == tree(&b.path("src"))
+    };
+    write(&b, "src/before", b"the old key");
+    b.expect(0, &["backup", "src"]);
+    let old = b.words();
+    unplug(&b, "b");
+    let refused = b.run(&["key", "rotate"]);
+    assert!(!refused.status.success() && text(&refused).contains("target set b --swap-every"), "{}", text(&refused));
+    ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
+    let waits = "target b gets the owner's new keys";
+    b.says_all(0, &["key", "rotate"], &[waits, "Do not destroy the older kit"]);
+    let new = b.words();
+    b.expect(0, &["backup"]);
+    b.says(0, &["status"], waits);
+    assert!(recovers("a", &new, "a-new"));
+
+    swap(&b, "a", "b");
+    assert!(recovers("b", &old, "b-before"));
+    write(&b, "src/after", b"the new key");
+    b.expect(0, &["backup"]);
+    assert!(!b.expect(0, &["status"]).contains("new keys"));
+    assert!(recovers("b", &new, "b-new") && !recovers("b", &old, "b-old"));
+    plug_in(&b, "a");
+    b.expect(0, &["check"]);
+}

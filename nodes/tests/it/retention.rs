@@ -336,3 +336,16 @@ fn the_older_half_goes_without_the_backup_that_somebody_marked() {
     b.expect(0, &[&["undelete"], &undo[..]].concat());
     assert_eq!(kept(&b).len(), 6);
 }
+
+#[test]
+fn the_older_half_of_a_continuous_source_goes_with_its_moments() {
+    let b = Bench::with_zone();
+    b.write("src/dump", "none");
+    b.expect(0, &["source", "add", "src", "--continuous"]);
+    for night in 1..=4 {
+        b.write("src/dump", "night".repeat(night));
+        b.expect(0, &["backup"]);
+    }
+    b.says(0, &["forget", "--older-half", "--apply", "--now"], "go with them: ");
+    assert_eq!(kept(&b), [3, 4]);
+}

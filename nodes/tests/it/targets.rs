@@ -272,3 +272,22 @@ fn a_disk_that_is_full_to_the_last_byte_can_be_pruned() {
     let free = targets(&b)[0]["free_bytes"].as_u64().unwrap();
     assert!(free > 10_000_000, "{free}");
 }
+
+#[test]
+fn a_check_names_the_files_of_listed_backups_that_went_with_a_target() {
+    let b = Bench::new();
+    b.write("src/thesis", b"only in the first backup");
+    b.write("src/other", b"in both");
+    b.init_and_back_up();
+    std::fs::rename(b.path("target"), b.path("dead")).unwrap();
+    b.expect(0, &["target", "add", "new", "--name", "new"]);
+    b.expect(0, &["target", "remove", "first", "--lose-copies"]);
+    std::fs::rename(b.path("src/thesis"), b.path("away")).unwrap();
+    b.expect(0, &["backup"]);
+    for check in [&["check"][..], &["check", "--read-data"]] {
+        let said = b.says_all(5, check, &["these backups need it: 1", "src/thesis (backups 1; NO other copy)"]);
+        assert!(!said.contains("no damage") && !said.contains("backups 1, 2"), "{said}");
+    }
+    b.expect(0, &["forget", "1", "--apply", "--now"]);
+    b.says(0, &["check"], "no damage");
+}

@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use super::PackError;
-use super::tracking::Tracking;
+use super::tracking::{Hashing, Tracking};
 use super::unit::{Chunk, HERE, MEMBER_HEAD_LEN, News, Unit};
 use super::work::{Large, Mode, Part, Worker};
 use crate::blocks::BlockHash;
@@ -148,8 +148,9 @@ impl Worker<'_> {
             units.push(unit);
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
-        // The next dump looks its chunks up in the index.
-        units.iter_mut().for_each(|unit| unit.is_patches &= mode != Mode::Stream);
+        // The next dump or moment looks its chunks up in the index.
+        let is_unlisted = mode != Mode::Stream && self.shared.settings.hashing == Hashing::Kept;
+        units.iter_mut().for_each(|unit| unit.is_patches &= is_unlisted);
         Ok(units)
     }
 

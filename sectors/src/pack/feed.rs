@@ -9,7 +9,7 @@ use super::cutter::{Cutter, Input};
 use super::outlet::{Behind, Outlet};
 use super::patch::Patcher;
 use super::spans::{Span, Spans, split};
-use super::tracking::{Tracking, is_written_in_place};
+use super::tracking::{Hashing, Tracking, is_written_in_place};
 use super::work::{Large, LargeEnd, Mode, PieceBody, is_too_deep};
 use super::{PackError, Shared, Task};
 use crate::attrs;
@@ -208,13 +208,15 @@ impl Feed<'_> {
         let dir = shared.blocks.as_deref().filter(|_| meta.size >= TRACKED_MIN && budget.is_none());
         let former = seen.former.as_deref().filter(|_| dir.is_some());
         let mark = former.map(|former| former.extents.mark());
-        let hashes = dir.zip(mark).and_then(|(dir, mark)| Hashes::open(dir, mark));
-        let tracking = match dir {
+        let hashing = shared.settings.hashing;
+        let known = dir.zip(mark).filter(|_| hashing != Hashing::Unused);
+        let hashes = known.and_then(|(dir, mark)| Hashes::open(dir, mark));
+        let tracking = match dir.filter(|_| hashing == Hashing::Kept) {
             None => Tracking::Never,
             Some(_) if hashes.is_some() || is_written_in_place(&seen.path, &file, holes) => Tracking::Always,
             Some(_) => mark.map_or(Tracking::Never, Tracking::IfChanged),
         };
-        let former = former.filter(|_| shared.settings.patches);
+        let former = former.filter(|_| shared.settings.patches || hashing != Hashing::Kept);
         let patcher = former.map(|former| Patcher::new(shared, former, hashes));
         let mode = match &patcher {
             Some(_) => Mode::Patches,

@@ -11,7 +11,7 @@ use crossbeam_channel::{Receiver, Sender};
 use super::budget::TOO_LARGE;
 use super::index_member::{IndexAbove, IndexJson, IndexPart};
 use super::links::Holders;
-use super::tracking::Tracker;
+use super::tracking::{Hashing, Tracker};
 use super::unit::{Chunk, Frame, HERE, News, Unit};
 use super::work::{Done, Large, LargeEnd};
 use super::{Bounds, PackError, PackReport, PlacedPart, REPORT_MAX, Sectors, Settings, Shared, Task};
@@ -130,7 +130,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             part: None,
             remaining: task.estimate + estimate_after,
             extents: self.table.extents(),
-            tracker: Tracker::new(shared.blocks.clone()),
+            tracker: Tracker::new(shared.blocks.clone().filter(|_| shared.settings.hashing == Hashing::Kept)),
             before: None,
             inside: false,
             failed: HashMap::new(),

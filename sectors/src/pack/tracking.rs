@@ -11,6 +11,18 @@ use crate::extents::Extents;
 /// Ends of the names of files that programs write in place: disks, mail stores, encrypted volumes and databases.
 const IN_PLACE: &str = "img raw qcow qcow2 vmdk vdi vhd vhdx avhdx hds pst ost hc tc luks ibd mdf fdb mdb accdb";
 
+/// The use that a packer makes of block hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hashing {
+    /// A backup reads those of the last one, and writes its own.
+    Kept,
+    /// A moment reads those of its base, and writes none. The index lists its patches, because the next moment is
+    /// compared with the base too.
+    Borrowed,
+    /// Like `Borrowed`, but it reads none either, so it names only whole extents of its base.
+    Unused,
+}
+
 /// Whether the block hashes of a file are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tracking {

@@ -71,7 +71,8 @@ impl Follower for Database {
         }
         let has_news = self.stored.as_ref().is_some_and(|(_, stored)| self.recorded > stored.end);
         // A trouble with an open log receiver is a journal without room.
-        Ok(match self.broken.is_some() || (told.trouble.is_some() && self.log_receiver.is_some()) {
+        let lacks_room = (told.trouble.is_some() && self.log_receiver.is_some()) || recorder.needs_backup(zone);
+        Ok(match self.broken.is_some() || lacks_room {
             true => Wish::Backup,
             false if has_news => Wish::Fold,
             false => Wish::None,

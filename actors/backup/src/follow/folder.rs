@@ -1,6 +1,7 @@
 //! Follows a folder: compares the paths that events name with the last moment, and records what differs.
 
 mod late;
+mod patched;
 mod renamed;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::following::Following;
 
 use self::late::Late;
+use self::patched::Patched;
 use super::{Follower, Recorder, Wish};
 use crate::journal::changes::of_catalog;
 use crate::journal::spool::FOLD_LEN;
@@ -49,6 +51,7 @@ struct Folder {
     changed: Arc<Vec<Line>>,
     has_news: bool,
     late: Late,
+    patched: Patched,
     /// When the last look began.
     looked_ms: u64,
     scanned: Instant,
@@ -65,6 +68,7 @@ pub(super) fn follower(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> 
         changed,
         has_news: false,
         late,
+        patched: Patched::default(),
         looked_ms: 0,
         scanned: Instant::now(),
         scan,
@@ -111,6 +115,9 @@ impl Follower for Folder {
             (self.swamped, told.trouble) = (None, None);
             (told.late, told.missed) = (self.late.paths().len() as u64, told.missed + missed as u64);
         }
+        if recorder.needs_backup(zone) {
+            return Ok(Wish::Backup);
+        }
         Ok(if self.has_news || self.late.needs_backup() { Wish::Fold } else { Wish::None })
     }
 }
@@ -144,6 +151,7 @@ impl Folder {
         let (changed, late, mut scope) =
             (std::mem::take(&mut self.changed), std::mem::take(&mut self.late), Scope::default());
         self.has_news = false;
+        self.patched = Patched::default();
         let before = self.base.take().and_then(|id| zone.state().bases(source.id).into_iter().find(|b| b.2.id == id));
         let Some((_, before, _)) = before else { return Ok(Scope::all()) };
         changed.iter().map(Line::path).chain(late.paths()).for_each(|path| scope.add(path));
@@ -237,6 +245,7 @@ impl Folder {
             if !changes.is_empty() {
                 let traces = changes.iter().filter(|change| is_trace(change, recorder.base.read_ms)).count() as u64;
                 let task = ready.task(source, LayerId::random(), bytes);
+                self.patched.set_formers(zone, &recorder.layers, &self.changed, &mut changes);
                 let done = recorder.pack(zone, task, Box::new(changes.into_iter().map(Ok)))?;
                 self.late.were_read(sizes, begun.elapsed());
                 done.report.unread.iter().for_each(|(path, _)| self.late.unreadable(path));

@@ -11,7 +11,7 @@ use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::journal::{CLASS_LOG2, Capture, Moment, RawSector};
 use zoneward_sectors::pack::{
-    OpenedSector, PackError, PackReport, Packer, PlacedPart, Progress, Sectors, Settings, Task,
+    Hashing, OpenedSector, PackError, PackReport, Packer, PlacedPart, Progress, Sectors, Settings, Task,
 };
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
 use zoneward_sectors::shown::show_path;
@@ -20,13 +20,17 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::following::Mark;
+use zoneward_zone::home::files;
 use zoneward_zone::path_warnings::shorten;
 
+use crate::journal::room;
 use crate::journal::spool::{Spool, Writer};
 use crate::packing::chunk_index::learn;
 
 /// Changes of so many bytes are worth a look at the base's chunks.
 const LEARN_MIN: u64 = 1 << 20;
+/// After the owner's prune, moments that no target has taken for so long call for a backup. Ms.
+const UNSENT_MS: u64 = 10_000;
 /// Late files that a moment names, and the bytes of each name.
 const LATE_NAMED_MAX: (usize, usize) = (10, 200);
 
@@ -72,12 +76,26 @@ impl Recorder {
     /// Prepares a look with this handle. Another base begins a new run.
     pub fn begin_look(&mut self, zone: &mut Zone, base: Base, layers: &[LayerId]) {
         let era = self.spool.era(zone.state());
+        if self.is_given_up(zone, era) {
+            self.last = None;
+        }
         if (base.id, era) != (self.base.id, self.era) {
             (self.base, self.era, self.is_new_run, self.known, self.table) = (base, era, true, None, None);
         }
         self.layers = layers.to_vec();
         zone.renumber(self.table.take());
         self.table = Some(zone.table().clone());
+    }
+
+    /// Whether the run's journals may have gone for lack of room. Nothing can follow their moments.
+    fn is_given_up(&self, zone: &Zone, era: u64) -> bool {
+        era != self.era && room::pruned_ms(zone.state(), self.base.id).is_some()
+    }
+
+    /// Whether the owner has made room for moments that still wait for it. A backup has to use that room first.
+    pub fn needs_backup(&self, zone: &Zone) -> bool {
+        let is_unsent = |since_ms: u64| now_ms().saturating_sub(since_ms) >= UNSENT_MS;
+        self.spool.unsent_since_ms(self.source).is_some_and(is_unsent) && room::awaits_backup(zone.state(), self.source)
     }
 
     /// Whether the next moment is the first of a run. It must then hold all differences to the base.
@@ -102,6 +120,9 @@ impl Recorder {
 
     /// Writes down how long the last moment was true, before a gap or a stop.
     pub fn write_mark(&mut self, zone: &Zone) -> Result<(), ZoneError> {
+        if self.is_given_up(zone, self.spool.era(zone.state())) {
+            return Ok(());
+        }
         let Some((last, until_ms)) = self.last.as_mut().filter(|(last, until_ms)| *until_ms > last.at_ms) else {
             return Ok(());
         };
@@ -112,7 +133,8 @@ impl Recorder {
         Ok(())
     }
 
-    /// Reads changes into the journal. The task's layer must be new.
+    /// Reads changes into the journal. The task's layer must be new. A file's former content must be the base's, of
+    /// the same path.
     pub fn pack(&mut self, zone: &Zone, task: Task, changes: Changes) -> Result<Packed, ZoneError> {
         let writer = self.spool.writer(zone, self.source)?;
         let mut known = self.known.take().filter(|known| known.journal == writer.id()).unwrap_or_else(|| Known {
@@ -131,8 +153,12 @@ impl Recorder {
         let (lines, report, parts) = Default::default();
         let packed = Packed { lines, report, writer, layer: task.layer, parts, last: None };
         let mut records = Records { zone, source: self.source, base: self.base.id, open: None, packed };
+        // Older readers find only whole extents in the base.
+        let hashing = if zone.state().knows_journals() { Hashing::Borrowed } else { Hashing::Unused };
+        let blocks = Some(files::BLOCKS.path(zone.home.dir()));
         // The fastest level, and one thread: people are working on this machine.
-        let (settings, keys) = (Settings::of_live(1, 1, now_ms()), zone.keys());
+        let settings = Settings { blocks, hashing, ..Settings::of_live(1, 1, now_ms()) };
+        let keys = zone.keys();
         let progress = Progress { stop: self.stop.clone(), ..Progress::default() };
         let mut packer =
             Packer::new(&settings, &known.index, zone.table(), keys.gear(), *keys.fingerprint_key(), &mut records)?;
@@ -151,6 +177,10 @@ impl Recorder {
             Some(packed) => (packed.writer, packed.layer, packed.parts, packed.last),
             None => (self.spool.writer(zone, self.source)?, LayerId::random(), Vec::new(), None),
         };
+        // The next look begins a new run, which has these changes too.
+        if self.is_given_up(zone, self.spool.era(zone.state())) {
+            return Ok(());
+        }
         let (run, rank, number, after) = match self.last.as_ref().filter(|_| !self.is_new_run) {
             Some((last, _)) => (last.run, last.rank, last.number + 1, Some(last.id)),
             None => (id, self.spool.next_rank(), 0, None),

@@ -1,5 +1,7 @@
 //! Reads the changes that moments hold, and lends the packer their content.
 
+mod parts;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::Cursor;
 use std::sync::Arc;
@@ -153,17 +155,23 @@ impl Changes {
         for extent in entries.iter().flat_map(|entry| entry.extents.iter()) {
             places.extend(key(&extent.map_err(of_catalog)?).map(|key| (key, None)));
         }
+        let mut parts = parts::Parts::of(run.whole.run, &entries);
         for entry in zone.catalogs(&zone.opener()).entries(&run.layers)? {
-            for extent in entry.map_err(of_catalog)?.extents.iter() {
+            let entry = entry.map_err(of_catalog)?;
+            parts.see(&entry).map_err(of_catalog)?;
+            for extent in entry.extents.iter() {
                 let extent = extent.map_err(of_catalog)?;
                 key(&extent).and_then(|key| places.get_mut(&key)).into_iter().for_each(|place| *place = Some(extent));
             }
         }
         for entry in entries {
             let mut found = Builder::default();
+            let mut at = 0u64;
             for extent in entry.extents.iter() {
                 let extent = extent.map_err(of_catalog)?;
                 let place = key(&extent).map_or(Some(extent), |key| places.get(&key).copied().flatten());
+                let place = place.or_else(|| parts.place(&entry.path, at, extent));
+                at = at.saturating_add(extent.len());
                 found.push(place.ok_or_else(|| ZoneError::NoCopy(unknown()))?);
             }
             entry.extents = found.finish();

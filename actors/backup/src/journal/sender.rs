@@ -53,6 +53,7 @@ impl Sender {
     pub fn send(&mut self, zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
         let kept = self.spool.journals();
         self.sent.retain(|id, _| kept.iter().any(|journal| journal.id == *id));
+        super::room::leave_to_backup(zone, &self.spool, target)?;
         target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
         for journal in self.behind(zone.state()) {
             let known = self.sent.remove(&journal.id);

@@ -302,6 +302,15 @@ impl Spool {
         fsx::remove_file(&path_in(&self.home, id))
     }
 
+    /// Forgets the journals of these sources, and names them. All runs begin again.
+    pub fn give_up(&self, sources: &BTreeSet<SourceId>) -> Vec<CopyId> {
+        self.begin_again();
+        // A follower may have begun another one just before the era ended.
+        self.close();
+        let mut journals = self.journals.lock();
+        journals.extract_if(.., |journal| !journal.sources().is_disjoint(sources)).map(|journal| journal.id).collect()
+    }
+
     /// The bytes of all journals.
     pub fn bytes(&self) -> u64 {
         self.journals().iter().map(|journal| journal.len()).sum()

@@ -49,6 +49,7 @@ fn needs<'s>(state: &'s State, timeline: &Timeline) -> impl Fn(SourceId, &Moment
     let foldable: HashSet<_> = foldable.map(|(_, moment)| moment.id).collect();
     let bases: BTreeMap<_, Vec<_>> =
         state.sources.keys().map(|id| (*id, state.bases(*id).iter().map(|found| found.2).collect())).collect();
+    let is_pruned = super::room::has_owners_prune(state);
     let is_old = move |m: &Moment, by_ms: u64| by_ms.saturating_sub(m.at_ms) > u64::from(state.keep_moments_s()) * 1000;
     move |source, m| {
         let mut bases = bases.get(&source).into_iter().flatten();
@@ -56,6 +57,7 @@ fn needs<'s>(state: &'s State, timeline: &Timeline) -> impl Fn(SourceId, &Moment
             || match foldable.contains(&m.id) {
                 // No backup could read it in all that time.
                 true => is_old(m, now_ms()) && bases.next_back().is_some_and(|newest| is_old(m, newest.read_ms)),
+                false if is_pruned && super::room::has_lost_base(bases.clone(), m) => true,
                 // It may follow records on a target that is away.
                 false => is_old(m, now_ms()) || bases.any(|base| base.log.is_some_and(|log| log.holds(m.at_ms))),
             };
@@ -77,6 +79,7 @@ pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     let Some(copy) = journal.copies.iter().find(|copy| copy.place == target) else { return false };
     let mut moments = journal.notes.iter().filter_map(|(_, note)| Some((note.source, note.moment.as_ref()?)));
     copy.len <= HEADER_LEN as u64
+        || super::room::may_go(zone.state(), journal)
         || journal.doubt.as_ref().is_none_or(|doubt| doubt.damage)
             && moments.all(|(source, m)| need(source, m) == Need::Spent)
 }

@@ -106,11 +106,6 @@ impl Timeline {
         Self { state, journals, runs, doubts, listed }
     }
 
-    /// The moments of a source that the state alone tells of.
-    pub fn of_state(state: Arc<State>, source: SourceId) -> Self {
-        Self { runs: runs_of(&state, &[], source, &mut Vec::new()), state, ..Self::default() }
-    }
-
     /// The runs of a source, the newest last.
     pub fn runs(&self, source: SourceId) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs.iter().filter(move |run| run.source == source)
@@ -123,14 +118,9 @@ impl Timeline {
         self.runs(source).next_back().filter(|run| run.base.id == newest.id || goes_on(run))
     }
 
-    /// The covered times of a source, in order. There is a gap between any two. A time whose backup has lost a sector is
-    /// not covered.
+    /// The covered times of a source, in order. There is a gap between any two.
     pub fn covered(&self, source: SourceId) -> Vec<Span> {
-        let gone = self.state.gone();
-        let is_whole = |chain: &Vec<LayerId>| gone.is_empty() || self.state.needed_by(chain).0.is_disjoint(&gone);
-        let bases = self.state.bases(source).into_iter().filter(|(_, task, _)| is_whole(&task.layers));
-        let runs = self.runs(source).filter(|run| is_whole(&run.layers) && run.folds.iter().all(is_whole));
-        joined(runs.flat_map(|run| run.whole.spans.clone()).chain(bases.filter_map(|(_, _, base)| base.log)).collect())
+        covered_by(&self.state, source, self.runs(source))
     }
 
     /// Whether a later base of a database has all of a run's log, alone or with its own moments.
@@ -154,6 +144,20 @@ impl Timeline {
         all.dedup();
         all
     }
+}
+
+/// The times of a source that checkpoints cover, without any journal.
+pub fn stored_times(state: &State, source: SourceId) -> Vec<Span> {
+    covered_by(state, source, runs_of(state, &[], source, &mut Vec::new()).iter())
+}
+
+/// A time whose backup has lost a sector is not covered.
+fn covered_by<'r>(state: &State, source: SourceId, runs: impl Iterator<Item = &'r Run>) -> Vec<Span> {
+    let gone = state.gone();
+    let is_whole = |chain: &Vec<LayerId>| gone.is_empty() || state.needed_by(chain).0.is_disjoint(&gone);
+    let bases = state.bases(source).into_iter().filter(|(_, task, _)| is_whole(&task.layers));
+    let runs = runs.filter(|run| is_whole(&run.layers) && run.folds.iter().all(is_whole));
+    joined(runs.flat_map(|run| run.whole.spans.clone()).chain(bases.filter_map(|(_, _, base)| base.log)).collect())
 }
 
 fn runs_of(state: &State, journals: &[Journal], source: SourceId, doubts: &mut Vec<NoCopy>) -> Vec<Run> {

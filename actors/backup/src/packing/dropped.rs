@@ -23,7 +23,7 @@ pub(super) fn most_changed(percent: u64) -> String {
 }
 
 /// The warnings for a source that held `before` files at its last backup.
-pub(crate) fn notes(before: u64, counts: &Counts) -> Vec<String> {
+pub(super) fn notes(before: u64, counts: &Counts) -> Vec<String> {
     counts.dropped.iter().map(left_out).chain(most_gone(before, counts)).collect()
 }
 

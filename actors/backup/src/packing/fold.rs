@@ -49,6 +49,8 @@ impl Folds {
             return Ok(Self::default());
         }
         zone.close_journals();
+        let read: Vec<_> = sources.iter().map(|p| (p.source.id, p.survey.scanned.unseen.is_empty())).collect();
+        let is_given_up = crate::journal::room::give_up(zone, checkpoint, &read)?;
         let changes = Changes::new(zone, Timeline::with_marks(zone, &[]));
         let mut of = BTreeMap::new();
         let mut unseen = Vec::new();
@@ -63,6 +65,9 @@ impl Folds {
                     unseen.push((task, lines));
                 }
                 Err(e) => fold.failure = Some(chain(&e)),
+            }
+            if is_given_up {
+                fold.failure = Some(crate::journal::room::GIVEN_UP.to_owned());
             }
             of.insert(source.id, fold);
         }

@@ -37,7 +37,8 @@ pub(super) fn clear_restored(zone: &Zone, checkpoint: CheckpointId, r: &mut Sour
     let mut changed = 0;
     for new in now {
         let new = new?;
-        while let Some(old) = then.next_if(|old| !old.as_ref().is_ok_and(|old| path_cmp(&old.path, &new.path).is_gt())) {
+        while let Some(old) = then.next_if(|old| !old.as_ref().is_ok_and(|old| path_cmp(&old.path, &new.path).is_gt()))
+        {
             let old = old?;
             changed += u64::from(old.path == new.path && !is_same(&old, &new));
         }

@@ -18,7 +18,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::runs::{Run, Runs};
 use super::{Outlook, Reading, look, room, staying};
-use crate::journal::orphans;
+use crate::packing::orphans;
 use crate::packing::sector_provider::{Group, Provider};
 
 /// The result of rewriting.

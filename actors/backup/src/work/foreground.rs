@@ -24,6 +24,7 @@ use crate::copies::target_capacity::Room;
 use crate::heads::freshness::{Heads, Misshown};
 use crate::packing::Event;
 use crate::packing::plan_source::Surveyed;
+use crate::repack::readers;
 
 /// The work that was done, and the work that failed.
 #[derive(Debug, Default)]
@@ -194,7 +195,8 @@ pub(super) fn settle_with(
         if room.is_news(&work) {
             work = plan_without(zone, &away, &room.takes());
         }
-        work.retain(|w| !given_up.contains(w));
+        let is_read = readers::any(&zone.home);
+        work.retain(|w| !given_up.contains(w) && !(is_read && readers::waits_for_them(zone.state(), w)));
         let mut did = false;
         for batch in batches(work) {
             let Some(&w) = batch.first() else { continue };

@@ -233,8 +233,7 @@ mod tests {
             size: 1,
             rdev: (0, 0),
         };
-        let item =
-            Item { name: vec![], meta, xattrs: vec![], link: vec![], holder: None, content, unsteady: false };
+        let item = Item { name: vec![], meta, xattrs: vec![], link: vec![], holder: None, content, unsteady: false };
         (content > 0).then_some(item)
     }
 

@@ -8,6 +8,7 @@ pub(super) mod fuzz;
 mod limits;
 mod log;
 mod rename;
+mod settings;
 mod sizes;
 mod time_zone;
 mod users;
@@ -247,6 +248,10 @@ impl Engine for Mariadb {
             LONG_ROWS,
             &format!("--socket={}", folder.socket),
         ]))
+    }
+
+    fn load_settings(&self, stored: &Stored) -> Result<Vec<String>> {
+        settings::of_loads(stored)
     }
 
     fn load(&self, load: &mut Load<'_>) -> Result<()> {

@@ -125,7 +125,9 @@ impl Engine for Mongodb {
 
     fn measured(&self, archive: Member, facts: &Measured) -> Member {
         let census = Census::new(facts.clone());
-        Member::file(ARCHIVE, move || Ok(Judged::new(archive.content()?.ok_or_else(|| unexpected("mongodump"))?, census)))
+        Member::file(ARCHIVE, move || {
+            Ok(Judged::new(archive.content()?.ok_or_else(|| unexpected("mongodump"))?, census))
+        })
     }
 
     fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {

@@ -44,6 +44,17 @@ const PRIVATE: [&str; 5] = [
     "unix_socket_permissions=0700",
 ];
 
+/// The settings of a server that refuse a dump, or let it in.
+const OF_LOADS: [&str; 7] = [
+    "DateStyle",
+    "IntervalStyle",
+    "array_nulls",
+    "default_text_search_config",
+    "lc_monetary",
+    "temp_file_limit",
+    "transform_null_equals",
+];
+
 pub(super) struct Postgres;
 
 /// The file of a database. Signs that a file's name cannot have are written as `%2F`.
@@ -296,6 +307,14 @@ impl Engine for Postgres {
             .args(fact("encoding", "--encoding"))
             .text()?;
         Ok(serve(program(site, "postgres", &about.tool)?, folder, about))
+    }
+
+    fn load_settings(&self, stored: &Stored) -> Result<Vec<String>> {
+        let option = |line: &str| {
+            let (name, value) = line.strip_suffix('\'')?.split_once(" = '")?;
+            OF_LOADS.contains(&name).then(|| format!("--{name}={}", value.replace("''", "'")))
+        };
+        Ok(stored.text(SETTINGS)?.lines().filter_map(option).collect())
     }
 
     fn load(&self, load: &mut Load<'_>) -> Result<()> {

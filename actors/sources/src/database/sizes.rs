@@ -21,7 +21,9 @@ pub(super) fn measure(engine: &dyn Engine, server: &Server, about: &mut About) -
         Ok(Some(facts)) => _ = measured.set(facts),
         Ok(None) => {}
         Err(WorkloadError::Failed(why)) => {
-            about.warnings.push(format!("its tables cannot be measured, so nothing shows whether it was emptied: {why}"));
+            about
+                .warnings
+                .push(format!("its tables cannot be measured, so nothing shows whether it was emptied: {why}"));
         }
         Err(e) => return Err(e),
     }

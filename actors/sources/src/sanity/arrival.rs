@@ -21,7 +21,11 @@ pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
     let me = zone.node();
     let has_ground = source.grounds.contains_key(&me) || (source.nodes.is_empty() && !source.grounds.is_empty());
     // The zone takes no ground from a side backup.
-    let is_read_aside = |task: &Task| task.source == source.id && task.state == TaskState::Done && task.side.is_some();
+    let is_read_aside = |task: &Task| {
+        // This device may have folded the journal of the one before it.
+        let is_own = task.base.as_ref().is_none_or(|base| base.node == me);
+        task.source == source.id && task.state == TaskState::Done && task.side.is_some() && is_own
+    };
     let mut own = zone.state().checkpoints.values().filter(|c| c.node == me && c.rewrite.is_none());
     !has_ground && !own.any(|c| c.tasks.iter().any(is_read_aside))
 }

@@ -104,7 +104,15 @@ impl Dump {
             estimate += entry.meta.size;
             before.insert(String::from_utf8_lossy(&entry.path).into_owned());
         }
-        Self { source: source.clone(), prepared, members, before, estimate, facts: Arc::default(), tally: Arc::default() }
+        Self {
+            source: source.clone(),
+            prepared,
+            members,
+            before,
+            estimate,
+            facts: Arc::default(),
+            tally: Arc::default(),
+        }
     }
 
     /// The paths that only the last backup has.

@@ -55,8 +55,11 @@ pub fn step(c: &mut Change<'_>, id: CheckpointId, source: SourceId, step: &Step)
     Ok(())
 }
 
-/// Drops the folds that are older than the kept time and the grace. Their checkpoints may stay for years.
+/// Drops the folds that are older than the kept time and the grace, or have lost their bases. Their checkpoints may stay
+/// for years.
 pub(super) fn expire(c: &mut Change<'_>) {
+    let baseless = c.state.drop_baseless_folds(&[]);
+    c.rows.extend(baseless.into_iter().map(Row::Checkpoint));
     let now = c.state.zone.as_ref().map_or(0, |z| z.credit_ms);
     let life_ms = (u64::from(c.state.keep_moments_s()) + u64::from(c.state.policy.grace_s)) * 1000;
     for x in c.state.checkpoints.values_mut().filter(|x| x.is_complete() && !x.folds.is_empty()) {

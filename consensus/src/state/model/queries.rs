@@ -205,6 +205,24 @@ impl State {
         all
     }
 
+    /// From feature level 4, drops the folds whose bases are gone, or go with these checkpoints: no moment of theirs can
+    /// be read. Returns the checkpoints that had any.
+    pub fn drop_baseless_folds(&mut self, going: &[CheckpointId]) -> Vec<CheckpointId> {
+        let mut changed = Vec::new();
+        if !self.knows_journals() {
+            return changed;
+        }
+        let tasks =
+            self.checkpoints.values().filter(|c| c.is_complete() && !going.contains(&c.id)).flat_map(|c| &c.tasks);
+        let bases: BTreeSet<_> = tasks.filter_map(|task| Some((task.source, task.base.as_ref()?.id))).collect();
+        for c in self.checkpoints.values_mut().filter(|c| c.is_complete()) {
+            let before = c.folds.len();
+            c.folds.retain(|fold| fold.runs.iter().any(|run| bases.contains(&(fold.source, run.base))));
+            changed.extend((c.folds.len() < before).then_some(c.id));
+        }
+        changed
+    }
+
     /// Those of the [`gone`](Self::gone) sectors that these layers need.
     pub fn gone_under<'a>(&self, layers: impl IntoIterator<Item = &'a LayerId>) -> BTreeSet<SectorId> {
         let gone = self.gone();

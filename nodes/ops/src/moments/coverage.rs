@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_backup::journal::timeline::Timeline;
+use zoneward_backup::journal::timeline::{Timeline, joined, stored_times};
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::NodeId;
@@ -86,13 +86,10 @@ impl CoverageView {
     }
 
     fn with(mut spans: Vec<Span>, state: &State, me: NodeId, source: &Source, following: &[Following]) -> Self {
-        let (bases, own) = (state.bases(source.id), following.iter().filter(|f| f.source == source.id));
-        let folds = state.complete().into_iter().flat_map(|c| &c.folds).filter(|fold| fold.source == source.id);
-        let runs = folds.flat_map(|fold| &fold.runs).filter(|run| bases.iter().any(|base| base.2.id == run.base));
-        spans.extend(runs.flat_map(|run| &run.spans));
-        spans.extend(bases.iter().filter_map(|base| base.2.log));
+        let own = following.iter().filter(|f| f.source == source.id);
+        spans.extend(stored_times(state, source.id));
         spans.extend(own.clone().filter_map(|f| Some(f.mark?.span)));
-        let spans = zoneward_backup::journal::timeline::joined(spans);
+        let spans = joined(spans);
         let unsent_why = own.clone().find_map(|f| f.unsent_why.clone());
         let (newest, unsent_since_ms) = (spans.last().copied(), own.filter_map(|f| f.unsent_since_ms).min());
         let name = state.name_on(me, source);

@@ -6,12 +6,12 @@ use zoneward_backup::work::foreground::credit_time;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::Act;
-use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_consensus::retention_rules::{Rules, held_back};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use super::owner::{Unlock, ask_owner};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
-use super::{as_conflict, in_grace, numbers, propose_in_order, records};
+use super::{as_conflict, halves, in_grace, numbers, propose_in_order, records};
 use crate::errors::{Failure, table};
 use crate::words::holds::hold_text;
 use crate::{Context, Outcome};
@@ -44,7 +44,7 @@ pub fn plan(cx: &Context, selection: Selection, now: bool) -> Result<Outcome<Pla
             warnings = unused_tag_warnings(&state, &rules.tags);
             by_rules(&state, rules, now)?
         }
-        Selection::OlderHalf => by_rules(&state, newer_half(&state), now)?,
+        Selection::OlderHalf => cx.read_zone(|zone| Ok(halves::older(zone, now)))?,
     };
     refuse_newest(&state, &checkpoints)?;
     warnings.extend(kept_tag_warnings(&state, &checkpoints));
@@ -71,21 +71,6 @@ fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>
         ids.extend(waiting.into_iter().rev().filter(|id| !kept.contains(id)));
     }
     Ok((ids, judged))
-}
-
-/// Rules that keep half of the backups of the source that has most, the tags of the zone's own rules, and tags that mark
-/// a few backups and not most.
-fn newer_half(state: &State) -> Rules {
-    let mut backups = state.complete();
-    backups.retain(|c| c.rewrite.is_none() && !grace_is_over(state, c));
-    let count = |source| backups.iter().filter(|c| c.reads().any(|read| read == source)).count();
-    let most = state.sources_ever().map(|s| count(s.id)).max().unwrap_or(0);
-    let mut tags = own_rules(state).map(|rules| rules.tags).unwrap_or_default();
-    let is_rare = |tag: &&String| 2 * backups.iter().filter(|c| c.tags.contains(*tag)).count() <= backups.len();
-    tags.extend(
-        backups.iter().flat_map(|c| &c.tags).filter(is_rare).filter(|tag| !tag.starts_with("zoneward-")).cloned(),
-    );
-    Rules { last: u32::try_from(most / 2).unwrap_or(u32::MAX).max(1), tags, ..Rules::default() }
 }
 
 fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {

@@ -2,10 +2,13 @@
 
 use std::path::Path;
 
+use zoneward_backup::repack::readers;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::OwnerWord;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, NodeId};
 use zoneward_sources::shared::image::stored::is_served;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::Home;
 
 use crate::Context;
 use crate::backups::{BackupWatch, make_way};
@@ -20,6 +23,22 @@ pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
         .help("wait until zoneward start or zoneward restore --into has ended"));
     }
     Ok(())
+}
+
+/// One sentence for each device whose reading keeps freed files on the targets.
+pub fn awaited_readers(cx: &Context) -> Vec<String> {
+    let state = cx.state();
+    let reading: Vec<NodeId> = match cx.reports() {
+        Some(reports) => reports.values().filter(|r| r.is_waited_for(now_ms())).map(|r| r.node).collect(),
+        None => readers::any(&Home::guest(cx.home())).then(|| cx.me()).into_iter().collect(),
+    };
+    let line = |device: NodeId| {
+        format!(
+            "the files stay on the targets while {} reads from a backup, as a started copy or a restore does",
+            state.label(device)
+        )
+    };
+    reading.into_iter().map(line).collect()
 }
 
 /// Has the daemons make the checkpoint. Without `max_waste` it frees nothing.

@@ -2,6 +2,7 @@
 
 use zoneward_consensus::model::{Checkpoint, State, Target};
 use zoneward_consensus::rotation::{Alone, Within, alone};
+use zoneward_zone::{Zone, sealed_key};
 
 use crate::units::{local_time, show_path};
 
@@ -36,6 +37,18 @@ pub fn disks_needed(state: &State, checkpoints: &[&Checkpoint]) -> Vec<Option<St
         (parts.len() > 1).then(|| format!("needs the disks {}", parts.join(" + ")))
     };
     checkpoints.iter().map(needs).collect()
+}
+
+/// One sentence for each target that was away while the owner changed the keys.
+pub fn older_keys(zone: &Zone) -> Vec<String> {
+    let line = |target: &Target| {
+        format!(
+            "target {} gets the owner's new keys with its next backup. Until then it opens as before the change, so \
+             keep the kit of that time",
+            target.name
+        )
+    };
+    sealed_key::behind(&zone.home, zone.state()).into_iter().map(line).collect()
 }
 
 /// One sentence for a target. `None` before the first backup.

@@ -17,6 +17,7 @@ use fuser::{
     ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use parking_lot::Mutex;
+use zoneward_backup::repack::readers::Reader;
 use zoneward_restore::mount::{Name, Node, Trouble, View};
 use zoneward_sectors::entry::{Kind, Stamp};
 
@@ -93,11 +94,20 @@ pub struct Fs {
     bytes: u64,
     /// Other users may look. The kernel then checks modes and ACLs.
     others: bool,
+    open: Mutex<OpenFiles>,
+}
+
+/// While a file is open, as the disk of a running machine is, no prune deletes its content.
+#[derive(Default)]
+struct OpenFiles {
+    count: u64,
+    reader: Option<Reader>,
 }
 
 impl Fs {
     pub fn new(view: Arc<View>, teller: Arc<Teller>, bytes: u64, others: bool) -> io::Result<Self> {
-        Ok(Self { view, teller, names: Pool::new("names")?, content: Pool::new("content")?, bytes, others })
+        let open = Mutex::default();
+        Ok(Self { view, teller, names: Pool::new("names")?, content: Pool::new("content")?, bytes, others, open })
     }
 
     /// Runs a job on this thread, or in the pool if it must wait for a catalog.
@@ -230,10 +240,33 @@ impl Filesystem for Fs {
     }
 
     fn open(&self, _req: &Request, _ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        match flags.acc_mode() {
-            OpenAccMode::O_RDONLY => reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE),
-            _ => reply.error(Errno::EROFS),
+        if !matches!(flags.acc_mode(), OpenAccMode::O_RDONLY) {
+            return reply.error(Errno::EROFS);
         }
+        let mut open = self.open.lock();
+        open.count += 1;
+        if open.reader.is_none() {
+            open.reader = Reader::in_home(self.view.home());
+        }
+        reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE);
+    }
+
+    fn release(
+        &self,
+        _req: &Request,
+        _ino: INodeNo,
+        _fh: FileHandle,
+        _flags: OpenFlags,
+        _lock_owner: Option<LockOwner>,
+        _flush: bool,
+        reply: ReplyEmpty,
+    ) {
+        let mut open = self.open.lock();
+        open.count = open.count.saturating_sub(1);
+        if open.count == 0 {
+            open.reader = None;
+        }
+        reply.ok();
     }
 
     fn read(

@@ -103,7 +103,8 @@ fn a_member_finds_and_puts_back_what_only_moments_have_and_sees_nothing_of_anoth
         let html = String::from_utf8(settled(&d, &hers, page).body).unwrap();
         assert!(!html.contains("hidden-bo"), "{page}");
         let queries = html.split("files/content?").skip(1).map(|rest| rest.split('"').next().unwrap());
-        let bodies = queries.map(|query| d.page(&hers, &format!("/files/content?{}", query.replace("&amp;", "&"))).body);
+        let bodies =
+            queries.map(|query| d.page(&hers, &format!("/files/content?{}", query.replace("&amp;", "&"))).body);
         bodies.map(|body| String::from_utf8(body).unwrap()).filter(|text| !text.is_empty()).collect()
     };
     let whole = |route: &str| until(route, || Some(d.get(&t, route)).filter(|a| a.status != 202)).ok(200);

@@ -107,7 +107,9 @@ impl<'a> Fixture<'a> {
     /// A daemon that has sent a moment with a change to the first target.
     pub fn follow(&self) -> Running {
         let up = daemon(self.sh);
-        self.types("till journal_exceeds 4096; had=$(journal_len target); change; till journal_exceeds $had; till is_sent");
+        self.types(
+            "till journal_exceeds 4096; had=$(journal_len target); change; till journal_exceeds $had; till is_sent",
+        );
         up
     }
 

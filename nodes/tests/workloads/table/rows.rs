@@ -156,7 +156,7 @@ fn names_what_is_left_out(it: &Fixture<'_>) {
 fn keeps_its_last_copy(it: &Fixture<'_>) {
     let stored = it.latest();
     it.types(&format!(
-        "zoneward check; says 4 owner forget 1 --apply; zoneward forget --keep-last 1 --apply; zoneward prune --apply
+        "zoneward check; says 4 stays forget 1 --apply; zoneward forget --keep-last 1 --apply; zoneward prune --apply
         {SECOND_TARGET}; says 4 --lose-copies target remove first"
     ));
     assert_eq!(it.latest(), stored);

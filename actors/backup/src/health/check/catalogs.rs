@@ -15,7 +15,7 @@ use zoneward_sources::database::log_archive::layout::Layout;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::absolute;
 
-use super::lost::reached;
+use super::lost::{Reach, reached, without_copy};
 use super::{Checker, DamagedFile};
 
 /// Files named at most.
@@ -24,6 +24,7 @@ const FILES_MAX: usize = 1000;
 impl Checker<'_> {
     /// Every catalog of every checkpoint that counts must be readable, and its extents must lie inside known sectors.
     pub(super) fn catalogs(&mut self) -> Result<(), ZoneError> {
+        self.sectors_without_copy();
         let catalogs = self.zone.catalogs(self.opener);
         let ends: HashMap<u32, u64> = self
             .zone
@@ -111,6 +112,18 @@ impl Checker<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Finds the sectors that no look at a copy has told of, as after the loss of a target.
+    fn sectors_without_copy(&mut self) {
+        let seen = self.report.whole.iter().chain(self.lost.keys()).copied();
+        let gone = without_copy(self.zone.state(), seen);
+        for (sector, seqs) in gone {
+            self.reach.insert(self.zone.table().number(sector), Reach::everywhere());
+            let seqs: Vec<String> = seqs.iter().map(u64::to_string).collect();
+            let what = format!("no target has a whole copy of it, and these backups need it: {}", seqs.join(", "));
+            self.find(None, Some(sector), None, what, true);
+        }
     }
 
     fn damaged_file(&mut self, path: Vec<u8>, seqs: &[u64], other_copy: bool) {

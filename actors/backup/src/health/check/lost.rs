@@ -111,6 +111,28 @@ pub(super) struct Reach {
     every: Vec<Range<u64>>,
 }
 
+impl Reach {
+    /// That of a sector without any copy.
+    pub fn everywhere() -> Self {
+        Together::of([&Lost::All], false).reach(None)
+    }
+}
+
+/// The sectors of listed backups that have no copy left, each with the numbers of those backups. The copies in `seen`
+/// were looked at, and speak for their sectors.
+pub(super) fn without_copy(state: &State, seen: impl Iterator<Item = CopyId>) -> BTreeMap<SectorId, Vec<u64>> {
+    let mut gone = state.gone();
+    for copy in seen.filter_map(|id| state.copies.get(&id)) {
+        gone.remove(&copy.sector);
+    }
+    let mut all: BTreeMap<SectorId, Vec<u64>> = BTreeMap::new();
+    for checkpoint in state.complete().into_iter().filter(|c| c.forgotten.is_none() && !gone.is_empty()) {
+        let needed = state.needed_by(checkpoint.chains().flat_map(|(_, chain)| chain)).0;
+        needed.intersection(&gone).for_each(|sector| all.entry(*sector).or_default().push(checkpoint.seq));
+    }
+    all
+}
+
 /// The tar ranges of the frames that touch these segments. What lies behind the table is as lost as the end of that is.
 fn ranges_of(table: &SeekTable, segments: &BTreeSet<u64>) -> Vec<Range<u64>> {
     let segment = |raw: u64| raw / SEGMENT_LEN as u64;

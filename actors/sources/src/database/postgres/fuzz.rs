@@ -29,7 +29,8 @@ pub fn wal(data: &[u8]) {
     let whole = at(log.len() / 4);
     let stop = Stop { least: at(log.len() / 2), most: at(log.len()), clock_ms: 1_800_000_000_000 };
     let walk = || {
-        let mut wal = Wal::open(dir.clone(), FILE_LEN, PAGE_LEN, &String::from_utf8_lossy(label), &whole, &stop).ok()?;
+        let mut wal =
+            Wal::open(dir.clone(), FILE_LEN, PAGE_LEN, &String::from_utf8_lossy(label), &whole, &stop).ok()?;
         let mut write = |at: &Position, bytes: &[u8]| {
             assert!(at.file.as_str() == FILE && at.offset + bytes.len() as u64 <= stop.most.offset);
             Ok(file.write_all_at(bytes, at.offset)?)

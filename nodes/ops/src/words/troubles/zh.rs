@@ -221,6 +221,10 @@ pub fn text(t: &Trouble) -> String {
         Kind::DatabaseUncovered { from, .. } => format!("位于 {from} 的数据库服务器不在任何备份源中"),
         Kind::MachineUncovered { source } => format!("虚拟机 {source} 不在任何备份源中"),
         Kind::ProjectUncovered { source } => format!("Compose 项目 {source} 不在任何备份源中"),
+        Kind::SuddenChange { checkpoint, files, .. } if crate::words::holds::is_measured_in_percent(name) => format!(
+            "在备份 {checkpoint} 中，{name} 有 {files}% 的数据同时改变或消失：是您本人操作的吗？\
+             之前的数据会保留 30 天，除非所有者将其删除"
+        ),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
             "在备份 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
              之前的文件会保留 30 天，除非所有者将其删除"

@@ -64,12 +64,7 @@ pub struct PreviewView {
 }
 
 /// A restore of names, as answers show them, into a new folder. This may wait for a disk.
-pub fn into_new_folder(
-    node: &Node,
-    on: Option<&str>,
-    paths: &[String],
-    to: Option<&str>,
-) -> Result<Ask, Problem> {
+pub fn into_new_folder(node: &Node, on: Option<&str>, paths: &[String], to: Option<&str>) -> Result<Ask, Problem> {
     let paths = stored_names(paths)?;
     if to.is_some_and(|to| to.contains('\0')) {
         return Err(Problem::value("/to", "a path must not contain a zero byte"));

@@ -19,11 +19,11 @@ use zoneward_zone::Zone;
 use zoneward_zone::catalogs::accounts_of;
 use zoneward_zone::errors::ZoneError;
 
-use super::changes::{Changes, of_catalog};
-use super::fold::{ENTRIES_MAX, Fold, pack_lines};
-use super::timeline::Timeline;
-use crate::packing::dropped;
-use crate::packing::sector_provider::{Group, Provider};
+use super::dropped;
+use super::sector_provider::{Group, Provider};
+use crate::journal::changes::{Changes, of_catalog};
+use crate::journal::fold::{ENTRIES_MAX, Fold, pack_lines};
+use crate::journal::timeline::Timeline;
 
 /// The newest moment of a source, where its last backup lacks it.
 struct Last {

@@ -1,0 +1,42 @@
+//! Large files that change in place. Each moment compares them with the base, for which the home has block hashes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::diff::Change;
+use zoneward_sectors::extents::Extents;
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::walk::Former;
+use zoneward_zone::Zone;
+
+use super::line_of;
+
+/// A file with more extents is cut anew. With those of its changes, its line might not fit into a record.
+const EXTENTS_MAX: usize = 64 << 10;
+
+/// The base's content of the large files that have changed in this run.
+#[derive(Default)]
+pub(super) struct Patched(HashMap<Vec<u8>, Extents>);
+
+impl Patched {
+    /// Gives each file the base's content as its former one. The scan gave it that of the last moment, which differs
+    /// from the base by `changed`.
+    pub fn set_formers(&mut self, zone: &Zone, base: &[LayerId], changed: &[Line], changes: &mut [Change]) {
+        let mut gone: Option<Arc<BTreeSet<u32>>> = None;
+        for change in changes {
+            let Change::Put(seen) = change else { continue };
+            if let Some(former) = seen.former.take()
+                && line_of(changed, &seen.path).is_none()
+                && former.extents.len() <= EXTENTS_MAX
+            {
+                self.0.insert(seen.path.clone(), former.extents);
+            }
+            if let Some(extents) = self.0.get(&seen.path) {
+                let numbers = || zone.state().gone_under(base).into_iter().map(|sector| zone.table().number(sector));
+                let gone = gone.get_or_insert_with(|| Arc::new(numbers().collect()));
+                seen.former = Some(Box::new(Former { extents: extents.clone(), gone: Arc::clone(gone) }));
+            }
+        }
+    }
+}

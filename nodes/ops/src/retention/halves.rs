@@ -1,0 +1,89 @@
+//! The choice of `forget --older-half`. It has to free room today, so moments keep no backup.
+
+use std::collections::BTreeSet;
+
+use jiff::tz::TimeZone;
+use zoneward_backup::retention::{Judged, judge, own_rules};
+use zoneward_consensus::continuous::FOLD;
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::retention_rules::{Rules, grace_is_over};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+
+use super::in_grace;
+
+/// The newer halves. Hourly folds are many, so they are halved apart from other backups.
+struct Halves {
+    backups: usize,
+    folds: usize,
+    /// Those of the zone's own rules, and those that mark a few backups and not most.
+    tags: BTreeSet<String>,
+    under_absent: BTreeSet<CheckpointId>,
+}
+
+/// The checkpoints that go, and the judgement of each. With `now`, also those that are in their grace.
+pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<Judged>) {
+    let halves = Halves::of(zone);
+    let unkept = |judged: &[Judged]| Vec::from_iter(judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id));
+    let judged = halves.judge(zone.state().clone());
+    let mut ids = unkept(&judged);
+    if now {
+        let waiting = in_grace(zone.state());
+        let mut back = zone.state().clone();
+        back.checkpoints.values_mut().filter(|c| waiting.contains(&c.id)).for_each(|c| c.forgotten = None);
+        ids.extend(unkept(&halves.judge(back)).into_iter().filter(|id| waiting.contains(id)));
+    }
+    (ids, judged)
+}
+
+/// The checkpoints on which the journals of absent devices build. Those cannot begin again on a newer one.
+fn under_absent(zone: &Zone) -> BTreeSet<CheckpointId> {
+    let state = zone.state();
+    let mut held = state.under_journals();
+    let absent = if held.is_empty() { BTreeSet::new() } else { zone.absent_nodes() };
+    let journals = state.journals().map(|(_, journal)| journal).filter(|journal| absent.contains(&journal.node));
+    let bases: BTreeSet<CheckpointId> = journals.flat_map(|journal| &journal.runs).map(|run| run.base).collect();
+    let has_base = |c: &Checkpoint| c.tasks.iter().any(|t| t.base.as_ref().is_some_and(|b| bases.contains(&b.id)));
+    held.retain(|id| state.checkpoints.get(id).is_some_and(has_base));
+    held
+}
+
+impl Halves {
+    /// Each is half of what the source with most has.
+    fn of(zone: &Zone) -> Self {
+        let state = zone.state();
+        let mut all = state.complete();
+        all.retain(|c| c.rewrite.is_none() && !grace_is_over(state, c));
+        let half = |of_folds: bool| {
+            let of_kind = || all.iter().filter(|c| c.tags.contains(FOLD) == of_folds);
+            let counts = state.sources_ever().map(|s| of_kind().filter(|c| c.reads().any(|id| id == s.id)).count());
+            counts.max().unwrap_or(0) / 2
+        };
+        let mut tags = own_rules(state).map(|rules| rules.tags).unwrap_or_default();
+        let is_rare = |tag: &&String| 2 * all.iter().filter(|c| c.tags.contains(*tag)).count() <= all.len();
+        tags.extend(all.iter().flat_map(|c| &c.tags).filter(is_rare).filter(|t| !t.starts_with("zoneward-")).cloned());
+        Self { backups: half(false), folds: half(true), tags, under_absent: under_absent(zone) }
+    }
+
+    fn keep_last(&self, state: &State, count: usize) -> Vec<Judged> {
+        let last = u32::try_from(count).unwrap_or(u32::MAX);
+        judge(state, &Rules { last, tags: self.tags.clone(), ..Rules::default() }, &TimeZone::system())
+    }
+
+    fn judge(&self, mut state: State) -> Vec<Judged> {
+        for c in state.checkpoints.values_mut() {
+            c.folds.clear();
+            c.tasks.iter_mut().for_each(|task| task.base = None);
+        }
+        let mut all = self.keep_last(&state, self.backups);
+        // Without their tag, folds count like any other backup.
+        let folds: BTreeSet<CheckpointId> =
+            state.checkpoints.values_mut().filter_map(|c| c.tags.remove(FOLD).then_some(c.id)).collect();
+        let others = self.keep_last(&state, 1).into_iter().zip(self.keep_last(&state, self.folds.max(1)));
+        for (judged, (as_last, as_fold)) in all.iter_mut().zip(others).filter(|(j, _)| j.reasons.is_empty()) {
+            judged.reasons = if folds.contains(&judged.id) { as_fold.reasons } else { as_last.reasons };
+            judged.reasons.extend(self.under_absent.contains(&judged.id).then_some("for moments"));
+        }
+        all
+    }
+}
