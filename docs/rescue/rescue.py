@@ -1400,8 +1400,10 @@ class Timeline:
         base = task.get("base")
         for seq, its, run in self.runs(task["source"])[:1] if base else ():
             read = times(base["log"])[1] if base.get("log") else need(base, "read_ms", int)
-            goes_on = its["base"].get("node") == base.get("node") and any(step.changed_ms > read for step in run)
-            if its["base"]["id"] == base["id"] or goes_on:
+            goes_on, end = any(step.changed_ms > read for step in run), base.get("taken")
+            if end and end.get("base") == its["base"]["id"]:
+                goes_on = (run[-1].key[1], run[-1].next) > (need(end, "rank", int), need(end, "next", int))
+            if its["base"]["id"] == base["id"] or goes_on and its["base"].get("node") == base.get("node"):
                 return seq, its, run, None
         return self.state.chosen["seq"], task, [], None
 

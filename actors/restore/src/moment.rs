@@ -246,15 +246,16 @@ fn count_as_unread(task: &mut Task, late_count: u64, late: &[String]) {
     }
 }
 
-/// Whether these lines remove nine in ten files of a task.
+/// Whether a task has a tenth of its files at most after these lines. A renamed file stays.
 fn is_mostly_gone(zone: &Zone, task: &Task, lines: &[Line]) -> Result<bool, ZoneError> {
-    let (mut files, mut kept) = (0u64, 0u64);
+    let mut before = 0;
+    let mut after = lines.iter().filter(|line| matches!(line, Line::Entry(e) if e.meta.kind == Kind::File)).count();
     for entry in zone.catalogs(&zone.opener()).entries(&task.layers)? {
         let entry = entry.map_err(of_catalog)?;
         if entry.meta.kind == Kind::File {
-            let line = lines.binary_search_by(|line| path_cmp(line.path(), &entry.path)).map(|at| &lines[at]);
-            (files, kept) = (files + 1, kept + u64::from(!matches!(line, Ok(Line::Gone(_)))));
+            before += 1;
+            after += usize::from(lines.binary_search_by(|line| path_cmp(line.path(), &entry.path)).is_err());
         }
     }
-    Ok(files > 0 && kept <= files / 10)
+    Ok(before > 0 && after <= before / 10)
 }

@@ -47,6 +47,17 @@ impl When {
         if all.iter().any(existed) {
             all.retain(existed);
         }
+        if let Some(ms) = self.at_ms().filter(|_| !names.is_empty()) {
+            // A source that was continuous by then speaks for its files, also if one around it has a gap.
+            let is_followed = |s: &&&Source| state.bases(s.id).first().is_some_and(|first| first.2.read_ms <= ms);
+            let tops: Vec<_> =
+                all.iter().filter(|s| s.continuous).filter(is_followed).map(|s| state.name_on(me, s)).collect();
+            all.retain(|outer| {
+                let around = state.name_on(me, outer);
+                let inner = || tops.iter().filter(|top| **top != around && is_within(top, &around));
+                !names.iter().all(|name| inner().any(|top| is_within(name, top)))
+            });
+        }
         all
     }
 

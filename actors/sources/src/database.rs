@@ -126,6 +126,11 @@ trait Engine: Sync {
     /// The rough size of each table, under the names of `tables`. `None` if only the dump tells: see `measured`.
     fn facts(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Option<Facts>>;
 
+    /// The group and the name of a table in the facts.
+    fn part_of<'a>(&self, database: &'a str, table: &'a str) -> (&'a str, &'a str) {
+        (database, table)
+    }
+
     /// A file of the dump that sets the facts when it has been read.
     fn measured(&self, member: Member, _: &Measured) -> Member {
         member

@@ -130,10 +130,23 @@ impl Facts {
         self.identity.zip(now.identity).is_some_and(|(was, is)| was != is)
     }
 
+    /// A part as it is now. One that was renamed has kept its birth.
+    fn successor<'a>(&self, group: u32, name: u32, was: &Part, now: &'a Self) -> Option<&'a Part> {
+        let renamed = || {
+            let all = now.groups.iter().flat_map(|(group, parts)| parts.iter().map(move |part| (group, part)));
+            let new =
+                all.filter(|(group, (name, _))| !self.groups.get(group).is_some_and(|old| old.contains_key(name)));
+            new.map(|(_, (_, is))| is)
+                .filter(|is| was.birth.is_some() && is.birth == was.birth)
+                .max_by_key(|is| is.size)
+        };
+        now.groups.get(&group).and_then(|parts| parts.get(&name)).or_else(renamed)
+    }
+
     /// The parts of a group that held something. One whose size was or is unknown counts as unchanged while it exists.
     fn sizes(&self, group: u32, now: &Self) -> Vec<Sizes> {
         let sizes = |(name, was): (&u32, &Part)| {
-            let is = now.groups.get(&group).and_then(|parts| parts.get(name));
+            let is = self.successor(group, *name, was, now);
             (was.weight(), is.map_or(0, |is| was.size.and(is.size).unwrap_or(was.weight())))
         };
         let parts = self.groups.get(&group).into_iter().flatten().filter(|_| !now.is_cache);
@@ -167,7 +180,7 @@ impl Facts {
     /// Whether none of a group's parts is the one that it was.
     fn is_reborn(&self, group: u32, now: &Self) -> bool {
         let is_other = |(name, was): (&u32, &Part)| {
-            let is = now.groups.get(&group).and_then(|parts| parts.get(name));
+            let is = self.successor(group, *name, was, now);
             was.birth.is_some() && is.is_none_or(|is| is.birth.is_some() && is.birth != was.birth)
         };
         self.groups.get(&group).into_iter().flatten().filter(|(_, was)| was.weight() > 0).all(is_other)
@@ -213,13 +226,16 @@ mod tests {
             ("a.t=1000 a.versions=9", "a.t'=0 a.versions'=9", [false, true, true]),
             ("a.seed=9000 a.t=50 a.u=40", "a.seed'=9000 a.t'=1 a.u'=0", [false, true, true]),
             ("a.t=9000 b.t=100", "a.t=9000 b.t'=0", [false, true, true]),
-            ("a.t=9000 b.t=100", "a.t'=9000", [false, true, true]),
+            ("a.t=9000 b.u=100", "a.t'=9000", [false, true, true]),
             // A queue, a dropped database, a load into a new server, and a table under a lock.
             ("a.queue=9000 a.t=5", "a.queue=0 a.t=5", [false, false, true]),
             ("a.queue=9000 a.t=5", "a.queue'=0 a.t=5", [false, false, true]),
             ("a.t=100 b.t=9000", "a.t=100", [false, false, true]),
             ("a.t=1000 a.queue=30 b.lock=1", "a.t'=600 a.queue'=0", [false; 3]),
             ("a.t=1000", "a.t=?", [false; 3]),
+            // A renamed database, and another one in its place.
+            ("a.t=1000 a.u=50", "b.t=1000 b.u=50", [false; 3]),
+            ("a.t=1000 a.u=50", "b.t'=1000 b.u'=50", [true; 3]),
             ("a.t=0", "", [false; 3]),
             // An older backup has only names.
             ("a.t=? a.u=? a.v=?", "a.t=5 a.u=0 a.v=0", [false; 3]),

@@ -13,7 +13,7 @@ use zoneward_zone::log::dropped;
 
 pub use self::arrival::note_back;
 use self::arrival::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
-use self::turnover::Turnover;
+use self::turnover::{Turnover, rewritten_percent};
 use crate::facts::{Facts, Nature, digest};
 use crate::survey::Survey;
 use crate::{Pass, kind_in};
@@ -43,17 +43,31 @@ struct Record {
     shrunk_ms: u64,
 }
 
+/// The percent of a source that is lost at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sudden {
+    Shrunk(u64),
+    /// By its chunks.
+    Rewritten(u64),
+}
+
 impl Record {
     fn of(zone: &Zone, source: &Source) -> Option<Self> {
         serde_json::from_str(&source.grounds.get(&zone.node())?.mount).ok()
     }
 
     /// Notes a turnover. Returns the lost percent, if that is most and the source has no such habit.
-    fn note(&mut self, nature: Nature, sizes: Option<(u64, u64)>, bytes: Option<Turnover>, at_ms: u64) -> Option<u64> {
+    fn note(
+        &mut self,
+        nature: Nature,
+        sizes: Option<(u64, u64)>,
+        bytes: Option<Turnover>,
+        at_ms: u64,
+    ) -> Option<Sudden> {
         let lost_percent = |was: u64, is: u64| 100 - is.min(was).saturating_mul(100) / was;
         let is_news = |last_ms: &mut u64| std::mem::replace(last_ms, at_ms).abs_diff(at_ms) > HABIT_MS;
         let shrunk = sizes.map(|(was, is)| lost_percent(was, is)).filter(|percent| *percent >= 90);
-        let shrunk = shrunk.filter(|_| is_news(&mut self.shrunk_ms));
+        let shrunk = shrunk.filter(|_| is_news(&mut self.shrunk_ms)).map(Sudden::Shrunk);
         let bytes = bytes.filter(|t| matches!(nature, Nature::Images | Nature::Dump) && t.before >= REWRITTEN_LEN_MIN);
         let Some(percent) = bytes.and_then(|t| Some(lost_percent(t.before, t.kept?))) else { return shrunk };
         if percent <= 25 {
@@ -62,7 +76,7 @@ impl Record {
         }
         // Many dumps differ all over each time, so one must have been calm before.
         let is_unusual = is_news(&mut self.rewritten_ms) && (self.was_calm || nature == Nature::Images);
-        shrunk.or((is_unusual && percent > 50).then_some(percent))
+        shrunk.or((is_unusual && percent > 50).then_some(Sudden::Rewritten(percent)))
     }
 }
 
@@ -172,7 +186,11 @@ pub fn judge(zone: &Zone, reading: Reading<'_>) -> Result<Judgement, ZoneError> 
                 Some((before, now)) if nature != Nature::Images => before.totals(now),
                 _ => bytes.filter(|t| t.before >= SHRUNK_LEN_MIN).map(|t| (t.before, t.now)),
             };
-            sudden_percent = record.note(nature, sizes, bytes, now_ms());
+            sudden_percent = match record.note(nature, sizes, bytes, now_ms()) {
+                Some(Sudden::Rewritten(percent)) if nature == Nature::Dump => closely(zone, last, reading, percent),
+                Some(Sudden::Rewritten(percent) | Sudden::Shrunk(percent)) => Some(percent),
+                None => None,
+            };
         }
         None => record.facts = None,
     }
@@ -180,6 +198,14 @@ pub fn judge(zone: &Zone, reading: Reading<'_>) -> Result<Judgement, ZoneError> 
     record.excludes = excludes_of(source);
     // It has only numbers as keys, so it always fits into JSON.
     Ok(Judgement { record: serde_json::to_string(&record).unwrap_or_default(), sudden_percent })
+}
+
+/// The rewritten percent of a dump, if its content bears out that of its chunks. A write-only one has only its chunks.
+fn closely(zone: &Zone, last: &Task, reading: Reading<'_>, of_chunks: u64) -> Option<u64> {
+    let task = reading.checkpoint.tasks.iter().find(|task| task.source == reading.source.id)?;
+    let mut percent = of_chunks;
+    dropped("compare the content of changed files", rewritten_percent(zone, last, task).map(|found| percent = found));
+    (percent > 50).then_some(percent)
 }
 
 /// `None` if the bytes of such a source say nothing.
@@ -205,7 +231,8 @@ fn refuse_by_bytes(
     facts: Option<(&Facts, &Facts)>,
     bytes: Option<Turnover>,
 ) -> Result<(), ZoneError> {
-    let is_new = is_new_here(zone, source);
+    // Whoever pipes a stream in has chosen its content.
+    let is_new = is_new_here(zone, source) && !source.is_piped();
     let is_other = is_new || facts.is_some_and(|(before, now)| before.has_other_identity(now));
     let is_lacking = match (nature, bytes) {
         (Nature::Images, Some(Turnover { before, kept: Some(kept), .. })) => is_other && kept < before / 3,
@@ -225,7 +252,8 @@ mod tests {
         let mut record = Record::default();
         let backup = |(day, (kept, now)): (u64, &(u64, u64))| {
             let bytes = Turnover { before: 100 << 20, now: *now << 20, kept: Some(*kept << 20) };
-            record.note(nature, Some((bytes.before, bytes.now)), Some(bytes), day * 24 * 3_600_000)
+            let sudden = record.note(nature, Some((bytes.before, bytes.now)), Some(bytes), day * 24 * 3_600_000);
+            sudden.map(|(Sudden::Shrunk(percent) | Sudden::Rewritten(percent))| percent)
         };
         (20_000..).zip(days).map(backup).collect()
     }

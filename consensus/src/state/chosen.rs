@@ -42,6 +42,13 @@ impl State {
         choice.contains(&target) && !choice.iter().any(stays)
     }
 
+    /// A name for a target that was given none. After a removal, the next number may be in use.
+    pub fn free_target_name(&self) -> String {
+        let count = self.targets.len();
+        let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
+        names.find(|name| self.targets.values().all(|t| t.name != *name)).unwrap_or_default()
+    }
+
     /// The names of a choice's targets, sorted.
     pub fn target_names(&self, choice: &Choice) -> Vec<&str> {
         let names: BTreeSet<&str> = choice.iter().filter_map(|id| Some(&*self.targets.get(id)?.name)).collect();

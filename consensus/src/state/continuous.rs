@@ -46,9 +46,29 @@ pub struct Base {
     /// The times that a database's stored log covers. Its start names the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<Span>,
+    /// Set if it is a moment that another device has taken from a journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken: Option<RunEnd>,
+}
+
+/// A place in a run. Its writer may go on from there, with any clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunEnd {
+    pub base: CheckpointId,
+    pub rank: u64,
+    /// The number of the next moment.
+    pub next: u32,
 }
 
 impl Base {
+    /// Whether a run of this base's device, on an older base, has gone beyond this one.
+    pub fn is_behind(&self, run: &FoldedRun) -> bool {
+        match self.taken.filter(|end| end.base == run.base) {
+            Some(end) => (run.rank, run.next) > (end.rank, end.next),
+            None => run.changed_ms > self.end_ms(),
+        }
+    }
+
     /// The time up to which it has all changes.
     pub fn end_ms(&self) -> u64 {
         self.log.map_or(self.read_ms, |log| log.until_ms)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, NodeId, SourceId, TargetId};
 
 use crate::command::Command;
-use crate::continuous::Span;
+use crate::continuous::{RunEnd, Span};
 use crate::model::{Checkpoint, Source, State, Target};
 use crate::planted::{Bug, planted};
 
@@ -68,14 +68,7 @@ pub enum Change {
     /// Begins a checkpoint that any device makes of the journals of these sources.
     Fold { checkpoint: CheckpointId, sources: Vec<SourceId> },
     /// Makes a moment the source's content in that checkpoint: a base, with one more layer.
-    Take {
-        checkpoint: CheckpointId,
-        source: SourceId,
-        base: CheckpointId,
-        layer: LayerId,
-        at_ms: u64,
-        log: Option<Span>,
-    },
+    Take { checkpoint: CheckpointId, source: SourceId, end: RunEnd, layer: LayerId, at_ms: u64, log: Option<Span> },
 }
 
 /// Where the sectors of a base are, as one device sees it.
@@ -215,15 +208,23 @@ impl State {
         if far.is_subset(&self.sectors_on(should_answer)) { Footing::Away } else { Footing::Lacking }
     }
 
-    /// The sources whose journals another device has to fold now. `silent_ms` is `None` for a device that is heard.
+    /// The targets that a device reaches which is not silent.
+    pub fn targets_in_reach(&self, silent_ms: &dyn Fn(NodeId) -> Option<u64>) -> BTreeSet<TargetId> {
+        let is_near = |target: &&Target| target.reached_by.iter().any(|node| silent_ms(*node).is_none());
+        self.targets.values().filter(is_near).map(|target| target.id).collect()
+    }
+
+    /// The sources whose journals another device can and has to fold now. `silent_ms` is `None` for a device that is heard.
     pub fn orphans(&self, silent_ms: &dyn Fn(NodeId) -> Option<u64>) -> BTreeSet<SourceId> {
+        let near = self.targets_in_reach(silent_ms);
+        let has_place = |source: &&Source| self.usable_of(&source.targets).any(|target| near.contains(&target.id));
         let mut all = BTreeSet::new();
-        for journal in self.waiting_journals().filter(|journal| !journal.on.is_empty()) {
+        for journal in self.waiting_journals().filter(|journal| !journal.on.is_disjoint(&near)) {
             let is_in_danger = !journal.damaged.is_empty() || self.copies_lacking(journal) > 0;
             let is_left = silent_ms(journal.node).is_some_and(|ms| ms >= SILENT_MS || is_in_danger);
             let is_left = is_left && !planted(Bug::DeadJournalWaits);
             let sources = self.waiting_in(journal).filter(|source| is_left || !self.follows(journal.node, source));
-            all.extend(sources.map(|source| source.id));
+            all.extend(sources.filter(has_place).map(|source| source.id));
         }
         all
     }
@@ -259,7 +260,8 @@ pub fn findings(state: &State, mut found: Records, listed: &BTreeSet<TargetId>) 
     if !state.knows_journals() {
         return None;
     }
-    let (mut records, mut gone) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut gone = Vec::new();
     for (id, known) in state.journals() {
         let merged = merged(state, known, found.remove(&id), listed);
         let is_over = merged.on.is_empty() && state.waiting_in(&merged).next().is_none();

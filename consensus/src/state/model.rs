@@ -334,6 +334,26 @@ pub struct Target {
 }
 
 impl Target {
+    pub fn new(id: TargetId, alias: ZoneAlias, name: String, url: String, added_ms: u64) -> Self {
+        Self {
+            id,
+            name,
+            url,
+            alias,
+            domain: None,
+            added_ms,
+            paused: false,
+            leaving: false,
+            owner_key_hash: None,
+            pointer: None,
+            misshown: None,
+            reached_by: BTreeSet::new(),
+            credentials: None,
+            terms: Terms::default(),
+            swap_s: None,
+        }
+    }
+
     /// Names its address and credentials, and changes with either. `None` if it needs no credentials.
     pub fn login(&self) -> Option<Digest> {
         Some(zoneward_base::crypto::sha256(&[self.url.as_bytes(), self.credentials.as_ref()?.as_bytes()]))

@@ -71,6 +71,9 @@ pub enum NodeCommand {
         /// Remove the device even if some sources can be read by it alone. Their stored data stays
         #[arg(short, long)]
         yes: bool,
+        /// Remove the device even if no target answers that has its last moments. The zone loses them
+        #[arg(long)]
+        lose_moments: bool,
     },
     /// Replace an old device with a new one. The new one takes over the sources, and the old device is removed
     Replace {

@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::nodes::roster::Moments;
 use zoneward_ops::nodes::votes::SILENT_MS;
 use zoneward_ops::nodes::{self, ChangeNode};
 use zoneward_ops::release::split;
@@ -70,7 +71,9 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
             };
             set(g, out, &node, None, Some(standing), said)
         }
-        NodeCommand::Remove { node, yes } => leave::remove(g, out, &node, yes),
+        NodeCommand::Remove { node, yes, lose_moments } => {
+            leave::remove(g, out, &node, yes, if lose_moments { Moments::Lose } else { Moments::Keep })
+        }
         NodeCommand::Replace { old, new, keep } => leave::replace(g, out, &old, &new, keep),
         NodeCommand::Wipe { node, confirm } => wipe::wipe(g, out, &node, confirm.as_deref()),
     }

@@ -104,7 +104,10 @@ fn a_removed_laptop_is_folded_and_adds_nothing() {
     let mut zone = with_folder_on(LAPTOP);
     save(&zone, LAPTOP, "mine");
     zone.kill(LAPTOP);
-    zone.ok(NAS, &["node", "remove", "laptop", "--yes"]);
+    fs::rename(zone.path("target"), zone.path("away")).unwrap();
+    zone.fails(NAS, &["node", "remove", "laptop", "--yes"], 4, "--lose-moments");
+    fs::rename(zone.path("away"), zone.path("target")).unwrap();
+    until("the removal", || zone.run(NAS, &["node", "remove", "laptop", "--yes"]).status.success().then_some(()));
     until("the fold", || (stored_note(&zone) == "mine").then_some(()));
     until("its journal is deleted", || journals(&zone.path("target")).is_empty().then_some(()));
     until("its record goes", || state(&zone).journals().next().is_none().then_some(()));

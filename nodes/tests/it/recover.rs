@@ -435,6 +435,27 @@ fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() 
     assert_eq!(fs::read(o.below("older", "src").join("a")).unwrap(), b"first");
 }
 
+#[test]
+fn a_target_that_was_added_after_the_last_backup_brings_all_back() {
+    let b = Bench::with_zone();
+    b.write("src/a", b"a");
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["target", "add", "later"]);
+    b.expect(0, &["target", "evacuate", "first"]);
+    let up = daemon(&b);
+    until("the first target is empty", || b.run(&["target", "remove", "first"]).status.success().then_some(()));
+    drop(up);
+    let o = Owner { words: b.words(), b };
+    o.lose();
+    o.away("target");
+    fs::remove_dir_all(o.b.path("src")).unwrap();
+    o.recover(0, &["--target", "later", "--in-place"]);
+    assert_eq!(fs::read(o.b.path("src/a")).unwrap(), b"a");
+    o.b.expect(0, &["target", "remove", "first"]);
+    o.b.expect(0, &["backup"]);
+    o.b.expect(0, &["check"]);
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {

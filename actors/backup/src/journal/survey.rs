@@ -15,8 +15,8 @@ use super::HOME;
 use super::files::{Journal, Search};
 use super::timeline::{Run, Timeline};
 
-/// Records how far all journals go on the targets at hand. Returns the names of the other targets.
-pub fn record_all(zone: &mut Zone) -> Result<Vec<String>, ZoneError> {
+/// Records how far all journals go on the targets at hand. Returns the other targets.
+pub fn record_all(zone: &mut Zone) -> Result<BTreeSet<TargetId>, ZoneError> {
     record(zone, Search::default(), false)
 }
 
@@ -40,9 +40,9 @@ pub fn listing(zone: &Zone, targets: &[TargetId]) -> BTreeSet<(TargetId, CopyId,
     targets.iter().flat_map(of).collect()
 }
 
-fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<Vec<String>, ZoneError> {
+fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<BTreeSet<TargetId>, ZoneError> {
     if !zone.state().knows_journals() || !zone.state().has_moments() {
-        return Ok(Vec::new());
+        return Ok(BTreeSet::new());
     }
     let mut timeline = Timeline::of(zone, &search);
     if reads_all {
@@ -54,8 +54,7 @@ fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<Vec<St
     let mut records = timeline.records();
     records.extend(passed.map(|(id, journal)| (id, journal.clone())));
     findings(zone.state(), records, &timeline.listed).into_iter().try_for_each(|command| zone.propose(command))?;
-    let unlisted = zone.state().targets.values().filter(|target| !timeline.listed.contains(&target.id));
-    Ok(unlisted.map(|target| target.name.clone()).collect())
+    Ok(zone.state().targets.keys().copied().filter(|id| !timeline.listed.contains(id)).collect())
 }
 
 impl Timeline {

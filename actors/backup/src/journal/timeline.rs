@@ -114,7 +114,7 @@ impl Timeline {
     /// The run with a source's newest state, if its `newest` base lacks that. A run on an older base goes on while a
     /// backup is made, or while its device is away.
     pub fn newest_run(&self, source: SourceId, newest: &Base) -> Option<&Run> {
-        let goes_on = |run: &Run| run.base.node == newest.node && run.whole.changed_ms > newest.end_ms();
+        let goes_on = |run: &Run| run.base.node == newest.node && newest.is_behind(&run.whole);
         self.runs(source).next_back().filter(|run| run.base.id == newest.id || goes_on(run))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::continuous::Span;
+use zoneward_consensus::continuous::{FoldedRun, RunEnd, Span};
 use zoneward_consensus::journals::Change;
 use zoneward_consensus::model::{CheckpointKind, Source, TaskStats};
 use zoneward_sectors::catalog::Line;
@@ -81,7 +81,8 @@ fn last_moment(zone: &Zone, changes: &Changes, source: &Source) -> Result<Option
     let span = run.whole.spans.last().filter(|_| replayed.failure.is_none());
     let until_ms = span.map_or(moment.at_ms, |span| span.until_ms);
     let newest = task.and_then(|task| task.base.as_deref()).filter(|newest| newest.id != run.base.id);
-    if newest.is_some_and(|newest| until_ms <= newest.end_ms()) {
+    let readable = FoldedRun { next: moment.number.saturating_add(1), changed_ms: until_ms, ..run.whole.clone() };
+    if newest.is_some_and(|newest| !newest.is_behind(&readable)) {
         // An earlier fold has all of it that can be read.
         return Ok(None);
     }
@@ -101,6 +102,9 @@ fn pack(
     threads: usize,
     progress: &Progress,
 ) -> Result<u64, ZoneError> {
+    if last.is_none() && fold.is_empty() {
+        return Ok(0);
+    }
     let state = zone.shared_state();
     let level = state.zone.as_ref().map_or(3, |z| z.zstd_level);
     let settings = Settings { patches: state.allows_patches(), ..Settings::of_stored(threads, level) };
@@ -132,8 +136,8 @@ fn take(
     warnings: &mut Vec<String>,
 ) -> Result<TaskStats, ZoneError> {
     let Last { task: Task { source, layer, .. }, moment, until_ms, log, .. } = last;
-    let change =
-        Change::Take { checkpoint, source: *source, base: moment.base, layer: *layer, at_ms: *until_ms, log: *log };
+    let end = RunEnd { base: moment.base, rank: moment.rank, next: moment.number.saturating_add(1) };
+    let change = Change::Take { checkpoint, source: *source, end, layer: *layer, at_ms: *until_ms, log: *log };
     zone.propose(Command::Journals { change })?;
     let state = zone.state();
     let task = state.checkpoints.get(&checkpoint).and_then(|c| c.tasks.iter().find(|task| task.source == *source));

@@ -196,7 +196,7 @@ pub(super) fn settle_with(
             work = plan_without(zone, &away, &room.takes());
         }
         let is_read = readers::any(&zone.home);
-        work.retain(|w| !given_up.contains(w) && !(is_read && readers::waits_for_them(zone.state(), w)));
+        work.retain(|w| !(given_up.contains(w) || (is_read && readers::waits_for_them(zone.state(), w))));
         let mut did = false;
         for batch in batches(work) {
             let Some(&w) = batch.first() else { continue };

@@ -10,7 +10,7 @@ use zoneward_backup::heads::alone::{self, Start};
 use zoneward_backup::heads::headchain::HeadPayload;
 use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Head, State, Zone};
+use zoneward_consensus::model::{Head, State, Target, Zone};
 use zoneward_consensus::store::{Store, taken_over};
 use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::{Signer, sha256};
@@ -85,13 +85,9 @@ pub fn take_over(
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
     let inherited = guard::inherited(&found.state, replaces);
     let mut state = taken_over(found.state, node, replaces, head);
-    if let Some(t) = state.targets.get_mut(&from.0) {
-        // It may lie elsewhere by now.
-        t.url = from.1.url.to_string();
-        t.credentials = from.1.credentials.as_ref().map(|c| seal_credentials(&keys, from.0, c));
-    }
+    record_target(&mut state, &keys, from);
     if is_shown {
-        record_key_file(&mut state, keyfile);
+        record_key_file(&mut state, keyfile, from.0);
     }
     let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
     files::ZONE_SECRET.write(home.dir(), &found.secret.to_json()).map_err(ZoneError::from)?;
@@ -134,12 +130,24 @@ pub fn take_over(
     Ok(())
 }
 
+/// Records the target that the owner named. It may lie elsewhere by now, or have been added after the last backup.
+fn record_target(state: &mut State, keys: &ZoneKeys, (id, access): (TargetId, &TargetAccess)) {
+    let added = Target::new(id, keys.alias(id), state.free_target_name(), String::new(), now_ms());
+    let target = state.targets.entry(id).or_insert(added);
+    target.url = access.url.to_string();
+    target.credentials = access.credentials.as_ref().map(|c| seal_credentials(keys, id, c));
+}
+
 /// Expects this file on all targets, if the keys were changed after the last backup. Where another file may be newer still,
 /// that one is kept beside it.
-fn record_key_file(state: &mut State, file: &OwnerKeyFile) {
+fn record_key_file(state: &mut State, file: &OwnerKeyFile, shown_by: TargetId) {
     let forms = [file.to_bytes(), file.without_passphrase().to_bytes()].map(|bytes| sha256(&[&bytes]));
     if !state.targets.values().any(|t| t.owner_key_hash.is_some_and(|hash| forms.contains(&hash))) {
         state.targets.values_mut().for_each(|t| t.owner_key_hash = t.owner_key_hash.and(Some(forms[0])));
+    }
+    // A disk that was away for a change of keys gets the file after its system data.
+    if let Some(target) = state.targets.get_mut(&shown_by) {
+        target.owner_key_hash = target.owner_key_hash.filter(|hash| forms.contains(hash)).or(Some(forms[0]));
     }
 }
 

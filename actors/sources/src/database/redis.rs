@@ -235,10 +235,16 @@ impl Engine for Redis {
             let count = |of: &str| counts.split(',').find_map(|field| field.strip_prefix(of)?.parse::<u64>().ok());
             if let Some((name, keys)) = name.strip_prefix("db").zip(count("keys=")) {
                 let lasting = keys.saturating_sub(count("expires=").unwrap_or(0));
-                facts.add(name, KEYS, Some(lasting), info.get("run_id").map(String::as_str));
+                let (group, part) = self.part_of(name, KEYS);
+                facts.add(group, part, Some(lasting), info.get("run_id").map(String::as_str));
             }
         }
         Ok(Some(facts))
+    }
+
+    /// All its databases come back together, so one that was cleared is like one emptied table.
+    fn part_of<'a>(&self, database: &'a str, table: &'a str) -> (&'a str, &'a str) {
+        (table, database)
     }
 
     fn members(&self, server: &Server, _: &About) -> Result<Vec<Member>> {

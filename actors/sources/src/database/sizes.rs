@@ -44,7 +44,9 @@ pub(super) fn of_backup(stored: &Stored) -> Result<Facts> {
     }
     let mut facts = Facts::default();
     for (database, tables) in stored.tables()? {
-        tables.iter().for_each(|table| facts.add(&database, table, None, None));
+        for (group, part) in tables.iter().map(|table| stored.engine.part_of(&database, table)) {
+            facts.add(group, part, None, None);
+        }
     }
     Ok(facts)
 }

@@ -8,7 +8,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
 
-use super::refusal;
+use super::{last_backup, refusal};
 use crate::folder::mounts::holds;
 use crate::survey::Survey;
 use crate::{files_of, source_path};
@@ -52,6 +52,14 @@ pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     Ok(list(zone).store(&all)?)
 }
 
+/// Whether this device's mirror took a source over, and the newest backup was made of the old device's journal. The
+/// takeover has said which of those moments it left out.
+fn lacks_only_moments(zone: &Zone, source: &Source) -> bool {
+    let is_heir = source.mirrors.moves.iter().next_back().is_some_and(|last| last.to == zone.node());
+    let is_of_journal = |task: &Task| task.base.as_ref().is_some_and(|base| base.taken.is_some());
+    is_heir && last_backup(zone, source).is_some_and(|(_, task)| is_of_journal(task))
+}
+
 /// Refuses a device's first backup of a source that it took over, if stored files are missing there.
 pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
     if !is_new_here(zone, source) {
@@ -59,7 +67,7 @@ pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) 
     }
     let counts = &scan.scanned.counts;
     let files = files_of(zone.state(), source.id);
-    let is_most_gone = is_most_gone(zone, source, scan);
+    let is_most_gone = is_most_gone(zone, source, scan) && !lacks_only_moments(zone, source);
     if !zone.state().is_folder(source) {
         return if is_most_gone { Err(refusal(source, UNRESTORED)) } else { Ok(()) };
     }

@@ -1,15 +1,21 @@
-//! Measures how much of one backup's content the next one still has. It reads only their catalogs.
+//! Measures how much of one backup's content the next one still has.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use zoneward_consensus::model::Task;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::Extent;
+use zoneward_sectors::restore::InOrder;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 /// Bytes whose chunks are all remembered. Of a longer source, a sample of about that size is.
 const SAMPLE_LEN: u64 = 1 << 30;
+/// About so many short pieces of a dump are remembered.
+const PIECES_MAX: u64 = 1 << 16;
+/// Bytes that are fetched ahead.
+const AHEAD_LEN: u64 = 16 << 20;
 
 /// Bytes without holes.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +27,7 @@ pub(super) struct Turnover {
 }
 
 impl Turnover {
+    /// Reads only their catalogs.
     pub fn between(zone: &Zone, old: &Task, new: &Task) -> Result<Self, ZoneError> {
         let stride = old.stats.bytes / SAMPLE_LEN + 1;
         let mut sectors = BTreeSet::new();
@@ -42,6 +49,52 @@ impl Turnover {
     }
 }
 
+/// The percent of a dump's short pieces that the next one lacks. This reads both whole. One changed row in each chunk
+/// makes all chunks new, and few such pieces.
+pub(super) fn rewritten_percent(zone: &Zone, old: &Task, new: &Task) -> Result<u64, ZoneError> {
+    let mut pieces = Pieces::of_len(old.stats.bytes);
+    let mut sample = HashSet::new();
+    each_stretch(zone, old, |bytes| pieces.take(bytes, |piece| _ = sample.insert(piece)))?;
+    let all = sample.len().max(1);
+    each_stretch(zone, new, |bytes| pieces.take(bytes, |piece| _ = sample.remove(&piece)))?;
+    Ok((sample.len() * 100 / all) as u64)
+}
+
+/// Samples the runs of 16 bytes in a stream by their content, wherever they lie.
+struct Pieces {
+    last: u128,
+    /// Those with a hash up to this are taken.
+    hash_max: u64,
+}
+
+impl Pieces {
+    fn of_len(len: u64) -> Self {
+        Self { last: 0, hash_max: u64::MAX / (len / PIECES_MAX + 1) }
+    }
+
+    fn take(&mut self, bytes: &[u8], mut tell: impl FnMut(u64)) {
+        const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+        for byte in bytes {
+            self.last = self.last << 8 | u128::from(*byte);
+            let first = ((self.last >> 64) as u64).wrapping_mul(ODD).rotate_left(32);
+            let hash = (first ^ self.last as u64).wrapping_mul(ODD);
+            if hash <= self.hash_max {
+                tell(hash);
+            }
+        }
+    }
+}
+
+fn each_stretch(zone: &Zone, task: &Task, mut tell: impl FnMut(&[u8])) -> Result<(), ZoneError> {
+    let opener = Arc::new(zone.opener());
+    for entry in zone.catalogs(&opener).entries(&task.layers)? {
+        for stretch in InOrder::new(opener.clone(), *zone.keys().fingerprint_key(), entry?.extents, AHEAD_LEN) {
+            tell(&stretch?);
+        }
+    }
+    Ok(())
+}
+
 /// Tells the sector, the start of the fingerprint, and the length of each stored extent. Returns the sum of the lengths.
 fn each_chunk(zone: &Zone, task: &Task, mut tell: impl FnMut(u32, u64, u64)) -> Result<u64, ZoneError> {
     let opener = zone.opener();
@@ -55,4 +108,28 @@ fn each_chunk(zone: &Zone, task: &Task, mut tell: impl FnMut(u32, u64, u64)) -> 
         }
     }
     Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sampled pieces of a table in which every `nth` row is rewritten.
+    fn pieces(nth: u32) -> HashSet<u64> {
+        let row = |n: u32| {
+            format!("{n}\t{}\n", zoneward_sectors::crypto::sha256(&[&[u8::from(n % nth == 1)], &n.to_le_bytes()]))
+        };
+        let dump = String::from_iter((0..4000).map(row));
+        let mut sample = HashSet::new();
+        Pieces::of_len(1 << 20).take(dump.as_bytes(), |piece| _ = sample.insert(piece));
+        sample
+    }
+
+    #[test]
+    fn scattered_changes_cost_as_many_pieces_as_they_have_bytes() {
+        let before = pieces(1);
+        let lost_percent = |nth| before.difference(&pieces(nth)).count() * 100 / before.len();
+        assert!(before.len() > 10_000 && lost_percent(200) == 0, "{}", lost_percent(200));
+        assert!((45..60).contains(&lost_percent(2)), "{}", lost_percent(2));
+    }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use zoneward_backup::journal::survey;
 use zoneward_backup::journal::tidy::{is_settled, tidy};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::journals::{Change, SILENT_MS};
+use zoneward_consensus::journals::{Change, Journal, SILENT_MS};
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, SourceId, TargetId};
 use zoneward_zone::Authority;
@@ -38,11 +38,16 @@ pub(super) struct Occasion {
     heads: Vec<Option<u64>>,
 }
 
+/// The journals that wait, and the sources that a fold is to take from them.
+type Work = (Vec<Journal>, BTreeSet<SourceId>);
+
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     silent_since: BTreeMap<NodeId, Instant>,
     searched: Option<(Occasion, Instant)>,
     again: Option<Instant>,
+    /// The last fold that was begun.
+    folded: Option<(Work, Instant)>,
     /// The journals on servers at the last search, and when they were last listed.
     listing: BTreeSet<(TargetId, CopyId, u64)>,
     listed: Option<Instant>,
@@ -53,8 +58,9 @@ impl Memory {
         self.silent_since.get(&id).map(Instant::elapsed).filter(|silence| *silence >= SILENCE_MIN).map(millis)
     }
 
-    fn occasion(&self, node: &Node, state: &State) -> Occasion {
-        let at_hand = node.reached().into_keys().filter_map(|id| state.targets.get(&id));
+    fn occasion(&self, state: &State) -> Occasion {
+        let at_hand =
+            state.targets_in_reach(&|id| self.silent_ms(id)).into_iter().filter_map(|id| state.targets.get(&id));
         let targets: BTreeMap<TargetId, bool> = at_hand.map(|target| (target.id, target.leaving)).collect();
         let is_moving = state.targets.values().any(|target| target.leaving);
         let orphans = state.orphans(&|id| self.silent_ms(id));
@@ -105,7 +111,7 @@ pub(super) fn due(node: &Node, state: &State, silent: &BTreeSet<NodeId>) -> Opti
     if !state.knows_journals() || state.rewriting().is_some() || !is_responsible(node, state) {
         return None;
     }
-    let occasion = memory.occasion(node, state);
+    let occasion = memory.occasion(state);
     // A fold counts once a target shows it.
     let is_busy = !occasion.orphans.is_empty() && state.up_to_date().is_empty() && memory.searched.is_some();
     let may_write_on = occasion.writers.iter().any(|id| silent.contains(id)) && !servers(state, &occasion).is_empty();
@@ -134,14 +140,22 @@ pub(super) fn search(node: &Arc<Node>, occasion: Occasion) -> Result<(), ZoneErr
         tidy(&zone, None, false);
     }
     survey::audit(&mut zone, &occasion.writers)?;
-    let after = node.adopter.journals.lock().occasion(node, zone.state());
-    let sources = Vec::from_iter(after.orphans.clone());
+    let after = node.adopter.journals.lock().occasion(zone.state());
+    let theirs = zone.state().waiting_journals().filter(|journal| after.writers.contains(&journal.node));
+    let work: Work = (theirs.cloned().collect(), after.orphans.clone());
+    let is_vain = |(last, at): &(Work, Instant)| *last == work && at.elapsed() < FOLD_AGAIN;
+    let is_vain = node.adopter.journals.lock().folded.as_ref().is_some_and(is_vain);
+    let sources = if is_vain { Vec::new() } else { Vec::from_iter(after.orphans.clone()) };
+    let has_work = !sources.is_empty();
     if !sources.is_empty() && !zone.state().is_parallel() {
         node.offer(Command::SeparateBackups {})?;
     }
     let is_done = sources.is_empty()
         || node.offer(Command::Journals { change: Change::Fold { checkpoint: CheckpointId::random(), sources } })?;
     let mut memory = node.adopter.journals.lock();
+    if has_work && is_done {
+        memory.folded = Some((work, Instant::now()));
+    }
     memory.again = (!is_done).then(|| Instant::now() + AGAIN);
     // The search itself may have changed the records, but not the heads that it has seen.
     let heads = if after.heads.is_empty() { Vec::new() } else { occasion.heads };

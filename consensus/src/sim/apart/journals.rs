@@ -9,12 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_base::ids::{CheckpointId, CopyId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, CopyId, NodeId, SourceId, TargetId};
 
 use super::trips::{LAPTOP, NAS, Trip};
 use super::{Failure, demand};
 use crate::apply::Outcome;
 use crate::command::Command;
+use crate::continuous::RunEnd;
 use crate::journals::{Change, Footing, Journal, LEVEL, Records, Run, SILENT_MS, findings, news};
 use crate::model::{CheckpointKind, Forgotten, Source, State};
 use crate::samples as s;
@@ -46,6 +47,10 @@ struct Life<'a> {
 /// The target with the journals. The sectors lie on the first.
 fn server() -> TargetId {
     s::target(2)
+}
+
+fn is_laptop_silent(node: NodeId) -> Option<u64> {
+    (node == n(LAPTOP)).then_some(SILENT_MS)
 }
 
 /// Returns the number of folds.
@@ -82,6 +87,7 @@ impl<'a> Life<'a> {
         let continuous = Source { continuous: true, ..home.sources[&source].clone() };
         trip.say(&mut home, NAS, Command::PutSource { source: continuous });
         trip.say(&mut home, NAS, s::add_target(2, None));
+        trip.say(&mut home, NAS, Command::Reach { targets: vec![s::target(1), server()] });
         let base = trip.back_up(&mut home, LAPTOP);
         let mut life = Self { trip, dice, home, source, files: BTreeMap::new(), open: CopyId::default(), folds: 0 };
         life.begin_journal(base);
@@ -162,13 +168,14 @@ impl<'a> Life<'a> {
 
     /// Begins a fold, and takes the last moment.
     fn begin_fold(&mut self) -> Result<CheckpointId, Failure> {
-        let sources = Vec::from_iter(self.home.orphans(&|node| (node == n(LAPTOP)).then_some(SILENT_MS)));
+        let sources = Vec::from_iter(self.home.orphans(&is_laptop_silent));
         demand(sources == [self.source], "J4", "nobody folds the journal of a silent device")?;
         let checkpoint = CheckpointId(self.trip.fresh());
         self.say(NAS, Command::Journals { change: Change::Fold { checkpoint, sources } });
         let layer = self.trip.layer(&mut self.home, NAS, (checkpoint, self.source, false), BTreeSet::new());
-        let base = self.files[&self.open].base;
-        let change = Change::Take { checkpoint, source: self.source, base, layer, at_ms: self.trip.tick, log: None };
+        let file = &self.files[&self.open];
+        let end = RunEnd { base: file.base, rank: 0, next: file.len as u32 };
+        let change = Change::Take { checkpoint, source: self.source, end, layer, at_ms: self.trip.tick, log: None };
         self.say(NAS, Command::Journals { change });
         self.trip.finish_task(&mut self.home, NAS, checkpoint, self.source);
         Ok(checkpoint)
@@ -186,7 +193,7 @@ impl<'a> Life<'a> {
         self.folds += 1;
         self.survey();
         demand(self.newest_base() == Some(checkpoint), "J4", "the newest checkpoint lacks the folded moment")?;
-        demand(self.home.orphans(&|_| Some(SILENT_MS)).is_empty(), "J4", "a journal is folded again")
+        demand(self.home.orphans(&is_laptop_silent).is_empty(), "J4", "a journal is folded again")
     }
 
     /// The rules keep as little as they may. In half of the cases a person forgets the rest too.

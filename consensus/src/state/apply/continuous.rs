@@ -47,7 +47,7 @@ pub fn step(c: &mut Change<'_>, id: CheckpointId, source: SourceId, step: &Step)
             x.folds.push(Fold { source, layers: vec![*layer], runs: runs.clone() });
         }
         Step::Read { read_ms, log } => {
-            task.base = Some(Box::new(Base { id, node: c.node, read_ms: *read_ms, log: *log }))
+            task.base = Some(Box::new(Base { id, node: c.node, read_ms: *read_ms, log: *log, taken: None }))
         }
     }
     c.need_level(LEVEL);
@@ -74,6 +74,7 @@ pub(super) fn expire(c: &mut Change<'_>) {
 mod tests {
     use super::*;
     use crate::command::Command;
+    use crate::continuous::{FoldedRun, RunEnd};
     use crate::model::{CheckpointKind, State};
     use crate::samples::{self as s, all_done};
 
@@ -94,6 +95,21 @@ mod tests {
         ];
         commands.splice(1..1, steps);
         all_done(state, &commands);
+    }
+
+    #[test]
+    fn a_run_goes_beyond_a_fold_of_it_whatever_its_clock_says() {
+        let end = RunEnd { base: s::checkpoint(1), rank: 5, next: 3 };
+        let read = Base { id: s::checkpoint(2), node: s::node(), read_ms: 1000, log: None, taken: None };
+        let folded = Base { taken: Some(end), ..read };
+        for (rank, next, changed_ms, beyond) in
+            [(5, 3, 2000, [true, false]), (5, 4, 10, [false, true]), (6, 1, 10, [false, true]), (4, 9, 10, [false; 2])]
+        {
+            let last = s::layer(1);
+            let run =
+                FoldedRun { run: last, base: end.base, rank, first: 0, next, last, changed_ms, spans: Vec::new() };
+            assert_eq!([read, folded].map(|base| base.is_behind(&run)), beyond, "{rank} {next}");
+        }
     }
 
     #[test]

@@ -17,13 +17,13 @@ pub fn change(c: &mut Change<'_>, change: &journals::Change) -> Applied {
     match change {
         journals::Change::Note { records, gone, ended } => note(c, records, gone, ended),
         journals::Change::Fold { checkpoint, sources } => fold(c, *checkpoint, sources),
-        journals::Change::Take { checkpoint, source, base, layer, at_ms, log } => {
+        journals::Change::Take { checkpoint, source, end, layer, at_ms, log } => {
             leases::holds_pack(c, *checkpoint, *source)?;
-            let found = c.state.bases(*source).into_iter().find(|found| found.2.id == *base);
+            let found = c.state.bases(*source).into_iter().find(|found| found.2.id == end.base);
             let (mut layers, node) = found
                 .map(|(_, task, base)| (task.layers.clone(), base.node))
                 .ok_or(Refusal::Unknown("a checkpoint"))?;
-            if !c.state.layers.get(layer).is_some_and(|l| (l.checkpoint, l.source) == (*checkpoint, *source)) {
+            if c.state.layers.get(layer).is_none_or(|l| (l.checkpoint, l.source) != (*checkpoint, *source)) {
                 return Err(Refusal::Unknown("the layer"));
             }
             let x = c.state.checkpoints.get_mut(checkpoint).filter(|x| x.is_running() && x.is_of_journals());
@@ -32,7 +32,7 @@ pub fn change(c: &mut Change<'_>, change: &journals::Change) -> Applied {
             let task = task.ok_or(Refusal::State("the task"))?;
             layers.push(*layer);
             task.layers = layers;
-            task.base = Some(Box::new(Base { id: *checkpoint, node, read_ms: *at_ms, log: *log }));
+            task.base = Some(Box::new(Base { id: *checkpoint, node, read_ms: *at_ms, log: *log, taken: Some(*end) }));
             task.as_of_ms = (*at_ms).min(c.now).max(task.as_of_ms);
             c.rows.insert(Row::Checkpoint(*checkpoint));
             Ok(())
@@ -72,7 +72,8 @@ fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], ende
     edit(c, |journals| {
         journals.records.retain(|id, _| !gone.contains(id));
         for (id, journal) in records {
-            let (on, damaged) = (&journal.on & &targets, &journal.damaged & &targets);
+            let on = &journal.on & &targets;
+            let damaged = &journal.damaged & &targets;
             journals.records.insert(*id, Journal { on, damaged, ..journal.clone() });
         }
         journals.ended.extend(ended);

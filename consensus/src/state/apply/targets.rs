@@ -20,23 +20,8 @@ pub fn add(c: &mut Change<'_>, command: &Command) -> Applied {
     if c.state.targets.values().any(|t| t.id == *target || t.name == *name || t.url == *url) {
         return Err(Refusal::Exists("a target of this name or URL"));
     }
-    let record = Target {
-        id: *target,
-        name: name.clone(),
-        url: url.clone(),
-        alias: *alias,
-        domain: domain.clone(),
-        added_ms: c.now,
-        paused: false,
-        leaving: false,
-        owner_key_hash: None,
-        pointer: None,
-        misshown: None,
-        reached_by: BTreeSet::new(),
-        credentials: credentials.clone(),
-        terms: Terms::default(),
-        swap_s: None,
-    };
+    let new = Target::new(*target, *alias, name.clone(), url.clone(), c.now);
+    let record = Target { domain: domain.clone(), credentials: credentials.clone(), ..new };
     c.state.targets.insert(*target, record);
     c.rows.insert(Row::Target(*target));
     Ok(())

@@ -2,11 +2,13 @@
 
 use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Node, State};
+use zoneward_consensus::journals::Journal;
+use zoneward_consensus::model::{Node, Source, State};
 use zoneward_consensus::roster::by_owner;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
+use zoneward_zone::paths::typed;
 
 use crate::errors::{Failure, table};
 
@@ -22,9 +24,21 @@ fn changed(why: String) -> Failure {
         .help("look at it again: zoneward node confirm")
 }
 
+/// The fate of a device's last moments, if no target answers that has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moments {
+    Keep,
+    Lose,
+}
+
 /// Takes a node out of the state. Its vote must have gone before. Returns a warning.
-pub fn remove(zone: &mut Zone, node: NodeId, owner: Option<&dyn Signer>) -> Result<Option<String>, Failure> {
-    let warning = measure_journals(zone, node)?;
+pub fn remove(
+    zone: &mut Zone,
+    node: NodeId,
+    moments: Moments,
+    owner: Option<&dyn Signer>,
+) -> Result<Option<String>, Failure> {
+    let warning = measure_journals(zone, node, moments)?;
     change(zone, Command::RemoveNode { node }, owner).map(|()| warning)
 }
 
@@ -33,23 +47,44 @@ pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<
     if owner.is_none() && node.wipe.is_some() {
         return Ok(None);
     }
-    let warning = measure_journals(zone, node.id)?;
+    let warning = measure_journals(zone, node.id, Moments::Keep)?;
     change(zone, Command::WipeNode { node: node.id }, owner).map(|()| warning)
 }
 
-/// Records how far the journals of a device go, because nothing counts that it appends later. Returns a warning if a target
-/// was not seen.
-fn measure_journals(zone: &mut Zone, node: NodeId) -> Result<Option<String>, Failure> {
+/// Records how far the journals of a device go, because nothing counts that it appends later. Fails if none of their
+/// targets answers, and returns a warning if some do not.
+pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: Moments) -> Result<Option<String>, Failure> {
     let state = zone.shared_state();
-    let is_writer = state.sources_ever().flat_map(|source| state.bases(source.id)).any(|found| found.2.node == node);
-    if !is_writer || state.has_ended_journals(node) {
+    let is_read_last = |source: &&Source| state.bases(source.id).last().is_some_and(|last| last.2.node == node);
+    let sources: Vec<&Source> = state.sources_ever().filter(is_read_last).collect();
+    let has_record = state.journals().any(|(_, journal)| journal.node == node);
+    if (sources.is_empty() && !has_record) || state.has_ended_journals(node) {
         return Ok(None);
     }
-    let away = survey::record_all(zone)?.join(", ");
+    let away = survey::record_all(zone)?;
+    if away.is_empty() {
+        return Ok(None);
+    }
+    let is_unseen = |source: &&Source| {
+        source.continuous && state.targets.keys().all(|id| away.contains(id) || !state.is_chosen(&source.targets, *id))
+    };
+    let is_away = |journal: &Journal| journal.node == node && !journal.on.is_empty() && journal.on.is_subset(&away);
     let device = state.label(node);
-    Ok((!away.is_empty()).then(|| {
-        format!("these targets did not answer, so moments of {device} that only they have no longer count: {away}")
-    }))
+    let names = state.target_names(&away).join(", ");
+    if moments == Moments::Keep && (sources.iter().any(is_unseen) || zone.state().journals().any(|(_, j)| is_away(j))) {
+        return Err(Failure::new(
+            table::MOMENTS_AWAY,
+            format!("the last moments of {device} may lie on targets that do not answer: {names}"),
+        )
+        .why("only the moments count that are seen when a device leaves")
+        .help(format!(
+            "plug in or start the target, and try again. To give them up: zoneward node remove {} --yes --lose-moments",
+            typed(&device)
+        )));
+    }
+    Ok(Some(format!(
+        "these targets did not answer, so moments of {device} that only they have no longer count: {names}"
+    )))
 }
 
 fn change(zone: &mut Zone, command: Command, owner: Option<&dyn Signer>) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use crate::Context;
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 
-/// The command that follows the other settings of a source, if one is needed. A new database gets drills unless `asked`
+/// The command that follows the other settings of a source, if one is needed. A new database of root gets drills unless `asked`
 /// says no. Beside an older device it is added without them, and gets a note.
 pub(super) fn switch(
     cx: &Context,
@@ -26,6 +26,13 @@ pub(super) fn switch(
             Some(true) => Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/auto_drill", what)),
             _ => Ok(None),
         };
+    }
+    // A dump can hold programs of any of the server's users, and only root can keep them from the zone's keys.
+    if is_new && asked.is_none() && !rustix::process::geteuid().is_root() {
+        notes.push(Note::Workload(format!(
+            "{name} is not drilled by itself, because programs in its databases would run with your rights. If you trust all its users, add --auto-drill"
+        )));
+        return Ok(None);
     }
     let Some(on) = asked.or(is_new.then_some(true)).filter(|on| source.drills.is_on != Some(*on)) else {
         return Ok(None);

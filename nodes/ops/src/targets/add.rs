@@ -37,7 +37,7 @@ impl Candidate {
                 t.is_disk().then(|| "another disk at the same mount point needs a folder of another name".into());
             return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
-        Ok(Self { name: free_name(&state), address, domain: None })
+        Ok(Self { name: state.free_target_name(), address, domain: None })
     }
 
     /// Sets the domain, and the name if one is given. An empty domain is none.
@@ -60,13 +60,6 @@ impl Candidate {
     pub fn domain(&self) -> Option<&str> {
         self.domain.as_deref()
     }
-}
-
-/// A name for a target that was given none. After a removal, the next number may be in use.
-fn free_name(state: &State) -> String {
-    let count = state.targets.len();
-    let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
-    names.find(|name| state.targets.values().all(|t| t.name != *name)).unwrap_or_default()
 }
 
 /// The doubts about a new target, if it is a folder. This may wait for a disk.

@@ -8,6 +8,7 @@ use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::nodes::roster::Moments;
 use zoneward_ops::nodes::votes::{Votes, is_heard};
 use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::sources::devices::restore_step;
@@ -85,8 +86,8 @@ pub(super) fn stuck(node: &str) -> Failure {
 }
 
 /// Removes a node. A running node finishes its work first.
-pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32, Failure> {
-    take_out(g, out, node, yes, |zone| match owner_if_there(g, out, zone) {
+pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool, moments: Moments) -> Result<i32, Failure> {
+    take_out(g, out, node, yes, moments, |zone| match owner_if_there(g, out, zone) {
         // A stolen device has to be stopped, whatever is wrong with the passphrase.
         Err(f) if !f.is(table::PROMPT_INTERRUPTED) => {
             out.warn(&f.what);
@@ -102,6 +103,7 @@ pub(super) fn take_out(
     out: Out,
     node: &str,
     yes: bool,
+    moments: Moments,
     owner: impl FnOnce(&Zone) -> Result<Option<Unlocked>, Failure>,
 ) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
@@ -127,6 +129,8 @@ pub(super) fn take_out(
     let votes = ask_votes(zone.state(), &client)?;
     let way = votes.way_out(id, MemberChange::Remove { node: id }).ok_or_else(|| stuck(node))?;
     client.need_majority().map_err(client_failed)?;
+    // The removal looks again. This spares a refusal after its vote has gone.
+    roster::measure_journals(&mut zone, id, moments)?;
     let owner = owner(&zone)?;
     free_device(g, &mut zone, id, yes)?;
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
@@ -147,7 +151,7 @@ pub(super) fn take_out(
         leave(&mut zone)?;
     }
     let owner = owner.as_ref().map(|u| u.keys.signing_key());
-    roster::remove(&mut zone, id, owner.map(|key| key as _))?.iter().for_each(|warning| out.warn(warning));
+    roster::remove(&mut zone, id, moments, owner.map(|key| key as _))?.iter().for_each(|warning| out.warn(warning));
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
     match owner {
         Some(owner) => complete(out, &mut zone, owner, Some(&client), &votes.after(&way))?,
@@ -269,7 +273,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     }
     nodes::set_standing(&context(g, &mut zone), old_id, Standing::Faulty)?;
     drop(zone);
-    remove(g, out, old, true)
+    remove(g, out, old, true, Moments::Keep)
 }
 
 /// A device that has left the zone and still has sources. Its successor may have its name.

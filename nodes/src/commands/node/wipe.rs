@@ -74,7 +74,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     }
     let done = known.wipe == Some(Wipe::Done) || (asked && wait_for_wipe(out, &client, &mut zone, &known)?);
     tell_end(out, node, done, asked);
-    take_out(g, out, node, true, |_| Ok(owner))
+    take_out(g, out, node, true, roster::Moments::Keep, |_| Ok(owner))
 }
 
 /// The node's record, if it may be wiped and its name was typed again.
@@ -163,7 +163,7 @@ pub(super) fn finish_all(out: Out, client: &Client, zone: &mut Zone, owner: &dyn
         }
         tell_end(out, node, true, true);
         change(client, &MemberChange::Remove { node: id })?;
-        roster::remove(zone, id, Some(owner))?.iter().for_each(|warning| out.warn(warning));
+        roster::remove(zone, id, roster::Moments::Keep, Some(owner))?.iter().for_each(|warning| out.warn(warning));
     }
     Ok(())
 }

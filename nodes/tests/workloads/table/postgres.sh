@@ -27,12 +27,12 @@ if [ "$CONTINUOUS" ]; then
         local top=$PWD
         # The guide calls the server as whoever types it, and root may not run that.
         # shellcheck disable=SC2317
-        postgres() { mv data "$top/hand"; cd "$top/hand"; chown -R --reference="$top/live" .; "${as[@]}" env postgres "$1" -D data "${@:4}"; }
+        postgres() { mv data "$top/hand"; cd "$top/hand" || exit; chown -R --reference="$top/live" .; "${as[@]}" env postgres "$1" -D data "${@:4}"; }
         mkdir hand
         guide
         unset -f postgres
         cp live/data/pg_hba.conf hand/data
-        (cd hand; serve) >hand/log 2>&1 &
+        (cd hand || exit; serve) >hand/log 2>&1 &
         trap 'kill $!; wait' EXIT
         export PGHOST=$top/hand
         till answers

@@ -6,7 +6,7 @@ SHOP=0
 COPY=5
 OMITTED='settings.txt is not stored'
 
-set_up() { mkdir -p live/data; (cd live; serve) >>live/log 2>&1 & till answers; }
+set_up() { mkdir -p live/data; (cd live || exit; serve) >>live/log 2>&1 & till answers; }
 tear_down() { cli shutdown nosave; till test ! -e "$SOCKET"; }
 drop() { cli flushall; }
 empty() { drop; }

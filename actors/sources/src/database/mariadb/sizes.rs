@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use zoneward_zone::errors::WorkloadError;
 
-use super::{Result, Server, quoted, rows, unexpected};
+use super::{Result, Server, quoted, rows};
 use crate::facts::Facts;
 
 /// Rows that are counted at most.
@@ -31,14 +32,19 @@ pub(super) fn facts(server: &Server, databases: &BTreeSet<String>) -> Result<Fac
         script += &format!(r"select count(*) from (select 1 from {table} limit {COUNTED_MAX}) as counted;");
         script.push('\n');
     }
-    let mut counts = rows::<u64>(server, &script)?.into_iter();
+    // One locked table fails the count. The estimates of the large ones still hold.
+    let mut counts = match rows::<u64>(server, &script) {
+        Err(WorkloadError::Failed(_)) => Vec::new(),
+        counts => counts?,
+    }
+    .into_iter();
     let mut facts = Facts::default();
     databases.iter().for_each(|database| facts.add_group(database));
     for table in &tables {
         let (database, name, _, estimate, birth) = table;
         let size = match is_counted(table) {
             // At the limit, the count says only that there may be more.
-            true => Some(counts.next().ok_or_else(|| unexpected("mariadb"))?).filter(|count| *count < COUNTED_MAX),
+            true => counts.next().filter(|count| *count < COUNTED_MAX),
             false => *estimate,
         };
         facts.add(database, name, size, (!birth.is_null()).then(|| birth.to_string()).as_deref());

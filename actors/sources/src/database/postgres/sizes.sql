@@ -8,5 +8,6 @@ select coalesce(json_agg(json_build_array(
     when pg_relation_size(c.oid) = 0 then 0
     when c.reltuples <= 0 and pg_stat_get_tuples_inserted(c.oid) + pg_stat_get_tuples_updated(c.oid)
       < pg_relation_size(c.oid) / current_setting('block_size')::bigint then null
+    when c.reltuples <= 0 and pg_stat_get_live_tuples(c.oid) + pg_stat_get_tuples_deleted(c.oid) = 0 then null
     else greatest(pg_stat_get_live_tuples(c.oid), c.reltuples::bigint - pg_stat_get_tuples_deleted(c.oid), 0) end)), '[]')
 from own join pg_class c on c.oid = own.oid
