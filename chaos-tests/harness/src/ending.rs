@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::history::{Answer, Op, What};
 use crate::schedule::{BUCKET, Client, Sources};
-use crate::util::{digest, each, items, sh, text};
-use crate::workload::{self, backups, events, mirror, register, rescue};
+use crate::util::{digest, each, items, lock, sh, text};
+use crate::workload::{self, backups, events, life, mirror, register, rescue};
 use crate::world::image::Image;
 use crate::world::{Host, Role, World, setup, store};
 
@@ -40,6 +40,11 @@ pub fn run(world: &'static World) -> Result<()> {
     for host in devices.iter().filter(|host| events::is_followed(host)) {
         world
             .demand("reads", &host.name, "a copy that follows the events equals the list", || events::compare(host))?;
+    }
+    if world.zone().life {
+        // The zone's rules decide which backups are owed.
+        life::survey(first, true)?;
+        return fire(world, &world.until(|| backups::kept(first))?);
     }
     let kept = world.until(|| backups::kept(first))?;
     let mut owed: BTreeSet<String> = kept.iter().cloned().collect();
@@ -86,7 +91,7 @@ fn schedules_go_on(host: &Host) -> Result<()> {
 }
 
 /// Reads all stored data. That also tells the zone of damage, which it must then mend.
-fn check(host: &Host) -> Result<()> {
+pub fn check(host: &Host) -> Result<()> {
     let world = host.world;
     world.demand("healing", &host.name, "`check --read-data` passes", || {
         let typed = host.attempt("check --read-data")?;
@@ -148,7 +153,7 @@ fn without_empty(value: &mut Value) -> bool {
 /// Records the whole state, as the command line gets it. REST would not show a field that an old node drops.
 fn state(host: &Host) -> Answer {
     host.world.history.call(&host.name, Op::State, || {
-        let mut state = host.get("/local/state?level=3")?;
+        let mut state = host.get("/local/state?level=4")?;
         without_empty(&mut state);
         let revision = state["revision"].as_u64().context("the state has no revision")?;
         let parts = state.as_object().into_iter().flatten();
@@ -160,17 +165,19 @@ fn state(host: &Host) -> Answer {
 /// All devices are lost. A new machine has the 24 words and one target.
 fn fire(world: &'static World, kept: &[String]) -> Result<()> {
     let newest = kept.first().context("there is no checkpoint")?;
-    let words = world.words.get().context("there are no words")?;
-    let drawn = world.dice("fire").pick(&world.zone().targets()).context("there is no target")?;
+    let words = &lock(&world.words).clone();
+    let drawn = world.dice("fire").pick(&world.targets()).context("there is no target")?;
     let target = if world.zone().bucket { BUCKET } else { drawn };
     let lost: Vec<_> = world.hosts().into_iter().filter(|host| host.name != target).collect();
     lost.iter().for_each(|host| host.begin_stop(Signal::KILL));
     let new = world.add_host("new", Role::Outsider, world.job.program("new")?, Image::default())?;
-    world.disks.iter().filter(|disk| disk.name == target).try_for_each(|disk| new.plug(disk))?;
+    world.disks().into_iter().filter(|disk| disk.name == target).try_for_each(|disk| new.plug(disk))?;
     lost.iter().try_for_each(|host| host.stopped().map(drop))?;
     let op = |by: &str, target: &str| Op::Recover { by: by.into(), target: target.into(), newest: newest.clone() };
 
-    backups::bring(new, op("rescue.py", &world.disks[0].name), |to| rescue::run(world, &world.disks[0], &["--to", to]));
+    backups::bring(new, op("rescue.py", &world.disks()[0].name), |to| {
+        rescue::run(world, world.disks()[0], &["--to", to])
+    });
 
     let begun = Instant::now();
     let device = if world.zone().sources == Sources::SamePath { "--as nas" } else { "" };

@@ -84,6 +84,14 @@ pub enum What {
     },
     /// This device must know of all blocks that were lost so far. Without a `host`, all devices must.
     LossKnown,
+    /// The product says that a target has the folder that `host` names, as it is now.
+    Saved,
+    /// A device that was removed from the zone has written this version of a file.
+    Stray {
+        version: String,
+    },
+    /// All devices have burnt. The zone that is recovered may use a revision again.
+    Burnt,
     Measured {
         figure: String,
         value: f64,
@@ -132,6 +140,10 @@ pub enum Op {
     RestoreAt {
         folder: String,
         at_ms: u64,
+    },
+    /// Restores the newest state of a folder or of the database.
+    Latest {
+        folder: String,
     },
     /// Restores from one target without any home. `newest` is the zone's last published checkpoint.
     Recover {

@@ -9,21 +9,25 @@ mod claims;
 mod fire;
 mod healing;
 mod honesty;
+mod kept;
 mod moments;
 mod objects;
 mod one_side;
 mod reads;
+mod removed;
 mod switch;
 #[cfg(test)]
 mod tests;
 
 use crate::history::{History, Op, Outcome};
 
-pub const ALL: [Invariant; 11] = [
+pub const ALL: [Invariant; 13] = [
     changes::IT,
     reads::IT,
+    removed::IT,
     backups::IT,
     moments::IT,
+    kept::IT,
     fire::IT,
     honesty::IT,
     one_side::IT,

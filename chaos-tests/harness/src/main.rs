@@ -52,6 +52,8 @@ enum Cli {
         #[arg(long, value_parser = prove::BUGS.map(|bug| bug.name))]
         bug: Vec<String>,
     },
+    /// Print the schedule of a seed's life
+    Life { seed: u64 },
     /// List the kinds of step and the invariants
     List,
     #[command(hide = true)]
@@ -110,6 +112,9 @@ struct Run {
     /// So many seeds in a row
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     seeds: u32,
+    /// Let each seed draw a zone's life: lost devices and disks, new keys, weeks, trips and a fire
+    #[arg(long, conflicts_with = "schedule")]
+    lives: bool,
     /// How long the suite soak begins new seeds
     #[arg(long, value_name = "N", default_value_t = 120)]
     minutes: u64,
@@ -189,6 +194,7 @@ impl Run {
     }
 
     fn run(&self) -> Result<u8> {
+        ensure!(!self.lives || self.suite != Some(SuiteName::Smoke), "the suite smoke has no seeds, and so no lives");
         let files = self.files()?;
         self.common.with_suite(|mut suite| {
             if let Some(bug) = prove::BUGS.iter().find(|bug| self.bug.as_deref() == Some(bug.name)) {
@@ -206,7 +212,11 @@ impl Run {
             let seeds = (self.seed.unwrap_or(first)..=u64::MAX)
                 .take(count)
                 .take_while(|_| begun.elapsed().as_secs() / 60 < minutes);
-            suite.run(seeds.map(|seed| (format!("seed-{seed}"), seeds::schedule(seed, &releases))), self.strict)
+            let draw = |seed| match self.lives {
+                true => (format!("life-{seed}"), seeds::lives::schedule(seed)),
+                false => (format!("seed-{seed}"), seeds::schedule(seed, &releases)),
+            };
+            suite.run(seeds.map(draw), self.strict)
         })
     }
 }
@@ -228,6 +238,7 @@ fn main() -> ExitCode {
             verdict::Verdict::of(&dir).inspect(|verdict| println!("{verdict}")).map(|v| v.exit_code())
         }
         Cli::Prove { common, bug } => common.with_suite(|suite| prove::run(&suite, &bug)),
+        Cli::Life { seed } => seeds::lives::schedule(seed).save("/dev/stdout".as_ref()).map(|()| 0),
         Cli::List => list().map(|()| 0),
         Cli::Inside => run::inside().map(|()| 0),
         Cli::Agent { socket, local, drops } => world::api::agent(&socket, &local, drops).map(|()| 0),

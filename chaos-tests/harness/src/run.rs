@@ -63,10 +63,11 @@ impl Job {
             (true, "command -v ip", "iproute2"),
             (true, "command -v nft", "nftables"),
             (schedule.has("delay"), "command -v iptables", "iptables"),
-            (schedule.has("clock"), &format!("test -e {}", crate::world::faketime()), "libfaketime"),
+            (schedule.sets_clocks(), &format!("test -e {}", crate::world::faketime()), "libfaketime"),
             (zone.mirror, "command -v xfs_io && command -v mkfs.ext4", "xfsprogs and e2fsprogs"),
             (zone.bucket, "rclone serve s3 --help | grep auth-key", "rclone 1.65 or later"),
             (zone.store, "command -v garage && command -v rclone", "garage and rclone"),
+            (zone.database.is_some(), &format!("{}; command -v initdb", workload::database::PATH), "postgresql"),
         ] {
             ensure!(!is_needed || sh(test).is_ok(), "this schedule needs {package}");
         }

@@ -48,6 +48,12 @@ pub struct Zone {
     pub clients: Vec<Client>,
     /// Seconds that daemons take for a day when they learn who sleeps.
     pub day: Option<u64>,
+    /// All folders are continuous, and the steps of a life can be taken.
+    #[serde(skip_serializing_if = "is_default")]
+    pub life: bool,
+    /// A PostgreSQL server, which the first device backs up.
+    #[serde(skip_serializing_if = "is_default")]
+    pub database: Option<Database>,
 }
 
 impl Default for Zone {
@@ -63,6 +69,8 @@ impl Default for Zone {
             mirror: false,
             store: false,
             day: None,
+            life: false,
+            database: None,
             clients: vec![
                 Client::Files,
                 Client::Backups,
@@ -88,6 +96,13 @@ pub enum Sources {
     OwnPaths,
     SamePath,
     Shared,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Database {
+    Dumps,
+    Continuous,
 }
 
 /// The parts of the workload.
@@ -155,6 +170,12 @@ impl Schedule {
             zone.disks_on.as_deref().is_none_or(|d| d == DEVICES[0]),
             "`disks_on` can only be the first device, nas"
         );
+        let is_plain = zone.sources == Sources::OwnPaths && zone.disks_on.is_none() && !zone.mirror;
+        ensure!(
+            !zone.life || (is_plain && zone.clients.is_empty() && !schedule.has("clock")),
+            "a life needs own paths and `\"clients\": []`, and takes no `disks_on`, mirror or `clock`"
+        );
+        ensure!(zone.life || zone.database.is_none(), "a database needs a zone with `life`");
         schedule.validate(&schedule.steps)?;
         Ok(schedule)
     }
@@ -166,6 +187,7 @@ impl Schedule {
         let check = |step: &Step| {
             let kind = steps::kind(&step.kind)?;
             ensure!(self.zone.devices >= kind.devices, "`{}` needs {} devices", kind.name, kind.devices);
+            ensure!(self.zone.life || !kind.needs_life, "`{}` needs a zone with `life`", kind.name);
             let on = step.on.as_deref().unwrap_or("all");
             ensure!(names.contains(&on), "`{on}` is none of {}", names.join(", "));
             let is_time = |s: f64| (0.0..=86_400.0).contains(&s);
@@ -192,6 +214,10 @@ impl Schedule {
         self.all_steps().iter().any(|s| s.kind == kind)
     }
 
+    pub fn sets_clocks(&self) -> bool {
+        self.has("clock") || self.has("weeks")
+    }
+
     pub fn save(&self, path: &Path) -> Result<()> {
         std::fs::write(path, serde_json::to_string_pretty(self)? + "\n")
             .with_context(|| format!("writing {}", path.display()))
@@ -213,6 +239,8 @@ mod tests {
             (r#"{"zone": {"devices": 1}, "steps": [{"do": "split"}]}"#, "needs 3 devices"),
             (r#"{"zone": {"devices": 9}, "steps": []}"#, "1 to 5"),
             (r#"{"zone": {"store": true, "clients": []}, "steps": []}"#, "`objects`"),
+            (r#"{"steps": [{"do": "fire"}]}"#, "`fire` needs a zone with `life`"),
+            (r#"{"zone": {"life": true}, "steps": []}"#, "clients"),
         ] {
             let error = format!("{:#}", Schedule::parse(text).unwrap_err());
             assert!(error.contains(said), "{error}");

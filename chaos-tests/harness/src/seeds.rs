@@ -1,5 +1,7 @@
 //! Turns a seed into a schedule.
 
+pub mod lives;
+
 use crate::dice::Dice;
 use crate::schedule::{DEVICES, DISKS, SERVERS, Schedule, Sources, Step, Zone};
 use crate::steps::{self, Kind};

@@ -13,6 +13,8 @@ pub mod delay;
 mod disks;
 mod expect;
 mod failover;
+mod life;
+mod losses;
 mod members;
 mod memory;
 mod moves;
@@ -21,6 +23,7 @@ mod person;
 mod power;
 mod process;
 mod store;
+mod targets;
 mod upgrade;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -66,6 +69,9 @@ pub fn kinds() -> impl Iterator<Item = &'static Kind> {
         person::KINDS,
         expect::KINDS,
         continuous::KINDS,
+        life::KINDS,
+        losses::KINDS,
+        targets::KINDS,
     ]
     .into_iter()
     .flatten()
@@ -96,6 +102,7 @@ pub struct Kind {
     pub is_drawn: bool,
     pub suits_releases: bool,
     pub suits_mirrors: bool,
+    pub needs_life: bool,
 }
 
 impl Kind {
@@ -114,6 +121,7 @@ impl Kind {
             is_drawn: true,
             suits_releases: true,
             suits_mirrors: true,
+            needs_life: false,
         }
     }
 
@@ -124,6 +132,11 @@ impl Kind {
 
     const fn action(name: &'static str, run: fn(&Act) -> Result<String>, about: &'static str) -> Self {
         Self { on: &["nas"], claims: false, is_fault: false, is_drawn: false, ..Self::fault(name, run, about) }
+    }
+
+    /// An event in a zone's life. It changes the zone for good, so only lives draw it.
+    const fn event(name: &'static str, run: fn(&Act) -> Result<String>, about: &'static str) -> Self {
+        Self { level: 3, is_alone: true, needs_life: true, ..Self::action(name, run, about) }
     }
 }
 
@@ -334,9 +347,9 @@ fn find(act: &Act, on: &str) -> Vec<String> {
         "devices" => world.devices(),
         "servers" => world.all(Role::Server),
         "all" => [world.devices(), world.all(Role::Server)].concat(),
-        TARGET => return vec![world.disks[0].name.clone()],
+        TARGET => return vec![world.disks()[0].name.clone()],
         name => return world.disk(name).iter().map(|disk| disk.name.clone()).collect(),
     };
-    let disks = world.disks.iter().filter(|_| on == "all").map(|disk| disk.name.clone());
+    let disks = world.disks().into_iter().filter(|_| on == "all").map(|disk| disk.name.clone());
     hosts.iter().map(|host| host.name.clone()).chain(disks).collect()
 }

@@ -1,8 +1,10 @@
 //! The work of people and programs in the zone while the faults come.
 
 pub mod backups;
+pub mod database;
 pub mod events;
 pub mod files;
+pub mod life;
 pub mod mirror;
 pub mod objects;
 pub mod register;
@@ -38,6 +40,7 @@ pub struct Workload {
     /// One file changes at a time, so that the history has them in order.
     writing: Mutex<()>,
     followers: Mutex<BTreeMap<String, events::Follower>>,
+    pub life: life::Life,
 }
 
 /// Starts the clients of one device. Their failures are answers, which the history keeps.

@@ -8,8 +8,9 @@ pub mod image;
 pub mod setup;
 pub mod store;
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -28,21 +29,30 @@ use image::Image;
 /// Holds all files of a run, in memory.
 pub const WORK: &str = "/run/chaos";
 pub const HARNESS: &str = "/run/chaos/harness";
-const PASSPHRASE: &str = "walnut-ferry-candle-orbit-meadow";
+pub const PASSPHRASE: &str = "walnut-ferry-candle-orbit-meadow";
 const BUCKET_KEY: &str = "b7c1e0a95d3f48a2b6e4";
 
 pub fn faketime() -> String {
     format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH)
 }
 
+/// The name in schedules. The successor of `laptop` is called `laptop-4`, and that of the disk `red` `red-2`.
+pub fn place(name: &str) -> &str {
+    name.split_once('-').map_or(name, |(place, _)| place)
+}
+
 pub struct World {
     pub job: Job,
     pub history: &'static Recorder,
     /// The disks of the folder targets.
-    pub disks: Vec<Disk>,
-    pub token: OnceLock<String>,
+    disks: Mutex<Vec<&'static Disk>>,
+    pub token: Mutex<String>,
     /// The 24 words.
-    pub words: OnceLock<String>,
+    pub words: Mutex<String>,
+    /// The days by which all clocks are ahead.
+    pub days: AtomicU64,
+    /// The zone's names of the devices that `node replace` has put into a place.
+    pub names: Mutex<BTreeMap<String, String>>,
     pub workload: Workload,
     pub store: store::Store,
     /// Hosts and disks that a step has for itself.
@@ -66,9 +76,10 @@ impl World {
                 .with_context(|| format!("{} must lie outside /run", from.display()))?;
         }
         let disks = DISKS[..job.schedule.zone.disks].iter().map(|name| Disk::new(name, Image::default()));
-        let disks = disks.collect::<Result<_>>()?;
-        let (token, words, workload, store, claimed, harmed, hosts) = Default::default();
-        Ok(Box::leak(Box::new(Self { job, history, disks, token, words, workload, store, claimed, harmed, hosts })))
+        let disks = Mutex::new(disks.map(|disk| Ok(&*Box::leak(Box::new(disk?)))).collect::<Result<_>>()?);
+        let (token, words, days, names, workload, store, claimed, harmed, hosts) = Default::default();
+        let world = Self { job, history, disks, token, words, days, names, workload, store, claimed, harmed, hosts };
+        Ok(Box::leak(Box::new(world)))
     }
 
     pub fn zone(&self) -> &Zone {
@@ -82,7 +93,24 @@ impl World {
 
     /// The name of the folder that a device backs up.
     pub fn folder_of<'a>(&self, device: &'a str) -> &'a str {
-        if self.zone().sources == Sources::Shared { "shared" } else { device }
+        if self.zone().sources == Sources::Shared { "shared" } else { place(device) }
+    }
+
+    pub fn disks(&self) -> Vec<&'static Disk> {
+        lock(&self.disks).clone()
+    }
+
+    /// Puts a disk into the place that its name tells.
+    pub fn replace_disk(&self, new: &'static Disk) {
+        lock(&self.disks).iter_mut().filter(|old| place(&old.name) == place(&new.name)).for_each(|old| *old = new);
+    }
+
+    /// The names that the targets have now.
+    pub fn targets(&self) -> Vec<&'static str> {
+        let now = |name: &'static str| {
+            self.disks().into_iter().find(|disk| place(&disk.name) == name).map_or(name, |d| d.name.as_str())
+        };
+        self.zone().targets().into_iter().map(now).collect()
     }
 
     pub fn add_host(&'static self, name: &str, role: Role, program: Program, image: Image) -> Result<&'static Host> {
@@ -129,9 +157,12 @@ impl World {
         self.hosts().into_iter().find(|host| host.name == name).with_context(|| format!("`{name}` is no host"))
     }
 
-    /// The disk of a host or of a folder target.
-    pub fn disk(&self, name: &str) -> Result<&Disk> {
-        self.disks.iter().find(|disk| disk.name == name).map_or_else(|| Ok(&self.host(name)?.disk), Ok)
+    /// The disk of a host or of a folder target, or of its successor.
+    pub fn disk(&self, name: &str) -> Result<&'static Disk> {
+        let all = self.disks().into_iter().chain(self.hosts().into_iter().map(|host| &host.disk));
+        all.rev()
+            .find(|disk| disk.name == name || place(&disk.name) == name)
+            .with_context(|| format!("`{name}` is no host"))
     }
 
     /// The job's bound. It grows up to fivefold while more than five threads wait for each core.

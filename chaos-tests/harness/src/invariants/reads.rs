@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Invariant, Violation, broken};
-use crate::history::{History, Op};
+use crate::history::{History, Op, What};
 
 pub const IT: Invariant = Invariant {
     name: "reads",
@@ -13,6 +13,7 @@ pub const IT: Invariant = Invariant {
 
 fn check(history: &History) -> Result<(), Violation> {
     let mut seen = BTreeMap::new();
+    let fires: Vec<_> = (0..history.events.len()).filter(|n| matches!(history.events[*n].what, What::Burnt)).collect();
     for o in history.acknowledged() {
         let revision = o.answer.revision;
         let (subject, value) = match o.op {
@@ -26,7 +27,8 @@ fn check(history: &History) -> Result<(), Violation> {
             Op::State => ("state", o.answer.text.clone()),
             _ => continue,
         };
-        let (known, first) = seen.entry((subject, revision)).or_insert((value.clone(), o));
+        let era = fires.partition_point(|fire| *fire < o.call);
+        let (known, first) = seen.entry((subject, era, revision)).or_insert((value.clone(), o));
         if *known != value {
             let what = format!(
                 "at revision {revision}, {} showed the {subject} as {known}, and {} as {value}",

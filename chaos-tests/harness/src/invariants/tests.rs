@@ -50,9 +50,20 @@ nas {"event":"claimed","copies":2,"asked_ms":54500,"checked_ms":53500,"key":"cat
 attic {"event":"loss-known","ms":56000}
 nas {"event":"claimed","copies":2,"asked_ms":57000,"checked_ms":52500,"key":"dog","holders":["nas"],"ms":58000}
 attic {"event":"claimed","copies":2,"asked_ms":55500,"checked_ms":52500,"key":"cat","holders":["nas"],"ms":58000}
-attic {"event":"claimed","copies":2,"asked_ms":59000,"checked_ms":56000,"key":"cat","holders":["attic","nas"],"ms":59000}"#;
+attic {"event":"claimed","copies":2,"asked_ms":59000,"checked_ms":56000,"key":"cat","holders":["attic","nas"],"ms":59000}
+laptop {"op":"write","file":"note","version":"draft","ms":60000} => {"ms":60000}
+laptop {"event":"saved","ms":60000}
+laptop {"op":"write","file":"note","version":"final","ms":60000} => {"ms":60000}
+nas {"op":"latest","folder":"laptop","ms":60000} => {"folders":{"laptop":{"note":"draft"}},"ms":60000}
+laptop {"event":"saved","ms":61000}
+laptop {"event":"stray","version":"the thief's","ms":61000}
+nas {"op":"latest","folder":"laptop","ms":61000} => {"ms":61000,"folders":{"laptop":{"note":"final"}}}
+nas {"op":"command","line":"restore latest","ms":61000} => {"ms":61000,"folders":{"laptop":{"note":"any"}}}
+nas {"op":"demand","invariant":"kept","that":"a covered time restores","ms":61000} => {"value":0,"ms":61000}
+ {"event":"burnt","ms":62000}
+nas {"op":"state","ms":62000} => {"revision":9,"ms":62000,"text":"recovered"}"#;
 
-const FORGERIES: [(&str, &str, &str); 32] = [
+const FORGERIES: [(&str, &str, &str); 37] = [
     ("changes", r#""from":3,"to":5"#, r#""from":0,"to":5"#),
     ("changes", r#""to":3} => {"outcome":"unknown""#, r#""to":3} => {"outcome":"refused""#),
     ("changes", r#""value":3"#, r#""value":77"#),
@@ -70,6 +81,11 @@ const FORGERIES: [(&str, &str, &str); 32] = [
     ("fire", r#"1,"folders":{"nas":{"a":"right""#, r#"1,"folders":{"nas":{"a":"old""#),
     ("moments", "29000", "31000"),
     ("moments", "21000", "18000"),
+    ("kept", r#""note":"final""#, r#""note":"draft""#),
+    ("kept", r#""laptop":{"note":"final"}"#, ""),
+    ("kept", r#"{"value":0,"ms""#, r#"{"outcome":"refused","ms""#),
+    ("removed", r#""note":"any""#, r#""note":"the thief's""#),
+    ("reads", r#""event":"burnt""#, r#""event":"leads""#),
     ("healing", r#""outcome":"ok""#, r#""outcome":"refused""#),
     ("honesty", r#"red {"event":"harmed""#, r#"blue {"event":"harmed""#),
     ("honesty", "copy made", "the zone refuses: an entry has feature level 2"),

@@ -16,7 +16,7 @@ pub const KINDS: &[Kind] = &[Kind {
     ..Kind::fault("clock", jump, "the clock jumps by so much, and later back")
 }];
 
-fn set(host: &Host, offset: &str) -> Result<()> {
+pub fn set(host: &Host, offset: &str) -> Result<()> {
     std::fs::write(host.path("clock.new"), offset)?;
     Ok(std::fs::rename(host.path("clock.new"), host.path("clock"))?)
 }

@@ -62,7 +62,7 @@ fn clone(act: &Act) -> Result<String> {
     // Either of the two may be the one that backs up.
     let files = format!("{}/files/{}", crate::world::WORK, world.folder_of(&host.name));
     twin.sh(&format!("mkdir -p {0}; mount --bind {files} {0}", host.source()))?;
-    world.disks.iter().filter(|disk| host.has(disk)).try_for_each(|disk| twin.plug(disk))?;
+    world.disks().into_iter().filter(|disk| host.has(disk)).try_for_each(|disk| twin.plug(disk))?;
     twin.switch_on();
     let chain = format!(
         "chain c {{ type filter hook prerouting priority 0; ip saddr {} udp dport 7441 counter; }};",

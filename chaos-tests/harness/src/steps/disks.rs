@@ -60,7 +60,7 @@ fn hang(act: &Act) -> Result<String> {
 
 fn turns(act: &Act) -> Result<String> {
     let world = act.world;
-    let [red, blue] = &world.disks[..] else { bail!("the zone needs two disks") };
+    let [red, blue] = world.disks()[..] else { bail!("the zone needs two disks") };
     for (away, here) in [(blue, red), (red, blue)] {
         let holders: Vec<_> = world.devices().into_iter().filter(|host| host.has(away)).collect();
         let host = act.dice().pick(&holders).context("nobody has the disk")?;
@@ -87,7 +87,7 @@ fn turns(act: &Act) -> Result<String> {
 }
 
 fn move_disks(act: &Act) -> Result<String> {
-    for disk in &act.world.disks {
+    for disk in act.world.disks() {
         act.world.devices().iter().filter(|host| host.has(disk)).try_for_each(|host| host.unplug(disk))?;
         act.host()?.plug(disk)?;
     }

@@ -44,7 +44,7 @@ pub fn stored(host: &Host, file: &str) -> Result<()> {
     world.demand("healing", &host.name, "a new file is backed up", || {
         let newest = person::newest(world.any_device()?)?;
         ensure!(newest != tried, "the newest backup lacks {file}");
-        let reader = world.devices().into_iter().find(|d| d.is_up() && d.has(&world.disks[0])).unwrap_or(host);
+        let reader = world.devices().into_iter().find(|d| d.is_up() && d.has(world.disks()[0])).unwrap_or(host);
         let folders = backups::restore(reader, &newest).need_ok()?.folders;
         tried = newest;
         folders.get(world.folder_of(&host.name)).and_then(|files| files.get(file)).map(drop).context("it is not there")

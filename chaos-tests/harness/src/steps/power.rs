@@ -8,6 +8,7 @@ use crate::schedule::DISKS;
 use crate::util::each;
 use crate::workload::{mirror, rescue};
 use crate::world::disk::Disk;
+use crate::world::place;
 
 pub const KINDS: &[Kind] = &[Kind {
     on: &["all", "all", "all", "friend", "leader", "device"],
@@ -32,7 +33,7 @@ pub fn cut(act: &Act, meanwhile: impl FnOnce()) -> Result<String> {
     hosts.iter().for_each(|host| _ = host.signal_all(Signal::STOP));
     // A disk that is plugged into a device has that device's power.
     let is_attached = |disk: &&Disk| world.zone().disks_on.is_some() && hosts.iter().any(|host| host.has(disk));
-    disks.extend(world.disks.iter().filter(is_attached).filter(|disk| !act.victims.contains(&disk.name)));
+    disks.extend(world.disks().into_iter().filter(is_attached).filter(|disk| !act.victims.contains(&disk.name)));
     let lost =
         disks.iter().map(|disk| disk.cut((act.with == "torn").then_some(&mut dice))).collect::<Result<Vec<_>>>()?;
     each(&hosts, |host| {
@@ -45,7 +46,7 @@ pub fn cut(act: &Act, meanwhile: impl FnOnce()) -> Result<String> {
     meanwhile();
     for disk in disks {
         disk.remount()?;
-        if DISKS.contains(&disk.name.as_str()) {
+        if DISKS.contains(&place(&disk.name)) {
             rescue::opens_after_cut(world, disk)?;
         }
         for host in world.hosts().iter().filter(|host| host.has(disk)) {

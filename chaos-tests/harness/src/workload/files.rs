@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::dice::Dice;
-use crate::history::{Answer, Folder, Op};
+use crate::history::{Answer, Folder, Op, What};
 use crate::util::{digest, lock};
 use crate::world::{WORK, World};
 
@@ -49,6 +49,26 @@ pub fn write(world: &World, folder: &str, file: &str, bytes: Option<&[u8]>) -> R
         Ok(Answer::default())
     });
     done.need_ok().map(drop)
+}
+
+/// Writes on a device that the zone has removed. For the zone, the folder never had this version.
+pub fn write_astray(world: &World, folder: &str, file: &str, bytes: &[u8]) -> Result<()> {
+    let draft = Path::new(WORK).join("stray");
+    fs::write(&draft, bytes)?;
+    world.history.note(folder, What::Stray { version: version_of(&draft)? });
+    Ok(fs::rename(draft, format!("{WORK}/files/{folder}/{file}"))?)
+}
+
+/// Destroys a folder's files with their device, and returns their names. The zone still owes them, so it is no write.
+pub fn destroy(folder: &str) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(format!("{WORK}/files/{folder}"))? {
+        let entry = entry?;
+        fs::remove_file(entry.path())?;
+        names.push(entry.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
 }
 
 fn version_of(file: &Path) -> Result<String> {

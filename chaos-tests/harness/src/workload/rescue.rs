@@ -2,10 +2,11 @@
 
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::history::What;
+use crate::util::lock;
 use crate::world::disk::Disk;
 use crate::world::host::Typed;
 use crate::world::{WORK, World};
@@ -18,7 +19,7 @@ pub fn run(world: &World, disk: &Disk, options: &[&str]) -> Result<Typed> {
     // It runs outside the hosts, which hide /home and with it many a Python.
     let mut python = Command::new("python3");
     python.args(["-B", &script, "--target", &format!("{}/zone", disk.path), "--words"]).args(options);
-    python.env("ZONEWARD_WORDS", world.words.get().context("there are no words")?);
+    python.env("ZONEWARD_WORDS", &*lock(&world.words));
     let done = python.stdin(Stdio::null()).output()?;
     let said = format!("{}: {}", done.status, String::from_utf8_lossy(&done.stderr));
     // The script may meet a damaged copy beside its replacement. The checker compares the files all the same.

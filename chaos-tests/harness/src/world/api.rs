@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::Host;
-use crate::util::{items, pause};
+use crate::util::{items, lock, pause};
 
 /// Longer than the pause between two keep-alives of `/events`.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -88,7 +88,7 @@ impl Host {
     /// A `path` without a leading slash lies below `/api/v1`. Each of the `headers` ends with CR LF.
     pub fn request(&self, method: &str, path: &str, headers: &str, body: &str) -> Result<Reply> {
         let root = if path.starts_with('/') { "" } else { "/api/v1/" };
-        let token = self.world.token.get().context("there is no token yet")?;
+        let token = lock(&self.world.token).clone();
         let request = format!(
             "{method} {root}{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\
              Content-Type: application/json\r\nContent-Length: {}\r\n{headers}\r\n{body}",

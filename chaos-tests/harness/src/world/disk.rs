@@ -87,7 +87,11 @@ impl Disk {
 
     fn mount(&self) -> anyhow::Result<()> {
         let device = File::options().read(true).write(true).open("/dev/fuse")?;
-        let options = std::ffi::CString::new(format!("fd={},rootmode=40000,user_id=0,group_id=0", device.as_raw_fd()))?;
+        // The tools of PostgreSQL write into a home as its user.
+        let options = std::ffi::CString::new(format!(
+            "fd={},rootmode=40000,user_id=0,group_id=0,allow_other",
+            device.as_raw_fd()
+        ))?;
         mount(&self.name, &self.path, "fuse", MountFlags::NOATIME, options.as_c_str())?;
         let served = Mount { state: self.state.clone(), number: self.state().mounts, is_cached: self.is_cached };
         let session = Session::from_fd(served, device.into(), SessionACL::All, Config::default())?;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::disk::Disk;
 use super::image::Image;
-use super::{HARNESS, PASSPHRASE, WORK, World};
+use super::{HARNESS, PASSPHRASE, WORK, World, place};
 use crate::history::What;
 use crate::programs::Program;
 use crate::util::{lock, output, pause, sh, text};
@@ -78,7 +78,7 @@ impl Host {
         let dir = format!("{WORK}/hosts/{name}");
         fs::create_dir_all(format!("{dir}/srv"))?;
         fs::write(format!("{dir}/machine-id"), format!("{number:032x}\n"))?;
-        fs::write(format!("{dir}/clock"), "+0")?;
+        fs::write(format!("{dir}/clock"), format!("+{}d", world.days.load(SeqCst)))?;
         let files = format!("{WORK}/files/{}", world.folder_of(name));
         fs::create_dir_all(&files)?;
         let mut agent = Command::new("unshare");
@@ -138,7 +138,7 @@ impl Host {
     /// The path at which it sees its files.
     pub fn source(&self) -> String {
         match self.world.zone().sources {
-            crate::schedule::Sources::OwnPaths => format!("/home/{}", self.name),
+            crate::schedule::Sources::OwnPaths => format!("/home/{}", place(&self.name)),
             _ => "/home/ann".into(),
         }
     }
@@ -185,7 +185,7 @@ impl Host {
             command.args(["--foreground", "--signal=KILL", &self.world.bound().as_secs().to_string(), "env"]);
             command.env("ZONEWARD_PASSPHRASE", PASSPHRASE);
         }
-        if job.schedule.has("clock") {
+        if job.schedule.sets_clocks() {
             command.arg(format!("LD_PRELOAD={}", super::faketime())).env("FAKETIME_TIMESTAMP_FILE", self.path("clock"));
             command.envs(
                 ["FAKETIME_CACHE_DURATION", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"].map(|name| (name, "1")),
@@ -240,7 +240,7 @@ impl Host {
         history.note(&self.name, What::Log { line: line.into() });
         let json: Value = serde_json::from_str(line).unwrap_or_default();
         let message = text(&json["message"]);
-        if json["level"] == "ERROR" && self.world.zone().targets().contains(&text(&json["target"])) {
+        if json["level"] == "ERROR" && self.world.targets().contains(&text(&json["target"])) {
             history.note(text(&json["target"]), What::Accused { of: message.into() });
         }
     }
@@ -353,7 +353,8 @@ impl Host {
     }
 
     pub fn plug(&self, disk: &Disk) -> Result<()> {
-        self.sh(&format!("mount --no-canonicalize --bind {} /media/{}", disk.path, disk.name)).map(drop)
+        self.sh(&format!("mkdir -p /media/{1}; mount --no-canonicalize --bind {0} /media/{1}", disk.path, disk.name))
+            .map(drop)
     }
 
     pub fn has(&self, disk: &Disk) -> bool {

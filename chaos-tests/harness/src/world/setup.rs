@@ -11,8 +11,8 @@ use super::image::Image;
 use super::{BUCKET_KEY, Host, PASSPHRASE, Role, WORK, World};
 use crate::history::What;
 use crate::schedule::{BUCKET, DEVICES, SERVERS, Sources};
-use crate::util::text;
-use crate::workload::{files, mirror, register};
+use crate::util::{lock, text};
+use crate::workload::{files, life, mirror, register};
 
 pub fn found(world: &'static World) -> Result<()> {
     let zone = world.zone();
@@ -21,12 +21,9 @@ pub fn found(world: &'static World) -> Result<()> {
         |name: &str, value: &str| world.history.note("", What::Secret { name: name.into(), value: value.into() });
     secret("the passphrase", PASSPHRASE);
     let nas = world.add_host(DEVICES[0], Role::Device, program.clone(), Image::default())?;
-    world.disks.iter().try_for_each(|disk| nas.plug(disk))?;
+    world.disks().into_iter().try_for_each(|disk| nas.plug(disk))?;
     nas.run(&format!("init --target /media/red/zone --sector-min 1MiB --kit {WORK}/kit.html"))?;
-    let kit = fs::read_to_string(format!("{WORK}/kit.html"))?;
-    let words =
-        kit.split("<li><span>").skip(1).take(24).filter_map(|item| item.split_once("</span>")?.1.split('<').next());
-    secret("the 24 words", world.words.get_or_init(|| words.collect::<Vec<_>>().join(" ")));
+    read_kit(world, &format!("{WORK}/kit.html"))?;
     nas.run("target set first --name red")?;
     nas.run("schedule remove daily")?;
     for name in zone.targets().into_iter().filter(|name| *name != "red") {
@@ -47,8 +44,7 @@ pub fn found(world: &'static World) -> Result<()> {
         }
         world.until(|| nas.run(&format!("target add {} --name {name}", way_to(world, name)?)))?;
     }
-    let made = nas.run("token create --label chaos --scope admin")?;
-    secret("the API's token", world.token.get_or_init(|| text(&made["token"]).into()));
+    make_token(nas)?;
     nas.start()?;
     for name in &DEVICES[1..zone.devices] {
         join(nas, name)?;
@@ -66,15 +62,35 @@ pub fn found(world: &'static World) -> Result<()> {
     if zone.store {
         super::store::set_up(nas)?;
     }
+    if zone.life {
+        life::set_up(nas)?;
+    }
     // The zone has stood for a while when the first fault comes.
     world
-        .disks
-        .iter()
+        .disks()
+        .into_iter()
         .chain(world.hosts().iter().map(|host| &host.disk))
         .for_each(|disk| disk.state().image.sync_all());
     for (bug, role) in [("NodeSyncsLie", Role::Device), ("ServerSyncsLie", Role::Server)] {
         world.all(role).iter().for_each(|host| host.disk.state().lies = world.job.plants(bug));
     }
+    Ok(())
+}
+
+pub fn read_kit(world: &World, file: &str) -> Result<()> {
+    let kit = fs::read_to_string(file)?;
+    let words =
+        kit.split("<li><span>").skip(1).take(24).filter_map(|item| item.split_once("</span>")?.1.split('<').next());
+    let value = words.collect::<Vec<_>>().join(" ");
+    lock(&world.words).clone_from(&value);
+    world.history.note("", What::Secret { name: "the 24 words".into(), value });
+    Ok(())
+}
+
+pub fn make_token(host: &Host) -> Result<()> {
+    let value = text(&host.run("token create --label chaos --scope admin")?["token"]).to_owned();
+    lock(&host.world.token).clone_from(&value);
+    host.world.history.note("", What::Secret { name: "the API's token".into(), value });
     Ok(())
 }
 
@@ -99,12 +115,17 @@ pub fn way_to(world: &World, target: &str) -> Result<String> {
 }
 
 pub fn join(inviter: &'static Host, name: &str) -> Result<&'static Host> {
+    join_as(inviter, name, None)
+}
+
+/// With `lost`, the new device gets the name and the sources of one that has left the zone.
+pub fn join_as(inviter: &'static Host, name: &str, lost: Option<&str>) -> Result<&'static Host> {
     let world = inviter.world;
     let host = world.add_host(name, Role::Outsider, inviter.program(), Image::default())?;
-    world.disks.iter().filter(|_| world.zone().disks_on.is_none()).try_for_each(|disk| host.plug(disk))?;
+    world.disks().into_iter().filter(|_| world.zone().disks_on.is_none()).try_for_each(|disk| host.plug(disk))?;
     world.demand("healing", &host.name, "a new device joins", || {
-        let mut invite =
-            inviter.command(&inviter.program(), &format!("node invite --name {}", host.name), false).spawn()?;
+        let option = lost.map_or_else(|| format!("--name {}", host.name), |lost| format!("--as {lost}"));
+        let mut invite = inviter.command(&inviter.program(), &format!("node invite {option}"), false).spawn()?;
         let mut line = String::new();
         BufReader::new(invite.stdout.as_mut().context("no pipe")?).read_line(&mut line)?;
         let said: Value = serde_json::from_str(&line)?;
@@ -123,6 +144,7 @@ pub fn add_source(host: &Host) -> Result<()> {
     files::fill(world, world.folder_of(&host.name))?;
     let is_shared = world.zone().sources == Sources::Shared;
     let line = format!("source add {} --copies {}", host.source(), world.zone().targets().len());
+    let line = format!("{line} {}", if world.zone().life { "--continuous" } else { "" });
     world.demand("healing", &host.name, "a source is added", || {
         host.run(&format!("{line} {}", if is_shared { "--shared" } else { "" }))
     })?;

@@ -175,7 +175,7 @@ pub fn bring_back(new: &'static Host, target: &str) -> Result<()> {
     let removals = burnt.map(|name| format!("target remove {name} --lose-copies"));
     for line in ["recover --finish".to_owned()].into_iter().chain(removals).chain(["key passphrase".into()]) {
         let mut command = new.command(&new.program(), &line, false);
-        command.env("ZONEWARD_PASSPHRASE", world.words.get().context("there are no words")?);
+        command.env("ZONEWARD_PASSPHRASE", &*lock(&world.words));
         let typed = new.finish(command.env("ZONEWARD_NEW_PASSPHRASE", super::PASSPHRASE))?;
         ensure!(typed.code == Some(0), "`{line}`: {}", typed.said);
     }
