@@ -147,7 +147,8 @@ fn fire(act: &Act) -> Result<String> {
     let new = world.add_host(&format!("{}-#", place(&old.name)), Role::Outsider, old.program(), Image::default())?;
     world.disks().into_iter().try_for_each(|disk| new.plug(disk))?;
     let targets = world.targets();
-    let way = setup::way_to(world, targets[act.dice().below(targets.len())])?;
+    let used = targets[act.dice().below(targets.len())];
+    let way = setup::way_to(world, used)?;
     let with_words = |line: &str| {
         let mut command = new.command(&new.program(), line, false);
         command.env("ZONEWARD_PASSPHRASE", &*lock(&world.words)).env("ZONEWARD_NEW_PASSPHRASE", PASSPHRASE);
@@ -158,17 +159,24 @@ fn fire(act: &Act) -> Result<String> {
     let recover = format!("recover --target {way} --as {} --in-place --api off", node(old));
     let has_begun = || std::path::Path::new(&new.home()).exists();
     put_back(new, || with_words(if has_begun() { "recover --in-place --api off" } else { &recover }))?;
+    let listed = new.run("target ls")?;
+    for target in listed["targets"].as_array().into_iter().flatten() {
+        let name = text(&target["name"]);
+        if targets.contains(&name) {
+            continue;
+        }
+        if text(&target["url"]).ends_with(&way) {
+            // A target that was added after the last backup comes back under another name.
+            new.run(&format!("target set {name} --name {used}"))?;
+        } else {
+            let line = format!("target remove {name} --lose-copies");
+            world.demand("fire", &new.name, "a target that is gone is removed", || with_words(&line))?;
+        }
+    }
     world.demand("fire", &new.name, "the words set a passphrase", || with_words("key passphrase"))?;
     setup::make_token(new)?;
     new.start()?;
     new.state().role = Role::Device;
-    for target in world.until(|| new.list("targets"))? {
-        let name = text(&target["name"]);
-        if !targets.contains(&name) {
-            let line = format!("target remove {name} --lose-copies");
-            world.demand("fire", &new.name, "a target that is gone is removed", || new.run(&line))?;
-        }
-    }
     life::back_up(new)?;
     if world.zone().database.is_some() {
         database::bring_back(new)?;
