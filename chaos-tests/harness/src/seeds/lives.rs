@@ -8,7 +8,7 @@ const EVENTS: usize = 4;
 /// A day is the most that the zone counts of a week in which it was off. So these rules let things expire in `weeks`.
 const RULES: &str = "retention set --keep-moments 12h --grace 12h --prune auto --owner --keep-last";
 
-/// What has become of the last device. The others stay, so that the zone keeps its majority.
+/// The fate of the last device. The others stay, so that the zone keeps its majority.
 #[derive(Clone, Copy, PartialEq)]
 enum Fate {
     Alive,
