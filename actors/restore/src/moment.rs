@@ -3,6 +3,7 @@
 
 mod private;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use zoneward_backup::journal::timeline::{Run, Timeline};
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{Checkpoint, Source, State, Task};
 use zoneward_sectors::catalog::Line;
-use zoneward_sectors::entry::{Kind, path_cmp};
+use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::restore::NoCopy;
@@ -246,16 +247,24 @@ fn count_as_unread(task: &mut Task, late_count: u64, late: &[String]) {
     }
 }
 
-/// Whether a task has a tenth of its files at most after these lines. A renamed file stays.
+/// Whether these lines remove nine in ten files of a task. A renamed file stays, unless it has other content too: that is
+/// what ransomware leaves.
 fn is_mostly_gone(zone: &Zone, task: &Task, lines: &[Line]) -> Result<bool, ZoneError> {
-    let mut before = 0;
-    let mut after = lines.iter().filter(|line| matches!(line, Line::Entry(e) if e.meta.kind == Kind::File)).count();
+    let content = |entry: &Entry| (entry.meta.size, entry.extents.mark());
+    let written = lines.iter().filter_map(|line| match line {
+        Line::Entry(entry) if entry.meta.kind == Kind::File => Some(content(entry)),
+        _ => None,
+    });
+    let written: HashSet<_> = written.collect();
+    let mut files = 0;
+    let mut kept = 0;
     for entry in zone.catalogs(&zone.opener()).entries(&task.layers)? {
         let entry = entry.map_err(of_catalog)?;
         if entry.meta.kind == Kind::File {
-            before += 1;
-            after += usize::from(lines.binary_search_by(|line| path_cmp(line.path(), &entry.path)).is_err());
+            let line = lines.binary_search_by(|line| path_cmp(line.path(), &entry.path)).map(|at| &lines[at]);
+            files += 1;
+            kept += u64::from(!matches!(line, Ok(Line::Gone(_))) || written.contains(&content(&entry)));
         }
     }
-    Ok(before > 0 && after <= before / 10)
+    Ok(files > 0 && kept <= files / 10)
 }

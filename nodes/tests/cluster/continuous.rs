@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{
-    Bench, Disk, Running, Tree, Zone, copy_all, daemon, files_below, flip_at, json_lines, noise, settled, start, text,
-    tree, until, until_or_tell, write_file,
+    Bench, Disk, Running, Tree, Zone, copy_all, daemon, exits, files_below, flip_at, json_lines, noise, settled, start,
+    text, tree, until, until_or_tell, words_in, write_file,
 };
 
 fn journals(place: &Path) -> Vec<PathBuf> {
@@ -160,10 +160,50 @@ fn a_gap_is_refused_and_a_quiet_source_sends_nothing() {
     }
     b.write("src/note", "on the next base");
     assert_come_back(&b, &[&moment(&b), &before, &after]);
-    fs::remove_dir_all(b.path("src/work")).unwrap();
-    fs::rename(b.path("src/note"), b.path("src/note.locked")).unwrap();
-    moment(&b);
-    assert!(restore(&b, None).1.contains("most files of backup 2 were deleted"));
+}
+
+#[test]
+fn a_restore_warns_of_files_that_were_encrypted_under_new_names_but_not_of_renamed_ones() {
+    let b = bench();
+    let _up = daemon(&b);
+    let warns = || {
+        moment(&b);
+        restore(&b, None).1.contains("most files of backup 1 were deleted")
+    };
+    let files = ["src/work/film", "src/note"];
+    for file in files {
+        fs::rename(b.path(file), b.path(&format!("{file}.locked"))).unwrap();
+    }
+    assert!(!warns());
+    for file in files {
+        b.write(&format!("{file}.locked"), "xxxxx");
+    }
+    assert!(warns());
+    for file in files {
+        fs::remove_file(b.path(&format!("{file}.locked"))).unwrap();
+    }
+    assert!(warns());
+}
+
+#[test]
+fn an_export_holds_the_newest_moment_or_the_one_that_is_named() {
+    let b = bench();
+    b.expect(0, &["user", "add", "ann", "--source", "src"]);
+    b.expect(0, &["user", "key", "ann", "--kit", "ann.html"]);
+    let _up = daemon(&b);
+    save(&b, "second");
+    let (earlier, _) = moment(&b);
+    save(&b, "third");
+    for (note, time) in [("third", &[][..]), ("second", &["--at", &earlier])] {
+        let [home, target, export] = ["home", "target", "export"].map(|name| format!("{note}-{name}"));
+        b.expect(0, &[&["user", "export", "ann", "--to", &export], time].concat());
+        b.expect(0, &["--home", &home, "init", "--target", &target]);
+        let place = format!("{}={}", b.arg("src"), b.arg(note));
+        let mut import = b.command(&["--home", &home, "user", "import", &export, "--grant", "--at", &place]);
+        exits(0, import.env("ZONEWARD_USER_PASSPHRASE", words_in(&b.path("ann.html"))));
+        assert_eq!(fs::read_to_string(b.path(note).join("note")).unwrap(), note);
+        assert!(fs::read(b.path(note).join("work/film")).unwrap() == noise(1, 3_000_000));
+    }
 }
 
 #[test]
