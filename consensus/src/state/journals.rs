@@ -24,6 +24,8 @@ pub const RUNS_MAX: usize = 4096;
 pub const SILENT_MS: u64 = 3_600_000;
 
 pub type Records = BTreeMap<CopyId, Journal>;
+/// Devices, each with all targets on which its journals were looked for.
+pub type Searched = Vec<(NodeId, BTreeSet<TargetId>)>;
 
 /// All that a zone knows of journals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,9 @@ pub struct Journals {
     pub records: Records,
     /// Devices that have left. Their journals count only as far as the records go.
     pub ended: BTreeSet<NodeId>,
+    /// For each device that left without records: the targets on which its journals were looked for. Disks in turns are
+    /// never there together.
+    pub searched: BTreeMap<NodeId, BTreeSet<TargetId>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,8 +68,8 @@ pub struct Run {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Change {
-    /// Puts and removes records. Then ends the journals of devices that left before the zone kept records.
-    Note { records: Vec<(CopyId, Journal)>, gone: Vec<CopyId>, ended: Vec<NodeId> },
+    /// Puts and removes records. The journals of a device that left without records end once all targets are `searched`.
+    Note { records: Vec<(CopyId, Journal)>, gone: Vec<CopyId>, searched: Searched },
     /// Begins a checkpoint that any device makes of the journals of these sources.
     Fold { checkpoint: CheckpointId, sources: Vec<SourceId> },
     /// Makes a moment the source's content in that checkpoint: a base, with one more layer.
@@ -230,9 +235,9 @@ impl State {
     }
 }
 
-fn note(records: Vec<(CopyId, Journal)>, gone: Vec<CopyId>, ended: Vec<NodeId>) -> Option<Command> {
-    let has_news = !(records.is_empty() && gone.is_empty() && ended.is_empty());
-    has_news.then_some(Command::Journals { change: Change::Note { records, gone, ended } })
+fn note(records: Vec<(CopyId, Journal)>, gone: Vec<CopyId>, searched: Searched) -> Option<Command> {
+    let has_news = !(records.is_empty() && gone.is_empty() && searched.is_empty());
+    has_news.then_some(Command::Journals { change: Change::Note { records, gone, searched } })
 }
 
 /// The command by which a writer tells of the journals in its home, if the zone lacks anything but their lengths.
@@ -277,11 +282,21 @@ pub fn findings(state: &State, mut found: Records, listed: &BTreeSet<TargetId>) 
         is_needed && !state.has_ended_journals(journal.node) && !planted(Bug::UnknownJournalPassed)
     });
     records.extend(found);
-    // Such a device's journal may lie on a target that is away.
-    let has_seen_all = state.targets.keys().all(|id| listed.contains(id)) && !planted(Bug::FormerWriterNotEnded);
+    note(records, gone, searched(state, listed))
+}
+
+/// The progress of the search for the journals of devices that left without records.
+fn searched(state: &State, listed: &BTreeSet<TargetId>) -> Searched {
     let writers = state.checkpoints.values().flat_map(|c| &c.tasks).filter_map(|task| Some(task.base.as_ref()?.node));
-    let has_left = |id: &NodeId| has_seen_all && !state.takes_records_of(*id) && !state.has_ended_journals(*id);
-    note(records, gone, writers.filter(has_left).collect::<BTreeSet<_>>().into_iter().collect())
+    let has_left = |id: &NodeId| !state.takes_records_of(*id) && !state.has_ended_journals(*id);
+    let former: BTreeSet<NodeId> = writers.filter(has_left).filter(|_| !planted(Bug::FormerWriterNotEnded)).collect();
+    let progress = |writer| {
+        let before = state.zone.as_ref()?.journals.searched.get(&writer).cloned().unwrap_or_default();
+        let all = &before | listed;
+        // The last target may have been removed meanwhile.
+        (all != before || state.targets.keys().all(|id| all.contains(id))).then_some((writer, all))
+    };
+    former.into_iter().filter_map(progress).collect()
 }
 
 /// A known record after a look at some targets. What the others have is not known to have changed.

@@ -244,7 +244,12 @@ impl<'a> Life<'a> {
         self.write();
         self.say(NAS, Command::RemoveNode { node: n(LAPTOP) });
         self.upgrade();
-        self.survey();
+        // The targets are never at hand together, and only the second one has the journal.
+        for (target, found) in [(s::target(1), Records::new()), (server(), self.read())] {
+            if let Some(command) = findings(&self.home, found, &[target].into()) {
+                self.say(NAS, command);
+            }
+        }
         self.write_after_the_removal()
     }
 }

@@ -7,7 +7,7 @@ use zoneward_base::ids::{CheckpointId, CopyId, NodeId, SourceId, TargetId};
 use super::checkpoints::{begin, carried};
 use super::{Applied, Change, Refusal, Row, credentials_ok, leases, parallel};
 use crate::continuous::{Base, FOLD};
-use crate::journals::{self, Journal, Journals, RECORDS_MAX, RUNS_MAX};
+use crate::journals::{self, Journal, Journals, RECORDS_MAX, RUNS_MAX, Searched};
 use crate::model::{CheckpointKind, Rewrite, Task, TaskState};
 
 pub fn change(c: &mut Change<'_>, change: &journals::Change) -> Applied {
@@ -15,7 +15,7 @@ pub fn change(c: &mut Change<'_>, change: &journals::Change) -> Applied {
         return Err(Refusal::State("the zone"));
     }
     match change {
-        journals::Change::Note { records, gone, ended } => note(c, records, gone, ended),
+        journals::Change::Note { records, gone, searched } => note(c, records, gone, searched),
         journals::Change::Fold { checkpoint, sources } => fold(c, *checkpoint, sources),
         journals::Change::Take { checkpoint, source, end, layer, at_ms, log } => {
             leases::holds_pack(c, *checkpoint, *source)?;
@@ -47,7 +47,7 @@ fn edit(c: &mut Change<'_>, change: impl FnOnce(&mut Journals)) {
     }
 }
 
-fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], ended: &[NodeId]) -> Applied {
+fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], searched: &Searched) -> Applied {
     let state = &*c.state;
     let count = state.journals().filter(|(id, _)| !gone.contains(id)).count()
         + records.iter().filter(|(id, _)| state.journal(*id).is_none()).count();
@@ -64,7 +64,7 @@ fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], ende
     // A device of the zone may be away, and still write on.
     let is_anothers = |node: NodeId| node != c.node && state.takes_records_of(node);
     if gone.iter().filter_map(|id| state.journal(*id)).any(|journal| is_anothers(journal.node))
-        || ended.iter().any(|node| state.takes_records_of(*node))
+        || searched.iter().any(|(node, _)| state.takes_records_of(*node))
     {
         return Err(Refusal::State("the node"));
     }
@@ -76,7 +76,14 @@ fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], ende
             let damaged = &journal.damaged & &targets;
             journals.records.insert(*id, Journal { on, damaged, ..journal.clone() });
         }
-        journals.ended.extend(ended);
+        for (writer, seen) in searched {
+            if targets.is_subset(seen) {
+                journals.searched.remove(writer);
+                journals.ended.insert(*writer);
+            } else {
+                journals.searched.insert(*writer, seen & &targets);
+            }
+        }
     });
     Ok(())
 }
@@ -131,8 +138,10 @@ pub(super) fn forget_target(c: &mut Change<'_>, target: TargetId) {
 pub(super) fn expire(c: &mut Change<'_>) {
     let bases = c.state.checkpoints.values().flat_map(|x| &x.tasks).filter_map(|task| task.base.as_ref());
     let writers: BTreeSet<NodeId> = bases.map(|base| base.node).chain(c.state.nodes.keys().copied()).collect();
-    if c.state.zone.as_ref().is_some_and(|zone| !zone.journals.ended.is_subset(&writers)) {
+    let has_others = |known: &Journals| known.ended.iter().chain(known.searched.keys()).any(|id| !writers.contains(id));
+    if c.state.zone.as_ref().is_some_and(|zone| has_others(&zone.journals)) {
         edit(c, |journals| {
+            journals.searched.retain(|node, _| writers.contains(node));
             journals.ended.retain(|node| writers.contains(node));
             journals.records.retain(|_, journal| writers.contains(&journal.node));
         });
