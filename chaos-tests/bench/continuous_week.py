@@ -41,10 +41,19 @@ def sizes(folder: Path, ending: str) -> list[int]:
 
 
 class Week:
-    def __init__(self, program: Path, work: Path) -> None:
+    def __init__(self, program: Path, work: Path, bucket: str) -> None:
         self.program, self.work, self.ahead_s = program, work, 0
         self.source, self.target = work / "source", work / "target"
         self.random = random.Random(1)
+        self.bucket = bucket
+        self.own_requests = 0
+
+    def listing(self) -> str:
+        self.own_requests += 1
+        return run("curl", "-sSf", self.bucket)
+
+    def journals_in_bucket(self) -> set[str]:
+        return set(re.findall(r"journal/(\w+)", self.listing()))
 
     def command(self, *args: object) -> list[str]:
         clocks = f"unshare --time --boottime {self.ahead_s} env LD_PRELOAD={FAKETIME} FAKETIME=+{self.ahead_s}"
@@ -65,10 +74,13 @@ class Week:
     def hour(self) -> str:
         """Returns a time after its last change."""
         spent = list(self.target.rglob("*.zwj"))
+        spent_in_bucket = self.journals_in_bucket()
         with (self.work / "log").open("a") as log:
             daemon = subprocess.Popen(self.command("up", "--listen", "127.0.0.1:0", "--api", "off"), stdout=log, stderr=log)
         try:
             until("the fold", lambda: not any(file.exists() for file in spent), pause_s=0.5)
+            # Each target keeps a journal until its own head shows the fold.
+            until("the fold in the bucket", lambda: spent_in_bucket.isdisjoint(self.journals_in_bucket()), pause_s=0.5)
             # The first version is in no backup.
             numbers = self.random.sample(range(FILES), SAVED)
             for _ in range(2):
@@ -87,33 +99,32 @@ class Week:
         return subprocess.run(command, capture_output=True, check=False).stdout == file.read_bytes()
 
 
-def live(week: Week, hours: int, days: int, bucket: str, requests: Callable[[], int]) -> None:
+def live(week: Week, hours: int, days: int, requests: Callable[[], int]) -> None:
     week.source.mkdir()
     week.save(list(range(FILES)))
     keys = week.work / "keys"
     keys.write_text(json.dumps({"access_key_id": "any", "secret_access_key": "any"}))
     week.run("init", "--target", week.target)
-    week.run("target", "add", f"s3+{bucket}", "--credentials-file", keys)
+    week.run("target", "add", f"s3+{week.bucket}", "--credentials-file", keys)
     week.run("source", "add", week.source, "--continuous")
     week.run("backup")
     stored, asked, most = sum(sizes(week.target, ".zws")), requests(), 0
     moments = []
 
     def step(number: int, seconds: int, label: str | None) -> None:
-        nonlocal asked, most
+        nonlocal most
         at = week.hour()
         week.ahead_s += seconds
         sectors, journals = sizes(week.target, ".zws"), len(sizes(week.target, ".zwj"))
         most = max(most, len(sectors))
         if label:
             moments.append((at, digest(week.source)))
-            listing = run("curl", "-sSf", bucket)
-            asked += 1
-            in_bucket = len(set(re.findall(r"journal/(\w+)", listing)))
+            listing = week.listing()
+            in_bucket = len(week.journals_in_bucket())
             print(
                 f"{label}: {len(sectors)} sectors (at most {most}), {journals} journals, {len(sizes(week.target, ''))} files;",
                 f"the bucket has {listing.count('.zws<')} sectors and {in_bucket} journals; {len(week.run('checkpoints')['checkpoints'])} backups;",
-                f"{week.revision()} log entries; {requests() - asked} requests;",
+                f"{week.revision()} log entries; {requests() - asked - week.own_requests} requests;",
                 f"{(sum(sectors) - stored) / (number * 2 * SAVED * FILE_LEN):.2f} stored bytes for each changed one",
                 flush=True,
             )
@@ -161,7 +172,7 @@ def main() -> None:
             until("the S3 server", lambda: "Running on" in log.read_text())
             bucket = f"http://127.0.0.1:{port}/bucket"
             subprocess.run(["curl", "-sSf", "-o", os.devnull, "-X", "PUT", bucket], check=True)
-            live(Week(options.program, work), options.hours, options.days, bucket, lambda: log.read_text().count("HTTP/1.1"))
+            live(Week(options.program, work, bucket), options.hours, options.days, lambda: log.read_text().count("HTTP/1.1"))
         finally:
             server.terminate()
             server.wait()
