@@ -14,6 +14,7 @@ mod follow;
 mod index;
 mod kept;
 mod life;
+mod lost;
 mod moments;
 mod parts;
 mod plain;
@@ -25,7 +26,7 @@ mod threads;
 mod versions;
 mod walk;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -122,6 +123,8 @@ pub struct History {
     me: NodeId,
     last: Mutex<Option<Arc<Sources>>>,
     moments: Option<Arc<Moments>>,
+    /// The numbers of the backups that were passed over.
+    lost: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 /// The sources of the checkpoint that was asked last. Each row of a page needs them, and a branch of nested sources
@@ -145,7 +148,7 @@ impl History {
         let (home, table) = (zone.home.clone(), zone.table().clone());
         let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
         parts.watch = watch;
-        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default(), moments: None }
+        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default(), moments: None, lost: Arc::default() }
     }
 
     /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search
@@ -204,9 +207,9 @@ impl History {
         held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| !self.parts.are_open(&h.layers)).collect()
     }
 
-    /// The tree of all other sources.
-    fn open_tree(&self, checkpoint: CheckpointId) -> Vec<Branch> {
-        let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
+    /// The tree of those of its sources that are not closed.
+    fn open_tree(&self, checkpoint: CheckpointId, held: Vec<Held>) -> Vec<Branch> {
+        let open = held.into_iter().filter(|h| self.parts.are_open(&h.layers));
         branches(self.state(), checkpoint, open.map(Extracted::by_name).collect())
     }
 
@@ -242,7 +245,7 @@ impl History {
         checkpoint: CheckpointId,
         within: &[Vec<u8>],
     ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
-        self.list_of(self.open_tree(checkpoint), within, Order::ByPriority)
+        self.list_of(self.open_tree(checkpoint, held_by(self.state(), self.me, checkpoint)), within, Order::ByPriority)
     }
 
     fn list_of(

@@ -49,7 +49,8 @@ pub(super) fn is_of_another(history: &History, checkpoint: CheckpointId, link: &
             return Ok(false);
         }
         let found = history.versions(name)?;
-        Ok(!found.closed.is_empty() || found.all.iter().filter_map(|v| v.item.as_ref()).any(is_same))
+        let is_unreadable = !found.closed.is_empty() || !found.lost.is_empty();
+        Ok(is_unreadable || found.all.iter().filter_map(|v| v.item.as_ref()).any(is_same))
     };
     look().unwrap_or_else(|e| {
         dropped::<(), _>("learn whether a checkpoint holds a link", Err(e));

@@ -91,9 +91,9 @@ impl TakenView {
     }
 }
 
-/// The warning for a reason why a journal cannot be read to its end.
+/// The warning for a reason why a journal or a backup cannot be read.
 pub fn doubt_text(why: &str) -> String {
-    format!("some moments may be missing: {why}")
+    format!("some versions may be missing: {why}")
 }
 
 /// The refusal of a time. `near` are the covered times before and after it, and `seq` is the last backup before it.

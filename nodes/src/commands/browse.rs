@@ -259,6 +259,9 @@ pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     };
     tell_doubts(out, &history);
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.find/1", "found": n}));
+    if history.loss().is_some() {
+        return Ok(exit::DAMAGE);
+    }
     if n == 0 && !out.json && !out.quiet {
         let has_more = wanted.len() < sources.len();
         if has_more && covered::tell_matches(out, &with_journals(g, zone)?, &sources, rules)? {

@@ -182,7 +182,7 @@ fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
         fs::write(file, bytes).unwrap();
     }
     b.says(5, &["check", "--read-data"], "DAMAGED  journal");
-    b.says(5, &["--home", "new", "restore", "latest", "--to", "rest"], "moments may be missing");
+    b.says(5, &["--home", "new", "restore", "latest", "--to", "rest"], "versions may be missing");
     assert!(b.restored("rest").join("note").exists());
 
     b.expect(0, &["backup"]);

@@ -291,3 +291,24 @@ fn a_check_names_the_files_of_listed_backups_that_went_with_a_target() {
     b.expect(0, &["forget", "1", "--apply", "--now"]);
     b.says(0, &["check"], "no damage");
 }
+
+#[test]
+fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
+    let b = Bench::new();
+    b.write("src/thesis", b"only in the first backup");
+    b.write("src/other", b"in both");
+    b.init_and_back_up();
+    std::fs::rename(b.path("target"), b.path("dead")).unwrap();
+    b.expect(0, &["target", "add", "new", "--name", "new"]);
+    b.expect(0, &["target", "remove", "first", "--lose-copies"]);
+    std::fs::remove_file(b.path("src/thesis")).unwrap();
+    b.expect(0, &["backup"]);
+    std::fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    let loss = "these backups have lost their list of files: 1";
+    b.says_all(5, &["versions", "src/other"], &["zoneward restore 2:", loss]);
+    b.says_all(5, &["find", "other"], &["src/other", loss]);
+    b.says(5, &["versions", "src/thesis"], loss);
+    b.says(5, &["restore", "src/thesis", "--to", "out"], loss);
+    b.expect(0, &["restore", "src/other", "--to", "out"]);
+    assert_eq!(std::fs::read(b.path("out/other")).unwrap(), b"in both");
+}

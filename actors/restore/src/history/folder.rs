@@ -9,8 +9,8 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::{absolute, is_within};
 
 use super::{History, Item, Moment, Pick, Sighting};
+use crate::Held;
 use crate::tree::below;
-use crate::{Held, held_by};
 
 /// One page of the entries directly in a folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl History {
         limit: usize,
     ) -> Result<Page, ZoneError> {
         let past = self.back_from(checkpoint);
-        let held = |at: &Moment| held_by(self.state(), self.me, at.checkpoint);
+        let held = |at: &Moment| self.surviving(at.checkpoint);
         // Each entry that ever was has a line in some layer.
         let mut seen = HashSet::new();
         let layers = past.iter().flat_map(held).flat_map(|source| {

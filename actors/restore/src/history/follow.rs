@@ -21,6 +21,8 @@ pub(super) enum Seen {
     Open(Option<Item>),
     /// Only the owner's key could tell.
     Closed,
+    /// The catalog of a source around it is lost.
+    Lost,
 }
 
 /// A source of a checkpoint, with what its layers say of the names.
@@ -46,9 +48,16 @@ impl History {
         let (mut runs, mut merged) = (vec![None::<(usize, Seen)>; names.len()], Vec::new());
         for (at, c) in all.iter().enumerate() {
             let (mut now, mut changed) = (Vec::new(), Some(std::mem::take(&mut merged)));
+            let mut lost = Vec::new();
             for held in held_by(self.state(), self.me, c.id) {
                 let paths = paths.entry(held.source).or_insert_with(|| paths_in(&held, names, &places));
-                if !paths.is_empty() {
+                if paths.is_empty() {
+                    continue;
+                }
+                if self.passes_over(c.id, &held) {
+                    lost.push(held.name);
+                    changed = None;
+                } else {
                     let old = before.iter().position(|old: &Asked| old.held.source == held.source);
                     now.push(self.ask(held, paths, old.map(|old| before.swap_remove(old)), &mut changed)?);
                 }
@@ -59,10 +68,12 @@ impl History {
             changed.dedup();
             for i in changed {
                 let word = agreed(&now, i, &names[i]);
-                merged.extend(word.is_none().then_some(i));
-                let seen = match word.map_or_else(|| self.item(c.id, &names[i]), Ok) {
-                    Err(ZoneError::OwnerOnly(_)) => Seen::Closed,
-                    item => Seen::Open(item?),
+                let is_lost = lost.iter().any(|source| is_within(&names[i], source));
+                merged.extend((word.is_none() || is_lost).then_some(i));
+                let seen = match (!is_lost).then(|| word.map_or_else(|| self.item(c.id, &names[i]), Ok)) {
+                    None => Seen::Lost,
+                    Some(Err(ZoneError::OwnerOnly(_))) => Seen::Closed,
+                    Some(item) => Seen::Open(item?),
                 };
                 if runs[i].as_ref().is_none_or(|(_, last)| *last != seen)
                     && let Some((from, last)) = runs[i].replace((at, seen))

@@ -165,7 +165,7 @@ impl Grouping {
         while self.singles.front().is_some_and(|saved| saved.stretch < opened) {
             self.group_oldest();
         }
-        let Versions { all, closed } = self.stored;
+        let Versions { all, closed, .. } = self.stored;
         let versions = self.count + all.iter().filter(|version| version.item.is_some()).count();
         let saved = self.groups.into_iter().chain(self.singles).map(Step::Saved);
         let mut steps: Vec<Step> = all.into_iter().map(Step::Stored).chain(saved).collect();
@@ -246,7 +246,7 @@ mod tests {
             kept: Kept::NoEnd,
         };
         let all = stored.iter().zip(1..).map(version).collect();
-        let mut grouping = Grouping::new(Versions { all, closed: Vec::new() }, detail);
+        let mut grouping = Grouping::new(Versions { all, ..Versions::default() }, detail);
         for &(source, seq, at_ms, content) in saves {
             grouping.add(Save {
                 source: SourceId([source; 16]),

@@ -91,9 +91,10 @@ impl History {
         self.moments.as_ref().map(|moments| &moments.changes.timeline)
     }
 
-    /// Why the answers so far may lack moments.
+    /// Why the answers so far may lack versions.
     pub fn doubts(&self) -> Vec<String> {
-        self.moments.as_ref().map(|moments| moments.doubts.lock().clone()).unwrap_or_default()
+        let of_moments = self.moments.iter().flat_map(|moments| moments.doubts.lock().clone());
+        self.loss().map(|loss| loss.why).into_iter().chain(of_moments).collect()
     }
 
     /// Makes a failure a doubt: a fold that cannot be read must not hide all other files.
@@ -143,7 +144,8 @@ impl History {
         let on = Moment::of(&checkpoint);
         state.checkpoints.insert(id, checkpoint);
         let parts = Arc::new(self.parts.with_unstored(Arc::new(state), indexes));
-        Ok(Some((Self { parts, me: self.me, last: Mutex::default(), moments: Some(moments.clone()) }, on)))
+        let moments = Some(moments.clone());
+        Ok(Some((Self { parts, me: self.me, last: Mutex::default(), moments, lost: self.lost.clone() }, on)))
     }
 
     /// The difference between a run's base and its last moment that can be read, in path order.

@@ -45,6 +45,9 @@ pub(super) struct Parts {
     table: SectorTable,
     /// The sectors that cannot be opened with the keys at hand.
     closed: BTreeSet<SectorId>,
+    /// The sectors without a whole copy, and whether the parts in them can still be read.
+    gone: OnceLock<BTreeSet<SectorId>>,
+    readable: Mutex<HashMap<PartId, bool>>,
     /// The way to the targets, and their opener once a part had no local copy.
     targets: Arc<(LateOpener, OnceLock<Result<Opener, String>>)>,
     starts: Cache<PartId, Option<Vec<u8>>>,
@@ -64,6 +67,8 @@ impl Parts {
             home,
             table,
             closed,
+            gone: OnceLock::new(),
+            readable: Mutex::default(),
             targets: Arc::new((connect, OnceLock::new())),
             starts,
             indexes,
@@ -80,6 +85,8 @@ impl Parts {
             home: self.home.clone(),
             table: self.table.clone(),
             closed: self.closed.clone(),
+            gone: self.gone.clone(),
+            readable: Mutex::default(),
             targets: self.targets.clone(),
             starts: Cache::new(),
             indexes: Cache::new(),
@@ -95,6 +102,16 @@ impl Parts {
         }
         let is_open = |l: &Layer, p: &Part| !self.closed.contains(&p.sector) || is_local(&self.home, l, p);
         layers.iter().filter_map(|l| self.state.layers.get(l)).all(|l| l.parts.iter().all(|p| is_open(l, p)))
+    }
+
+    /// Whether one of these layers has a part that no whole copy has, and that neither the home nor a damaged copy gives.
+    pub fn are_lost(&self, layers: &[LayerId]) -> bool {
+        let gone = self.gone.get_or_init(|| self.state.gone());
+        let is_readable = |id| *self.readable.lock().entry(id).or_insert_with(|| self.index(id).is_ok());
+        let is_lost = |layer: &Layer| {
+            layer.parts.iter().enumerate().any(|(at, part)| gone.contains(&part.sector) && !is_readable((layer.id, at)))
+        };
+        !gone.is_empty() && layers.iter().filter_map(|id| self.state.layers.get(id)).any(is_lost)
     }
 
     pub fn count(&self, layer: LayerId) -> usize {

@@ -20,8 +20,8 @@ use super::parts::{PartId, Parts, weight};
 use super::plain::plain;
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
 use super::{History, Item, Moment, Pick, Sighting, aside, or_error};
-use crate::tree::{Branch, join, tree_of};
-use crate::{Held, held_by};
+use crate::Held;
+use crate::tree::{Branch, Extracted, branches, join};
 
 /// Bytes of candidates that are remembered. Further parts are searched again for each checkpoint.
 const REMEMBERED_MAX: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
@@ -133,15 +133,16 @@ pub(super) fn matches(patterns: &Excludes, name: &[u8], kind: Kind) -> bool {
 impl Search<'_> {
     /// The matches in a checkpoint, those of the most important source first.
     pub fn within(&self, checkpoint: CheckpointId) -> impl Iterator<Item = Result<Item, ZoneError>> {
-        self.among(tree_of(self.history.state(), self.history.me, checkpoint))
+        let placed = self.history.surviving(checkpoint).into_iter().map(Extracted::by_name).collect();
+        self.among(branches(self.history.state(), checkpoint, placed))
     }
 
     /// The first `limit` names that match in these checkpoints, each with the first of them that holds it. Sources that
     /// only the owner's key opens are left out.
     pub fn first(mut self, checkpoints: &[Moment], limit: usize) -> Result<Vec<(Moment, Item)>, ZoneError> {
         self.enough = limit;
-        let (parts, held) =
-            (&self.history.parts, |at: &Moment| held_by(self.history.state(), self.history.me, at.checkpoint));
+        let parts = &self.history.parts;
+        let held = |at: &Moment| self.history.surviving(at.checkpoint);
         let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
         parts.watch.total.store(layers.iter().map(|layer| parts.count(*layer)).sum(), Ordering::Relaxed);
         let (mut all, mut seen, mut spent) = (Vec::new(), HashSet::new(), HashSet::new());
@@ -149,7 +150,7 @@ impl Search<'_> {
             if i > 0 && !self.has_news(&held(at), &seen, &mut spent)? {
                 continue;
             }
-            for item in self.among(self.history.open_tree(at.checkpoint)) {
+            for item in self.among(self.history.open_tree(at.checkpoint, held(at))) {
                 let item = item?;
                 all.extend(seen.insert(item.name.clone()).then_some((*at, item)));
                 if all.len() >= limit {

@@ -95,7 +95,7 @@ impl World {
         sweep(&self.home(), &self.state);
         let no_target = Box::new(|| Err(ZoneError::Unfinished));
         let parts = Parts::new(self.home().into(), self.state.clone().into(), self.table.clone(), false, no_target);
-        History { parts: Arc::new(parts), me: ME, last: Mutex::default(), moments: None }
+        History { parts: Arc::new(parts), me: ME, last: Mutex::default(), moments: None, lost: Arc::default() }
     }
 
     fn files(&self, extension: &str) -> Vec<PathBuf> {

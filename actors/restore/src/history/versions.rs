@@ -2,10 +2,12 @@
 
 use zoneward_consensus::model::Checkpoint;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::restore::NoCopy;
 use zoneward_zone::errors::ZoneError;
 
 use super::follow::Seen;
 use super::kept::{Kept, Outlook};
+use super::lost::loss;
 use super::{History, Item};
 
 /// A checkpoint, as a list of versions names it.
@@ -34,6 +36,8 @@ pub struct Versions {
     pub all: Vec<Version>,
     /// The checkpoints in which only the owner's key could tell.
     pub closed: Vec<Moment>,
+    /// The numbers of the checkpoints whose catalog is lost.
+    pub lost: Vec<u64>,
 }
 
 /// The history of a path in short.
@@ -52,11 +56,21 @@ impl Moment {
 }
 
 impl Versions {
+    /// The damage, if a checkpoint after this number may have had another version.
+    pub fn loss_after(&self, seq: u64) -> Option<NoCopy> {
+        loss(self.lost.iter().copied().filter(|lost| *lost > seq))
+    }
+
     /// Adds checkpoints in a row that say the same.
     fn add(&mut self, run: &[&Checkpoint], seen: Seen, kept: Kept) {
-        let Seen::Open(item) = seen else { return self.closed.extend(run.iter().map(|c| Moment::of(c))) };
+        let item = match seen {
+            Seen::Open(item) => item,
+            Seen::Closed => return self.closed.extend(run.iter().map(|c| Moment::of(c))),
+            Seen::Lost => return self.lost.extend(run.iter().map(|c| c.seq)),
+        };
         let [Some(first), Some(last)] = [run.first(), run.last()].map(|c| c.map(|c| Moment::of(c))) else { return };
-        let is_unbroken = |v: &Version| self.closed.last().is_none_or(|closed| closed.seq < v.last.seq);
+        let unread = self.closed.last().map(|closed| closed.seq).max(self.lost.last().copied());
+        let is_unbroken = |v: &Version| unread.is_none_or(|seq| seq < v.last.seq);
         match self.all.last_mut() {
             None if item.is_none() => {}
             Some(v) if is_same(v.item.as_ref(), item.as_ref()) && is_unbroken(v) => {
@@ -95,6 +109,7 @@ impl History {
             past.versions += newest.all[before..].iter().filter(|v| v.item.is_some()).count();
             // The next run is compared with the last one only.
             newest.all.drain(..newest.all.len().saturating_sub(1));
+            newest.lost.drain(..newest.lost.len().saturating_sub(1));
             newest.closed.drain(..newest.closed.len().saturating_sub(1));
         })?;
         Ok(all.into_iter().map(|(past, _)| past).collect())

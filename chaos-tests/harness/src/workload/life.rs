@@ -134,9 +134,7 @@ fn restore(host: &Host, folder: &str, mark: Option<&Mark>) -> Result<Answer> {
 /// The marks that `versions` calls covered. All that are owed must be among them.
 fn covered(host: &Host, folder: &str) -> Result<Vec<Mark>> {
     let typed = host.attempt(&format!("versions {}", source(folder)))?;
-    // With 5, it says that it cannot read a backup, and calls nothing covered.
-    let is_excused = typed.code == Some(5) && host.world.workload.life.has_losses.load(SeqCst);
-    ensure!(typed.json["type"] == "summary" || is_excused, "{}", typed.said);
+    ensure!(typed.json["type"] == "summary", "{}", typed.said);
     let spans = &typed.json["covered"];
     let mut all = Vec::new();
     for mark in lock(&host.world.workload.life.marks).iter().filter(|mark| mark.folder == folder) {

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use zoneward_consensus::devices::bare;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::moments::doubt_text;
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::sources::paths::other_names;
 use zoneward_ops::stored_names::{FIND, one_name};
@@ -58,8 +59,12 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
         false => found.all.iter().cloned().map(Step::Stored).collect(),
     };
     let newest = found.all.iter().rfind(|v| v.item.is_some()).map(|v| v.last.seq);
+    let loss = found.loss_after(0);
     if steps.is_empty() && saves.is_empty() {
         tell_doubts(out, &history);
+        if let Some(loss) = loss {
+            return Err(ZoneError::NoCopy(loss).into());
+        }
         return Err(match found.closed.is_empty() {
             true => Failure::new(table::NO_SUCH_PATH, format!("no backup holds {}", show_path(&typed))).help(FIND),
             false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
@@ -91,13 +96,19 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
         out.say(format!("to get one back: zoneward restore {newest}:{} --to DIR", next::path(name)));
     }
     covered::tell(out, (&zone, &history), name, (&saves, is_merged), &mut summary);
-    out.json(&summary);
-    if closed.is_empty() {
-        return Ok(0);
+    let mut code = 0;
+    if !closed.is_empty() {
+        let closed = plural(closed.len() as u64, "backup", "backups");
+        out.warn(format!("only the owner can look at this path in {closed}: add --with-owner-key"));
+        code = exit::INCOMPLETE;
     }
-    let closed = plural(closed.len() as u64, "backup", "backups");
-    out.warn(format!("only the owner can look at this path in {closed}: add --with-owner-key"));
-    Ok(exit::INCOMPLETE)
+    if let Some(loss) = loss {
+        out.warn(doubt_text(&loss.why));
+        summary["doubts"] = std::iter::once(loss.why).chain(history.doubts()).collect();
+        code = exit::DAMAGE;
+    }
+    out.json(&summary);
+    Ok(code)
 }
 
 fn as_json(name: &[u8], v: &Version) -> Value {

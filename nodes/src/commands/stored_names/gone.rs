@@ -28,7 +28,7 @@ pub(in crate::commands) fn versions_of(zone: &Zone, name: &[u8]) -> Result<Versi
     let mut found = history.versions(name)?;
     if found.all.is_empty() {
         for other in other_names(zone.state(), Path::new(OsStr::from_bytes(name))) {
-            if found.all.is_empty() && found.closed.is_empty() {
+            if found.all.is_empty() && found.closed.is_empty() && found.lost.is_empty() {
                 found = history.versions(other.as_os_str().as_bytes())?;
             }
         }
@@ -97,10 +97,14 @@ impl Spot {
         }
         let all: Vec<_> = zone.state().complete().iter().map(|c| c.id).collect();
         let name = one_name(zone, &all, path)?;
-        let Versions { all, closed } = versions_of(zone, &name)?;
-        let holder = all.iter().rfind(|version| version.item.is_some()).map(|version| version.last);
+        let found = versions_of(zone, &name)?;
+        let holder = found.all.iter().rfind(|version| version.item.is_some()).map(|version| version.last);
         // An older version must not pass for the newest.
-        if closed.iter().any(|closed| holder.is_none_or(|holder| closed.seq > holder.seq)) {
+        if let Some(loss) = found.loss_after(holder.map_or(0, |holder| holder.seq)) {
+            let help = format!("to see the versions that are left: zoneward versions {}", next::path(&name));
+            return Err(Failure::from(ZoneError::NoCopy(loss)).help(help));
+        }
+        if found.closed.iter().any(|closed| holder.is_none_or(|holder| closed.seq > holder.seq)) {
             return Err(ZoneError::OwnerOnly(vec![show_path(&name)]).into());
         }
         match (later_save(zone, &name, holder)?, holder) {

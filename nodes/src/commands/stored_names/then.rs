@@ -32,7 +32,7 @@ pub fn warn_of_moments(out: Out, zone: &Zone) {
     }
 }
 
-/// Warns of the moments that a history could not read.
+/// Warns of the moments and backups that a history could not read.
 pub fn tell_doubts(out: Out, history: &History) {
     let doubts = history.doubts();
     out.warn_some(doubts.iter().map(|why| moments::doubt_text(why)), doubts.len() as u64);

@@ -137,7 +137,7 @@ pub struct FilesView {
     pub taken: Vec<TakenView>,
     /// Continuous folders are shown at their newest moment, which is later than `on`. Their content needs `on=latest`.
     pub moments: bool,
-    /// Why moments may be missing.
+    /// Why versions may be missing.
     pub doubts: Vec<String>,
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]

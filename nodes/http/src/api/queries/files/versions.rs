@@ -74,7 +74,7 @@ pub struct VersionsView {
     pub closed: usize,
     pub items: Vec<VersionView>,
     pub next: Option<String>,
-    /// Why moments may be missing.
+    /// Why versions may be missing.
     pub doubts: Vec<String>,
     /// For how many seconds moments are kept, if the list includes them.
     #[serde(skip)]

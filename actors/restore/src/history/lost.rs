@@ -1,0 +1,43 @@
+//! Backups whose catalog is lost. A question about all backups passes over them, and names them.
+
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::restore::NoCopy;
+
+use super::History;
+use crate::{Held, held_by};
+
+/// Numbers of backups that a message names.
+const NAMED_MAX: usize = 10;
+
+/// The damage that these numbers of backups stand for; `None` without any.
+pub(super) fn loss(seqs: impl IntoIterator<Item = u64>) -> Option<NoCopy> {
+    let mut named: Vec<String> = seqs.into_iter().take(NAMED_MAX + 1).map(|seq| seq.to_string()).collect();
+    if let Some(more) = named.get_mut(NAMED_MAX) {
+        "…".clone_into(more);
+    }
+    let why = format!("these backups have lost their list of files: {}", named.join(", "));
+    (!named.is_empty()).then_some(NoCopy { why, damage: true, owner_only: false })
+}
+
+impl History {
+    /// The backups that the answers so far have passed over.
+    pub fn loss(&self) -> Option<NoCopy> {
+        loss(self.lost.lock().iter().copied())
+    }
+
+    /// Whether a source of a checkpoint has lost its catalog. If so, [`Self::loss`] names the checkpoint from now on.
+    pub(super) fn passes_over(&self, checkpoint: CheckpointId, held: &Held) -> bool {
+        let is_lost = self.parts.are_lost(&held.layers);
+        if is_lost {
+            self.lost.lock().extend(self.state().checkpoints.get(&checkpoint).map(|c| c.seq));
+        }
+        is_lost
+    }
+
+    /// The sources of a checkpoint that still have their catalog.
+    pub(super) fn surviving(&self, checkpoint: CheckpointId) -> Vec<Held> {
+        let mut all = held_by(self.state(), self.me, checkpoint);
+        all.retain(|held| !self.passes_over(checkpoint, held));
+        all
+    }
+}
