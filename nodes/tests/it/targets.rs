@@ -311,4 +311,8 @@ fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
     b.says(5, &["restore", "src/thesis", "--to", "out"], loss);
     b.expect(0, &["restore", "src/other", "--to", "out"]);
     assert_eq!(std::fs::read(b.path("out/other")).unwrap(), b"in both");
+    b.says(5, &["check"], "the catalog of backup [1] cannot be read");
+    // It stays for its grace, but nobody counts on it any more.
+    b.expect(0, &["forget", "1", "--apply"]);
+    b.says(0, &["check"], "no damage");
 }

@@ -35,12 +35,15 @@ impl Checker<'_> {
             .map(|s| (self.zone.table().number(s.id), s.tar_len))
             .collect();
         let mut chains: BTreeMap<(zoneward_sectors::ids::SourceId, Vec<_>), Vec<u64>> = BTreeMap::new();
-        for c in self.zone.state().checkpoints.values() {
-            if !c.is_complete() {
-                continue;
-            }
+        let state = self.zone.state();
+        let gone = state.gone();
+        for c in state.checkpoints.values().filter(|c| c.is_complete()) {
             for (source, chain) in c.chains() {
-                chains.entry((source, chain.clone())).or_default().push(c.seq);
+                // To forget a backup is the way out of its loss.
+                let is_given_up = c.forgotten.is_some() && !state.needed_by(chain).0.is_disjoint(&gone);
+                if !is_given_up {
+                    chains.entry((source, chain.clone())).or_default().push(c.seq);
+                }
             }
         }
         let kits = zoneward_zone::home::kits::noted(self.zone.home.dir())?;
