@@ -173,10 +173,17 @@ fn fire(act: &Act) -> Result<String> {
             world.demand("fire", &new.name, "a target that is gone is removed", || with_words(&line))?;
         }
     }
+    let known = new.run("target ls")?;
+    let is_known = |name: &str| known["targets"].as_array().into_iter().flatten().any(|target| target["name"] == name);
     world.demand("fire", &new.name, "the words set a passphrase", || with_words("key passphrase"))?;
     setup::make_token(new)?;
     new.start()?;
     new.state().role = Role::Device;
+    // The zone knows no other disk that was added after its last backup, so that one begins anew.
+    for disk in world.disks().into_iter().filter(|disk| !is_known(&disk.name)) {
+        super::targets::take_away(world, disk)?;
+        super::targets::add_successor(act, disk)?;
+    }
     life::back_up(new)?;
     if world.zone().database.is_some() {
         database::bring_back(new)?;

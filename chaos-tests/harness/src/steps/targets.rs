@@ -32,7 +32,7 @@ fn demand(world: &World, that: &str, line: &str) -> Result<()> {
     world.demand("healing", &host.name, that, || backups::command(host, line).need_ok().map(drop))
 }
 
-fn take_away(world: &World, disk: &Disk) -> Result<()> {
+pub(super) fn take_away(world: &World, disk: &Disk) -> Result<()> {
     world.hosts().iter().filter(|host| host.has(disk)).try_for_each(|host| host.unplug(disk))
 }
 
@@ -44,7 +44,7 @@ fn target(act: &Act) -> Result<&'static Disk> {
     act.world.disks().into_iter().find(|disk| disk.name == act.victims[0]).context("`on` must name a disk")
 }
 
-fn add_successor(act: &Act, old: &Disk) -> Result<()> {
+pub(super) fn add_successor(act: &Act, old: &Disk) -> Result<()> {
     let name = format!("{}-{}", place(&old.name), act.number);
     let new = Box::leak(Box::new(Disk::new(&name, Image::default())?));
     attach(act.world, new)?;

@@ -199,9 +199,10 @@ fn none_opened(on: &str, tried: &Tried, passphrase: Option<&str>) -> Failure {
     let what = if passphrase.is_some() { "this passphrase opens" } else { "these 24 words open" };
     let names: Vec<String> = tried.names.iter().take(SHOWN_MAX).map(grouped).collect();
     let mut why = format!("owner key fingerprints there: {}", names.join("; "));
-    let mut help = "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target. If it \
-                    is the same, look for a typing mistake. If there is none, the file is damaged: use another target, \
-                    or the kit's third sheet (--key FILE)";
+    let mut help = "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target, \
+                    or it was away when the keys were changed: then use the kit from before. If it is the same, look \
+                    for a typing mistake. If there is none, the file is damaged: use another target, or the kit's third \
+                    sheet (--key FILE)";
     match passphrase.map(fault_of_words) {
         Some(Some(e)) => why = format!("{e}; {why}"),
         Some(None) if tried.without_passphrase => {
