@@ -37,6 +37,9 @@ pub struct Taken {
     pub is_moment: bool,
     /// Nine in ten files of that backup are gone in the moment.
     pub is_emptied: bool,
+    /// The source had moved to another device by then. The moment is of the folder that stayed behind.
+    #[serde(default)]
+    pub is_stray: bool,
     /// Files whose last change the moment lacks, and the first of them, as paths inside the source.
     pub late_count: u64,
     pub late: Vec<String>,
@@ -229,7 +232,8 @@ fn view(
         let (late_count, late) = moment.map(|moment| (moment.late_count, moment.late)).unwrap_or_default();
         count_as_unread(&mut task, late_count, &late);
         let (source, seq, is_moment) = (task.source, checkpoint.seq, until_ms.is_some());
-        taken.push(Taken { source, at_ms: task.as_of_ms, seq, is_moment, is_emptied, late_count, late });
+        let is_stray = run.is_some_and(|(run, _)| changes.timeline.is_stray(run, task.as_of_ms));
+        taken.push(Taken { source, at_ms: task.as_of_ms, seq, is_moment, is_emptied, is_stray, late_count, late });
         tasks.push(task);
     }
     tasks.sort_by_key(|task| task.source);

@@ -43,6 +43,8 @@ pub struct TakenView {
     pub moment: bool,
     #[serde(skip)]
     pub is_emptied: bool,
+    #[serde(skip)]
+    pub is_stray: bool,
     /// Files whose last change the moment lacks, and the first of them.
     pub late_count: u64,
     pub late: Vec<String>,
@@ -63,6 +65,7 @@ impl TakenView {
                 checkpoint: t.seq,
                 moment: t.is_moment,
                 is_emptied: t.is_emptied,
+                is_stray: t.is_stray,
                 late_count: t.late_count,
                 late,
             }
@@ -87,7 +90,10 @@ impl TakenView {
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.late.iter().map(|path| format!("this moment lacks the last change of {path}"))
+        let source = &self.source;
+        let stray = format!("this moment of {source} is from its former device. Another one had taken over by then");
+        let late = self.late.iter().map(|path| format!("this moment lacks the last change of {path}"));
+        self.is_stray.then_some(stray).into_iter().chain(late)
     }
 }
 

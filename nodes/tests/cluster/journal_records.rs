@@ -123,6 +123,43 @@ fn a_removed_laptop_is_folded_and_adds_nothing() {
 }
 
 #[test]
+fn the_fold_of_an_emptied_folder_keeps_its_moments_and_leaves_its_backup_as_it_was() {
+    let mut zone = with_folder_on(LAPTOP);
+    save(&zone, LAPTOP, "the last work");
+    ["note", "film"].iter().for_each(|name| fs::remove_file(zone.path("source").join(name)).unwrap());
+    let film = ["cat", "latest", &path(&zone, "source/film")];
+    until("a target has the empty folder", || (!zone.run(NAS, &film).status.success()).then_some(()));
+    zone.kill(LAPTOP);
+    until("the removal", || zone.run(NAS, &["node", "remove", "laptop", "--yes"]).status.success().then_some(()));
+    until("the fold", || journals(&zone.path("target")).is_empty().then_some(()));
+    assert_eq!(stored_note(&zone), "first");
+    zone.ok(NAS, &["restore", &path(&zone, "source/note"), "--to", &path(&zone, "back")]);
+    let restored = files_below(&zone.path("back")).pop().unwrap();
+    assert_eq!(fs::read_to_string(restored).unwrap(), "the last work");
+}
+
+#[test]
+fn what_a_device_records_before_it_hears_that_its_source_has_moved_is_marked() {
+    let mut zone = with_folder_on(LAPTOP);
+    save(&zone, LAPTOP, "before the move");
+    zone.stop(LAPTOP);
+    let nas = state(&zone).nodes.into_values().find(|node| node.name != "laptop").unwrap().name;
+    zone.ok(NAS, &["source", "set", &format!("laptop:{}", path(&zone, "source")), "--node", &nas]);
+    zone.ok(NAS, &["backup"]);
+    save(&zone, NAS, "live");
+    zone.stop(NAS);
+    zone.start(LAPTOP);
+    save(&zone, LAPTOP, "stale");
+    let now = jiff::Timestamp::now().to_string();
+    let then = ["cat", "latest", &path(&zone, "source/note"), "--at", &now];
+    until("the laptop covers that time", || (zone.run(LAPTOP, &then).stdout == b"stale").then_some(()));
+    zone.stop(LAPTOP);
+    let told = zone.run(NAS, &then);
+    assert!(told.stdout == b"stale" && text(&told).contains("is from its former device"), "{}", text(&told));
+    assert_eq!(note(&zone, NAS, "latest"), "live");
+}
+
+#[test]
 fn moments_under_a_secret_that_no_backup_has_come_back_after_a_fire() {
     let mut zone = with_folder_on(NAS);
     let before = state(&zone).zone.unwrap().secret_epoch;

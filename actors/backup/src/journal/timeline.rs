@@ -118,6 +118,20 @@ impl Timeline {
         self.runs(source).next_back().filter(|run| run.base.id == newest.id || goes_on(run))
     }
 
+    /// Whether a run has this time only because its device had not heard that the source had moved to another one.
+    pub fn is_stray(&self, run: &Run, at_ms: u64) -> bool {
+        let has_one_device = self.state.source_ever(run.source).is_some_and(|source| source.nodes.len() == 1);
+        let mut later = self.state.bases(run.source).into_iter().map(|b| b.2).skip_while(|b| b.id != run.base.id);
+        has_one_device && later.any(|base| base.node != run.base.node && base.read_ms <= at_ms)
+    }
+
+    /// The times that later runs of other devices cover. Such a time restores those, and never this run.
+    pub fn taken_from(&self, run: &Run) -> Vec<Span> {
+        let later = self.runs(run.source).skip_while(|other| other.whole.run != run.whole.run);
+        let of_others = later.filter(|other| other.base.node != run.base.node);
+        joined(of_others.flat_map(|other| other.whole.spans.clone()).collect())
+    }
+
     /// The covered times of a source, in order. There is a gap between any two.
     pub fn covered(&self, source: SourceId) -> Vec<Span> {
         covered_by(&self.state, source, self.runs(source))
@@ -211,4 +225,28 @@ fn runs_of(state: &State, journals: &[Journal], source: SourceId, doubts: &mut V
     let why = orphaned.map(|id| format!("journal {id} continues records that are not within reach"));
     doubts.extend(why.map(|why| NoCopy { why, damage: false, owner_only: false }));
     runs.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_sectors::ids::{CheckpointId, NodeId};
+
+    use super::*;
+
+    fn run(node: u8, from_ms: u64, until_ms: u64) -> Run {
+        let base =
+            Base { id: CheckpointId::random(), node: NodeId([node; 16]), read_ms: from_ms, log: None, taken: None };
+        let id = LayerId::random();
+        let spans = vec![Span { from_ms, until_ms }];
+        let whole = FoldedRun { run: id, base: base.id, rank: 0, first: 0, next: 1, last: id, changed_ms: 0, spans };
+        Run { source: SourceId([1; 16]), base, layers: Vec::new(), whole, folds: Vec::new(), unfolded: Vec::new() }
+    }
+
+    #[test]
+    fn only_later_runs_of_other_devices_take_times_from_a_run() {
+        let runs = vec![run(2, 0, 20), run(1, 10, 90), run(1, 30, 40), run(2, 50, 60), run(2, 60, 70)];
+        let timeline = Timeline { runs, ..Timeline::default() };
+        assert_eq!(timeline.taken_from(&timeline.runs[1]), [Span { from_ms: 50, until_ms: 70 }]);
+        assert_eq!(timeline.taken_from(&timeline.runs[3]), []);
+    }
 }

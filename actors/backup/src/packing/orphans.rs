@@ -8,7 +8,7 @@ use zoneward_consensus::journals::Change;
 use zoneward_consensus::model::{CheckpointKind, Source, TaskStats};
 use zoneward_sectors::catalog::Line;
 use zoneward_sectors::diff::{Counts, Difference};
-use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::journal::Moment;
@@ -86,10 +86,32 @@ fn last_moment(zone: &Zone, changes: &Changes, source: &Source) -> Result<Option
         // An earlier fold has all of it that can be read.
         return Ok(None);
     }
+    if is_emptied(zone, &run.layers, &replayed.lines)? {
+        // A backup would refuse such a folder until a person confirms it. The fold still keeps the moments.
+        return Ok(None);
+    }
     let accounts = accounts_of(zone.state(), &zone.opener(), &run.layers).map_err(of_catalog)?;
     let task = Task { accounts, ..workload::task(source, LayerId::random(), 0) };
     let log = run.base.log.map(|log| Span { until_ms, ..log });
     Ok(Some(Last { task, lines: replayed.lines, moment, until_ms, log }))
+}
+
+/// Whether these lines leave no file of a base that had some.
+fn is_emptied(zone: &Zone, base: &[LayerId], lines: &[Line]) -> Result<bool, ZoneError> {
+    if lines.iter().any(|line| matches!(line, Line::Entry(entry) if entry.meta.kind == Kind::File)) {
+        return Ok(false);
+    }
+    let mut had_files = false;
+    for entry in zone.catalogs(&zone.opener()).entries(base)? {
+        let entry = entry.map_err(of_catalog)?;
+        if entry.meta.kind == Kind::File {
+            if lines.binary_search_by(|line| path_cmp(line.path(), &entry.path)).is_err() {
+                return Ok(false);
+            }
+            had_files = true;
+        }
+    }
+    Ok(had_files)
 }
 
 /// Returns the new bytes of the last moment. It comes first, so that its files are whole members of the tar.

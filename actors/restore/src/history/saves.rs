@@ -145,7 +145,11 @@ impl History {
             let is_given_up = failures.len() >= FAILURES_MAX && !run.folds.is_empty();
             let Some(source) = self.state().source_ever(run.source).filter(|_| !is_given_up) else { continue };
             let top = self.state().name_on(self.me, source);
+            let taken = moments.changes.timeline.taken_from(run);
             let mut tell = |moment: &Recorded, line: Line| {
+                if taken.iter().any(|span| span.holds(moment.at_ms)) {
+                    return;
+                }
                 let Some((name, item)) = pick.take(&top, line) else { return };
                 let follows_gap = moment.from_ms >= moment.at_ms;
                 each(Save { source: source.id, name, item, at_ms: moment.at_ms, base, carried_seq, follows_gap });

@@ -101,7 +101,7 @@ pub fn tell_taken(out: Out, zone: &Zone, view: &View, when: When) {
                 tell("note: where the continuous source around it has newer files, those are taken");
             }
         }
-        out.warn_some(taken.warnings(), taken.late_count);
+        out.warn_some(taken.warnings(), taken.late_count + u64::from(taken.is_stray));
     }
     out.warn_some(view.doubts.iter().map(|doubt| moments::doubt_text(&doubt.why)), view.doubts.len() as u64);
 }
