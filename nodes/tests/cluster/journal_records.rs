@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rustix::process::{Pid, Signal, kill_process};
 use zoneward::daemon::client::Client;
 use zoneward_consensus::model::State;
 
@@ -44,6 +45,13 @@ fn save(zone: &Zone, i: usize, content: &str) {
         copy.is_some_and(|copy| len(copy) == len(file))
     };
     until("the target has it", || journals(&zone.home(i)).iter().all(is_sent).then_some(()));
+}
+
+/// After a kill, only the leader could tell a device again that its last backup counts.
+fn shut_down(zone: &mut Zone, i: usize) {
+    let daemon = zone.up[i].take().unwrap();
+    kill_process(Pid::from_child(&daemon), Signal::TERM).unwrap();
+    daemon.wait_with_output();
 }
 
 /// A zone of two, in which a device has a continuous folder.
@@ -103,7 +111,7 @@ fn the_last_work_of_a_dead_laptop_moves_with_the_backups_and_the_laptop_goes_on_
 fn a_removed_laptop_is_folded_and_adds_nothing() {
     let mut zone = with_folder_on(LAPTOP);
     save(&zone, LAPTOP, "mine");
-    zone.kill(LAPTOP);
+    shut_down(&mut zone, LAPTOP);
     fs::rename(zone.path("target"), zone.path("away")).unwrap();
     zone.fails(NAS, &["node", "remove", "laptop", "--yes"], 4, "--lose-moments");
     fs::rename(zone.path("away"), zone.path("target")).unwrap();
@@ -142,18 +150,18 @@ fn the_fold_of_an_emptied_folder_keeps_its_moments_and_leaves_its_backup_as_it_w
 fn what_a_device_records_before_it_hears_that_its_source_has_moved_is_marked() {
     let mut zone = with_folder_on(LAPTOP);
     save(&zone, LAPTOP, "before the move");
-    zone.stop(LAPTOP);
+    shut_down(&mut zone, LAPTOP);
     let nas = state(&zone).nodes.into_values().find(|node| node.name != "laptop").unwrap().name;
     zone.ok(NAS, &["source", "set", &format!("laptop:{}", path(&zone, "source")), "--node", &nas]);
     zone.ok(NAS, &["backup"]);
     save(&zone, NAS, "live");
-    zone.stop(NAS);
+    shut_down(&mut zone, NAS);
     zone.start(LAPTOP);
     save(&zone, LAPTOP, "stale");
     let now = jiff::Timestamp::now().to_string();
     let then = ["cat", "latest", &path(&zone, "source/note"), "--at", &now];
     until("the laptop covers that time", || (zone.run(LAPTOP, &then).stdout == b"stale").then_some(()));
-    zone.stop(LAPTOP);
+    shut_down(&mut zone, LAPTOP);
     let told = zone.run(NAS, &then);
     assert!(told.stdout == b"stale" && text(&told).contains("is from its former device"), "{}", text(&told));
     assert_eq!(note(&zone, NAS, "latest"), "live");
