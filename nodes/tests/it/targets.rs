@@ -313,6 +313,6 @@ fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
     assert_eq!(std::fs::read(b.path("out/other")).unwrap(), b"in both");
     b.says(5, &["check"], "the catalog of backup [1] cannot be read");
     // It stays for its grace, but nobody counts on it any more.
-    b.expect(0, &["forget", "1", "--apply"]);
+    b.expect(0, &["forget", "1", "--apply", "--owner"]);
     b.says(0, &["check"], "no damage");
 }
