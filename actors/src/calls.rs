@@ -1,6 +1,7 @@
 //! Answers calls of other nodes besides raft: reports, and changes of members on their way to the leader.
 
 pub mod cosign;
+pub mod device_records;
 pub(crate) mod handler;
 pub mod keyfile;
 pub(crate) mod lending;
@@ -35,6 +36,7 @@ pub fn serve(node: &Arc<Node>) {
     services.serve(kind::HEAD, Arc::new(crate::calls::cosign::SignHandler(Arc::downgrade(node))));
     services.serve(kind::MANDATE, Arc::new(crate::calls::mandates::MandateHandler(Arc::downgrade(node))));
     services.serve(kind::PUT_BACK, Arc::new(crate::roles::restorer::put_back::Calls(Arc::downgrade(node))));
+    services.serve(kind::DEVICE_RECORDS, Arc::new(device_records::RecordsHandler(Arc::downgrade(node))));
     services.serve(kind::SECRET, Arc::new(crate::calls::secrets::SecretHandler(Arc::downgrade(node))));
 }
 

@@ -39,7 +39,7 @@ use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::places::Places;
 use zoneward_zone::{Authority, Zone, ZoneParts, log};
 
-use crate::calls::{ReadCopy, lending};
+use crate::calls::{ReadCopy, device_records, lending};
 use crate::cluster::Cluster;
 use crate::health_board::HealthBoard;
 use crate::node::leader::LeaderRecords;
@@ -101,6 +101,7 @@ pub struct Node {
     forks: forks::Forks,
     pub(crate) journaler: journaler::Board,
     pub(crate) store: garage::Board,
+    pub(crate) records: device_records::Board,
     pub(crate) adopter: adopter::Adopter,
     pub(crate) indexer: Mutex<packer::Indexer>,
 }
@@ -139,6 +140,7 @@ impl Node {
             stop: Arc::default(),
             started_ms: now_ms(),
             desk: crate::node::join::Desk::default(),
+            records: device_records::Board::default(),
             reach: Arc::default(),
             routes: lending::Routes::default(),
             lent: Lender::default(),

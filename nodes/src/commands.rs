@@ -30,6 +30,7 @@ mod schedule;
 mod seal;
 mod sector;
 mod service;
+mod settings;
 mod source;
 mod status;
 mod store;
@@ -247,6 +248,15 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 
 /// Runs a command; answers the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
+    let changed = settings::may_change(&cli.command).then(|| home(&cli.global).ok()).flatten();
+    let code = dispatch(cli)?;
+    if let Some(dir) = changed.filter(|dir| Client::connect(dir).is_err() && !is_expected(dir)) {
+        settings::save(&dir);
+    }
+    Ok(code)
+}
+
+fn dispatch(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     majority::before(g, &cli.command)?;
     majority::adopt_for(g, &cli.command);
@@ -276,7 +286,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
         Command::Start(a) => workloads::start(g, out, &a),
-        Command::Recover(a) => begin(g, out, recover::recover(g, out, &a)?),
+        Command::Recover(a) => recover::recover(g, out, &a),
         Command::Check(CheckArgs { drill: Some(named), .. }) => workloads::drill(g, out, &named),
         Command::Check(a) => check::check(g, out, &a),
         Command::Forget(a) => forget::forget(g, out, &a),
@@ -294,7 +304,10 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Up(a) => up::up(g, out, &a).inspect_err(|f| seal::tell_failure(g, out, f)),
         Command::Ui { phone } => ui::ui(g, out, phone),
         Command::Assistant { listen } => assistant::assistant(g, out, &listen),
-        Command::Join(a) => begin(g, out, up::join(g, out, &a, &|_| ())?),
+        Command::Join(a) => {
+            let code = begin(g, out, up::join(g, out, &a, &|_| ())?)?;
+            if a.restore && code == 0 { recover::rest::after_join(g, out) } else { Ok(code) }
+        }
         Command::Zone(c) => quorum::zone(g, out, c),
         Command::Node(c) => node::node(g, out, c),
         Command::Sector(c) => sector::sector(g, out, c),

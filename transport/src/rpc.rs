@@ -54,6 +54,8 @@ pub mod kind {
     pub const STORE_SYNC: u16 = 13;
     /// The asked node is to put stored files back in their place, or to tell how far that is.
     pub const PUT_BACK: u16 = 14;
+    /// The records of devices, both ways; for a node that keeps data.
+    pub const DEVICE_RECORDS: u16 = 15;
 }
 
 /// A boxed future, as the traits here return it.

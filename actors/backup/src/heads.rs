@@ -5,4 +5,5 @@ pub mod alone;
 pub mod freshness;
 pub mod headchain;
 pub mod record;
+pub mod settings;
 pub mod system;

@@ -14,6 +14,7 @@ mod belief;
 mod found;
 mod new_home;
 mod newest;
+pub mod not_back;
 mod reunite;
 mod system;
 mod whole;

@@ -1,12 +1,17 @@
 //! The restorer, as the kinds of sources that store folders use it.
 
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_sources::revival::StoredFiles;
 use zoneward_zone::Zone;
-use zoneward_zone::errors::ZoneError;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::home::io_at;
+use zoneward_zone::log::dropped;
 use zoneward_zone::paths::is_within;
 
 use super::history::{History, content};
@@ -32,6 +37,22 @@ impl StoredFiles for CheckpointFiles<'_> {
         Ok(all)
     }
 
+    fn restore_file(&self, name: &[u8], to: &Path, progress: &Progress) -> Result<(), ZoneError> {
+        // A restore keeps a file's stored name, so it goes into a folder of its own first.
+        let stored = Path::new(OsStr::from_bytes(name));
+        let beside = to.with_file_name(format!(".zoneward-{:.8}", CheckpointId::random().to_string()));
+        let base = stored.parent().unwrap_or(stored).as_os_str().as_bytes();
+        let report = self.run(name, base, beside.clone(), false, progress);
+        let moved = report.and_then(|report| match report.failed.first() {
+            Some((_, why)) => Err(WorkloadError::Failed(why.clone()).of(name)),
+            None => {
+                Ok(fsx::rename(&beside.join(stored.file_name().unwrap_or_default()), to).map_err(io_at("write", to))?)
+            }
+        });
+        dropped("remove a temporary folder", std::fs::remove_dir_all(&beside));
+        moved
+    }
+
     fn restore(
         &self,
         name: &[u8],
@@ -39,10 +60,24 @@ impl StoredFiles for CheckpointFiles<'_> {
         as_stored: bool,
         progress: &Progress,
     ) -> Result<RestoreReport, ZoneError> {
+        self.run(name, name, to, as_stored, progress)
+    }
+}
+
+impl CheckpointFiles<'_> {
+    /// Restores a name. `to` stands for the stored folder `base`.
+    fn run(
+        &self,
+        name: &[u8],
+        base: &[u8],
+        to: PathBuf,
+        as_stored: bool,
+        progress: &Progress,
+    ) -> Result<RestoreReport, ZoneError> {
         let request = RestoreRequest {
             checkpoint: self.checkpoint,
             to: Some(to),
-            base: Some(name),
+            base: Some(base),
             within: &[name.to_vec()],
             wanted: &|path, _| is_within(path, name),
             options: Options { as_stored, ..Options::default() },

@@ -9,7 +9,10 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::reading::ReadOptions;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_zone::home::consent::Consent;
 use zoneward_zone::home::{HomeError, files, io_at};
+
+use crate::Here;
 
 /// Commands in it; the oldest are not known, so a full list is an error.
 const COMMANDS_MAX: usize = 4096;
@@ -101,6 +104,29 @@ pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), HomeError> 
 pub fn has_workload(home: &Path, source: &Source, purpose: Use) -> Result<bool, HomeError> {
     let all = read(home)?;
     Ok([purpose, Use::Read].iter().any(|purpose| all.contains(&workload_line(source, *purpose))))
+}
+
+/// Stands for a source with its place, commands and address. A device signs those that it has allowed, so that its
+/// successor can tell them from what another device has put into the state.
+pub fn permit(state: &State, device: NodeId, source: &Source) -> Digest {
+    let place = state.folder_read_by(device, source).unwrap_or_default();
+    let texts = source.reading.access().chain(source.reading.commands());
+    let texts: String = texts.flat_map(|(what, text)| ["\0", what, "\0", text]).collect();
+    sha256(&[b"permit\0", &source.id.0, &source.path, b"\0", place.as_os_str().as_encoded_bytes(), texts.as_bytes()])
+}
+
+/// This device's sources that it may read, with all their commands. No link is followed for that, so no share can hang.
+pub fn in_force(here: Here<'_>) -> Result<Vec<&Source>, HomeError> {
+    let Here { home, state, node: me } = here;
+    let (lines, paths) = (read(home)?, Consent { home, state, me }.paths()?);
+    let is_allowed = |source: &&Source| {
+        let may_read = match state.folder_read_by(me, source) {
+            Some(place) => paths.iter().any(|path| place.starts_with(path)),
+            None => source.workload().is_none() || lines.contains(&workload_line(source, Use::Read)),
+        };
+        may_read && source.reading.commands().all(|(what, c)| lines.contains(&line(source.id, what, c)))
+    };
+    Ok(state.sources.values().filter(|source| source.is_on(me)).filter(is_allowed).collect())
 }
 
 /// Release 0.3 had one line for both purposes. For the workloads of other devices it now allows only drills.

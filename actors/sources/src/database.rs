@@ -19,7 +19,9 @@ pub mod stored;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, Source};
@@ -36,7 +38,7 @@ use super::facts::{Facts, Nature};
 use super::folder::rules::left_out;
 use super::ready::{Ready, Shape};
 use super::survey::Survey;
-use super::{Cleaning, Depth, Leaving, Pass, SourceKind};
+use super::{Admitted, Cleaning, Depth, Leaving, Pass, SourceKind};
 use crate::database::log_archive::slots;
 use crate::shared::dump::{Dump, Measured, Member};
 use crate::shared::tool::Patience;
@@ -48,6 +50,9 @@ const TABLES: &str = "tables.json";
 const SETTINGS: &str = "settings.txt";
 /// The pause between two calls of a server that is starting.
 const RETRY: Duration = Duration::from_millis(500);
+/// A server that was started gets so long, and counts as running after so many answers in a row.
+const START_TIME: Duration = Duration::from_secs(180);
+const STEADY_ANSWERS: u32 = 6;
 
 type Result<T, E = WorkloadError> = std::result::Result<T, E>;
 /// The names of tables, by database.
@@ -171,6 +176,11 @@ trait Engine: Sync {
         if self.databases(server)?.contains(database) { Err(WorkloadError::Exists(database.into())) } else { Ok(()) }
     }
 
+    /// Makes room for a stored database of this name.
+    fn clear(&self, server: &Server, database: &str) -> Result<()> {
+        self.remove(server, database)
+    }
+
     /// Removes the users that a failed load has made, if they can go only after their databases.
     fn remove_users(&self, _: &Server, _: &[String]) -> Result<()> {
         Ok(())
@@ -190,7 +200,7 @@ fn engine_of(source: &Source) -> Result<&'static dyn Engine> {
 }
 
 /// The address at which a source's server is called from this device.
-pub(super) fn address_of(source: &Source) -> Result<address::Address> {
+pub fn address_of(source: &Source) -> Result<address::Address> {
     Ok(server::login_of(source, engine_of(source)?.defaults())?.address)
 }
 
@@ -249,6 +259,22 @@ impl SourceKind for DatabaseServer {
         };
         Vec::from_iter(released.err())
     }
+}
+
+/// Waits until the server of a source answers, which has just been started.
+pub fn await_answer(source: &Admitted, stop: &Arc<AtomicBool>) -> Result<()> {
+    let (engine, patience, since) = (engine_of(source)?, Patience::of(source, stop), Instant::now());
+    let server = Server::of(source, engine.defaults(), &patience)?;
+    let mut answers = 0;
+    // The official images first start a server for a moment, to set it up.
+    while answers < STEADY_ANSWERS {
+        answers = match engine.databases(&server) {
+            Err(WorkloadError::Failed(_)) if since.elapsed() < START_TIME => 0,
+            answer => answer.map(|_| answers + 1)?,
+        };
+        std::thread::sleep(RETRY);
+    }
+    Ok(())
 }
 
 /// Gives a server time to start, if it may lie in a container that this very backup has stopped.

@@ -1,8 +1,10 @@
 //! The kind of source that is a Compose project, or else a volume of Docker.
 
+pub mod application;
 pub(crate) mod client;
 mod disks;
 mod managers;
+mod mentions;
 mod order;
 mod passes;
 pub(crate) mod pause;

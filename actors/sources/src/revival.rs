@@ -12,7 +12,7 @@ use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
-use super::database::load::Loaded;
+use super::database::load::{Loaded, Room};
 use super::database::private_copy::PrivateCopy;
 use super::stream::strict_shell;
 use super::vm::new_machine::Revived;
@@ -29,7 +29,7 @@ pub(super) const NOT_STARTABLE: Unrevived = Unrevived::Unfit {
     help: Some("for example: zoneward start latest:postgres://main /var/tmp/copy"),
 };
 pub(super) const NO_IMAGE: Unrevived = Unrevived::Unfit {
-    what: "--into writes one disk onto a device or file, or makes a new machine of a whole one",
+    what: "--into writes one disk onto a device or file, or makes a new machine of a whole one, or of a disk",
     help: Some(
         "for example: latest:disk://system --into DEVICE, latest:vm://web/vda.raw --into DEVICE, or latest:vm://web --into vm://web2",
     ),
@@ -73,6 +73,7 @@ pub struct Load<'a> {
     pub as_stored: bool,
     /// A disk that holds data may be written over.
     pub overwrite: bool,
+    pub room: Room,
     pub files: &'a dyn StoredFiles,
 }
 
@@ -82,6 +83,9 @@ pub trait StoredFiles {
 
     /// The content of a small file. It is empty if there is no such file.
     fn content(&self, name: &[u8]) -> Result<Vec<u8>, ZoneError>;
+
+    /// Restores one file as `to`, which does not exist.
+    fn restore_file(&self, name: &[u8], to: &Path, progress: &Progress) -> Result<(), ZoneError>;
 
     /// Restores a folder as the new folder `to`.
     fn restore(

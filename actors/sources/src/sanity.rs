@@ -11,8 +11,8 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::log::dropped;
 
-pub use self::arrival::note_back;
 use self::arrival::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
+pub use self::arrival::{note_back, noted_back};
 use self::turnover::{Turnover, rewritten_percent};
 use crate::facts::{Facts, Nature, digest};
 use crate::survey::Survey;

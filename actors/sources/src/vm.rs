@@ -8,7 +8,7 @@ pub(super) mod machine;
 mod moment;
 mod monitor;
 pub mod new_machine;
-mod revival;
+pub(crate) mod revival;
 mod threads;
 mod xml;
 

@@ -386,7 +386,8 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     let bad = |what: &str| JoinFailed::Payload(what.to_owned());
     let (id, file) = (NodeId::random(), home.unfinished_state());
     let note = files::ON_ROSTER.path(dir);
-    for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &files::NODE_IDENTITY.path(dir)] {
+    let (identity, records) = (files::NODE_IDENTITY.path(dir), files::DEVICE_RECORDS.path(dir));
+    for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &identity, &records] {
         fsx::remove_file(left).map_err(io_at("remove", left))?;
     }
     super::refetch::forget_others(dir)?;

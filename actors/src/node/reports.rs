@@ -21,7 +21,7 @@ use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
 use zoneward_consensus::time::Said;
 use zoneward_restore::mirror::moving::Readiness;
-use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_transport::kind;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::following::Following;
@@ -125,6 +125,9 @@ pub struct NodeReport {
     /// The sources that it has a mirror of. Release 0.3 does not say.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mirrors: BTreeMap<SourceId, Readiness>,
+    /// The digest of its records of devices. Release 0.3 and a witness have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<Digest>,
 }
 
 impl NodeReport {
@@ -194,6 +197,7 @@ impl Node {
             following: self.followed_here(),
             store: self.store.report().map(Box::new),
             mirrors: self.readiness(),
+            records: self.records.digest(),
         }
     }
 
@@ -256,6 +260,12 @@ impl Node {
     pub fn is_heard(&self, id: NodeId) -> bool {
         let age = |r: &NodeReport| Duration::from_millis(now_ms().saturating_sub(r.at_ms));
         self.others.heard.lock().get(&id).is_some_and(|r| age(r) < 3 * HEAR_EVERY)
+    }
+
+    /// The digest of the records of each other node that is heard. Asks nobody.
+    pub(crate) fn records_of_others(&self) -> BTreeMap<NodeId, Digest> {
+        let all = Vec::from_iter(self.others.heard.lock().values().filter_map(|r| Some((r.node, r.records?))));
+        all.into_iter().filter(|(id, _)| *id != self.id() && self.is_heard(*id)).collect()
     }
 
     /// The habit that each node reported last. Asks nobody.

@@ -11,7 +11,7 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::failure_log;
 
-use crate::calls::{keyfile, secrets};
+use crate::calls::{device_records, keyfile, secrets};
 use crate::node::Node;
 use crate::services::{Service, Stop};
 
@@ -35,7 +35,7 @@ struct Chore {
 }
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
-const ROUND: [Chore; 16] = [
+const ROUND: [Chore; 18] = [
     each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
     each_round("check this node's membership", |node| node.look_for_removal()),
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
@@ -49,6 +49,8 @@ const ROUND: [Chore; 16] = [
     each_round("keep the zone's secrets", |node| secrets::step(node)),
     each_round("keep the owner's key file", keyfile::step),
     Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
+    Chore { name: "look for changed settings", is_due: device_records::is_look_due, run: device_records::look },
+    each_round("exchange the records of devices", |node| device_records::exchange(node)),
     each_round("tidy the spool", |node| node.tidy_spool()),
     Chore {
         name: SWEEP,

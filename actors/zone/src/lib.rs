@@ -17,6 +17,7 @@ pub mod clock;
 pub mod content;
 pub mod copy_reader;
 pub mod credited_time;
+pub mod device_records;
 pub mod errors;
 pub mod failure_log;
 pub mod following;
@@ -345,8 +346,8 @@ impl Zone {
     }
 
     /// Lets this handle read data that only the owner's key opens.
-    pub fn use_owner_keys(&mut self, keys: OwnerKeys) {
-        self.owner_keys = Some(Arc::new(keys));
+    pub fn use_owner_keys(&mut self, keys: impl Into<Arc<OwnerKeys>>) {
+        self.owner_keys = Some(keys.into());
     }
 
     pub fn has_owner_keys(&self) -> bool {

@@ -21,7 +21,7 @@ from house import House, Terminal, disk, run
 from pages import TOP, Block, Failed, blocks, check_same_commands
 
 MAIL_HOST = "smtp.home.example"
-TRANSLATED = ["README", "docs/start", "docs/after-a-fire"]
+TRANSLATED = ["README", "docs/start", "docs/after-a-fire", "docs/home-server"]
 
 
 class Reader:

@@ -109,6 +109,14 @@ pub fn leave_code(home: &Path, now_ms: u64) -> io::Result<String> {
     Ok(code)
 }
 
+/// [`ConsoleAuth::inherit`] in a home that has no daemon.
+pub fn inherit(home: &Path, lost: serde_json::Value) -> io::Result<Vec<String>> {
+    let file = HomeFile::<Browsers>::of(&files::CONSOLE, home);
+    let mut browsers = file.load()?.unwrap_or_default();
+    let names = browsers.inherit(serde_json::from_value(lost)?)?;
+    Ok(file.store(&browsers).map(|()| names)?)
+}
+
 /// The code counts only once its file is gone. Otherwise it would work again after a restart.
 fn take_left_code(home: &Path) -> io::Result<Codes> {
     let file = HomeFile::of(&files::CONSOLE_CODE, home);
@@ -168,6 +176,12 @@ impl ConsoleAuth {
         let _writing = self.writing.lock();
         let Some(browsers) = self.browsers().take_unsaved() else { return Ok(()) };
         Ok(self.file.store(&browsers).inspect_err(|_| self.browsers().mark_unsaved())?)
+    }
+
+    /// Takes in the people of a lost device for good. Returns the names of those who are new.
+    pub fn inherit(&self, lost: serde_json::Value) -> io::Result<Vec<String>> {
+        let names = self.browsers().inherit(serde_json::from_value(lost)?)?;
+        self.save().map(|()| names)
     }
 
     /// For changes whose loss costs only a new sign-in.

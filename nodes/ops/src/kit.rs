@@ -1,6 +1,6 @@
 //! The recovery kit: what the owner prints and keeps outside the zone. 24 words and one target URL bring all back.
 //!
-//! [`render_html`] makes one self-contained page, three A4 sheets in English and Chinese, and one more for [`logins`].
+//! [`render_html`] makes one self-contained page, three A4 sheets in one language, and one more for [`logins`].
 //! It holds the words in the clear, so the caller writes it with mode 0600.
 //! The third sheet holds the owner's key itself, for the day on which no target has a key file any more.
 //! Names and URLs may come from strangers; nothing in them becomes markup or moves a terminal's cursor.
@@ -16,6 +16,8 @@ use zeroize::Zeroizing;
 use zoneward_sectors::ids::{Digest, ZoneId};
 use zoneward_sectors::keyfile::{Words, printed};
 
+use crate::words::Lang;
+
 const PAGE: &str = include_str!("kit/page.html");
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Letters of a zone's name that are shown.
@@ -26,9 +28,14 @@ const LISTED_BYTES_MAX: usize = 900;
 /// Bytes of URLs in the code: with more, a phone cannot read it at the printed size.
 const QR_BYTES_MAX: usize = 400;
 
+/// The beginning of the line that counts the targets which do not fit.
+const MORE: &str = "<li>and ";
+const MORE_ZH: &str = "<li>另有 ";
+
 /// The content of a recovery kit.
 #[derive(Clone, Copy, Debug)]
 pub struct KitInput<'a> {
+    pub lang: Lang,
     pub zone_name: &'a str,
     pub zone: ZoneId,
     /// Fingerprint of the owner key.
@@ -49,8 +56,11 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
     let words_qr = qr_svg(&kit.words.text());
     let address_qr = qr_svg(&address_text(kit));
     let words = words_html(kit.words);
-    fill(PAGE, |key| {
+    let sheets = either(kit.lang, include_str!("kit/sheets.en.html"), include_str!("kit/sheets.zh.html"));
+    fill(&PAGE.replacen("{{sheets}}", sheets, 1), |key| {
         Some(match key {
+            "lang" => Zeroizing::new(either(kit.lang, "en", "zh-CN").into()),
+            "title" => Zeroizing::new(either(kit.lang, "Zoneward recovery kit", "Zoneward 恢复套件").into()),
             "zone_name" => Zeroizing::new(name.clone()),
             "zone" => Zeroizing::new(kit.zone.to_string()),
             "date" => Zeroizing::new(escape(&shown(kit.date, NAME_CHARS_MAX))),
@@ -58,8 +68,8 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
             "words_qr" => words_qr.clone(),
             "address_qr" => address_qr.clone(),
             "targets" => Zeroizing::new(targets_html(kit)),
-            "keys" => keys_html(kit.keys),
-            "logins" => logins::sheet(kit.logins),
+            "keys" => keys_html(kit.lang, kit.keys),
+            "logins" => logins::sheet(kit.lang, kit.logins),
             "fingerprint" => Zeroizing::new(grouped(&kit.fingerprint)),
             "recover" => Zeroizing::new(escape(RECOVER)),
             "with_zoneward" => Zeroizing::new(escape(&WITH_ZONEWARD.join("\n"))),
@@ -68,6 +78,10 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
             _ => return None,
         })
     })
+}
+
+fn either<T>(lang: Lang, english: T, chinese: T) -> T {
+    if lang == Lang::Zh { chinese } else { english }
 }
 
 /// Where everything is lost, and Zoneward can be installed anew.
@@ -99,14 +113,15 @@ fn targets_html(kit: &KitInput<'_>) -> String {
     let (listed, more) = listed(kit);
     let mut out: String = listed.iter().map(|url| format!("<li>{}</li>", escape(url))).collect();
     if kit.targets.is_empty() {
-        out.push_str(
-            "<li>none yet: <code>zoneward target add URL</code>, then print again, or write it here \
-             <span lang=\"zh-CN\">尚无目标：添加后重新打印，或手写于此</span>: ______________________________</li>",
+        let none = either(
+            kit.lang,
+            "none yet. Add one, and print again or write it here",
+            "尚无备份目标。添加后请重新打印，或手写于此",
         );
+        out.push_str(&format!("<li>{none}: ______________________________</li>"));
     } else if more > 0 {
-        out.push_str(&format!(
-            "<li>and {more} more <span lang=\"zh-CN\">另有 {more} 个</span>: <code>zoneward target ls</code></li>"
-        ));
+        let more = either(kit.lang, format!("{MORE}{more} more"), format!("{MORE_ZH}{more} 个"));
+        out.push_str(&format!("{more}: <code>zoneward target ls</code></li>"));
     }
     out
 }
@@ -128,22 +143,23 @@ pub fn word_in(html: &str, number: usize) -> Option<&str> {
 
 /// Whether the HTML of a kit lists a target, or has too many to list them all.
 fn covers(html: &str, url: &str) -> bool {
-    html.contains(&format!("<li>{}</li>", escape(&shown(url, LISTED_BYTES_MAX)))) || html.contains("<li>and ")
+    html.contains(&format!("<li>{}</li>", escape(&shown(url, LISTED_BYTES_MAX))))
+        || [MORE, MORE_ZH].iter().any(|more| html.contains(more))
 }
 
-fn key_title(index: usize) -> &'static str {
+fn key_title(lang: Lang, index: usize) -> &'static str {
     match index {
-        0 => "owner key 所有者密钥",
-        _ => "retired owner key, for older backups 已停用的所有者密钥",
+        0 => either(lang, "owner key", "所有者密钥"),
+        _ => either(lang, "retired owner key, for older backups", "已停用的所有者密钥，用于较早的备份"),
     }
 }
 
 /// Each key as a code, and in lines for typing.
-fn keys_html(keys: &[Zeroizing<String>]) -> Zeroizing<String> {
+fn keys_html(lang: Lang, keys: &[Zeroizing<String>]) -> Zeroizing<String> {
     let mut out = Zeroizing::new(String::with_capacity(keys.len() * 262_144));
     for (i, text) in keys.iter().enumerate() {
         out.push_str("<div class=\"key\"><h2>");
-        out.push_str(key_title(i));
+        out.push_str(key_title(lang, i));
         out.push_str("</h2><div role=\"img\" aria-label=\"QR code of the owner key\">");
         out.push_str(&qr_svg(text));
         out.push_str("</div><pre>ZWK1\n");

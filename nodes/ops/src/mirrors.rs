@@ -30,7 +30,7 @@ use zoneward_zone::path_warnings::shorten;
 
 pub use self::keeper::Keeper;
 pub use self::moves::{Moved, Takeover, switch, takeover};
-pub use self::setup::{AddMirror, SettingsChange, add, refuse_target, remove, set};
+pub use self::setup::{AddMirror, SettingsChange, add, inherit, refuse_target, remove, set};
 pub use self::update::{divergence, rejoin, update};
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
 use crate::Context;

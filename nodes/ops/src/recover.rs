@@ -8,6 +8,7 @@ mod files;
 pub mod find_zone;
 mod judge;
 pub mod notes;
+pub mod rest;
 pub mod slips;
 pub mod target;
 
@@ -34,18 +35,15 @@ pub use self::devices::tell_steps;
 pub use self::files::{Files, files};
 use self::find_zone::{Chosen, choose, lacking, takes_passphrase};
 use self::notes::failed;
-use crate::Voice;
-use crate::errors::{Failure, exit, table, typed};
+use self::rest::Heir;
+use crate::errors::{Failure, exit, table};
 use crate::kit::grouped;
 use crate::machine::host_name;
 use crate::restore::Plan;
 use crate::targets::place::apart;
 
 /// The person who recovers, at a terminal or in a browser. The provided methods are those of somebody who is not asked.
-pub trait Person: Voice {
-    /// Opens the recovered zone.
-    fn open(&self) -> Result<Zone, Failure>;
-
+pub trait Person: Heir {
     /// The target of the lost zone.
     fn place(&self) -> Result<TargetAccess, Failure>;
 
@@ -53,21 +51,26 @@ pub trait Person: Voice {
     fn unlock(&self, takes_passphrase: bool, open: &dyn Fn(&str) -> Result<Chosen, Failure>)
     -> Result<Chosen, Failure>;
 
-    /// The owner's keys, for a recovery that goes on.
-    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure>;
-
     fn hear_of_state(&self, found: &Found, owner: &Digest);
 
     fn hear_of_moment(&self, zone: &Zone, view: &View);
 
     /// Runs the plan, with its progress and its result shown.
-    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure>;
+    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure>;
 
     /// Whether a service of the system starts the daemon.
     fn has_service(&self) -> bool;
 
+    /// Has that service start, once the recovery has let go of the home. Returns the exit code.
+    fn begin(&self, code: i32) -> Result<i32, Failure>;
+
     /// Whether files without a destination go back to their old places.
     fn wants_old_places(&self) -> bool;
+
+    /// Whether the [`rest`] is offered with the files.
+    fn wants_the_rest(&self) -> bool {
+        false
+    }
 
     fn is_asked(&self) -> bool {
         false
@@ -124,7 +127,8 @@ pub struct Seen {
 
 /// A home that has its state back.
 pub struct Recovered {
-    owner: Option<OwnerKeys>,
+    /// `None` in a recovery that goes on.
+    pub owner: Option<Arc<OwnerKeys>>,
     /// That the state is the newest.
     pub doubt: Option<Doubt>,
 }
@@ -193,11 +197,6 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
     let replaces = devices::replaced(&found.state, request.replaces, request.in_place, person)?;
     let inherited = replaces.and_then(|id| found.state.device_name(id)).map(str::to_owned);
     let name = request.node_name.map(str::to_owned).or(inherited).unwrap_or_else(host_name);
-    let waiting = replaces.map(|id| devices::waiting(&found.state, id)).unwrap_or_default();
-    let waiting: Vec<_> = waiting
-        .iter()
-        .map(|old| format!("the sources of {old} wait for a new device: zoneward node invite --as {}", typed(old)))
-        .collect();
     let others = found.state.devices().len() > 1;
     if others && request.in_place && !file.has_passphrase() {
         person.offer_passphrase(&mut file, &owner)?;
@@ -206,7 +205,11 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
     // The login that was given has outlasted the loss of the zone, as the kit must.
     let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
     crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
-    waiting.iter().chain(&channels).for_each(|line| person.say(line));
+    channels.iter().for_each(|line| person.say(line));
+    // Their row stays on the list otherwise.
+    if let Err(failure) = rest::take_own_people(dir, &owner, person) {
+        person.hear_of_failure(&failure);
+    }
     match lacking {
         Some(key) => person.warn(&format!(
             "some copies are sealed for an owner key that was not given, {}: the key files on the targets stay as they are. The \
@@ -224,7 +227,7 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
     person.say(
         "devices of the old zone that still run must not be used any more: they would write as if nothing had happened",
     );
-    Ok(Recovered { owner: Some(owner), doubt })
+    Ok(Recovered { owner: Some(owner.into()), doubt })
 }
 
 /// Refuses `--as` for a resumed recovery that began as another device.

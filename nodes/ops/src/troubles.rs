@@ -12,6 +12,7 @@ pub mod fixtures;
 mod here;
 mod hindrances;
 mod kind;
+mod not_back;
 mod notes;
 mod rules;
 mod store;
@@ -33,6 +34,7 @@ pub use self::brief::{Brief, Headline, brief};
 pub use self::here::Here;
 pub use self::hindrances::note_hindrances;
 pub use self::kind::{Area, Kind};
+pub use self::not_back::of_row;
 pub use self::notes::Notes;
 pub use self::rules::of_disk;
 pub use self::store::of_store;
@@ -195,6 +197,7 @@ fn explains(state: &State, cause: &Trouble, effect: &Trouble) -> bool {
     use Cause::{NoMajority, NodeDown, NothingWorks, Refused, SourceWaits, TargetAway, Unreadable, WrongTarget};
     use Kind::Level;
     match (&cause.kind, &effect.kind) {
+        (Kind::NotBack { .. }, _) => not_back::explains(cause, effect),
         (Level(NodeDown { node, .. }), Level(SourceWaits { node: reader, .. })) => node == reader,
         (Level(NodeDown { node, .. }), Level(TargetAway { target, .. })) => {
             // A laptop that sleeps is no alarm, and must not hide that the others have lost a target.

@@ -152,6 +152,7 @@ pub fn make_key(zone: &mut Zone, a: &NewKey<'_>) -> Result<(String, Digest), Fai
     let keys = file.and_then(|file| printed_keys(&file, &words));
     let keys = keys.map_err(|why| Failure::new(table::KEY_FILE_UNUSABLE, "the user's key cannot be used").why(why))?;
     let html = render_html(&KitInput {
+        lang: crate::words::spoken(),
         zone_name: &user.name,
         zone: kit_id,
         fingerprint,

@@ -64,6 +64,11 @@ pub fn speak(lang: Lang) {
     SPOKEN.get_or_init(|| lang);
 }
 
+/// The language of this process.
+pub fn spoken() -> Lang {
+    SPOKEN.get().copied().unwrap_or_default()
+}
+
 /// An English text in the language of this process, with commands as its reader types them.
 pub fn local(english: &str) -> Cow<'_, str> {
     local_for(Device::This, english)
@@ -71,7 +76,7 @@ pub fn local(english: &str) -> Cow<'_, str> {
 
 /// Like [`local`], for commands that are typed on this device or on another one.
 pub fn local_for(device: Device, english: &str) -> Cow<'_, str> {
-    completed_for(device, translated(SPOKEN.get().copied().unwrap_or_default(), english))
+    completed_for(device, translated(spoken(), english))
 }
 
 /// An English text in this language, line by line. What neither the [`catalog`] nor `system.rs` knows stays as it is.

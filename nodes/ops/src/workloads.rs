@@ -14,11 +14,13 @@ use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::Progress;
 use zoneward_sources::revival::{Load, Revival, Unrevived, Warned, split};
 use zoneward_sources::{Here, allowed, require_allowed};
+use zoneward_zone::Zone;
 
 use crate::errors::{Failure, table};
 use crate::sources::no_source;
 use crate::units::{local_time, show_path};
 use crate::{Context, Outcome};
+pub use zoneward_sources::database::load::Room;
 pub use zoneward_sources::revival::{ONLY_DISKS, Restored, Running};
 
 /// The progress of long work, and the flag that ends it.
@@ -46,6 +48,7 @@ pub struct RestoreInto<'a> {
     pub as_stored: bool,
     /// A disk that holds data may be written over.
     pub overwrite: bool,
+    pub room: Room,
 }
 
 fn unfit(what: &str) -> Failure {
@@ -53,45 +56,47 @@ fn unfit(what: &str) -> Failure {
 }
 
 /// Has the kind of a stored workload do something with it.
-fn revive<T>(
-    cx: &Context,
+pub(crate) fn revive<T>(
+    zone: &Zone,
     checkpoint: CheckpointId,
     stored: &str,
     watch: &Watch,
     work: impl FnOnce(&Revival<'_>) -> Result<Warned<T>, Unrevived>,
 ) -> Result<Outcome<T>, Failure> {
-    cx.read_zone(|zone| {
-        let name = split(stored).map_or("", |(_, name, _)| name);
-        let found = sources_of(zone, checkpoint).into_iter().find(|held| held.path == name.as_bytes());
-        let checkpoint = zone.state().checkpoints.get(&checkpoint);
-        let held = checkpoint.zip(found.and_then(|held| zone.state().source_ever(held.source)));
-        let done = work(&Revival { zone, stored, held, read: &watch.read, progress: &watch.files });
-        done.map(|(value, warnings)| Outcome::with_warnings(value, warnings)).map_err(|e| match e {
-            Unrevived::Unfit { what, help } => Failure { help: help.map(Into::into), ..unfit(what) },
-            Unrevived::NotHeld => {
-                Failure::new(table::NO_SUCH_PATH, format!("backup {} holds no {name}", checkpoint.map_or(0, |c| c.seq)))
-                    .help("zoneward checkpoints lists them")
-            }
-            Unrevived::NoServer(server) => Failure::new(table::NO_SUCH_SOURCE, format!("{server} is no source of this device"))
-                .help("--into names a server by its source. To add one: zoneward source add KIND://NAME --from ADDRESS"),
-            Unrevived::Rejected(e) => Failure::from(e).help(
-                "if the dump is the cause, zoneward start runs a copy of all that loads, and --to gives the dump as files",
-            ),
-            Unrevived::Zone(e) => e.into(),
-        })
+    let name = split(stored).map_or("", |(_, name, _)| name);
+    let found = sources_of(zone, checkpoint).into_iter().find(|held| held.path == name.as_bytes());
+    let checkpoint = zone.state().checkpoints.get(&checkpoint);
+    let held = checkpoint.zip(found.and_then(|held| zone.state().source_ever(held.source)));
+    let done = work(&Revival { zone, stored, held, read: &watch.read, progress: &watch.files });
+    done.map(|(value, warnings)| Outcome::with_warnings(value, warnings)).map_err(|e| match e {
+        Unrevived::Unfit { what, help } => Failure { help: help.map(Into::into), ..unfit(what) },
+        Unrevived::NotHeld => {
+            Failure::new(table::NO_SUCH_PATH, format!("backup {} holds no {name}", checkpoint.map_or(0, |c| c.seq)))
+                .help("zoneward checkpoints lists them")
+        }
+        Unrevived::NoServer(server) => {
+            Failure::new(table::NO_SUCH_SOURCE, format!("{server} is no source of this device"))
+                .help("--into names a server by its source. To add one: zoneward source add KIND://NAME --from ADDRESS")
+        }
+        Unrevived::Rejected(e) => Failure::from(e).help(
+            "if the dump is the cause, zoneward start runs a copy of all that loads, and --to gives the dump as files",
+        ),
+        Unrevived::Zone(e) => e.into(),
     })
 }
 
 /// Loads databases into the server of a source of this device, volumes into its Docker, a machine into its libvirt, or an
 /// image onto a disk.
 pub fn restore_into(cx: &Context, request: &RestoreInto<'_>, watch: &Watch) -> Result<Outcome<Restored>, Failure> {
-    let RestoreInto { checkpoint, stored, into, table, as_stored, overwrite } = *request;
+    let RestoreInto { checkpoint, stored, into, table, as_stored, overwrite, room } = *request;
     if !into.contains("://") {
         cx.read_zone(|zone| Ok(destination::check(Here::of(zone), into.as_ref(), Shape::Any)?))?;
     }
-    revive(cx, checkpoint, stored, watch, |revival| {
-        let files = &CheckpointFiles { zone: revival.zone, checkpoint, threads: crate::machine::threads() };
-        revival.restore_into(&Load { into, table, as_stored, overwrite, files })
+    cx.read_zone(|zone| {
+        revive(zone, checkpoint, stored, watch, |revival| {
+            let files = &CheckpointFiles { zone: revival.zone, checkpoint, threads: crate::machine::threads() };
+            revival.restore_into(&Load { into, table, as_stored, overwrite, room, files })
+        })
     })
 }
 
@@ -104,7 +109,7 @@ pub fn start(
     watch: &Watch,
 ) -> Result<Outcome<Running>, Failure> {
     cx.read_zone(|zone| Ok(destination::check(Here::of(zone), dir, Shape::Folder)?))?;
-    revive(cx, checkpoint, stored, watch, |revival| revival.start(dir))
+    cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
 }
 
 /// The sources of a drill: those that are named, or else all databases and machines that this device has or allows.

@@ -15,6 +15,9 @@ pub struct JoinArgs {
     /// Folder of this device in which other devices may add sources (repeatable)
     #[arg(long, value_name = "PATH")]
     pub allow: Vec<PathBuf>,
+    /// Then bring back all that the lost device had. The invite must name that device. A person is asked once, a script is not
+    #[arg(long)]
+    pub restore: bool,
 }
 
 #[derive(Debug, Args)]

@@ -255,4 +255,14 @@ pub struct RecoverArgs {
     /// End the recovery, so that backups run again. Use this when the files are back where they belong
     #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
     pub finish: bool,
+    /// Bring back what `zoneward status` lists as not back yet: applications, databases, machines, mirrors, buckets and
+    /// people. A person is asked once, a script is not [default: all that this device can bring back]
+    #[arg(long, value_name = "NAME", num_args = 0.., conflicts_with_all = ["target", "to", "in_place", "state_only", "only", "finish", "checkpoint"])]
+    pub rest: Option<Vec<String>>,
+    /// Take these off the list of what is not back yet. Their backups stay
+    #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with_all = ["target", "to", "in_place", "state_only", "only", "finish", "checkpoint", "rest"])]
+    pub give_up: Vec<String>,
+    /// Bring the rest back after the files, without the question. This runs the commands that the lost device had allowed
+    #[arg(long, conflicts_with_all = ["to", "state_only", "only", "list", "finish", "give_up"])]
+    pub yes: bool,
 }

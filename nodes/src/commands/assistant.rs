@@ -6,6 +6,7 @@ mod computers;
 mod first;
 mod kit;
 mod loss;
+mod rest;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -23,7 +24,7 @@ use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpResponse, get, post};
 use clap::Parser;
 use parking_lot::Mutex;
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::Standing;
 use zoneward_http::api::queries::folders::user_homes;
 use zoneward_http::api::{self, Problem};
 use zoneward_http::console_auth::link;
@@ -35,10 +36,11 @@ use zoneward_ops::homes::holds_zone;
 use zoneward_ops::kit::proof::Proof;
 use zoneward_ops::recover::find_zone::may_take_passphrase;
 use zoneward_ops::units::{show_path, shown};
+use zoneward_restore::recover::not_back::lost_devices;
 use zoneward_restore::recover::pending;
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sources::files_of;
 use zoneward_zone::Zone;
+use zoneward_zone::device_records::DeviceRecords;
 
 use super::{Purpose, home, open_for, serving, ui};
 use crate::cli::{Cli, Global};
@@ -61,6 +63,7 @@ struct Desk {
     kit: kit::Asked,
     computers: computers::Board,
     loss: loss::Board,
+    rest: rest::Board,
 }
 
 /// A secret in the form in which commands take it: a file that only its owner reads. This one lies in memory alone.
@@ -115,14 +118,13 @@ impl Desk {
         let own: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
         let homes =
             user_homes(&self.home).into_iter().filter(|home| !own.iter().any(|source| home.starts_with(source)));
-        let (members, lost): (Vec<_>, Vec<_>) =
-            state.devices().into_iter().filter(|id| *id != me).partition(|id| state.nodes.contains_key(id));
+        let faulty = state.nodes.values().filter(|n| n.standing == Standing::Faulty).map(|n| n.name.clone());
         Ok(Computer {
             name: state.label(me),
-            others: members.into_iter().map(|id| state.label(id)).collect(),
-            lost: lost.into_iter().map(|id| state.label(id)).collect(),
+            others: state.nodes.keys().filter(|id| **id != me).map(|id| state.label(*id)).collect(),
+            lost: lost_devices(state, &DeviceRecords::read(&self.home)).into_values().chain(faulty).collect(),
             folders: state.sources.values().filter(|s| s.is_on(me)).map(|s| show_path(&s.path)).collect(),
-            inherited: inherited(&zone).map(|s| show_path(&s.path)).collect(),
+            misses: !zoneward_ops::recover::rest::rows(&zone).is_empty(),
             suggestions: homes.map(|home| shown(&home)).collect(),
             has_target: !state.targets.is_empty(),
             has_kit: zone.home.recovery_kit().exists(),
@@ -131,17 +133,6 @@ impl Desk {
             runs: serving(&self.g).is_some(),
         })
     }
-}
-
-/// The folders that this computer has taken over from another one, and has never backed up.
-fn inherited(zone: &Zone) -> impl Iterator<Item = &Source> {
-    let (state, me) = (zone.state(), zone.node());
-    let folders = state.sources.values().filter(move |s| s.nodes == [me] && state.folder_read_by(me, s).is_some());
-    // A recovery forgets who read a source. The device that made it is the oldest, and has its files.
-    let has_joined = state.nodes.values().min_by_key(|n| n.joined_ms).is_some_and(|oldest| oldest.id != me);
-    let is_new_here = move |s: &Source| !s.grounds.contains_key(&me) && (has_joined || !s.grounds.is_empty());
-    // A mirror that has taken over has the files too.
-    folders.filter(move |s| is_new_here(s) && s.mirrors.folders.is_empty() && files_of(state, s.id) > 0)
 }
 
 /// A failure for a form. One of the passphrase or the words belongs to the field `secret`.
@@ -190,7 +181,7 @@ fn begin(desk: &Data<Desk>, prepare: impl FnOnce(), work: impl FnOnce(&Desk) + S
 #[get("/")]
 async fn start(desk: Data<Desk>, v: Visit) -> Answer {
     if desk.is_busy() {
-        return Ok(v.redirect(desk.computers.page().unwrap_or("return")));
+        return Ok(v.redirect(desk.computers.page().or(desk.rest.page()).unwrap_or("return")));
     }
     if !desk.has_zone() {
         return Ok(respond(&v, pages::welcome(&v)));
@@ -239,11 +230,17 @@ pub fn assistant(g: &Global, out: Out, listen: &str) -> Result<i32, Failure> {
         kit: kit::Asked::random(),
         computers: Default::default(),
         loss: Default::default(),
+        rest: Default::default(),
     });
     let (shared, stop) = (desk.clone(), zoneward_ops::interrupt::stop());
     let pages = move |config: &mut ServiceConfig| {
         config.app_data(shared.clone()).service((start, console, close));
-        config.configure(first::pages).configure(kit::pages).configure(computers::pages).configure(loss::pages);
+        config
+            .configure(first::pages)
+            .configure(kit::pages)
+            .configure(computers::pages)
+            .configure(loss::pages)
+            .configure(rest::pages);
     };
     let server = Server::start(listener, pages).map_err(|e| failed(e.to_string()))?;
     out.json(&serde_json::json!({"schema": "zoneward.assistant/1", "link": server.link}));

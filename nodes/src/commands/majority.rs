@@ -61,7 +61,7 @@ pub(super) fn need(g: &Global) -> Result<(), Failure> {
     serving(g).map_or(Ok(()), |daemon| daemon.need_majority().map_err(client_failed))
 }
 
-fn changes_the_zone(command: &Command) -> bool {
+pub(super) fn changes_the_zone(command: &Command) -> bool {
     use NodeCommand as N;
     use TargetCommand as T;
     match command {

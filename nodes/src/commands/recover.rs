@@ -3,6 +3,7 @@
 mod list;
 pub(super) mod page;
 mod place;
+pub(super) mod rest;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use zoneward_ops::moments::{TakenView, When};
 use zoneward_ops::recover::course::Course;
 use zoneward_ops::recover::find_zone::Chosen;
 use zoneward_ops::recover::notes::{WAS_IT_YOU, note, side_note};
+use zoneward_ops::recover::rest::Heir;
 use zoneward_ops::recover::{self, Files, Person, Recover, Search};
 use zoneward_ops::restore::Plan;
 use zoneward_ops::units::{bytes, local_time, plural, utc_time};
@@ -28,7 +30,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::init::TargetAccess;
 
 use super::home;
-use super::keys::{VARIABLE, unlock};
+use super::keys::VARIABLE;
 use super::stored_names::{print_json, tell_taken};
 use super::target::code::way_in;
 use crate::cli::{Global, RecoverArgs};
@@ -39,7 +41,13 @@ use crate::passphrase;
 
 pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     let dir = &home(g)?;
-    let person = &Terminal { g, out, a };
+    let person = &Terminal { g, out, a: Some(a) };
+    if let Some(names) = &a.rest {
+        return rest::bring_back(person, names);
+    }
+    if !a.give_up.is_empty() {
+        return rest::give_up(person, &a.give_up);
+    }
     let search = a.target.as_ref().map(|_| Search {
         zone: a.zone.as_deref(),
         key: a.key.as_deref(),
@@ -55,7 +63,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         recover::end(dir)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
         recover::tell_steps(person, &person.open()?);
-        return Ok(0);
+        return person.begin(0);
     }
     let request = Recover {
         search,
@@ -68,7 +76,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         out.say(
             "next: zoneward recover --to DIR or --in-place restores the files; zoneward checkpoints lists the backups",
         );
-        return Ok(recover::exit_of(recovered.doubt));
+        return person.begin(recover::exit_of(recovered.doubt));
     }
     let options =
         Options { as_stored: a.as_stored, owners_by_name: a.owners_by_name, verify: a.verify, ..Options::default() };
@@ -79,7 +87,8 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
 struct Terminal<'a> {
     g: &'a Global,
     out: Out,
-    a: &'a RecoverArgs,
+    /// `None` in `join`.
+    a: Option<&'a RecoverArgs>,
 }
 
 impl Voice for Terminal<'_> {
@@ -93,12 +102,9 @@ impl Voice for Terminal<'_> {
 }
 
 impl Person for Terminal<'_> {
-    fn open(&self) -> Result<Zone, Failure> {
-        super::open(self.g)
-    }
-
     fn place(&self) -> Result<TargetAccess, Failure> {
-        way_in(self.a.target.as_deref().unwrap_or_default(), self.a.credentials_file.as_deref(), is_watched(self.out))
+        let target = self.a.and_then(|a| a.target.as_deref()).unwrap_or_default();
+        way_in(target, self.a.and_then(|a| a.credentials_file.as_deref()), is_watched(self.out))
     }
 
     fn unlock(
@@ -119,10 +125,6 @@ impl Person for Terminal<'_> {
         chosen.map_err(|f| passphrase::named(f, file, VARIABLE))
     }
 
-    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure> {
-        Ok(unlock(self.g, zone)?.keys)
-    }
-
     fn hear_of_state(&self, found: &Found, owner: &Digest) {
         tell_found(self.out, found, owner);
     }
@@ -137,8 +139,8 @@ impl Person for Terminal<'_> {
         }
     }
 
-    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
-        page::run(self.g, self.a.api.as_deref(), zone, plan, Arc::new(Course::of(zone, plan)))
+    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+        page::run(self.g, self.a.and_then(|a| a.api.as_deref()), zone, plan, Arc::new(Course::of(zone, plan)))
     }
 
     fn has_service(&self) -> bool {
@@ -146,7 +148,16 @@ impl Person for Terminal<'_> {
     }
 
     fn wants_old_places(&self) -> bool {
-        self.a.in_place || (is_watched(self.out) && agrees("Put the files back in their old places? [y/N]"))
+        self.a.is_some_and(|a| a.in_place)
+            || (is_watched(self.out) && agrees("Put the files back in their old places? [y/N]"))
+    }
+
+    fn begin(&self, code: i32) -> Result<i32, Failure> {
+        super::begin(self.g, self.out, code)
+    }
+
+    fn wants_the_rest(&self) -> bool {
+        self.is_asked() || self.a.is_some_and(|a| a.yes)
     }
 
     fn is_asked(&self) -> bool {
@@ -180,7 +191,7 @@ fn offer_passphrase(out: Out, file: &mut OwnerKeyFile, owner: &OwnerKeys) -> Res
     Ok(())
 }
 
-pub(super) fn tell_found(out: Out, found: &Found, owner: &Digest) {
+fn tell_found(out: Out, found: &Found, owner: &Digest) {
     let state = &found.state;
     let name = state.zone.as_ref().map_or("", |z| &z.name);
     let newest = state.complete().last().copied();

@@ -9,7 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::devices::{bare, split};
+use zoneward_consensus::model::Source;
+use zoneward_consensus::workloads::Workload;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::recover::rest::note_restored;
 use zoneward_ops::restore::{Place, Plan, Selection, exit_code, missing};
 use zoneward_ops::sources::patterns;
 use zoneward_ops::stored_names::Reach;
@@ -69,6 +72,16 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     if !a.dry_run && !damage::record(g, &mut zone) && matches!(done, Ok(exit::DAMAGE)) {
         out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
     }
+    if matches!(done, Ok(exit::OK)) && !a.dry_run && a.include.is_empty() && a.exclude.is_empty() {
+        for path in spot.path.iter().chain(&a.paths) {
+            let state = zone.state();
+            let is_meant =
+                |s: &&Source| if a.in_place { state.is_in_store(s) } else { s.workload() == Some(Workload::Stream) };
+            let source =
+                state.sources.values().filter(is_meant).find(|s| s.path == path.as_os_str().as_encoded_bytes());
+            note_restored(zone.home.dir(), source.map(|s| s.id));
+        }
+    }
     done.map(|code| then.exit(code))
 }
 
@@ -123,6 +136,28 @@ fn restore_from(
         out.say("next: make room, and run it again; --overwrite always removes a file before the new one is written");
     }
     Ok(code)
+}
+
+/// Runs the restore of folders or buckets, with its progress and its result shown.
+pub(super) fn run_and_tell(g: &Global, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+    let started = Instant::now();
+    let report = if plan.buckets.is_empty() { run(g, zone, plan) } else { objects::run(g, zone, plan, None) }?;
+    Ok(tell_after_loss(g.out(), zone, plan, report, started))
+}
+
+/// [`tell`], where a target that does not answer has been named already.
+pub(super) fn tell_after_loss(
+    out: Out,
+    zone: &Zone,
+    plan: &Plan,
+    mut report: RestoreReport,
+    started: Instant,
+) -> RestoreReport {
+    for target in zone.not_at_hand().into_iter().filter(|_| report.failed_count == 0) {
+        report.bad_copies.retain(|why| !why.contains(&format!(" on target {}: ", target.name)));
+    }
+    tell(out, &report, plan.to(), started.elapsed().as_secs_f64());
+    report
 }
 
 /// Runs a restore with its progress shown.

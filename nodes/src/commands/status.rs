@@ -64,7 +64,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             || matches!(kind, Kind::RulesWait { .. } | Kind::PruneDue { .. } | Kind::DatabaseInFolder { .. })
             || matches!(kind, Kind::SourceUnfollowed { .. } | Kind::MomentsStopped { .. } | Kind::MomentsUnsent { .. })
             || matches!(kind, Kind::SourcePolled { .. } | Kind::ChangesMissed { .. } | Kind::FilesLate { .. })
-            || matches!(kind, Kind::DrillNotRun { .. })
+            || matches!(kind, Kind::DrillNotRun { .. } | Kind::NotBack { .. })
             || matches!(kind.area(), Area::Notices | Area::Store)
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
@@ -74,8 +74,10 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
 fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &str, lang: Lang, all: bool) {
     out.push(words::headline(lang, brief.headline).to_owned());
     let reason = brief.headline.reason(&levels.reliability.reason, &levels.availability.reason);
-    let alarm = || brief.alarm.as_ref().map(|t| words::troubles::without_commands(lang, t));
+    let alarm =
+        || brief.alarm.as_ref().filter(|t| !t.is_not_back()).map(|t| words::troubles::without_commands(lang, t));
     out.extend(reason.map(|cause| words::cause(lang, cause)).or_else(alarm).map(|why| format!("  {}", one_line(&why))));
+    out.extend(words::troubles::not_back_lines(lang, &brief.not_back, me));
     if !brief.to_do.is_empty() {
         out.push(words::troubles::to_do(lang).to_owned());
     }
@@ -88,8 +90,10 @@ fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &st
 
 /// The troubles that neither the first lines nor those of the levels have shown.
 fn trouble_lines(out: &mut Vec<String>, Look { troubles, brief, .. }: &Look, me: &str, lang: Lang) {
-    let rest: Vec<_> =
-        troubles.iter().filter(|t| !matches!(t.kind, Kind::Level(_)) && !brief.to_do.contains(t)).collect();
+    let rest: Vec<_> = troubles
+        .iter()
+        .filter(|t| !matches!(t.kind, Kind::Level(_) | Kind::NotBack { .. }) && !brief.to_do.contains(t))
+        .collect();
     if troubles.is_empty() {
         out.push(words::troubles::summary(lang, 0));
     } else if !rest.is_empty() {
@@ -174,6 +178,9 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     }
     if let Some(code) = head_code(state) {
         out.push(format!("head {code}  (write it down: with it, recover --head refuses an older state)"));
+    }
+    if zoneward_backup::heads::settings::unsaved(zone).is_some() {
+        out.push("the newest settings are on no target yet: a daemon or the next backup brings them there".into());
     }
     for (name, stands) in
         zoneward_ops::schedules::stands(state, served.map(|s| &s.reports)).into_iter().filter(|_| served.is_some())
@@ -276,6 +283,7 @@ fn json(
         "databases": state.sources.values().filter(|s| s.is_database()).map(database).collect::<Vec<_>>(),
         "machines": state.sources.values().filter(|s| s.has_images() && s.takes_drills()).map(database).collect::<Vec<_>>(),
         "mirrors": mirror::folders(state, served), "continuous": continuous, "store": store,
+        "not_back": brief.not_back.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "to_do": brief.to_do.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })

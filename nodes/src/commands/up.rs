@@ -232,6 +232,9 @@ fn run(
     drop((services, api));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
+    if is_alone {
+        super::settings::save(dir);
+    }
     presence.into_iter().for_each(|p| p.stopped(is_alone));
     Ok(Ended::Stopped)
 }
@@ -370,6 +373,8 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Result<i
     }));
     out.say(format!("this device belongs to zone {} now", joined.introduction.name));
     out.say("it needs no target of its own: it can use those of the other devices through them");
-    out.say(if super::service::is_set_up(&dir) { "next: zoneward backup PATH" } else { "next: zoneward up" });
+    if !a.restore {
+        out.say(if super::service::is_set_up(&dir) { "next: zoneward backup PATH" } else { "next: zoneward up" });
+    }
     Ok(0)
 }

@@ -10,9 +10,10 @@ use zoneward_backup::health::drill::Chooser;
 use zoneward_backup::repack::readers::Reader;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
+use zoneward_ops::recover::rest::note_restored;
 use zoneward_ops::stored_names::{Reach, absolute};
 use zoneward_ops::units::{duration, plural, show_path};
-use zoneward_ops::workloads::{self, RestoreInto, Restored, Running, Watch};
+use zoneward_ops::workloads::{self, RestoreInto, Restored, Room, Running, Watch};
 use zoneward_zone::Zone;
 
 use super::stored_names::Spot;
@@ -33,6 +34,11 @@ pub(super) fn watched<T>(g: &Global, name: &str, work: impl FnOnce(&Watch) -> T)
     // In JSON, the result is the only line.
     let _shown = (!g.json).then(|| Display::start(g, meter, refresh));
     work(&watch)
+}
+
+/// A disk or a machine is back under any name. An application looks for its database and its volumes under the old one.
+fn has_no_place(stored: &str) -> bool {
+    stored.starts_with("disk://") || stored.starts_with("vm://")
 }
 
 fn name_in(spot: &Spot) -> String {
@@ -56,6 +62,7 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
         table: a.table.as_deref(),
         as_stored: a.as_stored,
         overwrite,
+        room: Room::None,
     };
     let restored = operate(g, then.zone_mut(&mut zone), |cx| {
         watched(g, stored, |watch| workloads::restore_into(cx, &request, watch))
@@ -64,6 +71,7 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
     let seq = zone.state().checkpoints.get(&spot.checkpoint).map_or(0, |c| c.seq);
     let (mut code, mut answer) =
         (then.exit(exit::OK), then.added_to(json!({"schema": "zoneward.load/1", "into": into})));
+    let whole = zone.state().sources.values().find(|s| s.path == stored.as_bytes() && a.table.is_none()).map(|s| s.id);
     // A machine may fill for hours. Backups go on meanwhile.
     drop((then, zone));
     let (made, users) = match restored? {
@@ -90,6 +98,7 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
             (all.into_iter().map(|(name, _)| name).collect(), Vec::new())
         }
     };
+    note_restored(&home(g)?, whole.filter(|_| code == exit::OK && (into == stored || has_no_place(stored))));
     let seconds = started.elapsed().as_secs_f64();
     if !users.is_empty() {
         out.say(format!("these users were missing, and are back: {}", one_line(&users.join(", "))));

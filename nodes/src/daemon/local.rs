@@ -96,6 +96,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/mandates", web::post().to(mandates))
         .route("/local/notices", web::post().to(notices))
         .route("/local/console", web::post().to(console))
+        .route("/local/people", web::post().to(people))
         .route("/local/stop", web::post().to(stop))
         .route("/local/invites", web::post().to(invite))
         .route("/local/invites/{token}", web::get().to(look_at_invite))
@@ -127,6 +128,16 @@ async fn console(shared: web::Data<Shared>) -> HttpResponse {
         return refused(&ZoneError::Interrupted);
     }
     HttpResponse::Ok().json(shared.console_auth.invite(zoneward_zone::clock::now_ms()))
+}
+
+/// Takes in the people of a lost device.
+async fn people(shared: web::Data<Shared>, lost: web::Json<serde_json::Value>) -> HttpResponse {
+    let auth = shared.console_auth.clone();
+    match away(move || Ok(auth.inherit(lost.0))).await {
+        Ok(Ok(names)) => HttpResponse::Ok().json(names),
+        Ok(Err(e)) => HttpResponse::Conflict().json(Refused { code: RefusalCode::Failed, text: chain(&e) }),
+        Err(refused) => refused,
+    }
 }
 
 fn refused(e: &ZoneError) -> HttpResponse {

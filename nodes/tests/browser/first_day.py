@@ -127,6 +127,13 @@ def further_computer(day: Day, first: Seat, new: Seat, name: str) -> None:
     day.see(first.browser, "Add a computer")
     day.use(first.browser, "A name for it", name)
     day.use(first.browser, "Passphrase", PASSPHRASE)
+    let_in(day, first, new, name)
+    day.use(new.browser, "Choose folders")
+    choose_folders(day, new)
+    day.told(f"{name} has joined, and has its first backup")
+
+
+def let_in(day: Day, first: Seat, new: Seat, name: str) -> None:
     day.use(first.browser, "Show the invitation")
     day.see(first.browser, "Bring this invitation")
     day.steps += 1
@@ -143,9 +150,6 @@ def further_computer(day: Day, first: Seat, new: Seat, name: str) -> None:
     day.see(first.browser, f"{name} has joined")
     day.use(first.browser, "Done")
     day.see(browser, "This computer has joined")
-    day.use(browser, "Choose folders")
-    choose_folders(day, new)
-    day.told(f"{name} has joined, and has its first backup")
 
 
 def phone_of_a_member(day: Day, seat: Seat, phone: Browser) -> None:
@@ -190,7 +194,7 @@ def photo_comes_back(day: Day, seat: Seat, phone: Browser) -> None:
     day.told("the deleted photo is back")
 
 
-def after_a_fire(day: Day, lost: list[Seat], seat: Seat, disk: str, words: str) -> None:
+def after_a_fire(day: Day, lost: list[Seat], seat: Seat, second: Seat, disk: str, words: str) -> None:
     for old in lost:
         old.root("systemctl stop zoneward; umount /media/ann/Elements 2>/dev/null || true")
     seat.root(f"rm -r /home/ann/Pictures; mkdir -p /media/ann/Elements; mount {disk} /media/ann/Elements")
@@ -206,21 +210,44 @@ def after_a_fire(day: Day, lost: list[Seat], seat: Seat, disk: str, words: str) 
     day.use(browser, "Bring the files back")
     day.see(browser, "Your files are back")
     assert seat.root("base64 -w0 /home/ann/Pictures/lake.png") == base64.b64encode(photo()).decode()
-    day.use(browser, "Done")
-    day.see(browser, "desktop is set up")
+    day.use(browser, "Go on")
+    day.see(browser, "This is not back yet", "not-back")
     day.told("after a fire, a new computer has the files of the first")
+
+    second.root("rm -r /home/bo/Pictures")
+    day.use(browser, "Replace it with a new computer")
+    day.see(browser, "Add a computer")
+    day.use(browser, "The 24 words", words)
+    let_in(day, seat, second, "laptop")
+    day.use(second.browser, "See what is missing")
+    day.see(second.browser, "This is not back yet")
+    day.use(second.browser, "The 24 words", words)
+    day.use(second.browser, "Show them")
+    second.browser.see("member Bo")
+    day.see(second.browser, "This is not back yet", "question")
+    day.use(second.browser, "Bring all this back")
+    day.see(second.browser, "This step has ended")
+    day.use(second.browser, "Go on")
+    day.see(second.browser, "This is not back yet")
+    assert second.root("base64 -w0 /home/bo/Pictures/lake.png") == base64.b64encode(photo()).decode()
+    assert "Bo" in second.root("cat /var/lib/zoneward/secrets/console.json")
+    day.use(second.browser, "Do without it")
+    day.see(second.browser, "Everything is back", "all-back")
+    assert not second.browser.texts(".callout"), second.browser.text()
+    wait("the same list on the first one", lambda: '"not_back":[]' in seat.root("zoneward --json status"))
+    day.told("the second computer has its files and its people, and the third is given up")
 
 
 def main(run: str, disk: str, shots: str = "") -> None:
     day = Day(Path(shots) if shots else None)
     with ExitStack() as stack:
-        people = (("desktop", "ann"), ("laptop", "bo"), ("study", "cy"), ("new", "ann"))
+        people = (("desktop", "ann"), ("laptop", "bo"), ("study", "cy"), ("new", "ann"), ("newer", "bo"))
         seats = [Seat(stack, f"{run}-{machine}", user) for machine, user in people]
         for seat in seats:
             lake = f"/home/{seat.user}/Pictures/lake.png"
             seat.root(f"mkdir {Path(lake).parent}; echo {base64.b64encode(photo()).decode()} | base64 -d >{lake}")
             seat.root(f"chown -R {seat.user}: /home/{seat.user}")
-        desktop, laptop, study, new = seats
+        desktop, laptop, study, new, newer = seats
         guest = Seat(stack, desktop.container, "guest")
         assert "ot authorized" in guest.launch("zoneward") or "authentication agent" in guest.root("cat /tmp/complaint")
         guest.browser.open(desktop.launch("zoneward"))
@@ -234,7 +261,7 @@ def main(run: str, disk: str, shots: str = "") -> None:
             assert desktop.launch("zoneward") == "http://127.0.0.1:7440/"
             print(f"{len(day.met)} concepts:", *(f"  {name} ({where})" for name, where in day.met.items()), sep="\n")
             assert len(day.met) <= CONCEPTS_MAX
-            after_a_fire(day, seats[:3], new, disk, words)
+            after_a_fire(day, seats[:3], new, newer, disk, words)
         except Exception:
             for seat in (*seats, guest):
                 print(f"-- {seat.container}, {seat.user}: {seat.browser.url()}\n{seat.browser.text()[:1500]}")

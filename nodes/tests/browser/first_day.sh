@@ -1,6 +1,6 @@
 #!/bin/bash
 # Three computers and one disk are set up in Chromium, with no command but the installation of the package. A member's photo
-# comes back on a phone, and a fourth computer recovers the first. It prints the steps and the concepts that it met.
+# comes back on a phone, and after a fire two new computers take the place of the old. It prints the steps and the concepts that it met.
 # Needs root, Docker, mmdebstrap, a loop device and Chromium.
 # usage: first_day.sh ZONEWARD [FOLDER_FOR_PICTURES]
 set -euo pipefail
@@ -39,6 +39,7 @@ computer desktop ann --device "$disk"
 computer laptop bo
 computer study cy
 computer new ann --device "$disk"
+computer newer bo
 # udev notes each disk that is plugged in, and a container runs none.
 for machine in desktop new; do
   blkid -o udev "$disk" | sed 's/^/E:/' | on $machine install -D -m 644 /dev/stdin "/run/udev/data/b$(stat -c %Hr:%Lr "$disk")"

@@ -1,6 +1,9 @@
 //! A household comes back from a friend's server, with the printed kit alone.
 
 use std::fs;
+use std::path::Path;
+
+use serde_json::json;
 
 use crate::support::{Bench, Terminal, Zone, assert_same, fill_round, target_server, text, words_in};
 
@@ -17,7 +20,12 @@ fn the_paper_alone_brings_two_computers_back() {
     for (i, source) in sources.iter().enumerate() {
         fs::create_dir(source).unwrap();
         fill_round(source, i as u8);
+        zone.ok(
+            i,
+            &["source", "add", source.to_str().unwrap(), "--before", &format!("touch {}.ran", source.display())],
+        );
         zone.ok(i, &["backup", source.to_str().unwrap()]);
+        fs::remove_file(source.with_extension("ran")).unwrap();
     }
     zone.catch_up(0, 1);
     let nas = zone.nodes(0).iter().map(|n| n["name"].as_str().unwrap().to_owned()).find(|n| n != "laptop").unwrap();
@@ -66,12 +74,17 @@ fn the_paper_alone_brings_two_computers_back() {
     ["new passphrase", "the same once more"].iter().for_each(|prompt| person.type_secret(prompt, "pass phrase"));
     person.between("old places", "[y/N]");
     person.type_line("y");
-    let step = |person: &mut Terminal, after| {
-        let line = person.between(after, "\r");
-        line.split(' ').skip(3).map(str::to_owned).collect::<Vec<_>>()
+    let agree = |person: &mut Terminal, source: &Path| {
+        assert_eq!(person.between("--before ", "\r"), format!("touch {}.ran", source.display()));
+        person.between("allow these commands", "[y/N]");
+        person.type_line("y");
     };
-    let (drop_burnt, invite) =
-        (step(&mut person, "If it was destroyed: "), step(&mut person, "to bring laptop back: "));
+    agree(&mut person, &sources[0]);
+    let mut step = |row| {
+        person.between(row, "\r");
+        person.between("zoneward ", "\r").split(' ').skip(2).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let (invite, drop_burnt) = (step("laptop is not back yet"), step("if it was destroyed"));
     assert_eq!(person.exit_code(), Some(0));
     assert_same(&sources[0].with_extension("before"), &sources[0]);
     assert!(!sources[1].exists() && has(&zone, 2, "target-missing") && !has(&zone, 2, "login-unprinted"));
@@ -81,13 +94,39 @@ fn the_paper_alone_brings_two_computers_back() {
     zone.start(2);
     let mut inviting =
         Terminal::start(zone.command(2, &[invite.iter().map(String::as_str).collect(), vec!["--yes"]].concat()));
-    zone.ok(3, &["join", &format!("zw1-{}", inviting.between("zw1-", "\r"))]);
-    let restore = inviting.between("next, on laptop, if it lacks the files: zoneward ", "\r");
-    assert_eq!(inviting.exit_code(), Some(0));
-    zone.start(3);
-    zone.catch_up(3, 2);
-    zone.ok(3, &restore.split(' ').collect::<Vec<_>>());
+    let code = format!("zw1-{}", inviting.between("zw1-", "\r"));
+    let mut joining = Terminal::start(zone.command(3, &["join", "--restore", &code]));
+    agree(&mut joining, &sources[1]);
+    joining.between("nothing is left", "back");
+    assert_eq!([inviting.exit_code(), joining.exit_code()], [Some(0); 2]);
     assert_same(&sources[1].with_extension("before"), &sources[1]);
+    zone.start(3);
     zone.ok(3, &["backup", sources[1].to_str().unwrap()]);
+    assert!(sources.iter().all(|source| source.with_extension("ran").exists()));
     assert_eq!(zone.json(3, &["status"])["sources"], 2);
+    crate::support::until("the list is empty on the first one too", || (!has(&zone, 2, "not-back")).then_some(()));
+}
+
+#[test]
+fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
+    let mut zone = Zone::two("laptop").apart();
+    let letters = zone.path("letters");
+    fs::create_dir(&letters).unwrap();
+    fill_round(&letters, 1);
+    zone.ok(1, &["backup", letters.to_str().unwrap()]);
+    zone.kill(1);
+    fs::rename(&letters, letters.with_extension("before")).unwrap();
+    let list = |zone: &Zone, i| zone.json(i, &["status"])["not_back"].clone();
+    assert_eq!(list(&zone, 0), json!([]));
+    zone.ok(0, &["node", "mark-faulty", "laptop"]);
+    assert_eq!(list(&zone, 0), json!(["not-back/laptop#device"]));
+
+    let (code, mut invite) = zone.invite(0, "laptop", &["--as", "laptop"]);
+    assert!(zone.ok(2, &["join", "--restore", &code]).contains("nothing is left"));
+    assert!(invite.wait().unwrap().success());
+    assert_same(&letters.with_extension("before"), &letters);
+    zone.start(2);
+    zone.ok(2, &["backup"]);
+    crate::support::until("both lists are empty", || [0, 2].iter().all(|i| list(&zone, *i) == json!([])).then_some(()));
+    assert_eq!(zone.nodes(0).len(), 2);
 }

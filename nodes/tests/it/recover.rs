@@ -70,6 +70,40 @@ impl Owner {
     }
 }
 
+#[test]
+fn settings_and_targets_from_after_the_last_backup_come_back_and_a_burnt_target_stays_on_the_list() {
+    let owner = Owner::new();
+    owner.b.expect(0, &["schedule", "set", "weekly", "--cron", "0 3 * * 0"]);
+    owner.b.expect(0, &["target", "add", "three", "--name", "three"]);
+    owner.b.expect(0, &["source", "set", "src", "--before", "touch ran"]);
+    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+    owner.lose();
+    owner.away("three");
+
+    let said = owner.recover(0, &["--target", "two", "--in-place"]);
+    assert!(said.contains("target remove three") && !said.contains("as before"), "{said}");
+    owner.b.says(0, &["schedule", "ls"], "weekly");
+    owner.b.says(2, &["recover", "--rest", "three"], "zoneward target remove three --lose-copies");
+    owner.b.says(2, &["recover", "--give-up", "four"], "ZW-1610");
+    let source = owner.b.arg("src");
+    owner.b.says(4, &["backup", &source], "source allow");
+    owner.b.says(0, &["recover", "--rest", &source], "--before touch ran");
+    owner.b.expect(0, &["backup", &source]);
+    assert_eq!(owner.b.status()["not_back"], serde_json::json!(["not-back/three#target"]));
+    owner.b.says(0, &["recover", "--give-up", "three"], "nothing is left");
+}
+
+#[test]
+fn settings_that_no_target_could_take_are_named_until_the_next_backup() {
+    let owner = Owner::new();
+    ["one", "two"].iter().for_each(|target| owner.away(target));
+    owner.b.expect(0, &["schedule", "set", "weekly", "--cron", "0 3 * * 0"]);
+    ["one", "two"].iter().for_each(|target| owner.back(target));
+    owner.b.says(0, &["status"], "settings are on no target yet");
+    owner.b.expect(0, &["backup"]);
+    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_passphrase_is_asked_for_only_where_one_opens_the_keys() {

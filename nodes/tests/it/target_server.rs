@@ -274,6 +274,7 @@ fn a_server_tells_its_price_its_quota_and_when_its_token_ends_until_a_person_say
         (t["paid_until"].as_str(), t["paid_until_from"].as_str()),
         (Some("2100-01-01T00:00:00Z"), Some("person"))
     );
+    let used = t["used_bytes"].as_u64().unwrap();
     assert_eq!((t["quota_bytes"].as_u64(), t["free_bytes"].as_u64()), (Some(1 << 30), Some((1 << 30) - used)));
     assert!(!run(&["status"]).contains("lets this zone in until"));
     run(&["target", "set", "first", "--price", "", "--paid-until", "", "--quota", ""]);

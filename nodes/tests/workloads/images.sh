@@ -590,6 +590,14 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     qemu-img compare -U -F raw web3-vda.qcow2 vda
     virsh destroy web3
 
+    # A stored disk becomes a machine.
+    zoneward -q source add disk://old --from vda
+    zoneward -q backup disk://old
+    zoneward restore latest:disk://old --into vm://old
+    same "$(virsh domstate old)" running
+    qemu-img compare -U -F raw "$(virsh domblklist old | grep -o '/.*')" vda
+    virsh destroy old
+
     # A machine that cannot start on its overlays is filled first. This one was not libvirt's.
     machine
     zoneward -q source add vm://plain --from qmp

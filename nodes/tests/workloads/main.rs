@@ -16,6 +16,7 @@ mod continuous;
 mod databases;
 mod docker;
 mod drills;
+mod home_server;
 mod images;
 mod kills;
 mod servers;

@@ -55,9 +55,6 @@ impl Column {
 
     fn limit(self, row: usize) -> Option<Limit> {
         Some(match (row, self.script().0) {
-            (1, "postgres" | "mariadb" | "mongodb" | "redis" | "docker" | "vm") => {
-                Limit::Whole("waits for a test on a computer without the old settings; row 3 restores on the same one")
-            }
             (2, "stream") => Limit::Part("a stream has no identity, so none is exchanged"),
             (3, "bucket") => Limit::Part("all devices share a bucket, so none is replaced"),
             (4, "postgres" | "mariadb") if self.is_continuous => {

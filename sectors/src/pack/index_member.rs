@@ -49,4 +49,7 @@ pub struct IndexSystem {
     /// The channels for notices, if the zone has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notices: Option<(u64, u64)>,
+    /// The records of devices.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices: Option<(u64, u64)>,
 }

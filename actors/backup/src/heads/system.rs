@@ -10,7 +10,7 @@ use zoneward_consensus::heads::{
     Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
 };
 use zoneward_consensus::limits::HANDOVERS_MAX;
-use zoneward_consensus::model::{CheckpointState, Head, State};
+use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId};
@@ -20,21 +20,29 @@ use zoneward_sectors::stream::stored_id;
 use zoneward_sectors::{fsx, pax};
 use zoneward_targets::{ObjectName, TargetError};
 use zoneward_zone::clock::now_ms;
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
+use zoneward_zone::log::dropped;
 use zoneward_zone::{Zone, at_once, sealed_key};
 
 use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::freshness::{older_home, read_head, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
+use crate::heads::settings;
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
 
 /// Packs the zone's state into a system sector on the first target.
 pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+    write_system_to(zone, checkpoint, first_target(zone)?)
+}
+
+pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target: TargetId) -> Result<(), ZoneError> {
     zoneward_zone::secrets::demand_newest(zone)?;
+    dropped("note this device's settings", settings::note_own(zone));
     let mut state = Vec::new();
     export_state(zone.state(), &mut state).map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
     if state.len() as u64 > zoneward_consensus::limits::EXPORT_LEN_MAX {
@@ -48,9 +56,11 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     let secret_at = add_member(&mut tar, ".zoneward/system/zone-secret.json", &secret);
     // A file that cannot be read is a trouble of its own, and stops no backup.
     let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
+    let records = DeviceRecords::read(zone.home.dir());
+    let held = settings::digest(zone.state(), &records, notices.as_deref().map(Vec::as_slice));
     let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
-    let target = first_target(zone)?;
-    let sector = SectorId::random();
+    let devices = Some(add_member(&mut tar, ".zoneward/system/devices.json", &records.to_json()));
+    let sector = settings::stamped(zone, SectorId::random(), held);
     let class_log2 = class_for(zone.state(), &tar);
     let copies = zone.state().targets.len().clamp(1, 255) as u8;
     fsx::point("system:before");
@@ -78,7 +88,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
         let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::sector_writer::SectorWriteError::Io)?;
         let mut w = SectorWriter::begin(facts, &minted.header, minted.keys, minted.out.clone(), None)?;
         w.add_tar(&mut frames, &tar)?;
-        let system = Some(IndexSystem { state: state_at, secret: secret_at, notices });
+        let system = Some(IndexSystem { state: state_at, secret: secret_at, notices, devices });
         let index = IndexJson {
             format: 1,
             sector,
@@ -144,14 +154,20 @@ fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> 
 }
 
 /// A state that came from a target does not list the system sector that held it. A head for the newest one that it lists would
-/// hide the last backup. So this writes the system data anew. False if there was no need.
+/// hide the last backup, or the last settings. So this writes the system data anew. False if there was no need.
 fn catch_up(zone: &mut Zone) -> Result<bool, ZoneError> {
     let state = zone.state();
-    let is_taken_over = state.head.as_ref().is_some_and(|head| !state.sectors.contains_key(&head.sector));
-    let written = newest_system_ids(state).map(|(.., checkpoint)| checkpoint);
-    let newest = state.complete().last().filter(|c| c.state == CheckpointState::Stored).map(|c| c.id);
-    let Some(newest) = newest.filter(|id| is_taken_over && written != Some(*id)) else { return Ok(false) };
+    let is_written = |newest: &CheckpointId| {
+        newest_system_ids(state).is_some_and(|(sector, _, of)| of == *newest && settings::are_in(zone, sector))
+    };
+    let newest = state.newest().map(|c| c.id);
+    let Some(newest) = newest.filter(|id| is_taken_over(state) && !is_written(id)) else { return Ok(false) };
     write_system(zone, newest).map(|()| true)
+}
+
+/// Whether a state came from a target, and has had no head of its own since.
+pub(crate) fn is_taken_over(state: &State) -> bool {
+    state.head.as_ref().is_some_and(|head| !state.sectors.contains_key(&head.sector))
 }
 
 fn has_copy(state: &State, sector: SectorId, target: TargetId) -> bool {
@@ -206,7 +222,7 @@ pub fn publish_all(zone: &mut Zone) -> Vec<String> {
         if !matches!(done, Some(Ok(()))) {
             behind.push(t.name);
         }
-        zoneward_zone::log::dropped("publish a head", done.unwrap_or(Ok(())));
+        dropped("publish a head", done.unwrap_or(Ok(())));
     }
     behind
 }

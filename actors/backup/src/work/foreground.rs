@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CopyState, Standing, State, TaskState};
-use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
+use zoneward_consensus::plan::{Takes, Work, newest_system, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
@@ -22,6 +22,7 @@ use super::{Context, Done, run_one, under_lease};
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::target_capacity::Room;
 use crate::heads::freshness::{Heads, Misshown};
+use crate::heads::{settings, system};
 use crate::packing::Event;
 use crate::packing::plan_source::Surveyed;
 use crate::repack::readers;
@@ -175,6 +176,37 @@ fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
     let misshown = Heads::read(zone).look_behind(zone)?;
     settle_with(zone, misshown, threads, progress)
+}
+
+/// Whether a zone without a daemon has settings to save. A recovered one waits for its first backup: the recovery may be
+/// a rehearsal, and a head would shut the living zone out.
+pub fn has_settings_to_save(zone: &Zone) -> Result<bool, ZoneError> {
+    if zone.state().nodes.len() > 1 || system::is_taken_over(zone.state()) {
+        return Ok(false);
+    }
+    settings::note_own(zone)?;
+    Ok(settings::unsaved(zone).is_some())
+}
+
+/// Writes system data with the settings, and shows it on the targets that have all other data. Nothing else is copied.
+pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
+    if !has_settings_to_save(zone)? {
+        return Ok(());
+    }
+    give_up_cut_work(zone)?;
+    settings::save(zone)?;
+    let away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
+    let newest = newest_system(zone.state()).map(|sector| sector.id);
+    let is_copy = |w: &Work| matches!(w, Work::Copy { sector, .. } if Some(*sector) == newest);
+    let is_head = |w: &Work| matches!(w, Work::Publish { .. });
+    for is_due in [&is_copy as &dyn Fn(&Work) -> bool, &is_head] {
+        for work in plan_without(zone, &away, &Takes::default()).into_iter().filter(is_due) {
+            // The next backup plans it again, and reports a target that fails.
+            let done = run(zone, &[work], Surveyed::new(), 1, &Arc::default(), &mut |_| {});
+            zoneward_zone::log::dropped("bring the settings to a target", done);
+        }
+    }
+    Ok(())
 }
 
 /// Like [`settle`], in a run that has read the targets' heads already.

@@ -12,6 +12,7 @@ use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 
 /// Something that a person should know of what was found.
@@ -71,6 +72,7 @@ pub struct Found {
     pub side_backups: Vec<SideBackup>,
     /// The targets that could be asked.
     pub at_hand: BTreeSet<TargetId>,
+    pub(super) devices: DeviceRecords,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,
     pub(super) targets: Targets,

@@ -22,12 +22,13 @@ use zoneward_sectors::zonekeys::ZoneKeys;
 use zoneward_sources::{Here, guard};
 use zoneward_transport::identity::NodeIdentity;
 use zoneward_zone::clock::now_ms;
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::{TargetAccess, clear_unfinished};
 use zoneward_zone::seal_credentials;
 
-use super::{Doubt, Found, RecoverError};
+use super::{Doubt, Found, RecoverError, not_back};
 
 /// A home's record of an unfinished recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +85,11 @@ pub fn take_over(
     // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
     let inherited = guard::inherited(&found.state, replaces);
+    let losses = not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand);
     let mut state = taken_over(found.state, node, replaces, head);
+    for (name, path) in losses.values().filter(|loss| loss.heir.is_some()).flat_map(|loss| &loss.names) {
+        state.policy.names.entry(name.clone()).and_modify(|at| drop(at.nodes.insert(node, path.clone())));
+    }
     record_target(&mut state, &keys, from);
     if is_shown {
         record_key_file(&mut state, keyfile, from.0);
@@ -93,6 +98,9 @@ pub fn take_over(
     files::ZONE_SECRET.write(home.dir(), &found.secret.to_json()).map_err(ZoneError::from)?;
     files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
     found.notices.iter().try_for_each(|bytes| files::NOTICES.write(dir, bytes)).map_err(ZoneError::from)?;
+    let mut devices = found.devices;
+    losses.into_iter().for_each(|(id, loss)| devices.loss_mut(id).merge(loss));
+    DeviceRecords::edit(dir, |all| *all = devices).map_err(ZoneError::from)?;
     let identity =
         NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
     let generation = zone.generation.saturating_add(1);

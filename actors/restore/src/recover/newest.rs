@@ -132,6 +132,7 @@ pub fn find(
         head_text,
         secret: system.secret,
         notices: system.notices,
+        devices: system.devices,
     })
 }
 

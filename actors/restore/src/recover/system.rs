@@ -21,6 +21,7 @@ use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, Secto
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::Target;
 use zoneward_zone::copy_reader::{OnTarget, to_io};
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
 use zoneward_zone::log::chain;
@@ -56,6 +57,7 @@ pub(super) struct System {
     pub state: State,
     pub secret: ZoneSecrets,
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
+    pub devices: DeviceRecords,
     pub time_ms: u64,
     /// The node that signed the sector's header.
     pub sealer: NodeId,
@@ -211,7 +213,12 @@ fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys
     }
     // A recovery does not fail over its channels. No bytes tell the caller that they are lost.
     let read = |(offset, len)| reader.read_tar(offset, len, files::NOTICES.len_max).unwrap_or_default().into();
-    Ok(System { state, secret, notices: at.notices.map(read), time_ms: reader.trailer().created_ms, sealer })
+    let stored = at.devices.and_then(|(offset, len)| reader.read_tar(offset, len, files::DEVICE_RECORDS.len_max).ok());
+    let mut devices = DeviceRecords::default();
+    // Nor over these: devices without a record are treated like those of an older release.
+    devices
+        .merge(serde_json::from_slice(&stored.unwrap_or_default()).unwrap_or_default(), owner.public().sign_public());
+    Ok(System { state, secret, notices: at.notices.map(read), devices, time_ms: reader.trailer().created_ms, sealer })
 }
 
 pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {

@@ -1,4 +1,4 @@
-//! Loads a stored server, database or table into a running server. Nothing that exists there is changed.
+//! Loads a stored server, database or table into a running server. Nothing that exists there is changed, but by [`Room`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_zone::errors::WorkloadError;
 
-use super::Result;
 use super::log_archive::replay::Flaw;
 use super::private_copy::PrivateCopy;
 use super::server::Server;
 use super::site::Call;
 use super::stored::Stored;
+use super::{Result, Tables};
 use crate::Admitted;
 use crate::shared::scratch::Scratch;
 use crate::shared::tool::Patience;
@@ -43,6 +43,16 @@ pub enum Errors {
     Skip,
 }
 
+/// The databases of a live server that make room for stored ones of their names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Room {
+    None,
+    /// Those without a table, such as the one that a new container makes.
+    Empty,
+    /// The server's files were just restored from an older backup, and nothing has used them.
+    All,
+}
+
 /// A load under way. The engine lists each database in `done` as soon as it has made it.
 pub(super) struct Load<'a> {
     pub stored: &'a Stored,
@@ -72,9 +82,15 @@ impl Load<'_> {
 }
 
 /// Loads one part, or else everything, into the server of a source of the same family.
-pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Admitted, stop: &Arc<AtomicBool>) -> Result<Loaded> {
+pub fn into_source(
+    stored: &Stored,
+    part: Option<Part<'_>>,
+    (to, room): (&Admitted, Room),
+    stop: &Arc<AtomicBool>,
+) -> Result<Loaded> {
     let server = Server::of(to, stored.engine.defaults(), &Patience::of(to, stop))?;
     if stored.layout.bases.is_empty() {
+        make_room(stored, &server, room)?;
         return into_server(stored, part, &server, Errors::Fail);
     }
     // Only a server of its own can replay a history. That may take hours, so the live one is asked first.
@@ -93,9 +109,28 @@ pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Admitted, stop:
     if let Some(wanted) = part.and_then(|part| databases.take(part.database)) {
         databases = [wanted].into();
     }
-    let mut loaded = into_server(&stored.dump_of(&copy.server, &databases)?, part, &server, Errors::Fail)?;
+    let replayed = stored.dump_of(&copy.server, &databases)?;
+    make_room(&replayed, &server, room)?;
+    let mut loaded = into_server(&replayed, part, &server, Errors::Fail)?;
     loaded.warnings.extend(copy.replayed.doubts.iter().cloned());
     Ok(loaded)
+}
+
+/// Drops nothing unless the whole backup can be loaded then.
+fn make_room(stored: &Stored, server: &Server, room: Room) -> Result<()> {
+    if room == Room::None {
+        return Ok(());
+    }
+    let engine = stored.engine;
+    let mut taken = engine.databases(server)?;
+    taken.retain(|name| stored.about.databases.contains_key(name));
+    let (there, wanted) = (engine.tables(server, &taken)?, stored.tables()?);
+    let has_tables = |all: &Tables, name: &String| all.get(name).is_some_and(|tables| !tables.is_empty());
+    taken.retain(|name| engine.built_in() != Some(name) || (has_tables(&there, name) && has_tables(&wanted, name)));
+    match taken.iter().find(|name| room == Room::Empty && has_tables(&there, name)) {
+        Some(used) => Err(WorkloadError::Exists(used.clone())),
+        None => taken.iter().try_for_each(|name| engine.clear(server, name)),
+    }
 }
 
 pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server, errors: Errors) -> Result<Loaded> {

@@ -346,6 +346,13 @@ impl Engine for Postgres {
         psql(server, BUILT_IN, database, DROP).map(drop)
     }
 
+    fn clear(&self, server: &Server, database: &str) -> Result<()> {
+        if database != BUILT_IN {
+            return self.remove(server, database);
+        }
+        psql(server, "template1", database, &[DROP, r#"create database :"name""#].join(";")).map(drop)
+    }
+
     fn remove_users(&self, server: &Server, users: &[String]) -> Result<()> {
         let names = Vec::from_iter(users.iter().map(|name| quoted(name, "\"")));
         psql(server, BUILT_IN, "", &format!(r"drop role {}", names.join(","))).map(drop)

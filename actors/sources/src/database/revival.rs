@@ -32,7 +32,7 @@ impl Reviver for DatabaseServer {
         let new_name = if new_name.is_empty() { database } else { new_name };
         let part = (!database.is_empty()).then_some(Part { database, new_name, table: load.table });
         let stored = Stored::open(zone, checkpoint, source, revival.read.clone())?;
-        let mut loaded = into_source(&stored, part, to, &revival.progress.stop).map_err(|e| match e {
+        let mut loaded = into_source(&stored, part, (to, load.room), &revival.progress.stop).map_err(|e| match e {
             WorkloadError::Failed(_) => Unrevived::Rejected(e.of(&to.path)),
             e => e.of(&to.path).into(),
         })?;

@@ -12,6 +12,7 @@ use crate::shared::tool::{Patience, Tool, not_installed, unexpected, which};
 
 /// The label with the name of a Compose project.
 pub const PROJECT: &str = "com.docker.compose.project";
+pub const SERVICE: &str = "com.docker.compose.service";
 /// How often a list is asked for, because one of its items may go before it is inspected.
 const TRIES: usize = 5;
 
@@ -48,6 +49,21 @@ pub struct HostConfig {
     network_mode: Option<String>,
     pid_mode: Option<String>,
     ipc_mode: Option<String>,
+    port_bindings: Option<BTreeMap<String, Option<Vec<Binding>>>>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Binding {
+    host_port: String,
+}
+
+impl HostConfig {
+    /// The fixed TCP ports of the host that lead into the container.
+    pub fn published(&self) -> Vec<u16> {
+        let tcp = self.port_bindings.iter().flatten().filter(|(inner, _)| inner.ends_with("/tcp"));
+        tcp.flat_map(|(_, all)| all.iter().flatten()).filter_map(|it| it.host_port.parse().ok()).collect()
+    }
 }
 
 #[derive(Clone, Deserialize)]
@@ -108,6 +124,10 @@ impl Container {
 
     pub fn is_active(&self) -> bool {
         self.state.running && !self.state.paused
+    }
+
+    pub fn has_ever_run(&self) -> bool {
+        !self.state.started_at.starts_with("0001-")
     }
 
     pub fn is_healthy(&self) -> bool {

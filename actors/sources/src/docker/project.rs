@@ -9,8 +9,9 @@ use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::entry::path_cmp;
 use zoneward_zone::errors::WorkloadError;
 
-use super::client::{self, Container, PROJECT, Volume};
+use super::client::{self, Container, PROJECT, SERVICE, Volume};
 use super::managers::{Managers, is_own};
+use super::mentions::{self, Mention};
 use super::order::{self, Wave};
 use crate::folder::link::follow;
 use crate::folder::rules::left_out;
@@ -88,24 +89,41 @@ impl Project {
                 None => omitted.extend((mount.is_writable && !is_special).then(|| mount.source.clone())),
             }
         }
-        let named = label("config_files").chain(label("environment_file")).flat_map(|list| list.split(','));
-        let files: BTreeSet<PathBuf> = named
-            .filter_map(|file| Some(place_in(dir?, Path::new(file))))
-            .chain(dir.into_iter().flat_map(env_files))
-            .collect();
-        for live in files.iter().zip(dir.iter().cycle()).flat_map(|(file, dir)| mentioned(file, dir)) {
-            wanted.extend(inside(&live).map(|at| Root { at, live, is_data: false }));
-        }
-        for (n, live) in files.into_iter().enumerate() {
-            let elsewhere = || format!("{ELSEWHERE}/{n}-{}", live.file_name().unwrap_or_default().display());
-            match live.is_file() {
-                true => wanted.push(Root { at: inside(&live).unwrap_or_else(elsewhere), live, is_data: false }),
-                false => drop(omitted.insert(live)),
+        let labelled = |key| {
+            let listed = label(key).flat_map(|list| list.split(','));
+            let mut all = Vec::new();
+            for file in listed.filter_map(|file| Some(place_in(dir?, Path::new(file)))) {
+                all.extend((!all.contains(&file)).then_some(file));
             }
+            all
+        };
+        let (configs, variables) = (labelled("config_files"), labelled("environment_file"));
+        let mut files =
+            BTreeSet::from_iter(configs.iter().chain(&variables).cloned().chain(dir.into_iter().flat_map(env_files)));
+        for Mention { path: live, may_be_stored } in dir.map(|dir| mentions::all(&files, dir)).unwrap_or_default() {
+            match inside(&live) {
+                Some(at) => wanted.push(Root { at, live, is_data: false }),
+                None if may_be_stored => drop(files.insert(live)),
+                None => drop(omitted.insert(live)),
+            }
+        }
+        let mut elsewhere = BTreeMap::new();
+        for (n, live) in files.into_iter().enumerate() {
+            if !live.is_file() {
+                omitted.insert(live);
+                continue;
+            }
+            let at = inside(&live).unwrap_or_else(|| {
+                let at = format!("{ELSEWHERE}/{n}-{}", live.file_name().unwrap_or_default().display());
+                elsewhere.insert(at.clone(), live.to_string_lossy().into_owned());
+                at
+            });
+            wanted.push(Root { at, live, is_data: false });
         }
         wanted.retain(|root| !is_left_out(&root.at));
         let roots = outermost(wanted, &mut omitted)?;
-        let about = about(dir, &own, &volumes, patience);
+        let mut about = about(dir, &own, &volumes, patience);
+        (about["files"], about["variables"], about["elsewhere"]) = (json!(configs), json!(variables), json!(elsewhere));
         let mut project = Self { name, roots, writers: Vec::new(), waves: Vec::new(), omitted, about };
         if source.reading.snapshot != SnapshotKind::Off {
             project.plan(&containers);
@@ -185,20 +203,6 @@ fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .filter(|path| path.is_file())
 }
 
-/// The files and folders in `dir` that a word of a Compose file names: variables, secrets, the context of a build.
-/// Docker does not know them, and Compose may not be installed. A word that only looks like one stores a little more.
-fn mentioned(file: &Path, dir: &Path) -> Vec<PathBuf> {
-    // The backup reports a file that cannot be read.
-    let text = file.is_file().then(|| std::fs::read(file).ok()).flatten().unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let lines = text.lines().filter_map(|line| line.split('#').next());
-    let words = lines
-        .flat_map(|line| line.split(|c| "\"'[]{},:=".contains(c)))
-        .map(|word| word.trim().trim_start_matches("- "));
-    let paths = words.filter(|word| !word.is_empty() && !word.starts_with('/')).map(|word| dir.join(word));
-    paths.filter(|path| path.symlink_metadata().is_ok_and(|m| m.is_dir()) || path.is_file()).collect()
-}
-
 /// Follows links, and drops the roots that lie in others. A link that leads out of the outer one is stored as a link.
 /// Where Docker itself follows no link, one that a user may change is not followed.
 fn outermost(mut all: Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<Vec<Root>, WorkloadError> {
@@ -226,7 +230,7 @@ fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&Volume], pat
         let mounts: BTreeMap<_, _> =
             c.mounts.iter().map(|m| (&m.destination, m.name.as_ref().map_or(&*m.source, Path::new))).collect();
         let digests = image.as_ref().map(|image| &image["RepoDigests"]);
-        let facts = json!({"image": c.config.image, "image_id": c.image, "digests": digests, "running": c.state.running, "mounts": mounts});
+        let facts = json!({"image": c.config.image, "image_id": c.image, "digests": digests, "service": c.label(SERVICE), "running": c.state.running, "mounts": mounts, "ports": c.host_config.published()});
         (c.name().to_owned(), facts)
     };
     let volume = |v: &&Volume| (v.name.clone(), json!({"driver": v.driver, "labels": v.labels, "options": v.options}));

@@ -1,8 +1,8 @@
 //! Restores stored volumes into new volumes of Docker.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use serde_json::Value;
 use zoneward_consensus::model::Source;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
@@ -11,22 +11,24 @@ use zoneward_zone::log::dropped;
 use zoneward_zone::paths::absolute;
 
 use super::Docker;
+use super::application::About;
 use crate::docker::client::{self, PROJECT, Volume};
 use crate::docker::project::{VOLUMES, name_of};
-use crate::revival::{Load, NEEDS_DATABASE, NO_DATABASE, Restored, Revival, Reviver, Unrevived, Warned, unloadable};
+use crate::revival::{
+    Load, NEEDS_DATABASE, NO_DATABASE, Restored, Revival, Reviver, StoredFiles, Unrevived, Warned, unloadable,
+};
 use crate::shared::tool::Patience;
 
 /// Marks a volume as made by one restore. Docker "creates" a volume that exists without a word.
 const MARK: &str = "zoneward.restore";
 
 /// The volumes to restore.
-struct Wanted<'a> {
-    source: &'a Source,
-    /// `volumes/NAME`; empty for all.
-    inside: &'a str,
+pub(super) struct Wanted<'a> {
+    pub source: &'a Source,
     /// The name of the new volume, or of the new project.
-    new_name: &'a str,
-    load: &'a Load<'a>,
+    pub new_name: &'a str,
+    pub files: &'a dyn StoredFiles,
+    pub as_stored: bool,
 }
 
 impl Reviver for Docker {
@@ -36,56 +38,81 @@ impl Reviver for Docker {
             return Err(unloadable(if load.table.is_some() { NEEDS_DATABASE } else { NO_DATABASE }));
         }
         let new_name = destination.rsplit('/').next().unwrap_or_default();
-        let wanted = Wanted { source: revival.held()?.1, inside: revival.inside(), new_name, load };
+        let wanted = Wanted { source: revival.held()?.1, new_name, files: load.files, as_stored: load.as_stored };
         let mut warnings = Vec::new();
-        Ok((Restored::Volumes(restore(&wanted, revival.progress, &mut warnings)?), warnings))
+        let names = new_names(&wanted, revival.inside(), &mut warnings)?;
+        Ok((Restored::Volumes(restore(&wanted, names, revival.progress)?), warnings))
     }
 }
 
-/// Makes and fills the volumes, and returns their names and a report on each. After a failure none of them is left.
-fn restore(
+/// Makes and fills volumes, given by their stored paths, and returns their names and a report on each. After a failure
+/// none of them is left.
+pub(super) fn restore(
     wanted: &Wanted<'_>,
+    names: BTreeMap<Vec<u8>, String>,
     progress: &Progress,
-    warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, RestoreReport)>, ZoneError> {
     let (patience, of_source) = (Patience::unstoppable(600), |e: WorkloadError| e.of(&wanted.source.path));
-    let (names, there) = (new_names(wanted, warnings)?, client::volumes(&patience).map_err(of_source)?);
+    let there = client::volumes(&patience).map_err(of_source)?;
     if let Some(taken) = there.into_iter().find(|volume| names.values().any(|new| *new == volume.name)) {
         return Err(of_source(WorkloadError::Exists(taken.name)));
     }
     let mut made = Vec::new();
-    let fill = |(stored, new): (Vec<u8>, String)| {
+    let make = |(stored, new): (Vec<u8>, String)| {
         let volume = create(&new, wanted, &patience).map_err(of_source)?;
         made.push(new.clone());
         // A folder that exists would keep its owner and mode.
         std::fs::remove_dir(&volume.mountpoint).map_err(WorkloadError::at(&volume.mountpoint)).map_err(of_source)?;
-        let total = wanted.load.files.restore(&stored, volume.mountpoint, wanted.load.as_stored, progress)?;
-        match total.failed.first() {
-            Some((_, why)) => Err(of_source(WorkloadError::Failed(format!(
-                "not all files can be restored, and --to gives the others: {why}"
-            )))),
-            None => Ok((new, total)),
-        }
+        Ok((new, fill(wanted, &stored, volume.mountpoint, progress)?))
     };
-    let done: Result<Vec<_>, ZoneError> = names.into_iter().map(fill).collect();
+    let done: Result<Vec<_>, ZoneError> = names.into_iter().map(make).collect();
     for name in made.iter().filter(|_| done.is_err()) {
         dropped("remove a volume that is half restored", client::run(["volume", "rm", "--", name], &patience));
     }
     done
 }
 
-/// The new name of each volume, by its stored path.
-fn new_names(wanted: &Wanted<'_>, warnings: &mut Vec<String>) -> Result<BTreeMap<Vec<u8>, String>, ZoneError> {
+/// Restores a stored folder as `to`, and fails unless all its files are there.
+pub(super) fn fill(
+    wanted: &Wanted<'_>,
+    stored: &[u8],
+    to: PathBuf,
+    progress: &Progress,
+) -> Result<RestoreReport, ZoneError> {
+    let total = wanted.files.restore(stored, to, wanted.as_stored, progress)?;
+    match total.failed.first() {
+        Some((_, why)) => {
+            let why = format!("not all files can be restored, and --to gives the others: {why}");
+            Err(WorkloadError::Failed(why).of(&wanted.source.path))
+        }
+        None => Ok(total),
+    }
+}
+
+/// The new name of each volume, by its stored path. `inside` is `volumes/NAME`, or empty for all.
+fn new_names(
+    wanted: &Wanted<'_>,
+    inside: &str,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<Vec<u8>, String>, ZoneError> {
     let stored = |path: &str| absolute(&wanted.source.path, path.as_bytes());
-    let about = serde_json::from_slice::<Value>(&wanted.load.files.content(&stored("about.json"))?).unwrap_or_default();
+    let about = About::stored(wanted.source, wanted.files)?;
     let old = name_of(wanted.source);
     let new = wanted.new_name;
     let mut names = BTreeMap::new();
-    for volume in about[VOLUMES].as_object().into_iter().flat_map(|all| all.keys()) {
+    for volume in about.volumes.keys() {
         let path = format!("{VOLUMES}/{volume}");
-        let name = match wanted.inside {
+        let name = match inside {
             "" if *volume == old => new.to_owned(),
-            "" if old == new => volume.clone(),
+            "" if old == new => {
+                warnings.extend(about.anonymous_at(volume).map(|(_, at)| {
+                    format!(
+                        "the volume at {at} had no name, so Compose would make an empty one: name {volume} in the Compose \
+                         file, as external"
+                    )
+                }));
+                volume.clone()
+            }
             "" => {
                 let short = volume.strip_prefix(&format!("{old}_"));
                 let name = format!("{new}_{}", short.unwrap_or(volume));
@@ -99,7 +126,7 @@ fn new_names(wanted: &Wanted<'_>, warnings: &mut Vec<String>) -> Result<BTreeMap
             inside if inside.trim_end_matches('/') == path => new.to_owned(),
             _ => continue,
         };
-        names.extend(wanted.load.files.holds(&stored(&path))?.then(|| (stored(&path), name)));
+        names.extend(wanted.files.holds(&stored(&path))?.then(|| (stored(&path), name)));
     }
     if names.is_empty() {
         return Err(WorkloadError::Unfit("the backup has no such volume: name volumes/NAME, or use --to".into())

@@ -1,6 +1,7 @@
 //! A source on a device that has taken it over, after `recover`, `node replace`, `invite --as` or a move.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use zoneward_consensus::model::{Source, Task, TaskState};
 use zoneward_sectors::ids::SourceId;
@@ -36,8 +37,13 @@ pub(super) fn is_most_gone(zone: &Zone, source: &Source, scan: &Survey) -> bool 
     files > 0 && scan.scanned.counts.gone > source.last_entries.max(files) / 2
 }
 
-fn list(zone: &Zone) -> HomeFile<BTreeSet<SourceId>> {
-    HomeFile::of(&files::SOURCES_BACK, zone.home.dir())
+fn list(home: &Path) -> HomeFile<BTreeSet<SourceId>> {
+    HomeFile::of(&files::SOURCES_BACK, home)
+}
+
+/// The sources that [`note_back`] was told of, and that have had no backup since.
+pub fn noted_back(home: &Path) -> BTreeSet<SourceId> {
+    list(home).load_if_readable().unwrap_or_default()
 }
 
 /// Notes that the files of these sources are in their places. A few may then go before the first backup here.
@@ -46,10 +52,10 @@ pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     if !sources.iter().any(waits) {
         return Ok(());
     }
-    let mut all = list(zone).load_if_readable().unwrap_or_default();
+    let mut all = noted_back(zone.home.dir());
     all.extend(sources);
     all.retain(waits);
-    Ok(list(zone).store(&all)?)
+    Ok(list(zone.home.dir()).store(&all)?)
 }
 
 /// Whether this device's mirror took a source over, and the newest backup was made of the old device's journal. The
@@ -78,7 +84,7 @@ pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) 
     // A restore cannot set an entry's time of change. If one has its stored time, this is the stored folder itself.
     let is_copy = counts.new + counts.changed >= counts.files + counts.dirs + counts.others;
     let is_cut = is_copy && counts.gone > 0 && counts.dropped.is_empty() && source.mirrors.is_empty();
-    match is_cut && !list(zone).load_if_readable().is_some_and(|all| all.contains(&source.id)) {
+    match is_cut && !noted_back(zone.home.dir()).contains(&source.id) {
         true => Err(refusal(source, HALF_RESTORED)),
         false => Ok(()),
     }

@@ -27,7 +27,7 @@ pub fn plain(machine: &Machine) -> Element {
     Element::new("domain", &[("type", "kvm")]).with([
         Element::new("memory", &[("unit", "b")]).with_text(&machine.memory.to_string()),
         Element::new("vcpu", &[]).with_text(&machine.cpus.max(1).to_string()),
-        Element::new("os", &[]).with([kind.with_text("hvm")]),
+        Element::new("os", if machine.wants_uefi { &[("firmware", "efi")] } else { &[] }).with([kind.with_text("hvm")]),
         Element::new("features", &[]).with([Element::new("acpi", &[])]),
         Element::new("cpu", &[("mode", "maximum")]),
         Element::new("devices", &[]).with(devices),

@@ -45,6 +45,9 @@ pub struct Machine {
     pub definition: Option<String>,
     #[serde(skip)]
     pub has_agent: bool,
+    /// It boots by UEFI, and libvirt is to choose the firmware.
+    #[serde(skip)]
+    pub wants_uefi: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

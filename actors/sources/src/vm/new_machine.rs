@@ -45,14 +45,14 @@ pub struct Revived {
 
 impl Revived {
     /// Defines and starts the machine `name`, or takes up one whose filling from this backup was cut.
-    pub fn start(
-        stored: StoredImages,
+    pub(crate) fn start(
+        (stored, machine): (StoredImages, Machine),
         source: &Source,
         name: &str,
         as_stored: bool,
         stop: &Arc<AtomicBool>,
     ) -> Result<Self> {
-        let (machine, domain) = (Machine::stored(&stored)?, Domain::at(source.reading.from.as_deref(), name));
+        let domain = Domain::at(source.reading.from.as_deref(), name);
         machine.disks.iter().try_for_each(|disk| stored.check_reach(&disk.image()))?;
         let (patience, _served) = (Patience::of(source, stop), stored.mark_served());
         let mut new =

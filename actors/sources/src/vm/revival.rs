@@ -9,6 +9,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::Vm;
 use super::boot::{Reboot, check_booted};
+use super::machine::Machine;
 use super::new_machine::Revived;
 use crate::disk::Disk;
 use crate::revival::{Drill, Load, NO_IMAGE, Restored, Revival, Reviver, Running, Unrevived, Warned, split};
@@ -24,17 +25,7 @@ impl Reviver for Vm {
         if !revival.inside().is_empty() {
             return Disk.restore_into(revival, load);
         }
-        let new = match split(load.into) {
-            Some((Workload::Vm, new, "")) if !load.overwrite && load.table.is_none() => new.rsplit('/').next(),
-            _ => None,
-        };
-        let new = new.ok_or(NO_IMAGE)?;
-        let (checkpoint, source) = revival.held()?;
-        let stored = StoredImages::open(revival.zone, checkpoint, source)?;
-        let machine = Revived::start(stored, source, new, load.as_stored, &revival.progress.stop);
-        let mut machine = Box::new(machine.map_err(|e| e.of(&source.path))?);
-        let warnings = std::mem::take(&mut machine.warnings);
-        Ok((Restored::Machine(machine), warnings))
+        new_machine(revival, load, Machine::stored)
     }
 
     fn start(&self, revival: &Revival<'_>, dir: &Path) -> Result<Warned<Running>, Unrevived> {
@@ -48,6 +39,26 @@ impl Reviver for Vm {
         let stored = StoredImages::open(drill.zone, drill.checkpoint, drill.source)?;
         boot_and_test(drill, stored).map_err(|e| e.of(&drill.source.path))
     }
+}
+
+/// Defines the machine that `load` names. `describe` tells what it is made of.
+pub(crate) fn new_machine(
+    revival: &Revival<'_>,
+    load: &Load<'_>,
+    describe: fn(&StoredImages) -> Result<Machine, WorkloadError>,
+) -> Result<Warned<Restored>, Unrevived> {
+    let new = match split(load.into) {
+        Some((Workload::Vm, new, "")) if !load.overwrite && load.table.is_none() => new.rsplit('/').next(),
+        _ => None,
+    };
+    let new = new.ok_or(NO_IMAGE)?;
+    let (checkpoint, source) = revival.held()?;
+    let stored = StoredImages::open(revival.zone, checkpoint, source)?;
+    let machine = describe(&stored)
+        .and_then(|machine| Revived::start((stored, machine), source, new, load.as_stored, &revival.progress.stop));
+    let mut machine = Box::new(machine.map_err(|e| e.of(&source.path))?);
+    let warnings = std::mem::take(&mut machine.warnings);
+    Ok((Restored::Machine(machine), warnings))
 }
 
 /// Nothing says when a guest has booted, so the test is repeated until the source's time limit.

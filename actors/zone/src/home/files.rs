@@ -233,6 +233,8 @@ table! {
     CONSOLE_CODE = "secrets/console-code.json", WithFolder, len_max(64 * KIB), synced(), unreadable(Empty);
     /// The console's own key and certificate, in one file so that a crash cannot part them.
     CONSOLE_TLS = "secrets/console-tls.pem", WithFolder, synced(), unreadable(Error);
+    /// Each device's own settings, signed and sealed, and what is not back yet of the lost ones (decision 0330).
+    DEVICE_RECORDS = "secrets/devices.json", WithFolder, len_max(3 * MIB), synced(), unreadable(Empty), initial();
     /// The folder of all secrets.
     SECRETS = "secrets/", Last, initial();
     /// The paths that this node may read. A daemon without the list reads all that the state asks for.

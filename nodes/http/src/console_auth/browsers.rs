@@ -7,7 +7,7 @@ use zoneward_sectors::crypto::{Secret32, sha256};
 use zoneward_sectors::ids::{Digest, hex};
 
 use super::password::Password;
-use super::people::{Person, Role};
+use super::people::{PEOPLE_MAX, Person, Role};
 
 /// Of each person. The one that was used longest ago makes room for another.
 pub const BROWSERS_MAX: usize = 16;
@@ -242,6 +242,24 @@ impl Browsers {
         self.people.push(person);
         self.people.sort_by_key(|person| person.profile.name.to_lowercase());
         self.unsaved = true;
+    }
+
+    /// Takes in the people and the password of a lost device. Whoever is here already stays as they are. Returns the names
+    /// of those who are new.
+    pub fn inherit(&mut self, lost: Self) -> std::io::Result<Vec<String>> {
+        let is_here = |new: &Person| self.people.iter().any(|old| old.id == new.id || old.is_called(&new.profile.name));
+        let new = Vec::from_iter(lost.people.into_iter().filter(|person| !is_here(person)));
+        if self.people.len() + new.len() > PEOPLE_MAX {
+            return Err(std::io::Error::other(format!("a console has room for {PEOPLE_MAX} people")));
+        }
+        let names = new.iter().map(|person| person.profile.name.clone()).collect();
+        new.into_iter().for_each(|person| self.put_person(person, ""));
+        let is_owner = |id: &String| self.person(id).is_some_and(|person| person.profile.role == Role::Owner);
+        if self.password.is_none() && lost.password_of.as_ref().is_none_or(is_owner) {
+            (self.password, self.password_of) = (lost.password, lost.password_of);
+        }
+        (self.lets_phones_in, self.unsaved) = (self.lets_phones_in || lost.lets_phones_in, true);
+        Ok(names)
     }
 
     /// The device's password makes an owner. So it ends when the person who set it is no owner any more.

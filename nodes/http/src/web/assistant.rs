@@ -9,6 +9,7 @@ pub mod first;
 mod gate;
 pub mod kit;
 pub mod loss;
+pub mod rest;
 pub mod server;
 
 use maud::{Markup, Render, html};
@@ -32,8 +33,8 @@ pub struct Computer {
     /// Computers that were lost, and whose folders wait for a new one.
     pub lost: Vec<String>,
     pub folders: Vec<String>,
-    /// Those of them that were a lost computer's, and may lack their files.
-    pub inherited: Vec<String>,
+    /// The list of what is not back yet has rows.
+    pub misses: bool,
     /// Users' folders that have no backup.
     pub suggestions: Vec<String>,
     pub has_target: bool,
@@ -77,16 +78,12 @@ fn warnings(v: &Visit, all: &[String]) -> Markup {
     html! { @if !all.is_empty() { (callout(Tone::Warn, html! { @for line in all { p { (english_sentence(v, line)) } } })) } }
 }
 
-fn inheritance(v: &Visit) -> String {
-    say!(
-        v,
-        "It has taken the place of another computer, and its files can go back to their old places.",
-        "它接替了另一台电脑，文件可以放回原来的位置。"
+fn missing(v: &Visit) -> (String, String, Markup) {
+    (
+        say!(v, "Not everything is back yet", "还有内容没有恢复"),
+        say!(v, "A computer was lost. A list shows what is still missing.", "有电脑丢失了。清单上列出了还缺少的内容。"),
+        button(v, "rest", say!(v, "See what is missing", "查看还缺什么")),
     )
-}
-
-fn bring_back(v: &Visit) -> Markup {
-    parts::post(v, "return", say!(v, "Bring the files back", "找回文件"), false, &[])
 }
 
 /// The field that opens the owner's keys.
@@ -123,12 +120,10 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[String]) -> Page {
             say!(v, "No backup starts by itself. This command says why:", "备份不会自动开始。下面的命令会说明原因："),
             html! {},
         ),
-        Computer { inherited, .. } if !inherited.is_empty() => (
-            Tone::Warn,
-            say!(v, "The files of @ are not back yet", "@ 的文件还没有恢复"),
-            inheritance(v),
-            bring_back(v),
-        ),
+        Computer { misses: true, .. } => {
+            let (first, second, action) = missing(v);
+            (Tone::Warn, first, second, action)
+        }
         Computer { has_kit: true, .. } => (
             Tone::Warn,
             say!(v, "The recovery kit is still on @", "恢复套件还留在 @ 上"),
@@ -178,6 +173,7 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[String]) -> Page {
         @if !c.runs { (command(v, "zoneward doctor")) }
         (warnings(v, warned))
         ul.choices {
+            @if c.misses && !c.runs { @let (first, ..) = missing(v); (choice(&v.to("rest"), say!(v, "See what is missing", "查看还缺什么"), first)) }
             @if c.runs {
                 @if tone != Tone::Good { (choice(&v.to(console("")), say!(v, "Open Zoneward", "打开 Zoneward"), say!(v, "See how the backups are doing", "查看备份状况"))) }
                 (choice(&v.to("invite"), say!(v, "Add a computer", "添加电脑"), others))

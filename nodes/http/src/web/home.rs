@@ -68,6 +68,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
     };
     let body = html! {
         (verdict(v, o.headline(), second, action(v, o)))
+        section #not-back data-live { @if !o.not_back.is_empty() { (not_back(v, &o.not_back)) } }
         div #to-do .stack data-live { (things_to_do(v, o)) }
         div #running .stack data-live {
             @for backup in &o.running { (work::backup(v, backup, work::Reasons::Plain, work::details(v, &format!("activity/{}", backup.id)))) }
@@ -131,6 +132,18 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
             (gap(v)) (say!(v, "You said that this is somewhere else: ", "按您的设置视为在别处（未经核实）："))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
             (say!(v, ".", "。"))
+        }
+    }
+}
+
+/// The daemon has neither the 24 words nor a person's consent, so the buttons are the assistant's.
+fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
+    html! {
+        h2 { (say!(v, "Not back yet", "尚未找回")) }
+        div.card.stack {
+            ul.stack { @for row in rows { li { (to_do::sentence(v, &to_do::said(v, &row.trouble).0, row.subject.name())) } } }
+            p.hush { (say!(v, "The assistant in the menu of programs has this list with a button for each row.", "程序菜单里的助手有同一份清单，每一项都有按钮。")) }
+            div { a.button.quiet href=(v.to("safety")) { (say!(v, "See the command for each", "查看每一项的命令")) } }
         }
     }
 }

@@ -67,6 +67,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         | Kind::NobodyTold {}
         | Kind::NoRoom { .. }
         | Kind::NoSchedule { .. }
+        | Kind::NotBack { .. }
         | Kind::NoticeUndelivered { .. }
         | Kind::ReleaseOlder { .. }
         | Kind::SourceLate { .. }

@@ -46,6 +46,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         Kind::Rollback { .. }
         | Kind::RollbackUnreadable { .. }
         | Kind::RollbackUnreported {}
+        | Kind::NotBack { .. }
         | Kind::RecoveryUnfinished {} => return None,
         Kind::BacklogGrows { .. } => return open("activity", say!(v, "See what is slow", "查看哪里太慢")),
         Kind::BackupLate { .. } | Kind::SourceLate { off: None, .. } => {

@@ -10,10 +10,10 @@ use zoneward_zone::home::HomeError;
 use zoneward_zone::init::credentials_of;
 use zoneward_zone::{Zone, places};
 
-use super::{LISTED_BYTES_MAX, NAME_CHARS_MAX, escape, qr_svg, shown};
+use super::{LISTED_BYTES_MAX, NAME_CHARS_MAX, either, escape, qr_svg, shown};
 use crate::errors::Failure;
+use crate::words::Lang;
 
-const SHEET: &str = include_str!("logins.html");
 /// Letters of a group, and groups of a line.
 const GROUP_LEN: usize = 5;
 const LINE_GROUPS: usize = 10;
@@ -48,14 +48,15 @@ pub fn note_of<'a>(home: &Path, targets: impl Iterator<Item = &'a Target>) -> Re
 }
 
 /// The sheet, or nothing if no target needs a login.
-pub(super) fn sheet(logins: &[Login]) -> Zeroizing<String> {
-    let Some((before, after)) = SHEET.split_once("{{logins}}").filter(|_| !logins.is_empty()) else {
+pub(super) fn sheet(lang: Lang, logins: &[Login]) -> Zeroizing<String> {
+    let sheet = either(lang, include_str!("logins.en.html"), include_str!("logins.zh.html"));
+    let Some((before, after)) = sheet.split_once("{{logins}}").filter(|_| !logins.is_empty()) else {
         return Zeroizing::default();
     };
     let texts: Vec<_> = logins.iter().map(|login| Zeroizing::new(login.code.to_text().to_uppercase())).collect();
     // Room for all of it at once: a text that grows leaves copies behind.
     let room: usize = texts.iter().map(|text| 2 * text.len() + 524_288).sum();
-    let mut out = Zeroizing::new(String::with_capacity(SHEET.len() + room));
+    let mut out = Zeroizing::new(String::with_capacity(sheet.len() + room));
     out.push_str(before);
     for (login, text) in logins.iter().zip(&texts) {
         let (name, url) = (shown(&login.name, NAME_CHARS_MAX), shown(&login.code.url.to_string(), LISTED_BYTES_MAX));

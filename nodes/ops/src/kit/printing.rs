@@ -63,6 +63,7 @@ pub fn kit_for(
     let time = units::local_time(now_ms());
     let keys = printed_keys(file, words).map_err(|why| no_key(&zone.home.owner_key(), why))?;
     let kit = KitInput {
+        lang: crate::words::spoken(),
         zone_name: &z.name,
         zone: z.id,
         fingerprint: z.owner_fingerprint,

@@ -7,6 +7,7 @@ const HAMSTER: &str = "hamster diagram private dutch cause delay private meat sl
 
 fn kit<'a>(name: &'a str, words: &'a Words, targets: &'a [String]) -> KitInput<'a> {
     KitInput {
+        lang: Lang::En,
         zone_name: name,
         zone: ZoneId([0xab; 16]),
         fingerprint: Digest([0x1f; 32]),
@@ -51,12 +52,27 @@ fn the_page_holds_all_that_a_recovery_needs() {
         "zoneward recover --target URL --in-place",
         "python3 rescue.py --target FOLDER --words --to NEW-FOLDER",
         "Second copy is kept at",
-        "第二份存放于",
         "<meta charset=\"utf-8\">",
     ] {
         assert!(page.contains(part), "{part}");
     }
     assert!(!page.contains("{{") && !page.contains("}}") && !page.contains("<?xml"));
+}
+
+#[test]
+fn a_kit_has_one_language_and_begins_with_the_first_step() {
+    let (words, targets) = (words(), Vec::from_iter((0..9).map(|n| format!("file:///{n}"))));
+    for (lang, first) in [(Lang::En, "Install Zoneward"), (Lang::Zh, "安装 Zoneward")] {
+        let page = render_html(&KitInput { lang, ..kit("home", &words, &targets) });
+        let order =
+            [first, RECOVER, "hamster</li>", "<li>file:///0</li>", "rescue.py"].map(|part| page.find(part).unwrap());
+        assert!(order.is_sorted(), "{order:?}");
+        assert_eq!(page.chars().any(|c| ('一'..='龥').contains(&c)), lang == Lang::Zh);
+        assert_eq!(page.contains("the backups"), lang == Lang::En);
+        // Backups leave a kit out by this text, and a new kit takes only the place of its own zone's.
+        assert!(page.contains("Recovery kit") && page.contains(&"ab".repeat(16)) && !page.contains("{{"));
+        assert!(covers(&page, "file:///8"));
+    }
 }
 
 #[test]
@@ -89,7 +105,8 @@ fn the_page_asks_for_nothing_from_outside() {
 #[test]
 fn every_opened_element_is_closed() {
     let (words, targets) = (words(), urls(&["file:///srv/<b>"]));
-    let page = render_html(&kit("<i>&\"'", &words, &targets));
+    let kit = kit("<i>&\"'", &words, &targets);
+    let page = [Lang::En, Lang::Zh].map(|lang| render_html(&KitInput { lang, ..kit }).to_string()).concat();
     let mut open = Vec::new();
     for tag in page.split('<').skip(1) {
         let (tag, _) = tag.split_once('>').unwrap();

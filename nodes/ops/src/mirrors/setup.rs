@@ -164,6 +164,36 @@ pub fn add(cx: &Context, request: &AddMirror, watch: &Watch) -> Result<Outcome<P
     Ok(Outcome::with_warnings(path, warnings))
 }
 
+/// Gives this device the folder that a lost one had, with its settings. The daemon starts the program of a live one.
+pub fn inherit(
+    cx: &Context,
+    (id, path): (SourceId, &Path),
+    settings: &Settings,
+    watch: &Watch,
+) -> Result<Outcome<()>, Failure> {
+    let (state, me) = (cx.confirmed_state()?, cx.me());
+    let (source, records) = (known(&state, id)?, Records::of(cx.home(), id));
+    let (path, warnings) = match source.mirrors.folders.get(&me) {
+        Some(own) => (own.path.clone(), Vec::new()),
+        None if source.is_live_on(me) => (source.path.clone(), Vec::new()),
+        None => {
+            let request =
+                AddMirror { source: id, to: path.to_owned(), adopt: true, settings: SettingsChange::default() };
+            let Outcome { value, warnings } = add(cx, &request, watch)?;
+            (value.into_os_string().into_encoded_bytes(), warnings)
+        }
+    };
+    let program = watch.lock(|| records.try_lock(Lock::Program))?;
+    // Without a command, the daemon has taken a program for started that never was.
+    if records.settings()?.start.is_none() {
+        records.set_program(&Program::Stopped)?;
+    }
+    records.set_settings(settings)?;
+    drop(program);
+    change(cx, id, Change::Put { path, auto_s: settings.auto_s })?;
+    Ok(Outcome::with_warnings((), warnings))
+}
+
 /// What would keep this device from taking over.
 fn weaknesses(cx: &Context, state: &State, source: &Source, path: &Path) -> Result<Vec<String>, Failure> {
     let (mut all, live) = (Vec::new(), live_device(source)?);

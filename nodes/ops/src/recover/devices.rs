@@ -4,10 +4,11 @@ use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 
-use super::Person;
+use super::{Person, rest};
 use crate::errors::{Failure, table, typed};
 use crate::escape::one_line;
 use crate::sources::devices::listed;
+use crate::troubles::Subject;
 
 /// The lost device whose place this one takes. `None` takes the place of all, which works if no sources clash. A person
 /// is asked, unless the files only go into a folder and none clash.
@@ -44,36 +45,26 @@ pub fn readers(state: &State) -> Vec<NodeId> {
     all
 }
 
-/// The devices that have sources which `me` does not read.
-pub(super) fn waiting(state: &State, me: NodeId) -> Vec<String> {
-    let waits = |id: &NodeId| state.sources.values().any(|s| s.is_on(*id) && !s.is_on(me));
-    readers(state).into_iter().filter(waits).map(|id| state.label(id)).collect()
-}
-
 /// The steps after the files are back, in their order.
-pub fn tell_steps(voice: &dyn Person, zone: &Zone) {
-    voice.say("the zone works as before from now on, with this device alone");
+pub fn tell_steps(person: &dyn Person, zone: &Zone) {
+    let list = rest::list(zone);
+    if list.is_empty() {
+        person.say("the zone works as before from now on, with this device alone");
+    }
+    rest::tell(person, zone, &list);
+    let state = zone.state();
     for target in zone.not_at_hand() {
-        let (name, quoted) = (one_line(&target.name), typed(&target.name));
-        voice.say(&format!(
-            "target {name} does not answer. If it was destroyed: zoneward target remove {quoted} --lose-copies"
-        ));
-        let state = zone.state();
         for source in state.sources.values().filter(|s| state.is_last_of(&s.targets, target.target)) {
-            let path = crate::words::next::path(&state.full_name(source));
-            voice
-                .say(&format!("before that, give this source other targets: zoneward source set {path} --target NAME"));
+            let (name, path) = (one_line(&target.name), crate::words::next::path(&state.full_name(source)));
+            person.say(&format!(
+                "before you remove {name}, give this source other targets: zoneward source set {path} --target NAME"
+            ));
         }
     }
-    voice.say("next: zoneward backup");
-    if !voice.has_service() {
-        voice.say("next: zoneward up");
+    if list.iter().all(|row| !matches!(row.subject, Subject::Source(_))) {
+        person.say("next: zoneward backup");
     }
-    let waiting = waiting(zone.state(), zone.node());
-    for name in &waiting {
-        voice.say(&format!("next, to bring {} back: zoneward node invite --as {}", one_line(name), typed(name)));
-    }
-    if waiting.is_empty() {
-        voice.say("for each further device: zoneward node invite");
+    if !person.has_service() {
+        person.say("next: zoneward up");
     }
 }

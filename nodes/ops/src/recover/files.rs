@@ -1,13 +1,17 @@
 //! The second half of a recovery: the files come back, the most important source first.
 
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use zoneward_backup::copies::keyless::closed;
 use zoneward_restore::Options;
 use zoneward_restore::recover::{Doubt, finish};
 use zoneward_zone::Zone;
 
+use super::rest::{self, Rest};
 use super::{Person, Recovered, devices, exit_of, judge};
+use crate::Voice;
 use crate::errors::{Failure, table};
 use crate::moments;
 use crate::restore::{Place, Plan, Selection, exit_code, missing, only_by_itself};
@@ -29,14 +33,24 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     let checkpoint = own.state().find_checkpoint(request.checkpoint)?.clone();
     judge::tell_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
     let layers: Vec<_> = checkpoint.tasks.iter().flat_map(|t| t.layers.iter().copied()).collect();
+    let owner = recovered.owner.map_or_else(OnceCell::new, OnceCell::from);
+    let keys = |zone: &Zone| match owner.get() {
+        Some(keys) => Ok(keys.clone()),
+        None => person.owner_keys(zone).map(|keys| owner.get_or_init(|| Arc::new(keys)).clone()),
+    };
     if !closed(&own, &layers).is_empty() {
-        let keys = recovered.owner.map_or_else(|| person.owner_keys(&own), Ok)?;
-        own.use_owner_keys(keys);
+        own.use_owner_keys(keys(&own)?);
     }
     if request.to.is_none() && !person.wants_old_places() {
         return Err(Failure::new(table::DESTINATION_NEEDED, "no place for the files was given")
             .help("--to DIR, --in-place, or --state-only to look first"));
     }
+    let is_all = request.only.is_empty() && own.state().newest().is_some_and(|newest| newest.seq == checkpoint.seq);
+    // The question comes before the files, which may take a night.
+    let rest = (is_all && request.to.is_none() && person.wants_the_rest())
+        .then(|| Rest::of(&mut own, &[], keys))
+        .transpose()?;
+    let rest = rest.filter(|rest| !rest.is_empty() && person.agrees_to(&rest.wishes));
     // The files of lost devices come back too, so every source gets its newest moment.
     let when = moments::when(own.state(), request.checkpoint, None)?;
     let view = view_of(&own, checkpoint.id, when, request.only, Reach::One, person)?;
@@ -50,11 +64,11 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         ));
     }
     let place = request.to.map_or(Place::Own, Place::Below);
-    let plan = Plan::new(zone, id, selection, place, Options { other_disk: true, ..request.options }, person)?;
+    let plan = Plan::new(zone, id, selection, place, Options { other_disk: true, ..request.options }, &Unheard)?;
     if let Some(bucket) = plan.buckets.first() {
         return Err(Failure::new(table::WORKLOAD_UNFIT, only_by_itself(bucket)));
     }
-    let code = moments::exit_code(view.as_ref(), exit_code(&person.restore(zone, &plan)?));
+    let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan)?));
     match recovered.doubt {
         Some(Doubt::Older) => person.warn("these files are from an older state: the newest one could not be read"),
         Some(Doubt::NoHead) => {
@@ -63,31 +77,48 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         None => {}
     }
     let code = if code == 0 { exit_of(recovered.doubt) } else { code };
-    tell_rest(person, &own, request, code).map(|()| code)
+    drop(view);
+    if code != 0 || !is_all || request.to.is_some() {
+        tell_next(person, request, is_all, code);
+        drop(own);
+        return person.begin(code);
+    }
+    finish(own.home.dir())?;
+    let code = rest.iter().try_fold(code, |_, rest| rest::run(&mut own, rest, person))?;
+    drop(own);
+    let mut code = person.begin(code)?;
+    let mut own = person.open()?;
+    if let Some(rest) = rest.filter(|_| person.daemon().is_some()) {
+        code = code.max(rest::run(&mut own, &rest.buckets(), person)?);
+    }
+    devices::tell_steps(person, &own);
+    Ok(code)
 }
 
-/// Finishes the recovery if all files are in place. Otherwise prints the next step.
-fn tell_rest(voice: &dyn Person, zone: &Zone, a: &Files<'_>, code: i32) -> Result<(), Failure> {
-    let newest = zone.state().complete().last().map(|c| c.seq);
-    let all = a.only.is_empty() && zone.state().find_checkpoint(a.checkpoint).is_ok_and(|c| Some(c.seq) == newest);
-    match (code, all, a.to.is_none()) {
-        (0, true, true) => {
-            finish(zone.home.dir())?;
-            devices::tell_steps(voice, zone);
-        }
-        (0, true, false) => {
+/// All that a restore in place leaves out is on the list of what is not back yet.
+struct Unheard;
+
+impl Voice for Unheard {
+    fn say(&self, _: &str) {}
+
+    fn warn(&self, _: &str) {}
+}
+
+/// The next step of a recovery that is not finished.
+fn tell_next(voice: &dyn Person, a: &Files<'_>, is_all: bool, code: i32) {
+    match (code, is_all) {
+        (0, true) => {
             voice.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
             voice.say("next: move them there, then zoneward recover --finish");
         }
-        (0, false, _) if a.only.is_empty() => voice.say(
+        (0, false) if a.only.is_empty() => voice.say(
             "an older backup is back. If no target has a newer one: put the files in their places, then zoneward \
              recover --finish",
         ),
-        (0, false, _) => voice.say("a part is back; for the rest, run zoneward recover again, without --only"),
+        (0, false) => voice.say("a part is back; for the rest, run zoneward recover again, without --only"),
         _ => voice.say(
             "not everything came back: run it again when more targets can be reached. If there are no more: zoneward \
              recover --finish",
         ),
     }
-    Ok(())
 }

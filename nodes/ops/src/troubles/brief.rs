@@ -57,6 +57,7 @@ fn needs_attention(trouble: &Trouble) -> bool {
         Kind::Level(Refused { .. } | Unread { .. })
             | Kind::BackupLate { .. }
             | Kind::NoRoom { .. }
+            | Kind::NotBack { .. }
             | Kind::TargetFull { free_bytes: 0, .. }
     );
     trouble.severity == Severity::Error || is_left_out
@@ -65,6 +66,8 @@ fn needs_attention(trouble: &Trouble) -> bool {
 #[derive(Debug)]
 pub struct Brief {
     pub headline: Headline,
+    /// All that a loss has taken, and that is not back yet. None of it is in `to_do`.
+    pub not_back: Vec<Trouble>,
     /// The worst first.
     pub to_do: Vec<Trouble>,
     /// Further things to do, those that were put off included.
@@ -87,6 +90,8 @@ pub fn brief(sight: Sight<'_>, troubles: &[Trouble]) -> Brief {
     let may_put_off = level < URGENT || is_empty;
     let is_reason = |t: &Trouble| matches!(&t.kind, Kind::Level(cause) if *cause == levels.reliability.reason);
     let mut asked: Vec<_> = troubles.iter().filter(|t| asks(sight, t) || (is_reason(t) && level > 3)).collect();
+    let not_back = Vec::from_iter(troubles.iter().filter(|t| t.is_not_back()).cloned());
+    asked.retain(|t| !not_back.iter().any(|row| row.key == t.key || t.because.as_ref() == Some(&row.key)));
     // The list is sorted by severity. The cure for a bad level goes before all.
     asked.sort_by_key(|t| {
         (
@@ -99,7 +104,14 @@ pub fn brief(sight: Sight<'_>, troubles: &[Trouble]) -> Brief {
     // Who puts off the first target is not asked for the first backup instead.
     asked.retain(|t| !(is_put_off(&t.key) || is_empty && t.hindered_by.as_ref().is_some_and(is_put_off)));
     asked.truncate(TO_DO_MAX);
-    Brief { headline, more: count - asked.len(), to_do: asked.into_iter().cloned().collect(), may_put_off, alarm }
+    Brief {
+        headline,
+        not_back,
+        more: count - asked.len(),
+        to_do: asked.into_iter().cloned().collect(),
+        may_put_off,
+        alarm,
+    }
 }
 
 /// Whether a person should act on it.

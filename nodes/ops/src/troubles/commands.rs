@@ -44,6 +44,7 @@ impl Trouble {
             Kind::RecoveryUnfinished {} => {
                 return vec!["zoneward recover --in-place".into(), "zoneward recover --finish".into()];
             }
+            Kind::NotBack { part, name } => super::not_back::command(*part, name),
             // Their sentences say what to do.
             Kind::ZoneUnopened { .. } | Kind::HomeUnchecked { .. } => return Vec::new(),
             Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),

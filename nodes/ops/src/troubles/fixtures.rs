@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use zoneward_consensus::levels::{About, Answer, Cluster, Seen, Spare, levels};
 use zoneward_consensus::model::{Checkpoint, Standing, Task};
 use zoneward_consensus::terms::Outlook;
+use zoneward_restore::recover::not_back::Part;
 use zoneward_restore::rollback::Phase;
 use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId, ZoneAlias};
 
@@ -39,6 +40,7 @@ examples! {
     Option<String> = [None, Some("/ann's zone".to_owned())];
     Vec<String> = [vec!["nas".to_owned()]];
     Vec<(String, u64)> = [vec![("index".to_owned(), 9)]];
+    Part = Part::ALL;
     Phase = [Phase::Staging, Phase::Swapping, Phase::Swapped, Phase::Undoing, Phase::Undone, Phase::Releasing];
 }
 
@@ -107,7 +109,8 @@ pub fn causes() -> Vec<Cause> {
 
 /// Every kind, with several sets of facts.
 pub fn kinds() -> Vec<Kind> {
-    (0..6).flat_map(Kind::examples).chain(causes().into_iter().map(Kind::Level)).collect()
+    let rows = Part::ALL.into_iter().skip(6).map(|part| Kind::NotBack { part, name: Example::example(0) });
+    (0..6).flat_map(Kind::examples).chain(rows).chain(causes().into_iter().map(Kind::Level)).collect()
 }
 
 pub fn outlook_texts(target: &str, outlook: &Outlook) -> Vec<String> {

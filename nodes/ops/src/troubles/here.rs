@@ -10,6 +10,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::services::chores::ChoreReport;
 use zoneward_backup::repack::dead_data::DeadData;
 use zoneward_consensus::terms::Outlook;
+use zoneward_restore::recover::not_back::{self, Row};
 use zoneward_restore::recover::pending;
 use zoneward_restore::rollback::{IntentLog, Phase};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
@@ -53,6 +54,7 @@ pub struct Here {
     pub(super) rollback: Option<Result<Rollback, String>>,
     /// Its recovery is unfinished, and when that began if the note can be read.
     pub(super) recovery: Option<Option<u64>>,
+    pub(super) not_back: Vec<Row>,
     /// The path of a recovery kit that lies in the home.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<Proof>,
@@ -97,6 +99,7 @@ impl Here {
             older_servers: older_servers(zone.targets()),
             dates_ahead_ms: zone.ahead_ms(),
             dead_data: if status.is_none() { dead_data(zone) } else { None },
+            not_back: crate::recover::rest::rows(zone),
             ..Self::of_home(&zone.home)
         }
     }
@@ -105,8 +108,13 @@ impl Here {
     pub fn of_node(node: &Node, outlooks: BTreeMap<TargetId, Outlook>) -> Self {
         let own = node.report();
         let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
+        let rows = |home: &Home| {
+            let here = zoneward_sources::Here { home: home.dir(), state: &node.cluster.view(), node: node.id() };
+            not_back::rows(here, |id| node.reaches(id) || is_lent(&id))
+        };
         Self {
             me: node.id(),
+            not_back: node.parts.as_ref().map(|parts| rows(&parts.home)).unwrap_or_default(),
             outlooks,
             daemon: Some(Daemon {
                 searching: node.cluster.is_searching(),

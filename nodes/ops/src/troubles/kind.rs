@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 use zoneward_consensus::levels::Cause;
+use zoneward_restore::recover::not_back::Part;
 use zoneward_restore::rollback::Phase;
 
 use super::{Severity, causes};
@@ -61,6 +62,7 @@ macro_rules! kinds {
 kinds! {
     BackupCut {} = "backup-cut", Warning, Zone;
     RecoveryUnfinished {} = "recovery-unfinished", Error, Zone;
+    NotBack { part: Part, name: String } = "not-back", Warning, Zone;
     SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
     DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
     ZoneForked { devices: Vec<String>, targets: Vec<String> } = "zone-forked", Error, Devices;

@@ -38,7 +38,9 @@ const MIRROR_LATE_MS: u64 = 3_600_000;
 const KIT_MS: u64 = 2 * DAY_MS;
 
 pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
-    let mut all = Vec::new();
+    // Nothing else comes back before the files.
+    let rows = sight.here.not_back.iter().filter(|_| sight.here.recovery.is_none());
+    let mut all = Vec::from_iter(rows.map(|row| super::of_row(sight.state, row)));
     sight.state.targets.values().for_each(|t| sight.of_target(t, &mut all));
     sight.of_daemon(&mut all);
     for report in sight.reports.values() {

@@ -6,6 +6,7 @@ mod zh;
 
 use super::Lang;
 use crate::advice::OTHER_DEVICE;
+use crate::escape::one_line;
 use crate::troubles::{Area, Kind, Subject, Trouble};
 
 /// Describes a trouble and its remedy.
@@ -95,6 +96,40 @@ pub fn to_do(lang: Lang) -> &'static str {
         Lang::En => "to do:",
         Lang::Zh => "需要处理：",
     }
+}
+
+/// The heading of the list of what is not back yet.
+pub fn not_back(lang: Lang) -> &'static str {
+    match lang {
+        Lang::En => "not back yet:",
+        Lang::Zh => "尚未找回：",
+    }
+}
+
+/// That list for a terminal: each row with its command, and the two commands that work on all rows.
+pub fn not_back_lines(lang: Lang, rows: &[Trouble], me: &str) -> Vec<String> {
+    let mut lines = vec![not_back(lang).to_owned()];
+    for row in rows {
+        lines.push(format!("  - {}", one_line(&text(lang, row))));
+        lines.extend(commands(lang, row, me).iter().map(|command| format!("      {}", one_line(command))));
+    }
+    let is_own = |row: &&Trouble| {
+        matches!(&row.kind, Kind::NotBack { part, .. } if part.comes_with_the_rest())
+            && row.device.as_deref().is_none_or(|it| it == me)
+    };
+    let [all, none] = match lang {
+        Lang::En => [
+            "for all that this device can do by itself: zoneward recover --rest",
+            "to take a row off this list: zoneward recover --give-up NAME",
+        ],
+        Lang::Zh => [
+            "一次找回本设备能自行找回的全部内容：zoneward recover --rest",
+            "从清单上去掉某一项：zoneward recover --give-up NAME",
+        ],
+    };
+    lines.extend((rows.iter().filter(is_own).count() > 1).then(|| format!("  {all}")));
+    lines.push(format!("  {none}"));
+    if rows.is_empty() { Vec::new() } else { lines }
 }
 
 /// The heading of all that follows the things to do.

@@ -12,12 +12,17 @@ use zoneward_http::web::assistant::{Fields, Retry, Visit, computers as pages, re
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::Invite;
+use zoneward_zone::device_records::DeviceRecords;
 
 use super::{Answer, Desk, Secret, ask, begin, problem};
 use crate::cli::{Command, JoinArgs, NodeCommand};
 use crate::commands::node::invite::{Host, invite};
-use crate::commands::up;
+use crate::commands::recover::rest::await_records;
+use crate::commands::{serving, up};
 use crate::output::warnings;
+
+/// A computer with an older release sends no records.
+const RECORDS_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct Board {
@@ -81,8 +86,8 @@ pub fn pages(config: &mut ServiceConfig) {
 }
 
 #[get("/invite")]
-async fn ask_passphrase(desk: Data<Desk>, v: Visit) -> Answer {
-    Ok(respond(&v, pages::invite(&v, &ask(&desk, Desk::computer).await?, &Retry::default())))
+async fn ask_passphrase(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    Ok(respond(&v, pages::invite(&v, &ask(&desk, Desk::computer).await?, &fields.text("replaces"), &Retry::default())))
 }
 
 fn attend(desk: &Desk, options: &[String], passphrase: &str) -> Result<String, Failure> {
@@ -113,7 +118,7 @@ async fn open_invite(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
             Some(None) if desk.is_busy() => tokio::time::sleep(Duration::from_millis(50)).await,
             Some(Some(Err(failure))) => {
                 let retry = Retry::of(fields, problem(failure));
-                return Ok(respond(&v, pages::invite(&v, &ask(&desk, Desk::computer).await?, &retry)));
+                return Ok(respond(&v, pages::invite(&v, &ask(&desk, Desk::computer).await?, "", &retry)));
             }
             _ => return Ok(v.redirect("invitation")),
         }
@@ -149,12 +154,21 @@ async fn join(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let prepare = || *desk.computers.joining.lock() = Some(Joining::default());
     begin(&desk, prepare, move |desk| {
         let note = |change: &dyn Fn(&mut Joining)| desk.computers.joining.lock().iter_mut().for_each(change);
-        let (g, a) = (&desk.g, JoinArgs { code: Some(code), code_file: None, allow: Vec::new() });
+        let (g, a) = (&desk.g, JoinArgs { code: Some(code), code_file: None, allow: Vec::new(), restore: false });
         let joined = up::join(g, g.out(), &a, &|words| note(&|j| j.words = Some(words.into())));
-        let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).map(drop);
+        let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).and_then(|_| is_heir(desk));
         note(&|j| j.end = Some(end.clone()));
     })?;
     Ok(v.redirect("joining"))
+}
+
+/// Whether this computer has joined in a lost one's place. Only the records of the others say so.
+fn is_heir(desk: &Desk) -> Result<bool, Failure> {
+    let Some(me) = serving(&desk.g).and_then(|daemon| daemon.status().ok()).map(|status| status.node) else {
+        return Ok(false);
+    };
+    await_records(&desk.home, RECORDS_WAIT, |all| all.0.keys().any(|id| *id != me))?;
+    Ok(DeviceRecords::read(&desk.home).losses().any(|(_, loss)| loss.heir == Some(me)))
 }
 
 #[get("/joining")]

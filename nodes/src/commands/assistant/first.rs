@@ -17,9 +17,10 @@ use zoneward_ops::targets::disks::Disk;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::keyfile::sealed_form;
 use zoneward_targets::Url;
+use zoneward_zone::device_records::Item;
 use zoneward_zone::init::TargetAccess;
 
-use super::{Answer, Desk, Secret, ask, inherited, task};
+use super::{Answer, Desk, Secret, ask, task};
 use crate::commands::{begin, open, operate, warn_of_own_home};
 use crate::output::warnings;
 
@@ -139,16 +140,16 @@ async fn add_folders(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
 
 fn add(desk: &Desk, folders: &[PathBuf]) -> Result<(), Failure> {
     folders.iter().try_for_each(|folder| desk.run(&[&"source", &"add", folder], None))?;
-    // Without a daemon, the zone must be closed before it is opened again.
-    let left_out: Vec<_> = inherited(&open(&desk.g)?).map(|s| s.id).collect();
-    back_up(desk, &left_out)
+    back_up(desk)
 }
 
-/// Begins a backup of this computer's sources, but for those that are `left_out`.
-pub fn back_up(desk: &Desk, left_out: &[SourceId]) -> Result<(), Failure> {
+/// Begins a backup of this computer's sources, but for those that are not back yet.
+pub fn back_up(desk: &Desk) -> Result<(), Failure> {
     let mut zone = open(&desk.g)?;
+    let rows = zoneward_ops::recover::rest::rows(&zone);
+    let waits = |id: &SourceId| rows.iter().any(|row| [Item::Content(*id), Item::Consent(*id)].contains(&row.item));
     let own = zone.state().sources.values().filter(|s| s.is_on(zone.node()) && !s.is_piped());
-    let sources: Vec<_> = own.map(|s| s.id).filter(|id| !left_out.contains(id)).collect();
+    let sources: Vec<_> = own.map(|s| s.id).filter(|id| !waits(id)).collect();
     if zone.has_workers() && !sources.is_empty() {
         let begun = operate(&desk.g, &mut zone, |cx| {
             let (first, kind, recent_reports) =

@@ -1,7 +1,5 @@
 //! A recovery in place, after a look at what it would bring back.
 
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
@@ -17,12 +15,16 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::When;
 use zoneward_ops::recover::course::Course;
 use zoneward_ops::recover::find_zone::Chosen;
+use zoneward_ops::recover::notes::{note, side_note};
+use zoneward_ops::recover::rest::{Heir, Wish};
 use zoneward_ops::recover::{self, Files, Person, Recover, Search};
 use zoneward_ops::restore::Plan;
+use zoneward_ops::status::Status;
 use zoneward_ops::targets::Address;
 use zoneward_ops::units::show_path;
+use zoneward_ops::workloads::Watch;
 use zoneward_restore::moment::View;
-use zoneward_restore::recover::pending;
+use zoneward_restore::recover::{Note, pending};
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
@@ -30,10 +32,11 @@ use zoneward_targets::code::TargetCode;
 use zoneward_zone::Zone;
 use zoneward_zone::init::TargetAccess;
 
-use super::{Answer, Desk, ask, begin, inherited, problem, task};
-use crate::commands::recover::{page, tell_found};
+use super::{Answer, Desk, ask, begin, problem, task};
+use crate::commands::recover::page;
+use crate::commands::recover::rest::take_people;
 use crate::commands::stored_names::tell_taken;
-use crate::commands::{Purpose, open_for};
+use crate::commands::{restore, serving};
 use crate::output::warnings;
 
 /// All that opens the backups.
@@ -43,12 +46,16 @@ struct Way {
 }
 
 /// The person in the browser. Without a `way`, they go on with a recovery that was cut.
-struct Browser<'a> {
+pub(super) struct Browser<'a> {
     desk: &'a Desk,
     way: Option<&'a Way>,
 }
 
-impl Browser<'_> {
+impl<'a> Browser<'a> {
+    pub fn at(desk: &'a Desk) -> Self {
+        Self { desk, way: None }
+    }
+
     fn way(&self) -> Result<&Way, Failure> {
         self.way.ok_or_else(|| Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed"))
     }
@@ -62,11 +69,46 @@ impl Voice for Browser<'_> {
     }
 }
 
-impl Person for Browser<'_> {
+impl Heir for Browser<'_> {
     fn open(&self) -> Result<Zone, Failure> {
         crate::commands::open(&self.desk.g)
     }
 
+    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure> {
+        self.desk.unlock(zone, &self.way()?.words)
+    }
+
+    /// The page of the list asks.
+    fn agrees_to(&self, _: &[Wish]) -> bool {
+        false
+    }
+
+    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+        self.desk
+            .rest
+            .works_on(&plan.with_request(|request| request.within.first().map(|it| show_path(it)).unwrap_or_default()));
+        restore::run_and_tell(&self.desk.g, zone, plan)
+    }
+
+    fn watch(&self, name: &str, work: &mut dyn FnMut(&Watch)) {
+        self.desk.rest.works_on(name);
+        work(&Watch::new(zoneward_ops::interrupt::stop()));
+    }
+
+    fn take_people(&self, console: &serde_json::Value) -> Result<Vec<String>, Failure> {
+        take_people(&self.desk.g, console)
+    }
+
+    fn daemon(&self) -> Option<Status> {
+        serving(&self.desk.g)?.status().ok()
+    }
+
+    fn hear_of_failure(&self, failure: &Failure) {
+        self.desk.rest.failed(failure.clone());
+    }
+}
+
+impl Person for Browser<'_> {
     fn place(&self) -> Result<TargetAccess, Failure> {
         Ok(self.way()?.place.clone())
     }
@@ -75,25 +117,27 @@ impl Person for Browser<'_> {
         open(&self.way()?.words)
     }
 
-    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure> {
-        self.desk.unlock(zone, &self.way()?.words)
-    }
-
-    fn hear_of_state(&self, found: &zoneward_restore::recover::Found, owner: &Digest) {
-        tell_found(self.desk.g.out(), found, owner);
+    fn hear_of_state(&self, found: &zoneward_restore::recover::Found, _: &Digest) {
+        // The pages name the targets that are away.
+        let notes = found.notes.iter().filter(|it| !matches!(it, Note::Away { .. })).map(note);
+        notes.chain(found.side_backups.iter().map(side_note)).for_each(|line| self.warn(&line));
     }
 
     fn hear_of_moment(&self, zone: &Zone, view: &View) {
         tell_taken(self.desk.g.out(), zone, view, When::Newest);
     }
 
-    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
         let course = self.desk.loss.course.lock().insert(Course::of(zone, plan).into()).clone();
         page::run(&self.desk.g, Some("off"), zone, plan, course)
     }
 
     fn has_service(&self) -> bool {
         crate::commands::service::is_set_up(&self.desk.home)
+    }
+
+    fn begin(&self, code: i32) -> Result<i32, Failure> {
+        crate::commands::begin(&self.desk.g, self.desk.g.out(), code)
     }
 
     fn wants_old_places(&self) -> bool {
@@ -123,12 +167,14 @@ async fn ask_words(v: Visit, fields: Fields) -> Answer {
 }
 
 fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
-    let state = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?.found.state;
+    let found = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?.found;
+    let state = found.state;
+    let away = state.targets.values().filter(|t| !found.at_hand.contains(&t.id)).map(|t| t.name.clone()).collect();
     *desk.loss.way.lock() = Some(way.into());
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();
     computers.sort();
-    Ok(Found { newest_ms: state.complete().last().map(|c| c.started_ms), computers })
+    Ok(Found { newest_ms: state.complete().last().map(|c| c.started_ms), computers, away })
 }
 
 #[post("/open")]
@@ -150,28 +196,17 @@ async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     })
 }
 
-/// Restores the folders that a further computer has taken over from a lost one. `false`: not all files came back.
-fn inherit(desk: &Desk) -> Result<bool, Failure> {
-    let paths: Vec<_> = inherited(&open_for(&desk.g, Purpose::Read)?).map(|s| s.path.clone()).collect();
-    for path in paths {
-        let cli = desk.parse(&[&"restore", &"latest", &OsStr::from_bytes(&path), &"--in-place"], None)?;
-        if crate::commands::run(cli)? != 0 {
-            return Ok(false);
-        }
-    }
-    super::first::back_up(desk, &[]).map(|()| true)
-}
-
 /// `false`: not all files came back.
 fn bring(person: &Browser<'_>, replaces: Option<&str>) -> Result<bool, Failure> {
     let desk = person.desk;
     if desk.has_zone() && pending(&desk.home)?.is_none() {
-        return inherit(desk);
+        return Ok(true);
     }
     let request = Recover { search: person.way.map(|_| Search::default()), replaces, node_name: None, in_place: true };
     let all = Files { checkpoint: "latest", only: &[], to: None, options: Default::default() };
-    let code = recover::files(recover::state(&desk.home, &request, person)?, &all, person)?;
-    crate::commands::begin(&desk.g, desk.g.out(), code)?;
+    let recovered = recover::state(&desk.home, &request, person)?;
+    desk.rest.keep_keys(recovered.owner.clone());
+    recover::files(recovered, &all, person)?;
     Ok(pending(&desk.home)?.is_none())
 }
 

@@ -33,13 +33,21 @@ pub(super) struct Comparison {
     out: Out,
     asks: bool,
     minutes: u16,
+    /// The new device takes the place of a lost one.
+    replaces: bool,
     visitor: Option<Visitor>,
 }
 
 impl Comparison {
     /// Asks only if a person watches.
     pub fn new(out: Out, a: &InviteArgs) -> Self {
-        Self { out, asks: is_watched(out) && !a.yes, minutes: a.ttl_minutes, visitor: None }
+        Self {
+            out,
+            asks: is_watched(out) && !a.yes,
+            minutes: a.ttl_minutes,
+            replaces: a.replaces.is_some(),
+            visitor: None,
+        }
     }
 }
 
@@ -51,7 +59,10 @@ impl Host for Comparison {
         if !out.quiet && !out.json {
             out.say(zoneward_http::qr::terminal(code).unwrap_or_default());
         }
-        out.say(format!("on the new device: zoneward join {code:.16}…"));
+        out.say(match self.replaces {
+            true => format!("on the new device: zoneward join --restore {code:.16}…"),
+            false => format!("on the new device: zoneward join {code:.16}…"),
+        });
         out.say(format!(
             "It lets one device in, within {} min. Keep this command running: it signs the new device with the owner's \
              key. Ctrl-C cancels the invite.",

@@ -8,8 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use zoneward_actors::node::join::Waiting;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Standing, State};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::escape::one_line;
 use zoneward_ops::nodes;
+use zoneward_ops::nodes::roster::Moments;
+use zoneward_ops::nodes::votes::is_heard;
 use zoneward_ops::status::Status;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::ids::{Digest, NodeId};
@@ -18,8 +22,9 @@ use zoneward_transport::{Invite, Role, zone_fingerprint};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::dropped;
 
-use super::{LOOK_MS, client_failed, confirm, leave, need_daemon};
+use super::{LOOK_MS, client_failed, confirm, is_watched, leave, need_daemon};
 use crate::cli::{Global, InviteArgs};
+use crate::commands::question::agrees;
 use crate::commands::{context, keys, open};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed};
@@ -48,17 +53,35 @@ fn addresses(status: &Status) -> Vec<SocketAddr> {
     all
 }
 
+/// Whether a device that is still in the zone is to be removed first: it is marked as broken, or a person says so.
+fn is_given_up(out: Out, state: &State, status: &Status, name: &str) -> bool {
+    state.nodes.values().find(|n| n.name == name && n.id != status.node).is_some_and(|n| {
+        let question = format!(
+            "{} is not heard. Is it lost for good, and shall it be removed from the zone? [y/N]",
+            one_line(name)
+        );
+        n.standing == Standing::Faulty || (!is_heard(status, n.id) && is_watched(out) && agrees(&question))
+    })
+}
+
 pub fn invite(g: &Global, out: Out, a: &InviteArgs, host: &mut dyn Host) -> Result<(), Failure> {
     let client = need_daemon(g)?;
     client.need_majority().map_err(client_failed)?;
     let mut zone = open(g)?;
     let status = client.status().map_err(client_failed)?;
-    let lost = a.replaces.as_deref().map(|name| leave::lost_device(zone.state(), name)).transpose()?;
+    let mut unlocked = None;
+    if let Some(name) = a.replaces.as_deref().filter(|name| is_given_up(out, zone.state(), &status, name)) {
+        confirm::tell_cut_off(out, &zone);
+        let owner = &*unlocked.insert(keys::unlock(g, &zone)?);
+        leave::take_out(g, out, name, true, Moments::Keep, |_| Ok(Some(owner)))?;
+        zone.refresh();
+    }
+    let lost = a.replaces.as_deref().map(|name| leave::lost_device(&zone, name)).transpose()?;
     let is_free = |name: &String| zone.state().nodes.values().all(|n| n.name != *name);
-    let name =
-        a.name.clone().or_else(|| lost.and_then(|id| zone.state().device_name(id).map(str::to_owned)).filter(is_free));
+    let (lost, old_name) = lost.unzip();
+    let name = a.name.clone().or(old_name.filter(is_free));
     confirm::tell_cut_off(out, &zone);
-    let unlocked = keys::unlock(g, &zone)?;
+    let unlocked = unlocked.map_or_else(|| keys::unlock(g, &zone), Ok)?;
     name.iter().try_for_each(|name| nodes::free_name(&context(g, &mut zone), name))?;
     let role = if a.witness { Role::Witness } else { Role::Full };
     let expires = now_ms() / 1000 + u64::from(a.ttl_minutes) * 60;

@@ -1,22 +1,28 @@
 //! `node remove` and `replace`: how a node leaves the zone.
 
+use std::borrow::Borrow;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
 use zoneward_actors::cluster::member_change::MemberChange;
+use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
+use zoneward_consensus::mirrors;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::nodes::roster::Moments;
 use zoneward_ops::nodes::votes::{Votes, is_heard};
 use zoneward_ops::nodes::{self, roster};
-use zoneward_ops::sources::devices::restore_step;
+use zoneward_ops::recover::rest;
 use zoneward_ops::sources::hand_over;
 use zoneward_ops::units::show_path;
+use zoneward_restore::recover::not_back::{lost_devices, note_heir, note_loss};
 use zoneward_sectors::ids::NodeId;
+use zoneward_sources::Here;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::paths::is_within;
 
 use super::confirm::{complete, owner_if_there};
@@ -98,13 +104,13 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool, moments: Momen
 }
 
 /// Cuts a node off. `owner` is asked for the keys that confirm it, once nothing else is in the way.
-pub(super) fn take_out(
+pub(super) fn take_out<U: Borrow<Unlocked>>(
     g: &Global,
     out: Out,
     node: &str,
     yes: bool,
     moments: Moments,
-    owner: impl FnOnce(&Zone) -> Result<Option<Unlocked>, Failure>,
+    owner: impl FnOnce(&Zone) -> Result<Option<U>, Failure>,
 ) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
     let mut zone = open(g)?;
@@ -132,6 +138,7 @@ pub(super) fn take_out(
     // The removal looks again. This spares a refusal after its vote has gone.
     roster::measure_journals(&mut zone, id, moments)?;
     let owner = owner(&zone)?;
+    note_loss(Here::of(&zone), id, is_heard(&status, id))?;
     free_device(g, &mut zone, id, yes)?;
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
     let leave = |zone: &mut Zone| {
@@ -150,7 +157,7 @@ pub(super) fn take_out(
         // After an interrupted removal, the node may be in the state but no longer a member.
         leave(&mut zone)?;
     }
-    let owner = owner.as_ref().map(|u| u.keys.signing_key());
+    let owner = owner.as_ref().map(|u| u.borrow().keys.signing_key());
     roster::remove(&mut zone, id, moments, owner.map(|key| key as _))?.iter().for_each(|warning| out.warn(warning));
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
     match owner {
@@ -248,6 +255,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     if keep {
         nodes::refuse_witness(zone.state(), old_id)?;
     }
+    note_loss(Here::of(&zone), old_id, true)?;
     if !keep {
         free_device(g, &mut zone, old_id, false)?;
     }
@@ -255,11 +263,6 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     if !zone.state().nodes.contains_key(&old_id) {
         show(out, &zone, serving(g).and_then(|client| client.status().ok()).as_ref());
         return Ok(0);
-    }
-    let unmapped =
-        zone.state().policy.names.iter().filter(|(_, m)| m.nodes.contains_key(&old_id) && m.at(new_id).is_none());
-    for (name, _) in unmapped {
-        out.say(format!("dfs://{name} has no path on {new} yet: zoneward dfs map {name} PATH --node {new}"));
     }
     if keep {
         nodes::set_standing(&context(g, &mut zone), old_id, Standing::Standby)?;
@@ -287,11 +290,12 @@ fn former_device(state: &State, text: &str, successor: NodeId) -> Option<NodeId>
     all.next().filter(|_| all.next().is_none())
 }
 
-/// The device of this name that has left the zone.
-pub(super) fn lost_device(state: &State, name: &str) -> Result<NodeId, Failure> {
-    let lost: Vec<NodeId> = state.devices().into_iter().filter(|id| !state.nodes.contains_key(id)).collect();
-    if let Some(id) = lost.iter().find(|id| state.label(**id) == name) {
-        return Ok(*id);
+/// The device of this name that has left the zone, and the name that it had.
+pub(super) fn lost_device(zone: &Zone, name: &str) -> Result<(NodeId, String), Failure> {
+    let state = zone.state();
+    let mut lost = lost_devices(state, &DeviceRecords::read(zone.home.dir())).into_iter();
+    if let Some((id, label)) = lost.find(|(_, label)| label == name) {
+        return Ok((id, state.device_name(id).map_or(label, str::to_owned)));
     }
     let failure = Failure::new(table::NO_SUCH_NODE, format!("no lost device is called {name:?}"));
     if state.nodes.values().any(|n| n.name == name) {
@@ -299,7 +303,8 @@ pub(super) fn lost_device(state: &State, name: &str) -> Result<NodeId, Failure> 
         return Err(failure
             .help(format!("it is still in the zone. Invite without --as, then: zoneward node replace {name} NEW")));
     }
-    Err(failure.help("zoneward source ls shows the devices that sources belong to"))
+    Err(failure
+        .help("zoneward status lists the devices that are not back yet. For a further one: zoneward node invite"))
 }
 
 /// Gives a device's sources to another one. Where that has a source of its own, the old one's stay under its name.
@@ -307,7 +312,19 @@ pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, n
     let sources: Vec<Source> = zone.state().sources.values().filter(|s| s.nodes.contains(&old)).cloned().collect();
     let own: Vec<Source> = zone.state().sources.values().filter(|s| s.is_on(new)).cloned().collect();
     let label = zone.state().label(new);
+    note_loss(Here::of(zone), old, true)?;
+    let names = DeviceRecords::read(zone.home.dir()).loss(old).map(|loss| loss.names.clone()).unwrap_or_default();
+    for (name, path) in names {
+        if zone.state().policy.names.get(&name).is_some_and(|mapping| mapping.at(new).is_none()) {
+            let path = operate(g, zone, |cx| zoneward_ops::dfs::map(cx, &name, Some(new), path.as_ref()))?;
+            out.say(format!("dfs://{name} lies at {path} on {label} too"));
+        }
+    }
     for source in &sources {
+        if source.is_live_on(old) && source.mirrors.folders.keys().any(|id| *id != old) {
+            out.say(format!("{} does not move, because it has a mirror that can take over", show_path(&source.path)));
+            continue;
+        }
         // Nested sources move together, or stay together.
         let mut around = sources.iter().filter(|s| is_within(&source.path, &s.path));
         if let Some(other) = around.find_map(|s| own.iter().find(|other| s.clashes(other))) {
@@ -318,12 +335,16 @@ pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, n
             ));
             continue;
         }
+        if source.mirrors.folders.contains_key(&old) {
+            zone.propose(Command::Mirror { source: source.id, change: mirrors::Change::Remove { node: old } })?;
+        }
         let (before, source) = (source, operate(g, zone, |cx| hand_over(cx, source.id, old, new))?);
         out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
         crate::commands::source::tell_readers(zone, out, &source, Some(before));
-        if let Some(step) = restore_step(zone.state(), &source, &before.nodes) {
-            out.say_elsewhere(step);
-        }
+    }
+    note_heir(zone.home.dir(), old, new)?;
+    if rest::rows(zone).iter().any(|row| row.device == Some(new) && row.part.comes_with_the_rest()) {
+        out.say_elsewhere(format!("next, on {label}, unless it has joined with --restore: zoneward recover --rest"));
     }
     Ok(())
 }

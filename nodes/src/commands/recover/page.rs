@@ -35,7 +35,7 @@ pub fn run(
     let done = restore::run_by_source(g, zone, plan, course.progress.clone(), reached);
     course.end(done.as_ref().is_ok_and(|report| report.failed_count == 0));
     drop(server);
-    done.inspect(|report| _ = restore::tell(g.out(), report, plan.to(), started.elapsed().as_secs_f64()))
+    done.map(|report| restore::tell_after_loss(g.out(), zone, plan, report, started))
 }
 
 fn serve(g: &Global, place: Option<&str>, zone: &Zone, course: &Arc<Course>) -> Result<Option<RecoveryServer>, String> {

@@ -34,14 +34,8 @@ pub(super) fn restore(g: &Global, out: Out, zone: &Zone, plan: &Plan, dry_run: b
         out.json(&json!({"type": "item", "path": path, "name": path, "action": word, "kept": kept, "why": null}));
         out.say_of(&path, &super::foreseen_line(&path, word, kept, None));
     };
-    let (started, mut report) = (Instant::now(), RestoreReport::default());
-    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
-    let (meter, seen) = (Arc::new(Meter::default()), progress.clone());
-    meter.bytes.store(true, Relaxed);
-    let shown = (!dry_run).then(|| Display::start(g, meter, move |m| m.done.store(seen.bytes.load(Relaxed), Relaxed)));
-    let done = plan.run_buckets(zone, dry_run.then_some(preview), &progress, &mut report);
-    drop(shown);
-    done.inspect_err(|_| super::tell_aside(out, &report))?;
+    let started = Instant::now();
+    let report = run(g, zone, plan, dry_run.then_some(preview))?;
     if !dry_run {
         return Ok(super::tell(out, &report, None, started.elapsed().as_secs_f64()));
     }
@@ -53,4 +47,23 @@ pub(super) fn restore(g: &Global, out: Out, zone: &Zone, plan: &Plan, dry_run: b
     }));
     out.say(format!("{} of {}; nothing was changed (dry run)", plural(entries, "entry", "entries"), bytes(size)));
     Ok(0)
+}
+
+/// With `preview` it changes nothing.
+pub(super) fn run(
+    g: &Global,
+    zone: &Zone,
+    plan: &Plan,
+    preview: Option<Preview<'_>>,
+) -> Result<RestoreReport, Failure> {
+    let mut report = RestoreReport::default();
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
+    let (meter, seen) = (Arc::new(Meter::default()), progress.clone());
+    meter.bytes.store(true, Relaxed);
+    let shown =
+        preview.is_none().then(|| Display::start(g, meter, move |m| m.done.store(seen.bytes.load(Relaxed), Relaxed)));
+    let done = plan.run_buckets(zone, preview, &progress, &mut report);
+    drop(shown);
+    done.inspect_err(|_| super::tell_aside(g.out(), &report))?;
+    Ok(report)
 }

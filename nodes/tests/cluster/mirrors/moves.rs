@@ -202,6 +202,8 @@ fn death_after_a_moment(more: &[&str]) -> House {
     let invoice = format!("nas:{}/invoice", house.arg(NAS));
     until("the target has it", || (house.run(ATTIC, &["cat", "latest", &invoice]).stdout == b"paid").then_some(()));
     house.0.kill(NAS);
+    // With `--auto`, nas has rightly stopped and started its program if the zone was slow to answer.
+    fs::write(house.path("events"), "").unwrap();
     house
 }
 

@@ -25,6 +25,9 @@ change() { s3 live/1 -X PUT --data-binary "$PLAIN $RANDOM"; }
 ravage() { put live encrypted; }
 exchange() { put other/inside other; map other; }
 fresh() { empty; s3 live/version -X PUT --data-binary 3; }
+# It lies on a server of its own, which a fire of the zone would spare.
+burn() { empty; }
+finish_by_hand() { zoneward restore latest $SOURCE --in-place; }
 back() { empty; zoneward restore latest $SOURCE --in-place; }
 beside() { latest >&2; look_at out; }
 by_hand() { look_at rescued/$SOURCE; }

@@ -8,6 +8,7 @@
 # look       prints one line that tells its content
 # change     changes a little; ravage changes or deletes most
 # empty      leaves it without data; exchange puts another one in its place
+# burn       leaves nothing of it; finish_by_hand does what a recovery lists and cannot do by itself
 # fresh      is how it looks on a new computer; half is how it looks after a restore that was cut
 # back       destroys it, and restores it from the latest backup
 # beside     restores a copy beside it, and looks at that. A restore over it must be refused
@@ -31,6 +32,7 @@ set_up() { :; }
 tear_down() { :; }
 fresh() { exchange; }
 half() { fresh; }
+finish_by_hand() { :; }
 drill() { :; }
 finds_odd() { :; }
 traces() { :; }

@@ -8,6 +8,7 @@ COPY=old
 
 add() { zoneward source add $SOURCE --from "$SOCKET" $CONTINUOUS; }
 is_well() { answers; }
+burn() { drop; }
 back() { drop; zoneward restore latest:$SOURCE --into $SOURCE; }
 # The restore of a log starts a private copy anyway.
 drill() { [ "$CONTINUOUS" ] || zoneward check --drill; }

@@ -19,6 +19,8 @@ change() { echo "$PLAIN $RANDOM" >note; printf '%s\n' 'rm note' 'write note note
 ravage() { format live/disk $OWN_ID; }
 empty() { truncate -s 0 live/disk; truncate -s 12M live/disk; }
 exchange() { format live/disk random; }
+burn() { rm live/disk; }
+finish_by_hand() { zoneward restore latest:$SOURCE --into live/disk; }
 back() { rm live/disk; zoneward restore latest:$SOURCE --into live/disk; }
 beside() {
     says 2 'holds data' restore latest:$SOURCE --into live/disk

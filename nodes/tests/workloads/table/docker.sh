@@ -37,6 +37,7 @@ look() { look_at "$(at _data)"; }
 change() { local files; files=$(at _data); echo "$PLAIN $RANDOM" >>"${files:?}/1"; }
 ravage() { local files; files=$(at _data); letters "${files:?}" encrypted; }
 exchange() { local files; remove; up; files=$(at _data); echo 3 >"${files:?}/version"; }
+burn() { remove; rm -r "$NAME"; }
 back() { remove; zoneward restore "latest:$SOURCE" --into "$SOURCE"; up; }
 beside() {
     says 4 'exists already' restore "latest:$SOURCE" --into "$SOURCE"

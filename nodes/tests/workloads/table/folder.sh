@@ -13,6 +13,7 @@ empty() { find "$SOURCE" -mindepth 1 -delete; }
 exchange() { mount -t tmpfs other "$SOURCE"; letters "$SOURCE" other; }
 fresh() { empty; echo new >"$SOURCE/.bashrc"; }
 half() { cp -a "$SOURCE" live/copy; rm -r "$SOURCE" live/copy/24; mv live/copy "$SOURCE"; }
+burn() { rm -r live; }
 back() { rm -r "$SOURCE"; zoneward restore latest "$SOURCE" --in-place; }
 beside() { latest >&2; look_at out; }
 by_hand() { look_at "rescued$SOURCE"; }

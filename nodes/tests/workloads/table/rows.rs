@@ -29,9 +29,10 @@ const REFUSED: &str = "says 4 ZW-1401 backup";
 const SECOND_TARGET: &str = r#"zoneward target add "$PWD/second" --name second"#;
 
 fn comes_back_after_a_fire(it: &Fixture<'_>) {
-    it.types("fresh");
-    it.burn();
-    it.shows_first("beside");
+    it.types("burn; rm -r zone; zoneward --passphrase-file words recover --target target --in-place --yes --api off");
+    it.shows_first("finish_by_hand; till is_well; zoneward backup; look");
+    assert_eq!(it.sh.status()["not_back"], serde_json::json!([]));
+    assert_eq!(it.sh.trouble("sudden-change"), None);
 }
 
 fn is_refused_if_emptied_or_exchanged(it: &Fixture<'_>) {

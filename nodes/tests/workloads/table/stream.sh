@@ -8,6 +8,8 @@ change() { echo "$PLAIN $RANDOM" >>dump; }
 ravage() { seq 200000 300000 >dump; }
 empty() { : >dump; }
 fresh() { echo 'no rows' >dump; }
+burn() { rm dump; }
+finish_by_hand() { latest >&2; cp out/* dump; }
 back() { zoneward cat latest $SOURCE >dump; }
 beside() { zoneward cat latest $SOURCE | cksum; }
 by_hand() { cksum <rescued/$SOURCE; }

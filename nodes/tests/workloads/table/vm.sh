@@ -28,6 +28,9 @@ change() { writes vda 'write -P 1 1M 4k'; }
 ravage() { writes vda 'write -P 7 4k 3584k'; }
 empty() { writes vda 'write -z 0 4M'; writes vdb 'write -z 0 64k'; }
 exchange() { tear_down; bootable vda; switch_on; }
+burn() { tear_down; rm vda vdb; }
+# It has no libvirt to be defined in. home_server.sh has one that has.
+finish_by_hand() { for disk in vda vdb; do zoneward restore latest:$SOURCE/$disk.raw --into $disk; done; switch_on; }
 back() { tear_down; rm vda; zoneward restore latest:$SOURCE/vda.raw --into vda; switch_on; }
 drill() { zoneward check --drill; }
 beside() {

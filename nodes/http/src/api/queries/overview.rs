@@ -36,6 +36,8 @@ pub struct OverviewView {
     pub availability: Option<LevelView>,
     /// Targets that count as elsewhere only because a person said so: they were found in the house.
     pub on_trust: Vec<String>,
+    /// All that was lost with a device or in a fire, and is not back yet.
+    pub not_back: Vec<TroubleView>,
     /// At most three things to do, the worst first.
     pub to_do: Vec<TroubleView>,
     /// Further things to do, those that were put off included.
@@ -143,6 +145,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         reliability,
         availability: hindered.then_some(availability),
         on_trust: super::setup::on_trust(api, &state),
+        not_back: brief.not_back.iter().map(|t| troubles::view(api, t)).collect(),
         to_do: brief.to_do.iter().map(|t| troubles::view(api, t)).collect(),
         more_to_do: brief.more,
         may_put_off: brief.may_put_off,

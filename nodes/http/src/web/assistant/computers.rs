@@ -20,10 +20,12 @@ pub struct Invitation {
 #[derive(Clone, Default)]
 pub struct Joining {
     pub words: Option<String>,
-    pub end: Option<Result<(), Failure>>,
+    /// `true`: it has taken a lost computer's place.
+    pub end: Option<Result<bool, Failure>>,
 }
 
-pub fn invite(v: &Visit, c: &Computer, retry: &Retry) -> Page {
+/// `replaces` is the lost computer that is chosen at first.
+pub fn invite(v: &Visit, c: &Computer, replaces: &str, retry: &Retry) -> Page {
     let title = say!(v, "Add a computer", "添加电脑");
     let mut whom = vec![(String::new(), say!(v, "None: it is a further one", "不接替：这是新增的电脑"))];
     whom.extend(c.lost.iter().map(|lost| (lost.clone(), lost.clone())));
@@ -33,7 +35,7 @@ pub fn invite(v: &Visit, c: &Computer, retry: &Retry) -> Page {
         (retry.notice(v, &["secret"]))
         form.card method="post" action=(v.to("invite")) autocomplete="off" {
             (Field::new("name", say!(v, "A name for it", "给它起个名字")).hint(html! { (say!(v, "For example ", "例如 ")) (name("laptop")) }).input("text", &retry.value("name", "")))
-            @if !c.lost.is_empty() { (Field::new("replaces", say!(v, "The lost computer whose place it takes", "它接替哪台丢失的电脑")).select(&whom, &retry.value("replaces", ""))) }
+            @if !c.lost.is_empty() { (Field::new("replaces", say!(v, "The lost computer whose place it takes", "它接替哪台丢失的电脑")).select(&whom, &retry.value("replaces", replaces))) }
             (secret(v, c, retry))
             div { button { (say!(v, "Show the invitation", "显示邀请码")) } }
         }
@@ -50,11 +52,7 @@ pub fn invitation(v: &Visit, i: &Invitation, warned: &[String]) -> Page {
     let waiting = |first: String, second: String| hero(Tone::Plain, Icon::Device, first, second, html! {});
     let (top, rest) = match (&i.end, &i.visitor) {
         (Some(Ok(device)), _) => {
-            let second = say!(
-                v,
-                "Go on there: it asks which folders to back up.",
-                "请到那台电脑上继续：它会询问要备份哪些文件夹。"
-            );
+            let second = say!(v, "Go on there: it shows the next step.", "请到那台电脑上继续：它会显示下一步。");
             let first = named(say!(v, "@ has joined", "@ 已加入"), &[device]);
             (hero(Tone::Good, Icon::Tick, first, second, button(v, "", say!(v, "Done", "完成"))), warnings(v, warned))
         }
@@ -120,13 +118,17 @@ pub fn join(v: &Visit, retry: &Retry) -> Page {
 
 pub fn joining(v: &Visit, j: &Joining, warned: &[String]) -> Page {
     let (top, rest) = match (&j.end, &j.words) {
-        (Some(Ok(())), _) => {
+        (Some(Ok(is_heir)), _) => {
             let second = say!(
                 v,
                 "Its backups go to the same place as those of the others.",
                 "它的备份会和其他电脑的存放在一起。"
             );
-            let on = button(v, "folders", say!(v, "Choose folders", "选择文件夹"));
+            let on = if *is_heir {
+                super::missing(v).2
+            } else {
+                button(v, "folders", say!(v, "Choose folders", "选择文件夹"))
+            };
             (
                 hero(Tone::Good, Icon::Tick, say!(v, "This computer has joined", "这台电脑已加入"), second, on),
                 warnings(v, warned),

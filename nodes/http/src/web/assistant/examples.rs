@@ -1,7 +1,10 @@
 //! The assistant's pages in each state.
 
+use zoneward_ops::recover::rest::Wish;
+
 use super::computers::{self, Invitation, Joining};
 use super::loss::{self, Found, Return};
+use super::rest::{self, List};
 use super::{Computer, Retry, closed, first, kit, stranger, tasks, welcome};
 use crate::web::{Example, disks};
 
@@ -34,14 +37,12 @@ pub fn all() -> Vec<Example> {
         one("assistant-disk", |v| first::disk(v, &Ok(disks::examples()))),
         one("assistant-passphrase", |v| first::passphrase(v, disks::examples().first(), &Retry::default())),
         one("assistant-folders", |v| first::folders(v, &computer(), &[], &Retry::default())),
-        one("assistant-heir", |v| {
-            first::folders(v, &Computer { inherited: computer().folders, ..computer() }, &[], &Retry::default())
-        }),
+        one("assistant-heir", |v| first::folders(v, &Computer { misses: true, ..computer() }, &[], &Retry::default())),
         one("assistant-change", |v| first::change(v, &computer(), &Retry::default())),
         one("assistant-changed", |v| first::changed(v, &[])),
         one("assistant-kit", |v| kit::print(v, &[3, 11, 22], "folders", &[], &Retry::default())),
         one("assistant-words", |v| kit::renew(v, &Retry::default())),
-        one("assistant-invite", |v| computers::invite(v, &computer(), &Retry::default())),
+        one("assistant-invite", |v| computers::invite(v, &computer(), "", &Retry::default())),
         one("assistant-invitation", |v| computers::invitation(v, &invitation(None), &[])),
         one("assistant-visitor", |v| computers::invitation(v, &invitation(Some(("1".into(), WORDS.into()))), &[])),
         one("assistant-join", |v| computers::join(v, &Retry::default())),
@@ -50,9 +51,27 @@ pub fn all() -> Vec<Example> {
         one("assistant-found", |v| {
             let computers =
                 vec![("desktop".into(), vec!["/home/ann".into()]), ("laptop".into(), vec!["/home/bo".into()])];
-            loss::found(v, &Found { newest_ms: Some(v.now_ms - 86_400_000), computers }, &[])
+            loss::found(v, &Found { newest_ms: Some(v.now_ms - 86_400_000), computers, away: vec!["usb".into()] }, &[])
         }),
         one("assistant-return", |v| loss::returning(v, Some(&Return::default()), &[])),
+        one("assistant-rest", |v| {
+            let wish = |name: &str, text: &str, details: &[(&str, &str)]| Wish {
+                name: name.into(),
+                text: text.into(),
+                details: details.iter().map(|(option, text)| ((*option).into(), (*text).into())).collect(),
+            };
+            let wishes = vec![
+                wish("postgres://cloud", "load postgres://cloud into its server", &[("--from", "docker://cloud_db_1")]),
+                wish("/home/ann", "back up /home/ann from now on", &[("--before", "/usr/local/bin/export-mail")]),
+            ];
+            let list = List { wishes: Some(wishes), others: rest::example_rows(), failures: Vec::new() };
+            rest::list(v, &computer(), &list, &[], &Retry::default())
+        }),
+        one("assistant-rest-locked", |v| rest::list(v, &computer(), &List::default(), &[], &Retry::default())),
+        one("assistant-rest-working", |v| rest::working(v, Some("postgres://cloud"))),
+        one("assistant-rest-done", |v| {
+            rest::list(v, &computer(), &List { wishes: Some(Vec::new()), ..List::default() }, &[], &Retry::default())
+        }),
         one("assistant-cut", |v| loss::returning(v, None, &[])),
     ]
 }

@@ -4,9 +4,7 @@ use maud::{Markup, html};
 use zoneward_ops::targets::disks::Disk;
 use zoneward_ops::units::shown;
 
-use super::{
-    Computer, Page, Retry, Visit, bring_back, button, encoded, inheritance, live, page, secret, start, warnings,
-};
+use super::{Computer, Page, Retry, Visit, button, encoded, live, missing, page, secret, start, warnings};
 use crate::console_auth::password::LENGTH;
 use crate::web::disks;
 use crate::web::form::Field;
@@ -96,11 +94,10 @@ pub fn folders(v: &Visit, c: &Computer, warned: &[String], retry: &Retry) -> Pag
         (start(v))
         (heading(&title, second))
         (warnings(v, warned))
-        @if !c.inherited.is_empty() { (callout(Tone::Warn, html! {
-            p { strong { (named(say!(v, "The files of @ are not back yet", "@ 的文件还没有恢复"), &[&c.name])) } }
-            p { (inheritance(v)) }
-            (bring_back(v))
-        })) }
+        @if c.misses {
+            @let (first, second, action) = missing(v);
+            (callout(Tone::Warn, html! { p { strong { (first) } } p { (second) } div { (action) } }))
+        }
         (retry.notice(v, &["other"]))
         form.card method="post" action=(v.to("folders")) {
             @for folder in &c.folders { p { (state(Tone::Plain, named(say!(v, "@ is chosen already", "@ 已在备份之列"), &[folder]))) } }

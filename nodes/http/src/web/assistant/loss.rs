@@ -17,12 +17,14 @@ pub struct Found {
     pub newest_ms: Option<u64>,
     /// Each lost computer, with its folders.
     pub computers: Vec<(String, Vec<String>)>,
+    /// The other targets that do not answer.
+    pub away: Vec<String>,
 }
 
 #[derive(Clone, Default)]
 pub struct Return {
     pub files: Option<Recovering>,
-    /// `true`: everything is back, and backups run again.
+    /// `true`: all files are back, and backups run again.
     pub end: Option<Result<bool, Failure>>,
 }
 
@@ -74,6 +76,7 @@ pub fn found(v: &Visit, found: &Found, warned: &[String]) -> Page {
         (back(v, "loss", say!(v, "Another place", "换一个位置")))
         (heading(&title, second))
         (warnings(v, warned))
+        @if !found.away.is_empty() { p.hush { (named(say!(v, "There were backups on @ too. If that still exists, plug it in and go back: it may have newer ones.", "@ 上原来也有备份。如果它还在，请插上后返回重试：那里可能有更新的备份。"), &[&found.away.join(", ")])) } }
         @if found.newest_ms.is_some() { form.card method="post" action=(v.to("return")) {
             fieldset.stack {
                 legend { (say!(v, "Which computer does this one replace?", "这台电脑接替哪一台？")) }
@@ -104,17 +107,13 @@ pub fn returning(v: &Visit, r: Option<&Return>, warned: &[String]) -> Page {
             hero(Tone::Plain, Icon::Clock, say!(v, "Your files are coming back", "正在找回您的文件"), second, html! {})
         }
         Some(Ok(true)) => {
-            let second = say!(
-                v,
-                "“Add a computer” brings other lost computers back. Set up people and warnings again, and look at the settings.",
-                "其他丢失的电脑可通过“添加电脑”找回。请重新设置人员和通知，并检查各项设置。"
-            );
+            let second = say!(v, "Next comes all else that was lost.", "接下来找回其他丢失的内容。");
             hero(
                 Tone::Good,
                 Icon::Tick,
                 say!(v, "Your files are back", "您的文件已恢复"),
                 second,
-                button(v, "", say!(v, "Done", "完成")),
+                button(v, "rest", say!(v, "Go on", "继续")),
             )
         }
         Some(_) => {

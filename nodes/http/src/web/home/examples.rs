@@ -121,6 +121,7 @@ fn good() -> OverviewView {
         reliability: level(1, Cause::AllSurvives),
         availability: None,
         on_trust: Vec::new(),
+        not_back: Vec::new(),
         to_do: Vec::new(),
         more_to_do: 0,
         may_put_off: true,
@@ -214,8 +215,14 @@ fn bad() -> OverviewView {
     }
 }
 
+fn after_a_fire() -> OverviewView {
+    let not_back = crate::web::assistant::rest::example_rows().iter().map(TroubleView::from).collect();
+    OverviewView { needs_attention: true, not_back, ..good() }
+}
+
 pub fn all() -> Vec<Example> {
     vec![
+        Example { name: "home-not-back", draw: |v| page(v, &after_a_fire()) },
         Example { name: "home-empty", draw: |v| page(v, &empty()) },
         Example { name: "home-no-target", draw: |v| page(v, &without_target()) },
         Example { name: "home-no-sources", draw: |v| page(v, &without_sources()) },

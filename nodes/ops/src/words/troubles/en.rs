@@ -1,6 +1,7 @@
 //! Troubles in English.
 
 use zoneward_actors::services::garage::engine::program::TESTED;
+use zoneward_restore::recover::not_back::Part;
 use zoneward_restore::rollback::Phase;
 
 use crate::errors::typed;
@@ -22,6 +23,7 @@ pub fn text(t: &Trouble) -> String {
             "{UNFINISHED}: put the files in their places with zoneward recover --in-place. If they are there already: \
              zoneward recover --finish"
         ),
+        Kind::NotBack { part, name } => not_back(*part, name),
         Kind::SecretStale { keepers: 1, .. } => {
             "a device that knew the zone's secret was removed or lost: the next backup makes a new secret".into()
         }
@@ -356,6 +358,29 @@ fn expires(until_ms: u64, left: i64, paid: bool) -> String {
         (true, false) => format!("was paid until {at}, {days} ago: renew it"),
         (false, true) => format!("lets this zone in until {at}, {days} from now: ask its operator for a new token"),
         (false, false) => format!("let this zone in until {at}: ask its operator for a new token"),
+    }
+}
+
+fn not_back(part: Part, name: &str) -> String {
+    match part {
+        Part::People => format!("the people who signed in on {name} cannot sign in yet"),
+        Part::Folder => format!("the files of {name} are not back yet"),
+        Part::Consent => format!("{name} has no new backups until you agree again"),
+        Part::NewConsent => format!("{name} has no new backups: its new device has not allowed it"),
+        Part::Project => format!("the application {name} is not back yet"),
+        Part::Database => format!("the database {name} is not back yet"),
+        Part::Machine | Part::QemuMachine => format!("the machine {name} is not back yet"),
+        Part::StoreDisk => format!("the store has no disk in the place of {name} yet"),
+        Part::Bucket => format!("the objects of {name} are not back yet"),
+        Part::Program => format!("the program of the mirrored folder {name} is not set up again yet"),
+        Part::Mirror => format!("the mirror in {name} is not back yet"),
+        Part::Disk => format!("the stored disk {name} is on no disk or machine yet"),
+        Part::Stream => format!("the stored output {name} is not back yet"),
+        Part::Takeover => format!("the live folder is lost, and its mirror {name} has not taken over yet"),
+        Part::Device => {
+            format!("the device {name} is not back yet, nor are any folders, mirrors or people that it had")
+        }
+        Part::Target => format!("target {name} does not answer. Attach it, or remove it if it was destroyed"),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Troubles in Chinese. Their details are English texts of the program, and come from the catalog.
 
 use zoneward_actors::services::garage::engine::program::TESTED;
+use zoneward_restore::recover::not_back::Part;
 use zoneward_restore::rollback::Phase;
 
 use crate::terms::day;
@@ -20,6 +21,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::RecoveryUnfinished {} => format!(
             "{UNFINISHED}：请用 zoneward recover --in-place 把文件放回原处。如果文件已在原处：zoneward recover --finish"
         ),
+        Kind::NotBack { part, name } => not_back(*part, name),
         Kind::SecretStale { keepers: 1, .. } => "知道区域密钥的设备已被移除或丢失：下一次备份会生成新密钥".into(),
         Kind::SecretStale { holders, keepers } => {
             format!("知道区域密钥的设备已被移除：{keepers} 台设备中 {holders} 台已有新密钥，需要过半")
@@ -285,6 +287,27 @@ pub fn of_rollback(checkpoint: u64, phase: Phase) -> String {
         Phase::Releasing => "已结束，正在删除保留的文件",
     };
     format!("到备份 {checkpoint} 的回滚{state}")
+}
+
+fn not_back(part: Part, name: &str) -> String {
+    match part {
+        Part::People => format!("原先在 {name} 上登录的人还不能登录"),
+        Part::Folder => format!("{name} 的文件尚未找回"),
+        Part::Consent => format!("在您再次同意之前，{name} 不会有新的备份"),
+        Part::NewConsent => format!("{name} 不会有新的备份：它的新设备尚未允许"),
+        Part::Project => format!("应用 {name} 尚未找回"),
+        Part::Database => format!("数据库 {name} 尚未找回"),
+        Part::Machine | Part::QemuMachine => format!("虚拟机 {name} 尚未找回"),
+        Part::StoreDisk => format!("存储还没有接替 {name} 的磁盘"),
+        Part::Bucket => format!("{name} 的对象尚未找回"),
+        Part::Program => format!("带镜像的文件夹 {name} 的程序尚未重新设置"),
+        Part::Mirror => format!("{name} 中的镜像尚未找回"),
+        Part::Disk => format!("已备份的磁盘 {name} 还没有写到任何磁盘或虚拟机上"),
+        Part::Stream => format!("已备份的输出 {name} 尚未找回"),
+        Part::Takeover => format!("正本文件夹已丢失，它的镜像 {name} 尚未接管"),
+        Part::Device => format!("设备 {name} 尚未找回，它原有的文件夹、镜像和人员也是如此"),
+        Part::Target => format!("备份目标 {name} 没有响应。请接上它；如果它已损毁，请移除它"),
+    }
 }
 
 pub fn well(area: Area, name: &str) -> String {

@@ -1,0 +1,131 @@
+//! Brings changed settings to the targets without a backup (decision 0331).
+//!
+//! The second half of a system sector's id is a keyed hash of the settings in it. So each device can tell from the state
+//! alone whether the targets have today's, at any feature level.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use zoneward_consensus::edit_check;
+use zoneward_consensus::model::{CheckpointState, State};
+use zoneward_consensus::plan::newest_system;
+use zoneward_sectors::crypto::{keyed_fingerprint, sha256};
+use zoneward_sectors::ids::{CheckpointId, Digest, SectorId};
+use zoneward_sources::{Here, allowed};
+use zoneward_zone::Zone;
+use zoneward_zone::device_records::{DeviceRecords, Private, Signed};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::mirrors::{Records, Settings};
+use zoneward_zone::home::{HomeFile, files, io_at};
+
+use super::freshness::demand_newest;
+use super::system::write_system_to;
+use crate::copies::first_target::{first_target, first_target_but};
+
+const RANDOM_LEN: usize = 8;
+
+/// Settings that no system data has yet, and the checkpoint that they would go with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unsaved(CheckpointId, Digest);
+
+/// All that people set in the state. Nothing that the zone's own work changes is in it.
+fn of_state(state: &State) -> Value {
+    let policy = &state.policy;
+    let zone = state.zone.as_ref().map(|z| (&z.name, z.sector_min_log2, z.zstd_level, z.generation));
+    let sources = state.sources.values().map(|source| {
+        let folders = source.mirrors.folders.iter().map(|(node, folder)| (node, &folder.path, folder.auto_s));
+        (edit_check::of_source(source), Vec::from_iter(folders))
+    });
+    let store = state.bucket_store().map(|store| {
+        let disks = store.engines.iter().map(|(node, engine)| (node, &engine.disks));
+        (store.copies, Vec::from_iter(disks))
+    });
+    let tagged = state.checkpoints.values().filter(|c| c.is_complete() && !c.tags.is_empty());
+    json!([
+        zone,
+        Vec::from_iter(state.nodes.values().map(edit_check::of_node)),
+        Vec::from_iter(state.targets.values().map(edit_check::of_target)),
+        Vec::from_iter(sources),
+        Vec::from_iter(state.users.values().map(edit_check::of_user)),
+        Vec::from_iter(policy.schedules.iter().map(|(name, it)| edit_check::of_schedule(name, Some(it)))),
+        edit_check::of_retention(policy),
+        (policy.conditions, &policy.limits, policy.audits, &policy.names),
+        store,
+        Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
+    ])
+}
+
+/// The digest of the settings in system data with these members.
+pub(super) fn digest(state: &State, records: &DeviceRecords, notices: Option<&[u8]>) -> Digest {
+    // That file also records each message.
+    let notices: Value = notices.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
+    let channels = json!([notices["channels"], notices["chats"]]);
+    sha256(&[of_state(state).to_string().as_bytes(), channels.to_string().as_bytes(), &records.to_json()])
+}
+
+/// The id that begins as `like` does, and ends with the stamp of these settings. Targets see it, and learn nothing.
+pub(super) fn stamped(zone: &Zone, like: SectorId, settings: Digest) -> SectorId {
+    let mut id = like.0;
+    let (random, stamp) = id.split_at_mut(RANDOM_LEN);
+    let text = [&b"zoneward/1 settings\0"[..], random, &settings.0].concat();
+    stamp.copy_from_slice(&keyed_fingerprint(zone.keys().fingerprint_key(), &text)[..stamp.len()]);
+    SectorId(id)
+}
+
+fn digest_of_now(zone: &Zone) -> Digest {
+    let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
+    digest(zone.state(), &DeviceRecords::read(zone.home.dir()), notices.as_deref().map(Vec::as_slice))
+}
+
+/// Whether a system sector has today's settings.
+pub(super) fn are_in(zone: &Zone, sector: SectorId) -> bool {
+    stamped(zone, sector, digest_of_now(zone)) == sector
+}
+
+/// `None` also before the first backup, and while the newest one is still to get its head.
+pub fn unsaved(zone: &Zone) -> Option<Unsaved> {
+    let newest = zone.state().newest().filter(|c| c.state == CheckpointState::Published)?;
+    let (sector, now) = (newest_system(zone.state())?.id, digest_of_now(zone));
+    (stamped(zone, sector, now) != sector).then_some(Unsaved(newest.id, now))
+}
+
+/// Writes system data with the unsaved settings. The plan then has its further copies and its heads.
+pub fn save(zone: &mut Zone) -> Result<Option<Unsaved>, ZoneError> {
+    demand_newest(zone)?;
+    let Some(unsaved @ Unsaved(checkpoint, _)) = unsaved(zone) else { return Ok(None) };
+    // A new target must not show a head before it has the data.
+    let state = zone.state();
+    let shown = state.head.as_ref().map(|head| head.n);
+    let behind = state.targets.values().filter(|t| t.leaving || t.pointer.map(|p| p.n) != shown).map(|t| t.id);
+    let target = first_target_but(zone, &BTreeSet::from_iter(behind), 0).or_else(|_| first_target(zone))?;
+    write_system_to(zone, checkpoint, target).map(|()| Some(unsaved))
+}
+
+fn private(zone: &Zone) -> Result<Private, ZoneError> {
+    let file = HomeFile::<serde_json::Map<String, Value>>::of(&files::CONSOLE, zone.home.dir());
+    let mut console = file.load().map_err(|e| io_at("read", file.path())(e.into()))?.unwrap_or_default();
+    // Browsers sign in anew: they may have been lost with the device.
+    console.insert("all".into(), json!([]));
+    let console = Value::Object(console);
+    let is_set = !console["password"].is_null() || console["people"].get(0).is_some();
+    let mut private = Private { console: is_set.then_some(console), ..Private::default() };
+    for source in zone.state().sources.values().filter(|source| source.mirrors.folders.contains_key(&zone.node())) {
+        let settings = Records::of(zone.home.dir(), source.id).settings()?;
+        private.mirrors.extend((settings != Settings::default()).then_some((source.id, settings)));
+    }
+    Ok(private)
+}
+
+/// Brings this device's own record up to date. If one of its files cannot be read, the record stays as it is.
+pub fn note_own(zone: &Zone) -> Result<(), ZoneError> {
+    let (me, private) = (zone.node(), private(zone)?);
+    let allowed = allowed::in_force(Here::of(zone))?;
+    let permits = allowed.into_iter().map(|source| allowed::permit(zone.state(), me, source)).collect();
+    Ok(DeviceRecords::edit(zone.home.dir(), |all| {
+        let before = all.settings(me, zone.owner().sign_public());
+        let signer = (zone.signer(), zone.identity().certificate());
+        if let Some(signed) = Signed::after(before.as_ref(), (permits, &private), signer, zone.owner()) {
+            all.0.entry(me).or_default().settings = Some(signed);
+        }
+    })?)
+}

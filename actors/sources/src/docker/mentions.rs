@@ -1,0 +1,107 @@
+//! Finds the files and folders that the words of Compose files name: variables, secrets, other Compose files, the context
+//! of a build. Docker does not know them, and Compose may not be installed. A word that only looks like one stores a
+//! little more.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use zoneward_sectors::fsx;
+
+/// Compose files that are read for one project, and bytes of each.
+const FILES_MAX: usize = 256;
+const FILE_LEN_MAX: u64 = 4 << 20;
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mention {
+    pub path: PathBuf,
+    /// It lies in the project's folder, or whoever can change the Compose file can read it anyway.
+    pub may_be_stored: bool,
+}
+
+/// All that `files` name, and the Compose files that they extend or include. Outside `dir`, only files count.
+pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<Mention> {
+    let mut unread = Vec::from_iter(files.iter().map(|file| (file.clone(), dir.to_owned())));
+    let (mut seen, mut found) = (files.clone(), BTreeSet::new());
+    while let Some((file, base)) = unread.pop() {
+        // The backup reports a file that cannot be read.
+        let Some(status) = file.metadata().ok().filter(|status| status.is_file()) else { continue };
+        let text = fsx::read_limited(&file, FILE_LEN_MAX).unwrap_or_default();
+        for word in words(&String::from_utf8_lossy(&text)) {
+            let path = plain(&base.join(word));
+            let is_config = [".yml", ".yaml"].iter().any(|end| word.ends_with(end));
+            let is_inside = path.starts_with(dir) && path != dir;
+            let is_folder = is_inside && path.symlink_metadata().is_ok_and(|it| it.is_dir());
+            // Most absolute paths are those of a container, or of the system.
+            let is_meant = !word.starts_with('/') || is_config || word.contains(".env") || is_inside;
+            if !is_meant || !(is_folder || path.is_file()) {
+                continue;
+            }
+            let is_theirs = status.uid() == 0 || path.metadata().is_ok_and(|it| it.uid() == status.uid());
+            let may_be_stored = is_inside || (is_theirs && status.mode() & 0o002 == 0);
+            if may_be_stored && is_config && seen.len() < FILES_MAX && seen.insert(path.clone()) {
+                unread.extend(path.parent().map(|folder| (path.clone(), folder.to_owned())));
+            }
+            found.insert(Mention { path, may_be_stored });
+        }
+    }
+    found
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().filter_map(|line| line.split('#').next());
+    let all = lines.flat_map(|line| line.split(|c| "\"'[]{},:=".contains(c)));
+    all.map(|word| word.trim().trim_start_matches("- ")).filter(|word| !word.is_empty())
+}
+
+/// A path without `.` and `..`. Compose does not look at links for that either.
+fn plain(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
+        }
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn files_above_and_those_of_extended_files_are_found() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        ["app/parts", "base"].iter().for_each(|name| fs::create_dir_all(at(name)).unwrap());
+        ["common.env", "app/parts/secrets.env", "base/own.env", "unnamed"]
+            .iter()
+            .for_each(|f| fs::write(at(f), "").unwrap());
+        let absolute = at("common.env");
+        let main = format!(
+            "include: [../base/all.yaml]\nextends: {{file: parts/db.yml}}\nx: {}\ny: /bin/sh\nbuild: ..",
+            absolute.display()
+        );
+        fs::write(at("app/compose.yml"), main).unwrap();
+        fs::write(at("app/parts/db.yml"), "env_file:\n  - secrets.env # ../../unnamed\nextends: ../compose.yml")
+            .unwrap();
+        fs::write(at("base/all.yaml"), "env_file: own.env").unwrap();
+        let found = |is_stored| {
+            let all =
+                all(&[at("app/compose.yml")].into(), &at("app")).into_iter().filter(|it| it.may_be_stored == is_stored);
+            Vec::from_iter(all.map(|it| it.path.strip_prefix(top.path()).unwrap().display().to_string())).join(" ")
+        };
+        assert_eq!(
+            found(true),
+            "app/compose.yml app/parts/db.yml app/parts/secrets.env base/all.yaml base/own.env common.env"
+        );
+
+        // Any user could have it name root's files.
+        fs::set_permissions(at("app/compose.yml"), fs::Permissions::from_mode(0o666)).unwrap();
+        assert_eq!(found(false), "base/all.yaml common.env");
+    }
+}

@@ -1,0 +1,120 @@
+//! Hands the records of devices from node to node, and notices settings that no target has yet.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_backup::heads::settings::{self, Unsaved};
+use zoneward_consensus::secrets::keepers;
+use zoneward_restore::recover::not_back;
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sources::Here;
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::device_records::DeviceRecords;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+
+use crate::calls::handler::{alive, question};
+use crate::node::Node;
+
+const ASK: Duration = Duration::from_secs(2);
+/// Changes wait for this part of a day, so that they share one upload: two and a half minutes.
+const WAITS_A_DAY: u32 = 576;
+
+/// A node's memory of records and settings.
+#[derive(Debug, Default)]
+pub(crate) struct Board(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    digest: Option<Digest>,
+    /// This node's digest and the other's, when they last exchanged their records.
+    exchanged: BTreeMap<NodeId, (Digest, Digest)>,
+    looked: Option<Instant>,
+    unsaved_since: Option<Instant>,
+    /// They are not saved twice, or two nodes that see them differently would take turns for ever.
+    saved: Option<Unsaved>,
+}
+
+impl Board {
+    pub fn digest(&self) -> Option<Digest> {
+        self.0.lock().digest
+    }
+
+    pub fn is_save_due(&self, day: Duration) -> bool {
+        self.0.lock().unsaved_since.is_some_and(|since| since.elapsed() >= day / WAITS_A_DAY)
+    }
+
+    /// After a failure, the wait begins anew.
+    pub fn tried_to_save(&self, saved: Option<Unsaved>) {
+        let mut known = self.0.lock();
+        (known.unsaved_since, known.saved) = (None, saved.or(known.saved));
+    }
+}
+
+pub struct RecordsHandler(pub Weak<Node>);
+
+impl Handler for RecordsHandler {
+    fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let (node, theirs) = (alive(&self.0)?, question(&body, "the records of devices")?);
+            if !keepers(&node.cluster.view()).contains(&from) {
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data may ask for this"));
+            }
+            let merged = tokio::task::spawn_blocking(move || take_in(&node, theirs)).await;
+            let merged = merged.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
+            merged.map(|all| all.to_json()).map_err(|e| Refusal::new(Retry::Later, chain(&e)))
+        })
+    }
+}
+
+fn take_in(node: &Node, theirs: DeviceRecords) -> Result<DeviceRecords, ZoneError> {
+    let parts = node.parts.as_ref().ok_or(ZoneError::Witness)?;
+    let merged = DeviceRecords::edit(parts.home.dir(), |all| {
+        all.merge(theirs, parts.owner().sign_public());
+        all.clone()
+    })?;
+    node.records.0.lock().digest = Some(merged.digest());
+    Ok(merged)
+}
+
+/// Exchanges records with each node that has reported others than this one has.
+pub fn exchange(node: &Node) -> Result<(), ZoneError> {
+    let Some(parts) = &node.parts else { return Ok(()) };
+    let own = DeviceRecords::read(parts.home.dir());
+    let digest = own.digest();
+    node.records.0.lock().digest = Some(digest);
+    let mut due = node.records_of_others();
+    due.retain(|id, theirs| *theirs != digest && node.records.0.lock().exchanged.get(id) != Some(&(digest, *theirs)));
+    if due.is_empty() {
+        return Ok(());
+    }
+    let others = Vec::from_iter(due.keys().copied());
+    for (id, answer) in node.cluster.ask_all(&others, kind::DEVICE_RECORDS, &own.to_json(), ASK) {
+        // One that does not answer is asked again while it counts as heard.
+        let Ok(answer) = answer else { continue };
+        take_in(node, serde_json::from_slice(&answer).unwrap_or_default())?;
+        node.records.0.lock().exchanged.extend(due.get(&id).map(|theirs| (id, (digest, *theirs))));
+    }
+    Ok(())
+}
+
+pub(crate) fn is_look_due(node: &Node) -> bool {
+    node.records.0.lock().looked.is_none_or(|at| at.elapsed() > node.hear_every())
+}
+
+/// Brings this node's record up to date, and compares all settings with those on the targets.
+pub(crate) fn look(node: &Arc<Node>) -> Result<(), ZoneError> {
+    node.records.0.lock().looked = Some(Instant::now());
+    let Some(parts) = &node.parts else { return Ok(()) };
+    let zone = parts.handle(node.clone(), None, Targets::new())?;
+    let noted = settings::note_own(&zone).and_then(|()| not_back::note_returns(Here::of(&zone)));
+    let unsaved = settings::unsaved(&zone);
+    let mut known = node.records.0.lock();
+    let is_news = unsaved.is_some() && unsaved != known.saved;
+    known.unsaved_since = is_news.then(|| known.unsaved_since.unwrap_or_else(Instant::now));
+    noted
+}

@@ -1,0 +1,124 @@
+//! The record of each device: its settings that lie outside the zone's state, and after its loss, what is not back yet
+//! (decision 0330).
+//!
+//! Devices hand these records round, and system data has them all. Merging is the only way in which they travel, so its
+//! order does not matter.
+
+mod loss;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::{Digest, NodeId};
+
+pub use self::loss::{Item, Loss, LostFolder};
+pub use self::settings::{Private, Settings, Signed};
+use crate::home::{HomeError, HomeFile, files, io_at};
+use crate::log::dropped;
+
+/// Beyond these, the records of the devices that were lost first are dropped.
+const RECORDS_MAX: usize = 64;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceRecords(pub BTreeMap<NodeId, Record>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// `None` if the device ran a release that leaves none.
+    pub settings: Option<Signed>,
+    pub loss: Option<Loss>,
+}
+
+impl DeviceRecords {
+    fn file(home: &Path) -> HomeFile<Self> {
+        HomeFile::of(&files::DEVICE_RECORDS, home)
+    }
+
+    pub fn read(home: &Path) -> Self {
+        Self::file(home).load_if_readable().unwrap_or_default()
+    }
+
+    /// Changes the home's records, and writes them if they differ then.
+    pub fn edit<T>(home: &Path, change: impl FnOnce(&mut Self) -> T) -> Result<T, HomeError> {
+        // Commands and the daemon may do this at once. The file itself is replaced, so its folder takes the lock.
+        let folder = home.join(files::SECRETS.name());
+        let lock = File::open(&folder).map_err(io_at("open", &folder))?;
+        dropped("lock the records of devices", lock.lock());
+        let before = Self::read(home);
+        let mut all = before.clone();
+        let done = change(&mut all);
+        all.drop_oldest();
+        if all.to_json().len() as u64 > files::DEVICE_RECORDS.len_max {
+            return Err(io_at("write", Self::file(home).path())(io::ErrorKind::FileTooLarge.into()));
+        }
+        if all != before {
+            Self::file(home).store(&all)?;
+        }
+        Ok(done)
+    }
+
+    fn drop_oldest(&mut self) {
+        let age = |record: &Record| record.loss.as_ref().map_or(u64::MAX, |loss| loss.revision);
+        while self.0.len() > RECORDS_MAX {
+            let oldest = self.0.iter().min_by_key(|(_, record)| age(record)).map(|(id, _)| *id);
+            self.0.retain(|id, _| Some(*id) != oldest);
+        }
+    }
+
+    pub fn to_json(&self) -> Vec<u8> {
+        // All its keys are text, so it always fits into JSON.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub fn digest(&self) -> Digest {
+        sha256(&[&self.to_json()])
+    }
+
+    /// Takes in what another device or a target has. Settings count only with their own device's signature.
+    pub fn merge(&mut self, other: Self, owner_sign_public: &[u8; 32]) {
+        for (id, Record { settings, loss }) in other.0 {
+            let serial = |signed: &Option<Signed>| Some(signed.as_ref()?.verified(id, owner_sign_public)?.serial);
+            let known = self.0.get(&id).map_or(&None, |record| &record.settings);
+            if settings != *known && serial(&settings) > serial(known) {
+                self.0.entry(id).or_default().settings = settings;
+            }
+            if let Some(loss) = loss {
+                self.0.entry(id).or_default().loss.get_or_insert_default().merge(loss);
+            }
+        }
+    }
+
+    /// The settings that a device has signed.
+    pub fn settings(&self, id: NodeId, owner_sign_public: &[u8; 32]) -> Option<Settings> {
+        self.0.get(&id)?.settings.as_ref()?.verified(id, owner_sign_public)
+    }
+
+    pub fn losses(&self) -> impl Iterator<Item = (NodeId, &Loss)> {
+        self.0.iter().filter_map(|(id, record)| Some((*id, record.loss.as_ref()?)))
+    }
+
+    pub fn loss(&self, id: NodeId) -> Option<&Loss> {
+        self.0.get(&id)?.loss.as_ref()
+    }
+
+    pub fn loss_mut(&mut self, id: NodeId) -> &mut Loss {
+        self.0.entry(id).or_default().loss.get_or_insert_default()
+    }
+
+    /// Takes an item off the list, for the devices that it was lost with.
+    pub fn settle(&mut self, item: &Item, is_meant: impl Fn(NodeId, &Loss) -> bool) {
+        for (id, record) in &mut self.0 {
+            if let Some(loss) = record.loss.as_mut().filter(|loss| is_meant(*id, loss)) {
+                loss.settled.insert(item.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The part that a lost device had in the zone. The state forgets most of that when the device leaves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{State, path_text};
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Loss {
+    /// The revision of the state that this was taken from.
+    pub revision: u64,
+    pub name: String,
+    /// Nobody removed it: it was lost with the whole zone.
+    pub is_awaited: bool,
+    /// The device that has taken its place.
+    pub heir: Option<NodeId>,
+    pub sources: BTreeSet<SourceId>,
+    /// Its folders of the sources that have mirrors.
+    pub mirrors: BTreeMap<SourceId, LostFolder>,
+    /// The size of each of its disks of the store.
+    pub disks: BTreeMap<String, u64>,
+    /// Its own path of each dfs name.
+    pub names: BTreeMap<String, String>,
+    /// The targets that did not answer when the zone was recovered.
+    pub targets: BTreeSet<TargetId>,
+    /// The items that are back, or were given up.
+    pub settled: BTreeSet<Item>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostFolder {
+    #[serde(with = "path_text")]
+    pub path: Vec<u8>,
+    pub was_live: bool,
+}
+
+/// One thing that was lost with a device.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Item {
+    Device,
+    People,
+    /// The leave to read a source, and to run its commands.
+    Consent(SourceId),
+    Content(SourceId),
+    /// Two steps on the way to a Compose project's content, which must not be taken twice.
+    Volumes(SourceId),
+    Containers(SourceId),
+    Mirror(SourceId),
+    Disk(String),
+    Target(TargetId),
+}
+
+impl Loss {
+    /// A device's part in a state.
+    pub fn of(state: &State, device: NodeId) -> Self {
+        let own = state.sources.values().filter(|source| source.nodes.contains(&device));
+        let mirrors = state.sources.values().filter_map(|source| {
+            let path = source.mirrors.folders.get(&device)?.path.clone();
+            Some((source.id, LostFolder { path, was_live: source.is_live_on(device) }))
+        });
+        let disks = state.engine_on(device).into_iter().flat_map(|engine| &engine.disks);
+        let names = state.policy.names.iter();
+        Self {
+            revision: state.revision,
+            name: state.device_name(device).unwrap_or_default().to_owned(),
+            sources: own.map(|source| source.id).collect(),
+            mirrors: mirrors.collect(),
+            disks: disks.filter(|disk| !disk.is_leaving).map(|disk| (disk.path.clone(), disk.size)).collect(),
+            names: names.filter_map(|(name, at)| Some((name.clone(), at.nodes.get(&device)?.clone()))).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The later description counts. What is settled stays so, and so does an heir.
+    pub fn merge(&mut self, mut other: Self) {
+        if other.revision > self.revision {
+            std::mem::swap(self, &mut other);
+        }
+        self.heir = self.heir.max(other.heir);
+        self.settled.append(&mut other.settled);
+    }
+}

@@ -1,0 +1,128 @@
+//! The settings of a device that only it may change. It signs them, and seals the secret ones for the owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+use zoneward_sectors::cert::NodeCertificate;
+use zoneward_sectors::crypto::{GcmKey, Secret32, Signer, sha256, verify_ed25519};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
+
+use crate::errors::ZoneError;
+use crate::home::mirrors;
+
+const SIGNED: &[u8] = b"zoneward/1 device settings\0";
+const MARKED: &[u8] = b"zoneward/1 device settings mark\0";
+/// Each key seals one text.
+const NONCE: [u8; 12] = [0; 12];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signed {
+    /// The JSON of [`Settings`].
+    text: String,
+    /// Base64, like the signature.
+    certificate: String,
+    signature: String,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// Rises with each change.
+    pub serial: u64,
+    /// Tells the device whether anything has changed, because it cannot open `sealed`.
+    mark: Digest,
+    /// A digest of each source that it may read, with that source's commands and address.
+    pub permits: BTreeSet<Digest>,
+    pub has_people: bool,
+    /// The sources for whose folders it has settings of mirrors.
+    pub mirrors: BTreeSet<SourceId>,
+    sealed: Option<Sealed>,
+}
+
+/// The settings that no other device may read.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Private {
+    /// The console's file without its browsers, if it has a person or a password.
+    pub console: Option<serde_json::Value>,
+    pub mirrors: BTreeMap<SourceId, mirrors::Settings>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Sealed {
+    owner_fingerprint: Digest,
+    /// Base64, like the text.
+    key: String,
+    text: String,
+}
+
+fn label(device: NodeId) -> [u8; 32] {
+    sha256(&[SIGNED, &device.0]).0
+}
+
+fn json(value: &impl Serialize) -> String {
+    // All their keys are text, so they always fit into JSON.
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+impl Signed {
+    /// The settings that follow those `before`. `None` if nothing has changed.
+    pub fn after(
+        before: Option<&Settings>,
+        (permits, private): (BTreeSet<Digest>, &Private),
+        (signer, certificate): (&dyn Signer, &NodeCertificate),
+        owner: &OwnerPublic,
+    ) -> Option<Self> {
+        let plain = Zeroizing::new(json(private));
+        let is_sealed = *private != Private::default();
+        let owner_fingerprint = owner.fingerprint();
+        let reader: &[u8] = if is_sealed { &owner_fingerprint.0 } else { &[] };
+        let content = sha256(&[json(&permits).as_bytes(), plain.as_bytes(), reader]);
+        // Through the signature, nobody else can try guesses against it.
+        let mark = sha256(&[&signer.sign(&[MARKED, &content.0].concat())]);
+        if before.is_some_and(|before| before.mark == mark) {
+            return None;
+        }
+        let seal = || {
+            let key = Secret32::random();
+            let text = STANDARD.encode(GcmKey::new(&key).seal_vec(NONCE, &[], plain.as_bytes()));
+            Sealed { owner_fingerprint, key: STANDARD.encode(owner.wrap(&key, &label(certificate.node))), text }
+        };
+        let text = json(&Settings {
+            serial: before.map_or(0, |before| before.serial).saturating_add(1),
+            mark,
+            permits,
+            has_people: private.console.is_some(),
+            mirrors: private.mirrors.keys().copied().collect(),
+            sealed: is_sealed.then(seal),
+        });
+        let signature = STANDARD.encode(signer.sign(&[SIGNED, text.as_bytes()].concat()));
+        Some(Self { text, certificate: STANDARD.encode(certificate.to_bytes()), signature })
+    }
+
+    /// `None` unless this device has signed them, with a key that the owner certified.
+    pub(super) fn verified(&self, device: NodeId, owner_sign_public: &[u8; 32]) -> Option<Settings> {
+        let certificate = NodeCertificate::parse(&STANDARD.decode(&self.certificate).ok()?).ok()?;
+        let (message, signature) = ([SIGNED, self.text.as_bytes()].concat(), STANDARD.decode(&self.signature).ok()?);
+        let is_its_own = certificate.node == device
+            && certificate.verify(owner_sign_public).is_ok()
+            && verify_ed25519(&certificate.public_key, &message, &signature);
+        serde_json::from_str(&self.text).ok().filter(|_| is_its_own)
+    }
+}
+
+impl Settings {
+    pub fn open(&self, device: NodeId, owner: &OwnerKeys) -> Result<Private, ZoneError> {
+        let Some(Sealed { owner_fingerprint, key, text }) = &self.sealed else { return Ok(Private::default()) };
+        let opened = || {
+            let key = owner.unwrap(owner_fingerprint, &STANDARD.decode(key).ok()?, &label(device)).ok()?;
+            let plain = Zeroizing::new(GcmKey::new(&key).open(NONCE, &[], &STANDARD.decode(text).ok()?).ok()?);
+            serde_json::from_slice(&plain).ok()
+        };
+        opened().ok_or(ZoneError::State { what: "the settings of a lost device" })
+    }
+}

@@ -1,0 +1,207 @@
+//! The third part of a recovery, and all of it for a further device: the rows of the list come back, after one question.
+
+mod question;
+mod steps;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use zoneward_consensus::model::Source;
+use zoneward_restore::recover::not_back;
+pub use zoneward_restore::recover::not_back::{Part, Row};
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::restore::RestoreReport;
+use zoneward_sources::Here;
+use zoneward_sources::allowed::permit;
+use zoneward_zone::Zone;
+use zoneward_zone::device_records::{DeviceRecords, Item, Private};
+use zoneward_zone::errors::ZoneError;
+
+pub use self::question::Wish;
+pub use self::steps::run;
+use crate::Voice;
+use crate::errors::{Failure, table};
+use crate::restore::Plan;
+use crate::status::Status;
+use crate::troubles::{Trouble, of_row};
+use crate::units::show_path;
+use crate::words::troubles::not_back_lines;
+use crate::workloads::Watch;
+
+/// The front of the device that takes a lost one's place.
+pub trait Heir: Voice {
+    fn open(&self) -> Result<Zone, Failure>;
+    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure>;
+    /// Shows the wishes, and asks the one question.
+    fn agrees_to(&self, wishes: &[Wish]) -> bool;
+    /// Runs the restore of a folder or a bucket, with its progress and its result shown.
+    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure>;
+    /// Runs work that loads `name`, with its progress shown.
+    fn watch(&self, name: &str, work: &mut dyn FnMut(&Watch));
+    /// Adds the people of another console to this device's. Returns the names of those who are new.
+    fn take_people(&self, console: &serde_json::Value) -> Result<Vec<String>, Failure>;
+    /// The answer of the home's daemon, if one runs.
+    fn daemon(&self) -> Option<Status>;
+    /// Hears that a row stays, and why. The others are still tried.
+    fn hear_of_failure(&self, failure: &Failure);
+}
+
+/// Rows that this device is to bring back.
+pub struct Rest {
+    rows: Vec<Row>,
+    /// The sealed settings of the lost devices.
+    opened: BTreeMap<NodeId, Private>,
+    owner: Option<Arc<OwnerKeys>>,
+    /// The sources as they were shown. The state may change while the person reads, or the files come back.
+    shown: BTreeSet<Digest>,
+    /// All that a person agrees to.
+    pub wishes: Vec<Wish>,
+}
+
+/// The list.
+pub fn rows(zone: &Zone) -> Vec<Row> {
+    not_back::rows(Here::of(zone), |target| zone.target(target).is_some())
+}
+
+/// The list, as `status` shows it.
+pub fn list(zone: &Zone) -> Vec<Trouble> {
+    rows(zone).iter().map(|row| of_row(zone.state(), row)).collect()
+}
+
+pub fn tell(voice: &dyn Voice, zone: &Zone, list: &[Trouble]) {
+    not_back_lines(crate::words::spoken(), list, &zone.state().label(zone.node()))
+        .iter()
+        .for_each(|line| voice.say(line));
+}
+
+/// The rows of these names, or all.
+fn named(zone: &Zone, names: &[String]) -> Result<Vec<Row>, Failure> {
+    let mut all = rows(zone);
+    let is_called = |row: &Row, name: &String| {
+        let name = name.trim_end_matches('/');
+        [&row.name[..], zoneward_consensus::devices::bare(&row.name)]
+            .iter()
+            .any(|own| show_path(own).trim_end_matches('/') == name)
+    };
+    if let Some(name) = names.iter().find(|name| !all.iter().any(|row| is_called(row, name))) {
+        return Err(Failure::new(table::NOT_ON_THE_LIST, format!("{name} is not on the list of what is not back yet"))
+            .help("zoneward status shows that list"));
+    }
+    all.retain(|row| names.is_empty() || names.iter().any(|name| is_called(row, name)));
+    Ok(all)
+}
+
+/// Whether this device brings a row back by itself.
+pub fn is_for(zone: &Zone, row: &Row) -> bool {
+    row.part.comes_with_the_rest() && row.device.is_none_or(|device| device == zone.node())
+}
+
+/// Whether [`Rest::of`] needs the owner's keys for a row.
+fn needs_owner(zone: &Zone, records: &DeviceRecords, row: &Row) -> bool {
+    let settings = || records.settings(row.lost, zone.owner().sign_public());
+    match row.item {
+        Item::People => true,
+        Item::Mirror(id) => settings().is_some_and(|settings| settings.mirrors.contains(&id)),
+        Item::Content(id) => zone.state().sources.get(&id).is_some_and(|source| source.write_only),
+        _ => false,
+    }
+}
+
+impl Rest {
+    /// The rows of these names, or all that this device can bring back. `owner` is asked only if a row needs the keys.
+    pub fn of(
+        zone: &mut Zone,
+        names: &[String],
+        owner: impl FnOnce(&Zone) -> Result<Arc<OwnerKeys>, Failure>,
+    ) -> Result<Self, Failure> {
+        let mut rows = named(zone, names)?;
+        if let Some(row) = rows.first().filter(|_| !names.is_empty() && !rows.iter().any(|row| is_for(zone, row))) {
+            let trouble = of_row(zone.state(), row);
+            let commands =
+                crate::words::troubles::commands(Default::default(), &trouble, &zone.state().label(zone.node()));
+            return Err(Failure::new(
+                table::NOT_ON_THE_LIST,
+                format!("{} comes back by another command", show_path(&row.name)),
+            )
+            .help(commands.join("; ")));
+        }
+        rows.retain(|row| is_for(zone, row));
+        let records = DeviceRecords::read(zone.home.dir());
+        let owner = rows.iter().any(|row| needs_owner(zone, &records, row)).then(|| owner(zone)).transpose()?;
+        owner.iter().for_each(|keys| zone.use_owner_keys(keys.clone()));
+        if !names.is_empty() {
+            steps::add_partners(zone, &mut rows);
+        }
+        let mut opened = BTreeMap::new();
+        for row in rows.iter().filter(|row| matches!(row.item, Item::People | Item::Mirror(_))) {
+            if let Some((settings, keys)) = records.settings(row.lost, zone.owner().sign_public()).zip(owner.as_ref()) {
+                opened.insert(row.lost, settings.open(row.lost, keys)?);
+            }
+        }
+        let shown = zone.state().sources.values().map(|source| permit(zone.state(), zone.node(), source)).collect();
+        let mut rest = Self { rows, opened, owner, shown, wishes: Vec::new() };
+        rest.wishes = rest.rows.iter().map(|row| question::wish(zone, &records, &rest, row)).collect();
+        Ok(rest)
+    }
+
+    fn has_shown(&self, zone: &Zone, source: &Source) -> bool {
+        self.shown.contains(&permit(zone.state(), zone.node(), source))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// The part that waits for the store, which runs only in a daemon.
+    pub fn buckets(mut self) -> Self {
+        self.rows.retain(|row| row.part == Part::Bucket);
+        self
+    }
+}
+
+fn settle(zone: &Zone, row: &Row, item: &Item) -> Result<(), Failure> {
+    // An heir that was lost in turn has left the same source.
+    let is_shared = !matches!(item, Item::Device | Item::People | Item::Disk(_) | Item::Mirror(_));
+    let edited = DeviceRecords::edit(zone.home.dir(), |all| {
+        let heir = all.loss_mut(row.lost).heir;
+        let is_linked =
+            |id, loss: &zoneward_zone::device_records::Loss| loss.heir == Some(row.lost) || heir == Some(id);
+        all.settle(item, |id, loss| id == row.lost || (is_shared && is_linked(id, loss)));
+    });
+    Ok(edited.map_err(ZoneError::from)?)
+}
+
+/// Brings back the people of the one device that this one replaces. They need no question: that device has signed them.
+pub(super) fn take_own_people(home: &std::path::Path, owner: &OwnerKeys, heir: &dyn Heir) -> Result<(), Failure> {
+    let (zone, records) = (&Zone::read_only_without_targets(home)?, DeviceRecords::read(home));
+    let replaced = Vec::from_iter(records.losses().filter(|(_, loss)| loss.heir == Some(zone.node())));
+    for row in
+        rows(zone).iter().filter(|row| row.part == Part::People && matches!(replaced[..], [(id, _)] if id == row.lost))
+    {
+        let Some(settings) = records.settings(row.lost, zone.owner().sign_public()) else { continue };
+        steps::take_people(&settings.open(row.lost, owner)?, heir)?;
+        settle(zone, row, &Item::People)?;
+    }
+    Ok(())
+}
+
+/// Takes rows off the list. Nothing else changes: their backups stay, and so do their settings.
+pub fn give_up(zone: &Zone, names: &[String]) -> Result<Vec<Row>, Failure> {
+    let rows = named(zone, names)?;
+    for row in &rows {
+        settle(zone, row, &row.item)?;
+        if let Item::Content(source) = row.item {
+            settle(zone, row, &Item::Consent(source))?;
+        }
+    }
+    Ok(rows)
+}
+
+/// Takes the row of a stream, a bucket or a workload off the list, after a restore of all of it.
+pub fn note_restored(home: &std::path::Path, source: Option<zoneward_sectors::ids::SourceId>) {
+    zoneward_zone::log::dropped(
+        "note that a source is back",
+        source.map_or(Ok(()), |id| not_back::note_content(home, id)),
+    );
+}

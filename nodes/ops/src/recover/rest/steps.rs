@@ -1,0 +1,453 @@
+//! Brings each kind of row back. A step that fails leaves its row on the list, and can be taken again.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Source;
+use zoneward_consensus::reading::ReadOptions;
+use zoneward_restore::Options;
+use zoneward_restore::moment::View;
+use zoneward_restore::recover::not_back::{Part, Row, was_allowed};
+use zoneward_restore::stored_files::CheckpointFiles;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::restore::Progress;
+use zoneward_sources::database::address::{Address, Login};
+use zoneward_sources::database::{address_of, await_answer};
+use zoneward_sources::docker::application::Application;
+use zoneward_sources::revival::Load;
+use zoneward_sources::{Here, admit};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::device_records::{DeviceRecords, Item, Private};
+use zoneward_zone::places::Places;
+
+use super::{Heir, Rest, is_for, rows, settle};
+use crate::bucket_store::{self, DiskRequest, NewDisk};
+use crate::errors::{Failure, exit, table, typed};
+use crate::escape::one_line;
+use crate::restore::{Place, Plan, Selection, exit_code};
+use crate::sources::consent::{Allow, allow};
+use crate::sources::no_source;
+use crate::stored_names::{Reach, view_of};
+use crate::units::show_path;
+use crate::workloads::{Restored, Room, Watch, revive};
+use crate::{Context, Outcome, mirrors, moments};
+
+/// The store's engines get so long to start and to make a bucket.
+const STORE_WAIT: Duration = Duration::from_secs(120);
+const LOOK: Duration = Duration::from_millis(200);
+
+struct Steps<'a> {
+    zone: &'a mut Zone,
+    rest: &'a Rest,
+    heir: &'a dyn Heir,
+    /// The worst exit code so far.
+    code: i32,
+}
+
+/// Takes the steps that a person has agreed to. Returns the exit code.
+pub fn run(zone: &mut Zone, rest: &Rest, heir: &dyn Heir) -> Result<i32, Failure> {
+    crate::recover::refuse_while_pending(zone.home.dir())?;
+    rest.owner.iter().for_each(|keys| zone.use_owner_keys(keys.clone()));
+    let mut steps = Steps { zone, rest, heir, code: exit::OK };
+    for row in &rest.rows {
+        let open = rows(steps.zone);
+        // A project loads the databases that run in it.
+        let is_inner = rest.rows.iter().any(|project| open.contains(project) && runs_in(steps.zone, row, project));
+        if !open.contains(row) || is_inner {
+            continue;
+        }
+        let name = one_line(&show_path(&row.name));
+        let taken = match open.iter().find(|other| is_for(steps.zone, other) && steps.needs(row, other)) {
+            Some(other) => Ok(heir.warn(&format!("{name} waits until {} is back", one_line(&show_path(&other.name))))),
+            None => steps.take(row),
+        };
+        match taken {
+            Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
+            Err(failure) => {
+                heir.hear_of_failure(&failure);
+                steps.code = steps.code.max(exit::INCOMPLETE);
+            }
+            Ok(()) => {}
+        }
+    }
+    Ok(steps.code)
+}
+
+fn source_of(zone: &Zone, row: &Row) -> Result<Source, Failure> {
+    let source = match &row.item {
+        Item::Content(id) | Item::Consent(id) | Item::Mirror(id) => zone.state().sources.get(id),
+        _ => None,
+    };
+    source.cloned().ok_or_else(|| no_source(&show_path(&row.name)))
+}
+
+/// The container of a project in which a row's database ran.
+fn container_of(zone: &Zone, database: &Row, project: &Row) -> Option<String> {
+    let source =
+        source_of(zone, database).ok().filter(|_| (database.part, project.part) == (Part::Database, Part::Project))?;
+    let address = address_of(&source).ok()?;
+    with_application(zone, project, &Progress::default(), |it, _| Ok(it.container_at(&address))).ok()?
+}
+
+fn runs_in(zone: &Zone, database: &Row, project: &Row) -> bool {
+    container_of(zone, database, project).is_some()
+}
+
+/// A project and the databases in its containers come back together, whichever was named.
+pub(super) fn add_partners(zone: &Zone, named: &mut Vec<Row>) {
+    let all = Vec::from_iter(rows(zone).into_iter().filter(|row| is_for(zone, row)));
+    for is_project in [true, false] {
+        let belongs = |new: &&Row| {
+            let is_partner = |old| if is_project { runs_in(zone, old, new) } else { runs_in(zone, new, old) };
+            !named.contains(new) && named.iter().any(is_partner)
+        };
+        let partners = Vec::from_iter(all.iter().filter(belongs).cloned());
+        named.extend(partners);
+    }
+    named.sort();
+}
+
+/// `work` also gets the time of the project's backup.
+pub(super) fn with_application<T>(
+    zone: &Zone,
+    row: &Row,
+    progress: &Progress,
+    work: impl FnOnce(&Application<'_>, u64) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let (source, checkpoint) = (source_of(zone, row)?, zone.state().find_checkpoint("latest")?);
+    let files = CheckpointFiles { zone, checkpoint: checkpoint.id, threads: crate::machine::threads() };
+    work(
+        &Application::open(&source, &files, progress)?,
+        checkpoint.content_of(source.id).map_or(0, |task| task.as_of_ms),
+    )
+}
+
+pub(super) fn size_of_disk(records: &DeviceRecords, row: &Row) -> u64 {
+    let Item::Disk(path) = &row.item else { return 0 };
+    records.loss(row.lost).and_then(|loss| loss.disks.get(path)).copied().unwrap_or(0)
+}
+
+pub(super) fn take_people(private: &Private, heir: &dyn Heir) -> Result<(), Failure> {
+    let names = private.console.as_ref().map(|console| heir.take_people(console)).transpose()?.unwrap_or_default();
+    heir.say(&match names.join(", ") {
+        names if names.is_empty() => "the console has its password back".to_owned(),
+        names => format!("these people sign in with their old passwords: {}", one_line(&names)),
+    });
+    Ok(())
+}
+
+/// The newest state of a source: a moment, or else the newest backup.
+struct Newest(Option<View>, CheckpointId);
+
+impl Newest {
+    fn of<'z>(&'z self, own: &'z Zone) -> (&'z Zone, CheckpointId) {
+        self.0.as_ref().map_or((own, self.1), |view| (&view.zone, view.checkpoint))
+    }
+}
+
+impl Steps<'_> {
+    /// Whether a row must wait for another one. A program that starts without its data may do harm.
+    fn needs(&self, row: &Row, other: &Row) -> bool {
+        match row.part {
+            Part::Project => other.part == Part::Folder,
+            Part::Program => matches!(other.part, Part::Folder | Part::Project | Part::Database),
+            _ => false,
+        }
+    }
+
+    fn operate<T>(&mut self, operation: impl FnOnce(&Context) -> Result<Outcome<T>, Failure>) -> Result<T, Failure> {
+        let heir = self.heir;
+        let Outcome { value, warnings } =
+            operation(&Context::of_zone(self.zone, || Some(heir.daemon()?.reports.into())))?;
+        warnings.iter().for_each(|warning| heir.warn(warning));
+        Ok(value)
+    }
+
+    fn watched<T>(&self, row: &Row, work: impl FnOnce(&Watch) -> Result<T, Failure>) -> Result<T, Failure> {
+        let (mut work, mut done) = (Some(work), None);
+        self.heir.watch(&show_path(&row.name), &mut |watch| done = work.take().map(|work| work(watch)));
+        done.unwrap_or_else(|| Err(Failure::new(table::INTERRUPTED, "interrupted")))
+    }
+
+    fn take(&mut self, row: &Row) -> Result<(), Failure> {
+        let is_back = match row.part {
+            Part::People => {
+                self.rest.opened.get(&row.lost).map_or(Ok(()), |it| take_people(it, self.heir)).map(|()| true)?
+            }
+            Part::Folder => self.restore(row)?,
+            Part::Project => self.project(row).map(|()| true)?,
+            Part::Database => self.database(row).map(|()| true)?,
+            Part::Machine => self.machine(row).map(|()| true)?,
+            Part::StoreDisk => self.disk(row).map(|()| true)?,
+            Part::Bucket => self.await_store(row)? && self.restore(row)?,
+            Part::Program | Part::Mirror => self.mirror(row)?,
+            _ => true,
+        };
+        if is_back { self.finish(row) } else { Ok(()) }
+    }
+
+    /// Only now may a backup read the source.
+    fn finish(&mut self, row: &Row) -> Result<(), Failure> {
+        if matches!(row.item, Item::Content(_) | Item::Consent(_)) && row.part != Part::Bucket {
+            self.allow(row)?;
+        }
+        settle(self.zone, row, &row.item)?;
+        let name = one_line(&show_path(&row.name));
+        match row.part {
+            Part::People | Part::Consent => {}
+            Part::StoreDisk => self.heir.say(&format!("the store has its disk in {name} again")),
+            Part::Program => self.heir.say(&format!("the daemon starts the program of {name} again")),
+            Part::Mirror => self.heir.say(&format!("the daemon fills the mirror in {name}")),
+            _ => self.heir.say(&format!("{name} is back")),
+        }
+        Ok(())
+    }
+
+    /// Allows a source as the person has seen it, if the lost device had allowed that.
+    fn allow(&mut self, row: &Row) -> Result<(), Failure> {
+        let (source, records) = (source_of(self.zone, row)?, DeviceRecords::read(self.zone.home.dir()));
+        if !was_allowed(self.zone.state(), &records, row, &source) || !self.rest.has_shown(self.zone, &source) {
+            return Ok(());
+        }
+        self.operate(|cx| allow(cx, Allow { source: Some(source.id), folder: None, with_commands: true }))?;
+        settle(self.zone, row, &Item::Consent(source.id))
+    }
+
+    fn newest(&mut self, row: &Row) -> Result<Newest, Failure> {
+        let checkpoint = self.zone.state().find_checkpoint("latest")?.id;
+        let (when, name) = (moments::when(self.zone.state(), "latest", None)?, path_of(&row.name).to_owned());
+        let view = view_of(self.zone, checkpoint, when, &[name], Reach::One, self.heir)?;
+        if let Some(view) = &view {
+            let taken = moments::TakenView::all(view.zone.state(), self.zone.node(), &view.taken);
+            taken.iter().flat_map(|it| it.warnings()).for_each(|warning| self.heir.warn(&warning));
+            view.doubts.iter().for_each(|doubt| self.heir.warn(&moments::doubt_text(&doubt.why)));
+        }
+        self.code = self.code.max(moments::exit_code(view.as_ref(), exit::OK));
+        Ok(Newest(view, checkpoint))
+    }
+
+    /// Restores a folder or a bucket in place. `false` if files are missing.
+    fn restore(&mut self, row: &Row) -> Result<bool, Failure> {
+        let newest = self.newest(row)?;
+        let (zone, checkpoint) = newest.of(self.zone);
+        let selection = Selection::of_paths(zone, checkpoint, &[path_of(&row.name).to_owned()])?;
+        let options = Options { other_disk: true, ..Options::default() };
+        let report =
+            self.heir.restore(zone, &Plan::new(zone, checkpoint, selection, Place::Own, options, self.heir)?)?;
+        self.code = self.code.max(exit_code(&report));
+        Ok(report.failed_count == 0)
+    }
+
+    fn load(
+        &self,
+        (zone, checkpoint): (&Zone, CheckpointId),
+        source: &Source,
+        room: Room,
+        watch: &Watch,
+    ) -> Result<Restored, Failure> {
+        let name = &String::from_utf8_lossy(&source.path);
+        let files = &CheckpointFiles { zone, checkpoint, threads: crate::machine::threads() };
+        // The original of a machine is gone, so it keeps its addresses.
+        let load = Load { into: name, table: None, as_stored: true, overwrite: false, room, files };
+        let Outcome { value, warnings } = revive(zone, checkpoint, name, watch, |revival| revival.restore_into(&load))?;
+        warnings.iter().for_each(|warning| self.heir.warn(warning));
+        Ok(value)
+    }
+
+    fn database(&mut self, row: &Row) -> Result<(), Failure> {
+        self.allow(row)?;
+        let (source, newest) = (source_of(self.zone, row)?, self.newest(row)?);
+        let loaded = self.watched(row, |watch| self.load(newest.of(self.zone), &source, Room::Empty, watch));
+        let again = format!("zoneward recover --rest {}", typed(&show_path(&row.name)));
+        loaded.map(drop).map_err(|failure| match failure.is(table::DESTINATION_EXISTS) {
+            true => failure.help(format!("drop it, if its program has only just made it. Then: {again}")),
+            false if failure.is(table::TOOL_FAILED) => {
+                failure.help(format!("install its server and start it. Then: {again}"))
+            }
+            false => failure,
+        })
+    }
+
+    fn machine(&mut self, row: &Row) -> Result<(), Failure> {
+        let (source, newest) = (source_of(self.zone, row)?, self.newest(row)?);
+        self.watched(row, |watch| {
+            let Restored::Machine(machine) = self.load(newest.of(self.zone), &source, Room::None, watch)? else {
+                return Ok(());
+            };
+            Ok(machine.fill(&watch.read).and_then(|_| machine.finish()).map_err(|e| e.of(&source.path))?)
+        })
+    }
+
+    fn on_application<T>(
+        &self,
+        row: &Row,
+        work: impl FnOnce(&Application<'_>, u64) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        self.watched(row, |watch| with_application(self.zone, row, &watch.files, work))
+    }
+
+    fn project(&mut self, row: &Row) -> Result<(), Failure> {
+        let id = source_of(self.zone, row)?.id;
+        for item in [Item::Volumes(id), Item::Containers(id)] {
+            if DeviceRecords::read(self.zone.home.dir()).loss(row.lost).is_some_and(|loss| loss.settled.contains(&item))
+            {
+                continue;
+            }
+            let done = self
+                .on_application(row, |it, _| Ok(if item == Item::Volumes(id) { it.unpack() } else { it.create() }?));
+            let warnings = done.map_err(|failure| match failure.is(table::DESTINATION_EXISTS) {
+                true => failure.help("if it has nothing that you need, remove it: docker compose down --volumes"),
+                false => failure,
+            })?;
+            warnings.iter().for_each(|warning| self.heir.warn(warning));
+            settle(self.zone, row, &item)?;
+        }
+        let open = rows(self.zone);
+        let inner = self.rest.rows.iter().filter(|other| open.contains(other));
+        let inner = Vec::from_iter(inner.filter_map(|other| Some((other, container_of(self.zone, other, row)?))));
+        let all = self.zone.state().sources.values().filter(|source| source.is_on(self.zone.node()));
+        let addresses = Vec::from_iter(all.filter_map(|source| address_of(source).ok()));
+        let is_unused = self.on_application(row, |it, _| {
+            let servers = Vec::from_iter(addresses.iter().filter_map(|address| it.container_at(address)));
+            Ok(it.is_unused_but(&Vec::from_iter(servers.iter().map(String::as_str)))?)
+        })?;
+        for (database, container) in inner {
+            self.inner_database(row, (database, &container), is_unused)?;
+            self.finish(database)?;
+        }
+        self.on_application(row, |it, _| Ok(it.start()?))
+    }
+
+    /// Starts the container of a database alone. Its own backup takes the place of the volume's, unless that is newer.
+    fn inner_database(
+        &mut self,
+        project: &Row,
+        (row, container): (&Row, &str),
+        is_unused: bool,
+    ) -> Result<(), Failure> {
+        self.allow(row)?;
+        admit(Here::of(self.zone), &source_of(self.zone, row)?)?;
+        let (name, volume_ms) = self.on_application(project, |it, as_of_ms| {
+            Ok((it.start_one(container)?, it.holds_data_of(container)?.then_some(as_of_ms)))
+        })?;
+        if name != container && matches!(address_of(&source_of(self.zone, row)?), Ok(Address::Container(_))) {
+            self.follow_container(row, name)?;
+        }
+        let (source, newest) = (source_of(self.zone, row)?, self.newest(row)?);
+        let (zone, checkpoint) = newest.of(self.zone);
+        let stored_ms =
+            zone.state().checkpoints.get(&checkpoint).and_then(|c| c.content_of(source.id)).map(|task| task.as_of_ms);
+        let moment_ms = newest.0.as_ref().and_then(View::moment_ms);
+        // A log goes on to the end of a backup that it shares with the project.
+        let is_newer = moment_ms.max(stored_ms).map(|ms| ms + u64::from(source.continuous)) > volume_ms;
+        let room = if is_newer && is_unused { Room::All } else { Room::Empty };
+        let loaded = self.watched(row, |watch| {
+            await_answer(&admit(Here::of(self.zone), &source)?, &watch.files.stop).map_err(|e| e.of(&source.path))?;
+            self.load((zone, checkpoint), &source, room, watch)
+        });
+        match loaded {
+            Err(failure) if failure.is(table::DESTINATION_EXISTS) && volume_ms.is_some() => {
+                if is_newer {
+                    self.heir.warn(&format!(
+                        "{0} has the data of its volume. Its own backup is newer: drop its databases, then zoneward restore latest:{0} --into {0}",
+                        show_path(&source.path)
+                    ));
+                }
+                Ok(())
+            }
+            loaded => loaded.map(drop),
+        }
+    }
+
+    /// Another Compose has given a database's container another name.
+    fn follow_container(&mut self, row: &Row, name: String) -> Result<(), Failure> {
+        let source = source_of(self.zone, row)?;
+        let user = source.reading.from.as_deref().and_then(|from| Login::parse(from).ok()?.user);
+        let from = format!("{}{}", user.map(|user| user + "@").unwrap_or_default(), Address::Container(name));
+        let reading = ReadOptions { from: Some(from.clone()), ..source.reading.clone() };
+        let moved = Source { reading: reading.clone(), ..source };
+        zoneward_sources::allowed::allow_workload(self.zone.home.dir(), self.zone.node(), &moved)?;
+        self.zone.propose(Command::SetReading { source: moved.id, reading })?;
+        self.heir.say(&format!("{} is read from {from} from now on", show_path(&moved.path)));
+        Ok(())
+    }
+
+    fn disk(&mut self, row: &Row) -> Result<(), Failure> {
+        let home = self.zone.home.dir();
+        let new = NewDisk {
+            path: path_of(&row.name).to_owned(),
+            size: Some(size_of_disk(&DeviceRecords::read(home), row)),
+            reserve: None,
+        };
+        let seen = crate::observations::seen(self.zone, self.heir.daemon().as_ref(), &Places::load(home), now_ms());
+        let plan = self
+            .operate(|cx| bucket_store::Plan::of(cx, &seen, &DiskRequest { new: Some(new), old: None, lose: false }))?;
+        self.operate(|cx| plan.apply(cx))
+    }
+
+    /// `false` while the store cannot run.
+    fn await_store(&mut self, row: &Row) -> Result<bool, Failure> {
+        let (source, name, since) = (source_of(self.zone, row)?, show_path(&row.name), Instant::now());
+        let bucket =
+            self.zone.state().bucket_of(&source.path).and_then(|it| it.in_store()).unwrap_or_default().to_owned();
+        if self.zone.state().bucket_store().is_none_or(|store| store.lacks() > 0) {
+            self.heir.say(&format!("{name} waits until enough devices have a disk of the store"));
+            return Ok(false);
+        }
+        if self.heir.daemon().is_none_or(|status| !status.services.contains_key("garage")) {
+            self.heir.say(&format!("{name} waits for the daemon, which runs the store"));
+            return Ok(false);
+        }
+        loop {
+            self.zone.refresh();
+            let (state, reports) =
+                (self.zone.state(), self.heir.daemon().map(|status| status.reports).unwrap_or_default());
+            let is_made =
+                state.bucket_store().is_some_and(|store| store.buckets.get(&bucket).is_some_and(Option::is_some));
+            if is_made
+                && zoneward_actors::services::garage::Count::of(state, &reports, now_ms())
+                    .buckets
+                    .contains_key(&*bucket)
+            {
+                return Ok(true);
+            } else if crate::interrupt::stop().load(Ordering::Relaxed) {
+                return Err(Failure::new(table::INTERRUPTED, "interrupted"));
+            } else if since.elapsed() > STORE_WAIT {
+                return Err(Failure::new(table::TOOL_FAILED, format!("the store has not made the bucket {name} yet"))
+                    .help("zoneward store ls says why"));
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+
+    /// `false` while the device of the live folder is not back.
+    fn mirror(&mut self, row: &Row) -> Result<bool, Failure> {
+        let (source, name, heir) = (source_of(self.zone, row)?, show_path(&row.name), self.heir);
+        let state = self.zone.state();
+        // A source that has mirrors could not be given to that device's heir.
+        if let Some(live) = source.live_device().filter(|id| !state.nodes.contains_key(id) && source.mirrors.is_empty())
+        {
+            heir.say(&format!("{name} waits until {} is back", state.label(live)));
+            return Ok(false);
+        }
+        if DeviceRecords::read(self.zone.home.dir()).settings(row.lost, self.zone.owner().sign_public()).is_none() {
+            heir.warn(&format!(
+                "the lost device left no settings of {name}. If it had a program: zoneward mirror set --help"
+            ));
+        }
+        let settings =
+            self.rest.opened.get(&row.lost).and_then(|it| it.mirrors.get(&source.id)).cloned().unwrap_or_default();
+        let progress = Progress { stop: crate::interrupt::stop(), ..Progress::default() };
+        let watch = mirrors::Watch { progress: &progress, say: &|line| heir.say(&line) };
+        self.operate(|cx| mirrors::inherit(cx, (source.id, path_of(&row.name)), &settings, &watch)).map(|()| true)
+    }
+}
+
+fn path_of(name: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(name))
+}

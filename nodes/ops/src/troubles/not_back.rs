@@ -1,0 +1,63 @@
+//! The rows of the list of what is not back yet, as troubles.
+
+use zoneward_consensus::levels::Cause;
+use zoneward_consensus::model::State;
+use zoneward_restore::recover::not_back::{Part, Row};
+
+use super::{Kind, Subject, Trouble, device_name};
+use crate::errors::typed;
+use crate::units::show_path;
+
+pub fn of_row(state: &State, row: &Row) -> Trouble {
+    let name = show_path(&row.name);
+    let subject = match row.part {
+        Part::People | Part::Device => Subject::Device(name.clone()),
+        Part::Target => Subject::Target(name.clone()),
+        _ => Subject::Source(name.clone()),
+    };
+    let kind = Kind::NotBack { part: row.part, name };
+    let part = kind.facts()["part"].as_str().unwrap_or_default().to_owned();
+    Trouble::new(kind, subject).part(part).on(row.device.map(|id| device_name(state, id)))
+}
+
+/// The one command of a row.
+pub(super) fn command(part: Part, name: &str) -> String {
+    let (stored, name) = (typed(&format!("latest:{name}")), typed(name));
+    match part {
+        Part::NewConsent => format!("zoneward source allow {name}"),
+        Part::QemuMachine => format!("zoneward restore {stored} --into vm://NAME"),
+        Part::Disk => format!("zoneward restore {stored} --into DEVICE"),
+        Part::Stream => format!("zoneward restore {stored} --to DIR"),
+        Part::Takeover => format!("zoneward mirror takeover {name} --apply"),
+        Part::Device => format!("zoneward node invite --as {name}"),
+        Part::Target => format!("zoneward target remove {name} --lose-copies"),
+        _ => format!("zoneward recover --rest {name}"),
+    }
+}
+
+/// Whether a trouble only follows from a row.
+pub(super) fn explains(row: &Trouble, effect: &Trouble) -> bool {
+    match &effect.kind {
+        Kind::Level(Cause::OriginalGone { node, .. } | Cause::SourceWaits { node, .. })
+            if row.subject == Subject::Device(node.clone()) =>
+        {
+            matches!(row.kind, Kind::NotBack { part: Part::Device, .. })
+        }
+        Kind::Level(Cause::Refused { .. } | Cause::TargetMissing { .. } | Cause::TargetAway { all: false, .. })
+        | Kind::TargetUnusable { .. }
+        | Kind::BackupLate { .. }
+        | Kind::SourceLate { .. }
+        | Kind::SourceUnfollowed { .. }
+        | Kind::SourceUnopened { .. }
+        | Kind::MomentsStopped { .. }
+        | Kind::DrillLate { .. } => row.subject == effect.subject,
+        _ => false,
+    }
+}
+
+impl Trouble {
+    /// Whether it is a row of the list of what is not back yet.
+    pub fn is_not_back(&self) -> bool {
+        matches!(self.kind, Kind::NotBack { .. })
+    }
+}

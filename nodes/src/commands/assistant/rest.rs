@@ -1,0 +1,144 @@
+//! The list of what is not back yet.
+
+use std::sync::Arc;
+
+use actix_web::web::{Data, ServiceConfig};
+use actix_web::{get, post};
+use parking_lot::Mutex;
+use zeroize::Zeroizing;
+use zoneward_http::web::assistant::rest::List;
+use zoneward_http::web::assistant::{Fields, Retry, Visit, respond, rest as pages, untrimmed};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::recover::rest::{self, Rest};
+use zoneward_ops::troubles::of_row;
+use zoneward_sectors::owner::OwnerKeys;
+
+use super::loss::Browser;
+use super::{Answer, Desk, ask, begin, first, task};
+use crate::commands::recover::rest::run;
+use crate::commands::{Purpose, open, open_for};
+use crate::output::warnings;
+
+#[derive(Default)]
+pub struct Board {
+    /// They are dropped when no row of this computer is left.
+    keys: Mutex<Option<Arc<OwnerKeys>>>,
+    /// The person agrees to what they have seen, whatever the state says by then.
+    shown: Mutex<Option<Rest>>,
+    /// The thing that is being brought back.
+    now: Mutex<Option<String>>,
+    failures: Mutex<Vec<Failure>>,
+}
+
+impl Board {
+    /// The page of the task that is under way.
+    pub fn page(&self) -> Option<&'static str> {
+        self.now.lock().is_some().then_some("rest/work")
+    }
+
+    pub fn keep_keys(&self, keys: Option<Arc<OwnerKeys>>) {
+        *self.keys.lock() = keys;
+    }
+
+    pub fn works_on(&self, name: &str) {
+        *self.now.lock() = Some(name.into());
+    }
+
+    pub fn failed(&self, failure: Failure) {
+        self.failures.lock().push(failure);
+    }
+}
+
+pub fn pages(config: &mut ServiceConfig) {
+    config.service((show, unlock, agree, follow, give_up, remove));
+}
+
+fn list(desk: &Desk) -> Result<List, Failure> {
+    let (mut zone, board) = (open_for(&desk.g, Purpose::Read)?, &desk.rest);
+    let locked = || Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed");
+    let own = match Rest::of(&mut zone, &[], |_| board.keys.lock().clone().ok_or_else(locked)) {
+        Err(failure) if failure.is(table::PASSPHRASE_NEEDED) => None,
+        own => Some(own?),
+    };
+    board.keys.lock().take_if(|_| own.as_ref().is_some_and(Rest::is_empty));
+    let rows = rest::rows(&zone);
+    let others = rows.iter().filter(|row| !rest::is_for(&zone, row)).map(|row| of_row(zone.state(), row)).collect();
+    let wishes = own.as_ref().map(|own| own.wishes.clone());
+    *board.shown.lock() = own;
+    Ok(List { wishes, others, failures: board.failures.lock().clone() })
+}
+
+async fn page(desk: &Data<Desk>, v: &Visit, retry: &Retry) -> Answer {
+    let (computer, list) = ask(desk, |desk| Ok((desk.computer()?, list(desk)?))).await?;
+    Ok(respond(v, pages::list(v, &computer, &list, &warnings(), retry)))
+}
+
+#[get("/rest")]
+async fn show(desk: Data<Desk>, v: Visit) -> Answer {
+    if desk.is_busy() && desk.rest.page().is_some() {
+        return Ok(v.redirect("rest/work"));
+    }
+    page(&desk, &v, &Retry::default()).await
+}
+
+/// Makes one change, and shows the list again.
+async fn change(
+    desk: Data<Desk>,
+    v: Visit,
+    call: impl FnOnce(&Desk) -> Result<(), Failure> + Send + 'static,
+) -> Answer {
+    desk.rest.failures.lock().clear();
+    match task(&desk, call).await {
+        Ok(()) => Ok(v.redirect("rest")),
+        Err(problem) => page(&desk, &v, &Retry::of(Fields::default(), problem)).await,
+    }
+}
+
+#[post("/rest")]
+async fn unlock(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    let secret = Zeroizing::new(untrimmed(&fields, "secret"));
+    change(desk, v, move |desk| {
+        let keys = desk.unlock(&open_for(&desk.g, Purpose::Read)?, &secret)?;
+        desk.rest.keep_keys(Some(keys.into()));
+        Ok(())
+    })
+    .await
+}
+
+#[post("/rest/give-up")]
+async fn give_up(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    let name = untrimmed(&fields, "name");
+    change(desk, v, move |desk| rest::give_up(&open(&desk.g)?, &[name]).map(drop)).await
+}
+
+#[post("/rest/remove")]
+async fn remove(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    let name = untrimmed(&fields, "name");
+    change(desk, v, move |desk| desk.run(&[&"target", &"remove", &"--lose-copies", &"--", &name], None)).await
+}
+
+fn bring_back(desk: &Desk, rest: &Rest) -> Result<(), Failure> {
+    run(&desk.g, &mut open(&desk.g)?, rest, &Browser::at(desk))?;
+    first::back_up(desk)
+}
+
+#[post("/rest/agree")]
+async fn agree(desk: Data<Desk>, v: Visit) -> Answer {
+    // Without it, this is a second click.
+    let Some(shown) = desk.rest.shown.lock().take() else { return Ok(v.redirect("rest")) };
+    let prepare = || {
+        desk.rest.failures.lock().clear();
+        desk.rest.works_on("");
+    };
+    begin(&desk, prepare, move |desk| {
+        bring_back(desk, &shown).unwrap_or_else(|failure| desk.rest.failed(failure));
+        *desk.rest.now.lock() = None;
+    })?;
+    Ok(v.redirect("rest/work"))
+}
+
+#[get("/rest/work")]
+async fn follow(desk: Data<Desk>, v: Visit) -> Answer {
+    let now = desk.rest.now.lock().clone().filter(|_| desk.is_busy());
+    Ok(respond(&v, pages::working(&v, now.as_deref())))
+}

@@ -1,0 +1,167 @@
+//! `recover --rest`, `recover --give-up` and `join --restore`: the list of what is not back yet.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyper::Method;
+use zoneward_actors::calls::device_records::exchange;
+use zoneward_backup::repack::readers::Reader;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::recover::refuse_while_pending;
+use zoneward_ops::recover::rest::{self, Heir, Rest, Wish};
+use zoneward_ops::restore::Plan;
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::TroubleView;
+use zoneward_ops::units::show_path;
+use zoneward_ops::workloads::Watch;
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::restore::RestoreReport;
+use zoneward_zone::Zone;
+use zoneward_zone::device_records::DeviceRecords;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::{chain, dropped};
+
+use super::Terminal;
+use crate::cli::Global;
+use crate::commands::node::{client_failed, is_watched};
+use crate::commands::question::agrees;
+use crate::commands::{damage, home, keys, open, restore, serving, workloads};
+use crate::daemon::client::ClientError;
+use crate::daemon::patience::blink;
+use crate::daemon::{Daemon, Settings};
+use crate::output::{Out, show_failure};
+
+/// The inviting device gets so long to hand over the part of the lost one.
+const HANDOVER: Duration = Duration::from_secs(60);
+
+impl Heir for Terminal<'_> {
+    fn open(&self) -> Result<Zone, Failure> {
+        open(self.g)
+    }
+
+    fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure> {
+        Ok(keys::unlock(self.g, zone)?.keys)
+    }
+
+    fn agrees_to(&self, wishes: &[Wish]) -> bool {
+        self.out.say("this device will:");
+        for Wish { text, details, .. } in wishes {
+            self.out.say(format!("  - {}", zoneward_ops::words::local(text)));
+            details.iter().for_each(|(option, text)| self.out.row(format!("      {option} {text}")));
+        }
+        !is_watched(self.out) || self.a.is_some_and(|a| a.yes) || agrees("Do all this, and allow these commands? [y/N]")
+    }
+
+    fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
+        restore::run_and_tell(self.g, zone, plan)
+    }
+
+    fn watch(&self, name: &str, work: &mut dyn FnMut(&Watch)) {
+        workloads::watched(self.g, name, work);
+    }
+
+    fn take_people(&self, console: &serde_json::Value) -> Result<Vec<String>, Failure> {
+        take_people(self.g, console)
+    }
+
+    fn daemon(&self) -> Option<Status> {
+        serving(self.g)?.status().ok()
+    }
+
+    fn hear_of_failure(&self, failure: &Failure) {
+        show_failure(failure, false);
+    }
+}
+
+/// A daemon keeps the console's file in its memory.
+pub(in crate::commands) fn take_people(g: &Global, console: &serde_json::Value) -> Result<Vec<String>, Failure> {
+    let Some(daemon) = serving(g) else {
+        return zoneward_http::console_auth::inherit(&home(g)?, console.clone())
+            .map_err(|e| Failure::new(table::SIGN_INS_UNWRITABLE, "the people cannot be added").why(chain(&e)));
+    };
+    let answer = daemon.send(Method::POST, "/local/people", console).map_err(client_failed)?;
+    serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| client_failed(ClientError::Answer))
+}
+
+/// Takes the steps that a person has agreed to. Returns the exit code.
+pub(in crate::commands) fn run(g: &Global, zone: &mut Zone, rest: &Rest, heir: &dyn Heir) -> Result<i32, Failure> {
+    let _reader = Reader::in_home(zone.home.dir());
+    let done = rest::run(zone, rest, heir);
+    damage::record(g, zone);
+    done
+}
+
+pub(super) fn bring_back(person: &Terminal<'_>, names: &[String]) -> Result<i32, Failure> {
+    refuse_while_pending(&home(person.g)?)?;
+    let mut zone = person.open()?;
+    let rest = Rest::of(&mut zone, names, |zone| person.owner_keys(zone).map(Arc::new))?;
+    let code = match rest.is_empty() {
+        true => exit::OK,
+        false if person.agrees_to(&rest.wishes) => run(person.g, &mut zone, &rest, person)?,
+        false => exit::REFUSED,
+    };
+    tell_list(person.out, &mut zone);
+    Ok(code)
+}
+
+pub(super) fn give_up(person: &Terminal<'_>, names: &[String]) -> Result<i32, Failure> {
+    let mut zone = person.open()?;
+    for name in std::collections::BTreeSet::from_iter(rest::give_up(&zone, names)?.into_iter().map(|row| row.name)) {
+        person.out.say(format!("{} is off the list. Its backups stay", one_line(&show_path(&name))));
+    }
+    tell_list(person.out, &mut zone);
+    Ok(exit::OK)
+}
+
+fn tell_list(out: Out, zone: &mut Zone) {
+    zone.refresh();
+    let list = rest::list(zone);
+    let rows = Vec::from_iter(list.iter().map(TroubleView::from));
+    out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "not_back": rows}));
+    if list.is_empty() {
+        out.say("nothing is left to bring back");
+    }
+    rest::tell(&out, zone, &list);
+}
+
+/// Waits until the records that this device has are as `wanted`. `false` if they are not in time.
+pub(in crate::commands) fn await_records(
+    dir: &Path,
+    limit: Duration,
+    wanted: impl Fn(&DeviceRecords) -> bool,
+) -> Result<bool, Failure> {
+    let since = Instant::now();
+    while !wanted(&DeviceRecords::read(dir)) {
+        if since.elapsed() > limit {
+            return Ok(false);
+        }
+        blink().map_err(ZoneError::from)?;
+    }
+    Ok(true)
+}
+
+/// Only a daemon gets the zone's state. Without a service, one runs in this process until the work is done.
+pub(in crate::commands) fn after_join(g: &Global, out: Out) -> Result<i32, Failure> {
+    let (dir, stop) = (home(g)?, zoneward_ops::interrupt::stop());
+    let listen = (std::net::Ipv6Addr::UNSPECIFIED, 0).into();
+    let settings = Settings { listen, address: None, discovery: false, threads: zoneward_ops::machine::threads() };
+    let own = serving(g).is_none().then(|| Daemon::start(&dir, &settings, &stop)).transpose()?;
+    let mut zone = open(g)?;
+    let me = zone.node();
+    out.say("waiting for the list of what the lost device had …");
+    if !await_records(&dir, HANDOVER, |all| all.losses().any(|(_, loss)| loss.heir == Some(me)))? {
+        return Err(Failure::new(table::NOT_ON_THE_LIST, "this device has joined, but in no lost device's place")
+            .help("start it with zoneward up. Then: zoneward node replace OLD NEW, and zoneward recover --rest"));
+    }
+    // The sources have moved before the records said so.
+    zone.confirm()?;
+    drop(zone);
+    let done = bring_back(&Terminal { g, out, a: None }, &[]);
+    if let Some(daemon) = own {
+        dropped("tell the other devices what is back", exchange(&daemon.node));
+        out.say("next: zoneward up");
+    }
+    done
+}

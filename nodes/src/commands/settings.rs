@@ -1,0 +1,38 @@
+//! Brings changed settings to the targets where no daemon does (decision 0331).
+
+use std::path::Path;
+
+use zoneward_backup::work::foreground::{has_settings_to_save, save_settings};
+use zoneward_restore::recover::pending;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+
+use super::majority::changes_the_zone;
+use crate::cli::{Command, NotifyCommand, SourceCommand};
+
+/// Whether a command may change settings, and does not write system data by itself.
+pub(super) fn may_change(command: &Command) -> bool {
+    match command {
+        Command::Backup(_) | Command::Forget(_) | Command::Prune(_) | Command::Rollback(_) | Command::Undelete(_) => {
+            false
+        }
+        Command::Key(_) | Command::Token(_) => false,
+        Command::Source(SourceCommand::Allow { .. }) => true,
+        Command::Notify(a) => !matches!(a.command, NotifyCommand::Ls | NotifyCommand::Test { .. }),
+        command => changes_the_zone(command),
+    }
+}
+
+/// The change itself holds in any case. `status` tells of settings that stay unsaved, as with a disk that is away.
+pub(super) fn save(dir: &Path) {
+    let saved = || -> Result<(), ZoneError> {
+        if pending(dir)?.is_none() && has_settings_to_save(&Zone::read_only_without_targets(dir)?)? {
+            save_settings(&mut Zone::open(dir)?)?;
+        }
+        Ok(())
+    };
+    if let Err(e) = saved() {
+        tracing::debug!(error = chain(&e), "the settings stay in this home until the next backup");
+    }
+}
