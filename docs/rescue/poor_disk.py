@@ -109,15 +109,15 @@ class Disk:
 
 
 @contextlib.contextmanager
-def mounted(folder: str, place: str, links: bool) -> Iterator[None]:
-    """Shows `folder` at `place`. `links` says whether hard links can be made there."""
+def mounted(folder: str, place: str, links: bool, disk: "Disk | None" = None) -> Iterator[None]:
+    """Shows `folder` at `place`. `links` says whether hard links can be made there. `disk` is one with other faults."""
     if os.geteuid() != 0 or not os.path.exists("/dev/fuse"):
         raise unittest.SkipTest("needs root and /dev/fuse")
     fd, libc = os.open("/dev/fuse", os.O_RDWR), ctypes.CDLL(None, use_errno=True)
     if libc.mount(b"poor", os.fsencode(place), b"fuse", 0, b"fd=%d,rootmode=40000,user_id=0,group_id=0" % fd):
         os.close(fd)
         raise OSError(ctypes.get_errno(), "cannot mount", place)
-    threading.Thread(target=Disk(folder, links).serve, args=(fd,), daemon=True).start()
+    threading.Thread(target=(disk or Disk(folder, links)).serve, args=(fd,), daemon=True).start()
     try:
         yield
     finally:

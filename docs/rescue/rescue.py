@@ -9,7 +9,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 done but entries are missing or renamed
 passphrase.
 """
 import argparse, array, base64, bisect, codecs, collections, contextlib, copy, errno, functools, getpass, hashlib, heapq
-import itertools, json, os, re, stat, struct, sys, time, unicodedata
+import itertools, json, os, re, stat, struct, sys, time, unicodedata, zlib
 from collections.abc import Callable, Iterator
 from datetime import datetime
 
@@ -420,6 +420,80 @@ def open_header(owner: Owner, head: bytes) -> "tuple[bytes, bytes, int]":
     return dek, certificate, size_class
 
 
+MENDED: "set[str]" = set()
+
+
+class Parity:
+    """The parity file of a sector (§3.6). It finds and rebuilds blocks; the tags still judge them."""
+
+    def __init__(self, sector: str, file: str, length: int) -> None:
+        self.sector, self.file, self.length, self.blocks = sector, file, length, -(-length // BLOCK)
+        self.groups = min(self.blocks, -(-self.blocks // 32) + 1, 257)
+
+    @staticmethod
+    def of(sector: str) -> "Parity | None":
+        copy = copy_id(sector)
+        file = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(sector))), "parity", copy[:2], copy + ".zwp")
+        for at in (0, os.path.getsize(file) - 40) if os.path.isfile(file) else ():
+            magic, own, length, crc = struct.unpack("<12s16sQI", (head := Parity(sector, file, 1).part(at, 40)).ljust(40))
+            if (magic, own.hex(), crc) == (b"\x89ZWP\r\n\x1a\n\1\0\0\0", copy, zlib.crc32(head[:36])) and 0 < length <= 1 << 40:
+                return Parity(sector, file, length)
+        return None
+
+    def part(self, offset: int, length: int) -> bytes:
+        """Bytes of the parity file; fewer if it has none there."""
+        try:
+            with open(self.file, "rb", buffering=0) as file:
+                return os.pread(file.fileno(), length, offset)
+        except OSError:
+            return b""
+
+    def window(self, block: int) -> "tuple[range, int]":
+        """The blocks of the window that has this one, and the place of its record."""
+        span = 32 * self.groups
+        last = max(self.blocks // span, 1) - 1
+        w = min(block // span, last)
+        return range(w * span, self.blocks if w == last else (w + 1) * span), 40 + w * (8 * span + self.groups * BLOCK + 4)
+
+    def stored(self, fd: int, block: int) -> bytes:
+        try:
+            return os.pread(fd, min(BLOCK, self.length - block * BLOCK), block * BLOCK)
+        except OSError:
+            return b""
+
+    def block(self, fd: int, block: int) -> "tuple[bytes, bool]":
+        """One block, and whether it is right."""
+        (blocks, at), data = self.window(block), self.stored(fd, block)
+        tables = at, at + 4 * len(blocks) + self.groups * BLOCK
+        sums = [self.part(table + 4 * (block - blocks.start), 4) for table in tables]
+        if data and struct.pack("<I", zlib.crc32(data)) in sums:
+            return data, True
+        made = int.from_bytes(self.part(at + 4 * len(blocks) + block % self.groups * BLOCK, BLOCK), "little")
+        for other in blocks[block % self.groups::self.groups]:
+            made ^= int.from_bytes(self.stored(fd, other), "little") if other != block else 0
+        rebuilt = made.to_bytes(BLOCK, "little")[:self.length - block * BLOCK]
+        if struct.pack("<I", zlib.crc32(rebuilt)) not in sums:
+            return data, False
+        MENDED.add(self.sector)
+        return rebuilt, True
+
+    def read(self, fd: int, offset: int, length: int) -> bytes:
+        """A range of the sector. It ends early at a block that can be neither read nor rebuilt."""
+        first, out, sums = offset // BLOCK, bytearray(), b""
+        for block in range(first, min(-(-(offset + length) // BLOCK), self.blocks)):
+            if not sums:
+                blocks, at = self.window(block)
+                sums = self.part(at + 4 * (block - blocks.start), 4 * min(blocks.stop - block, 260))
+            data = self.stored(fd, block)
+            if not data or struct.pack("<I", zlib.crc32(data)) != sums[:4]:
+                data = self.block(fd, block)[0]
+            out += data
+            sums = sums[4:]
+            if len(data) < BLOCK:
+                break
+        return bytes(out[offset - first * BLOCK:][:length])
+
+
 class Sector:
     """A backup sector whose header, leaf table and trailer were good; segments are opened as they are needed. `instead`
     gives those that are wrong in it. With `known` only its key must open: that is a header and a length as the state has
@@ -427,7 +501,7 @@ class Sector:
 
     def __init__(self, path, owner, known=None):
         self.path, self.table, self.instead, self.id, self.zone, self.trailer = path, None, None, None, None, None
-        self.seal = re.fullmatch(SEAL, os.path.basename(path))
+        self.seal, self.parity = re.fullmatch(SEAL, os.path.basename(path)), Parity.of(path)
         try:
             self.fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         except FileNotFoundError:
@@ -447,7 +521,10 @@ class Sector:
 
     def bytes_at(self, offset, length):
         try:
-            data = self.from_parts(offset, length) if self.seal else os.pread(self.fd, length, offset)
+            if self.seal:
+                data = self.from_parts(offset, length)
+            else:
+                data = self.parity.read(self.fd, offset, length) if self.parity else os.pread(self.fd, length, offset)
         except OSError as e:
             raise Bad("cannot read: %s" % e.strerror) from None
         check(len(data) == length, "the file is cut short")
@@ -466,7 +543,15 @@ class Sector:
     def open(self, owner, head, size):
         info = os.fstat(self.fd)
         check(stat.S_ISREG(info.st_mode), "no plain file")
-        head, self.size = head or self.bytes_at(0, BLOCK), size or (int(self.seal[2]) if self.seal else info.st_size)
+        length = int(self.seal[2]) if self.seal else info.st_size
+        if self.parity and self.parity.length != length:
+            # The parity's length counts if the last block that it speaks of is there, or can be rebuilt.
+            if self.parity.block(self.fd, self.parity.blocks - 1)[1]:
+                length = self.parity.length
+                MENDED.add(self.path)
+            elif length > self.parity.length:
+                self.parity = None
+        head, self.size = head or self.bytes_at(0, BLOCK), size or length
         dek, certificate, size_class = open_header(owner, head)
         self.signer, self.hash = certificate[8:24].hex(), sha256(head)
         body = self.size - 2 * BLOCK - 16
@@ -2363,10 +2448,13 @@ def main(argv=None):
             stream.reconfigure(errors="backslashreplace")
     args = arguments(argv)
     tell, result, VERIFY[0] = Tell(args.json), {}, args.verify_only
-    for cache in (SEGMENTS, FRAMES, SEEN):
+    for cache in (SEGMENTS, FRAMES, SEEN, MENDED):
         cache.clear()
     try:
         result = run(args, tell)
+        for path in sorted(MENDED):
+            tell.warn("%s is damaged, and was mended from its parity: the disk may be failing" % path)
+            tell.code = max(tell.code, Bad.code * args.verify_only)
         if not args.list:
             tell.say("%s: %d entries, %d MiB read, %d lost, %d warnings, %d attributes not set" % (
                 "verified" if args.verify_only else "restored to " + args.to, tell.entries, tell.read // MIB,

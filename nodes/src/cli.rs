@@ -368,6 +368,12 @@ pub enum SectorCommand {
         /// Id of the sector, or the beginning of it
         id: String,
     },
+    /// Restore all that is whole, also files whose list is destroyed. Use this when restore fails for damage
+    Salvage {
+        /// Folder for the files. Each gets its whole path below it
+        #[arg(long, value_name = "DIR")]
+        to: PathBuf,
+    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -26,6 +26,7 @@ mod recover;
 mod restore;
 mod reunite;
 mod rollback;
+mod salvage;
 mod schedule;
 mod seal;
 mod sector;

@@ -35,6 +35,7 @@ pub mod owner;
 pub mod pack;
 pub mod pax;
 pub mod restore;
+pub mod salvage;
 pub mod scratch;
 pub mod sector_reader;
 pub mod sector_writer;
@@ -43,4 +44,6 @@ pub mod stripes;
 pub mod walk;
 pub mod zonekeys;
 
-pub use zoneward_base::{base32, beneath, cert, child, crypto, fsx, ids, kernel, planted, repeats, shown, text};
+pub use zoneward_base::{
+    base32, beneath, cert, child, crypto, fsx, ids, kernel, parity, planted, repeats, shown, text,
+};

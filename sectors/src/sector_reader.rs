@@ -331,6 +331,11 @@ impl SectorReader {
         self.own.last_piece()
     }
 
+    /// Those bytes themselves.
+    pub fn sealed_end(&self) -> Result<Vec<u8>, SectorReadError> {
+        self.own.sealed_end()
+    }
+
     /// Hands what lies before the segments to `stripes`.
     pub fn pass_header(&self, stripes: &Stripes) -> Result<(), SectorReadError> {
         self.pass(stripes, 0, HEADER_LEN)

@@ -14,6 +14,23 @@ fn run(target: &str, body: fn(&[u8]), count: usize) {
     bounded(target, || mutants::run(&seeds, body, count));
 }
 
+/// `make/make_golden_parity.py` wrote it from `docs/dev/format.md`.
+#[test]
+fn the_golden_parity_file_is_what_this_program_writes() {
+    let (sector, mut file) = (bodies::sector_with_parity(), Vec::new());
+    let write = &mut |bytes: &[u8], at: u64| {
+        file.resize(file.len().max(at as usize + bytes.len()), 0);
+        file[at as usize..][..bytes.len()].copy_from_slice(bytes);
+        Ok(())
+    };
+    let mut builder = zoneward_sectors::parity::Builder::default();
+    builder.add(&sector, 0, write).unwrap();
+    builder
+        .finish(zoneward_sectors::ids::CopyId([7; 16]), sector.len() as u64, &bodies::reading(&sector), write)
+        .unwrap();
+    assert!(file == include_bytes!("golden/v4/parity.zwp"));
+}
+
 macro_rules! targets {
     ($($name:ident $body:ident $mutants:literal,)*) => {
         $(#[test] fn $name() { run(stringify!($name), bodies::$body, $mutants); })*
@@ -33,4 +50,5 @@ targets! {
     zone_secret fuzz_zone_secret 20000,
     index fuzz_index 20000,
     journal fuzz_journal 5000,
+    parity fuzz_parity 5000,
 }

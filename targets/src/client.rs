@@ -31,7 +31,8 @@ use crate::protocol::{
 };
 use crate::said::{after_colon, in_body, plain};
 use crate::target::{
-    Capabilities, Incoming, Journals, Listing, ObjectName, Offer, Protection, SectorReader, Target, object_fits,
+    Capabilities, Incoming, Journals, Listing, Mended, ObjectName, Offer, ParityWork, Protection, SectorReader, Target,
+    object_fits,
 };
 use crate::url::ServerUrl;
 
@@ -468,6 +469,13 @@ impl Target for ServerTarget {
         }
         out.retain(|bytes| bytes.len() as u64 <= limit);
         Ok(out)
+    }
+
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        match work {
+            ParityWork::Look | ParityWork::Rewrite => Ok(self.scrub_report(alias)?.mended),
+            ParityWork::Sweep | ParityWork::Protect { .. } => Ok(Vec::new()),
+        }
     }
 
     fn prove(&self, alias: ZoneAlias, copy: CopyId, challenge: &Challenge) -> Result<Option<Digest>, TargetError> {

@@ -11,7 +11,9 @@ mod closed;
 mod dir;
 mod incoming;
 mod marker;
+mod mending;
 mod near;
+mod parity;
 mod pieces;
 mod removed;
 mod replaced;
@@ -22,7 +24,6 @@ mod unmake;
 mod written;
 
 use std::fmt;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -36,6 +37,8 @@ use zoneward_base::limits::CLASS_LOG2_MAX;
 pub(crate) use self::closed::ClosedDirectory;
 use self::dir::{DIRECTORY, Dir, Found, LINK, Taken, file_stat};
 use self::incoming::DirectoryIncoming;
+use self::mending::DirectoryReader;
+pub use self::mending::has_files_to_rewrite;
 pub(crate) use self::removed::Aside;
 pub(crate) use self::replaced::Replaced;
 use crate::errors::{Op, TargetError};
@@ -43,7 +46,7 @@ use crate::journal;
 use crate::limits::{FAT_CLASS_LOG2_MAX, REPLACED_MAX};
 use crate::marker::Existing;
 use crate::target::{
-    Capabilities, Incoming, Journals, Listing, ObjectName, SectorReader, Target, in_range, object_fits,
+    Capabilities, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, SectorReader, Target, object_fits,
 };
 use crate::url::Url;
 
@@ -51,6 +54,7 @@ const ZONES: &str = "zones";
 const SECTORS: &str = "sectors";
 const INCOMING: &str = "incoming";
 const REMOVED: &str = "removed";
+const PARITY: &str = "parity";
 const SUFFIX: &str = ".zws";
 
 /// The places at which a test can kill the process (`fsx::point`), in the order of a seal.
@@ -127,7 +131,7 @@ impl OpenDirectory {
         if !now.is(&self.root).map_err(|e| TargetError::from_io(op, &self.url, e))? {
             return Err(away("another directory stands in its place"));
         }
-        match marker::read(&self.root, op, &self.url)? {
+        match marker::read_mended(&self.root, Some(self.id), op, &self.url)? {
             None => Err(away("its zoneward-target.json is gone")),
             Some(id) if id != self.id => Err(away("its zoneward-target.json names another target")),
             Some(_) => Ok(()),
@@ -239,8 +243,8 @@ impl DirectoryTarget {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(away("there is no such directory".into())),
             Err(e) => return Err(TargetError::from_io(op, &url, e)),
         };
-        let found =
-            marker::read(&root, op, &url)?.ok_or_else(|| away(format!("the directory holds no {}", marker::NAME)))?;
+        let found = marker::read_mended(&root, id, op, &url)?
+            .ok_or_else(|| away(format!("the directory holds no {}", marker::NAME)))?;
         if let Some(id) = id.filter(|id| *id != found) {
             return Err(away(format!("the directory is the target {found}, not {id}")));
         }
@@ -285,6 +289,12 @@ impl Target for DirectoryTarget {
         self.shared.url.clone()
     }
 
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        self.shared.check(Op::Read)?;
+        self.tend(alias, work).map_err(|e| TargetError::from_io(Op::Write, Subject::Dir(PARITY, alias), e))?;
+        Ok(mending::mended(&self.shared.url, alias))
+    }
+
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
         room::reserve_is_whole(&self.shared.root).map_err(|e| TargetError::from_io(Op::Read, &self.shared.url, e))
     }
@@ -321,6 +331,7 @@ impl Target for DirectoryTarget {
             },
         };
         dir.remove(&name).map_err(io)?;
+        self.shared.tidy_parity(alias, copy);
         self.shared.keep_reserve();
         dir.sync().map_err(io)
     }
@@ -340,25 +351,14 @@ impl Target for DirectoryTarget {
         let what = Subject::Sector(copy);
         match dir.file_len(&sector_file(copy)).map_err(|e| TargetError::from_io(Op::Read, &what, e))? {
             None => Ok(None),
-            Some(Ok(len)) => Ok(Some(len)),
+            // Parity may know a cut end.
+            Some(Ok(len)) => Ok(Some(self.reader(alias, copy).map_or(len, |reader| reader.len()))),
             Some(Err(reason)) => Err(TargetError::Foreign { op: Op::Read, what: what.to_string(), reason }),
         }
     }
 
     fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn SectorReader>, TargetError> {
-        let op = Op::Read;
-        let what = Subject::Sector(copy).to_string();
-        self.shared.check(op)?;
-        let Some(dir) = self.shared.find_shard(op, alias, copy)? else {
-            return Err(TargetError::NotFound { op, what });
-        };
-        match dir.read(&sector_file(copy)).map_err(|e| TargetError::from_io(op, &what, e))? {
-            Found::File(file, st) => {
-                Ok(Box::new(DirectoryReader { file, what, len: u64::try_from(st.st_size).unwrap_or(0) }))
-            }
-            Found::Nothing => Err(TargetError::NotFound { op, what }),
-            Found::Foreign(reason) => Err(TargetError::Foreign { op, what, reason }),
-        }
+        Ok(Box::new(DirectoryReader::open(&self.shared, alias, copy)?))
     }
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
@@ -407,6 +407,7 @@ impl Target for DirectoryTarget {
         let remove = || dir.remove(&sector_file(copy)).and_then(|()| dir.sync());
         // Some file systems need room to remove something.
         self.urgently(remove).map_err(|e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e))?;
+        self.shared.tidy_parity(alias, copy);
         self.shared.keep_reserve();
         Ok(())
     }
@@ -518,28 +519,4 @@ fn list_shard(place: &Subject, shard: &str, dir: &Dir, out: &mut Listing) -> Res
         }
     }
     Ok(())
-}
-
-struct DirectoryReader {
-    file: File,
-    what: String,
-    len: u64,
-}
-
-impl SectorReader for DirectoryReader {
-    fn len(&self) -> u64 {
-        self.len
-    }
-
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
-        let (what, wanted) = (|| self.what.clone(), buf.len() as u64);
-        in_range(&self.what, offset, wanted, self.len)?;
-        let got = fsx::read_full_at(&self.file, buf, offset).map_err(|e| TargetError::from_io(Op::Read, what(), e))?;
-        if (got as u64) < wanted {
-            // Cut since it was opened.
-            let have = offset + got as u64;
-            return Err(TargetError::Truncated { op: Op::Read, what: what(), offset, wanted, have });
-        }
-        Ok(())
-    }
 }

@@ -12,7 +12,7 @@ use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use self::lane::{Lane, Laned};
 use crate::directory::{ClosedDirectory, DirectoryTarget};
 use crate::errors::{Op, TargetError};
-use crate::target::{Capabilities, Incoming, Journals, Listing, ObjectName, SectorReader, Target};
+use crate::target::{Capabilities, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, SectorReader, Target};
 
 /// A directory target.
 pub(crate) struct Disk {
@@ -68,6 +68,10 @@ impl Target for Disk {
 
     fn capabilities(&self) -> Capabilities {
         self.call(Op::OpenTarget, |d| Ok(d.capabilities())).unwrap_or_else(|_| self.directory.capabilities())
+    }
+
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        self.call(Op::Read, move |d| d.parity(alias, work))
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {

@@ -20,8 +20,8 @@ use crate::journal;
 use crate::limits::NAMES_MAX;
 use crate::protocol::Challenge;
 use crate::target::{
-    Capabilities, Guarded, Incoming, Journals, Listing, ObjectName, Protection, SectorReader, Target, in_range,
-    object_fits,
+    Capabilities, Guarded, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, Protection, SectorReader,
+    Target, in_range, object_fits,
 };
 
 pub use lender::Lender;
@@ -212,6 +212,13 @@ impl Target for LentTarget {
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
         self.fetch(Op::GetObject, alias, Ask::GetObject { name, limit }).map(Vec::from)
+    }
+
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        match work {
+            ParityWork::Protect { .. } => Ok(Vec::new()),
+            _ => self.ask(Op::Ask, alias, Ask::Mended { sweep: work == ParityWork::Sweep }),
+        }
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {

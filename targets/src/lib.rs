@@ -35,7 +35,7 @@ mod xml;
 
 pub use client::{ServerTarget, Timing};
 pub use credentials::{Credentials, CredentialsError};
-pub use directory::{DirectoryTarget, FAIL_POINTS};
+pub use directory::{DirectoryTarget, FAIL_POINTS, has_files_to_rewrite};
 pub use errors::{Op, Retry, TargetError};
 pub use marker::{Existing, NAME as MARKER_NAME, render as marker_text};
 pub use net::how_to_certify;
@@ -44,8 +44,8 @@ pub use read_ahead::{Announced, ReadAhead};
 pub use s3::{S3Target, objects};
 pub use sftp::SftpTarget;
 pub use target::{
-    Access, Capabilities, Guarded, Incoming, Journals, Listing, NewCopy, ObjectName, Offer, Protection, RangeStream,
-    SectorReader, Target,
+    Access, Capabilities, Guarded, Incoming, Journals, Listing, Mended, NewCopy, ObjectName, Offer, ParityWork,
+    Protection, RangeStream, SectorReader, Target,
 };
 pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;

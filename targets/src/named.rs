@@ -7,7 +7,8 @@ use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 use crate::errors::TargetError;
 use crate::protocol::Challenge;
 use crate::target::{
-    Capabilities, Guarded, Incoming, Journals, Listing, NewCopy, ObjectName, Offer, Protection, SectorReader, Target,
+    Capabilities, Guarded, Incoming, Journals, Listing, Mended, NewCopy, ObjectName, Offer, ParityWork, Protection,
+    SectorReader, Target,
 };
 
 /// Any target, or what it handed out, with the URL that is added to its errors.
@@ -148,6 +149,10 @@ impl Target for Named<dyn Target> {
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         self.say(self.inner.replaced_objects(alias, name, limit))
+    }
+
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        self.say(self.inner.parity(alias, work))
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {

@@ -202,6 +202,9 @@ pub struct ScrubReport {
     pub damaged: Vec<CopyId>,
     /// Sealed sectors without hashes of their own: put there by other ways than this server.
     pub unknown: u64,
+    /// Files that parity has mended since the server started. Release 0.3 does not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mended: Vec<crate::Mended>,
 }
 
 /// A refusal: problem details (RFC 9457) with a code of ours.

@@ -104,6 +104,8 @@ pub enum Event {
     ClockJumped(Jump),
     /// A sealed sector is no longer what was received.
     Damaged(ZoneAlias, CopyId),
+    /// Parity has mended a sector, or with `None` the marker.
+    Mended(ZoneAlias, crate::Mended),
     /// A removed sector's lock ended and it is gone.
     Purged(ZoneAlias, CopyId),
     /// A chore failed and is tried again.

@@ -159,6 +159,31 @@ pub struct NewCopy {
     pub probe: bool,
 }
 
+/// Work on the parity that a folder or a target server keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ParityWork {
+    /// Changes nothing.
+    Look,
+    /// Writes the mended files anew. A server or a lending node does that in its own time.
+    Rewrite,
+    /// Deletes parity that has no sector.
+    Sweep,
+    /// Makes the parity of a sector unless it is whole. `crc` is that of all its bytes, which the caller has verified. A
+    /// server does this in its scrub instead.
+    Protect { copy: CopyId, crc: u32 },
+}
+
+/// A file in which a read met damage, and mended it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Mended {
+    /// `None`: the target's marker.
+    pub copy: Option<CopyId>,
+    /// The last time, by the clock of the reading process.
+    pub met_ms: u64,
+    /// The disk has the right bytes again.
+    pub is_rewritten: bool,
+}
+
 /// A store of backup sectors. Every method may be called from many threads at once.
 pub trait Target: Send + Sync {
     /// The target's id: the same for as long as its content lives.
@@ -292,6 +317,11 @@ pub trait Target: Send + Sync {
     /// Reads the room that the target keeps in reserve, if it keeps any. `false`: its disk has changed bytes of it.
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
         Ok(true)
+    }
+
+    /// Does the work, and lists the files that were mended since the process at its disk began.
+    fn parity(&self, _: ZoneAlias, _: ParityWork) -> Result<Vec<Mended>, TargetError> {
+        Ok(Vec::new())
     }
 
     /// How it keeps what somebody removes. The target is asked once for each handle.

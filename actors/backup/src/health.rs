@@ -4,6 +4,7 @@ pub mod audit;
 pub mod check;
 pub mod drill;
 pub mod identify;
+pub mod mending;
 pub mod proof;
 pub mod smart;
 pub mod suspects;

@@ -22,6 +22,7 @@ mod plan;
 pub mod recover;
 mod restored_links;
 pub mod rollback;
+pub mod salvage;
 pub mod size;
 mod source_places;
 pub mod stored_files;

@@ -11,12 +11,14 @@ use std::time::Duration;
 use tracing::debug;
 use zoneward_backup::copies::bucket_locks::Round;
 use zoneward_backup::copies::listing;
+use zoneward_backup::health::mending;
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::{limits, raft};
 use zoneward_sectors::ids::{SourceId, TargetId};
+use zoneward_targets::ParityWork;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::errors::ZoneError;
@@ -44,7 +46,14 @@ fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
 
 /// Whether this node should look after something now.
 fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
-    has_suspects(node) || !copies_are_due(state, node).is_empty() || waiting_source(state, node).is_some()
+    has_suspects(node)
+        || !mended_at_hand(state, node).is_empty()
+        || !copies_are_due(state, node).is_empty()
+        || waiting_source(state, node).is_some()
+}
+
+fn mended_at_hand(state: &State, node: &Node) -> Vec<TargetId> {
+    mending::due(state).into_iter().filter(|id| node.reaches(*id)).collect()
 }
 
 fn has_suspects(node: &Node) -> bool {
@@ -76,6 +85,10 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         zoneward_backup::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
     }
     let state = node.view();
+    let mended = mended_at_hand(&state, node);
+    if !mended.is_empty() {
+        mending::tend(&node.zone_at_hand(None)?, ParityWork::Rewrite, |id| mended.contains(&id));
+    }
     if let Some(source) = waiting_source(&state, node) {
         let unknown = backlog::Backlog { source, bytes: None, files: 0, at_ms: now_ms() };
         // One that cannot be read says so in its backup; it is looked at again when its time comes.
@@ -102,7 +115,10 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
             }
             Err(e) => log::dropped("check how a target keeps deleted data", Err::<(), _>(e)),
         }
-        match target.list(alias) {
+        if target.through().is_none() {
+            log::dropped("delete parity that has no sector", target.parity(alias, ParityWork::Sweep));
+        }
+        match listing::of(&state, &*target, alias) {
             Ok(listed) => whole.extend(listing::compare(&**node, &state, (id, listed), |c| hidden.contains(&c.id))?),
             Err(e) => {
                 failed.get_or_insert(e);

@@ -46,19 +46,26 @@ struct Slot {
 
 /// Reads the key files of a target. An older server keeps only one.
 fn read(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Slot>, TargetError> {
+    read_each(target, alias).into_iter().collect()
+}
+
+fn read_each(target: &dyn Target, alias: ZoneAlias) -> Vec<Result<Slot, TargetError>> {
     let slot = |name| match target.get_object(alias, name, KEY_LEN_MAX) {
         Ok(bytes) => Ok(Slot { name, bytes: Some(bytes) }),
         Err(e) if e.is_not_found() => Ok(Slot { name, bytes: None }),
         Err(TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => Ok(Slot { name, bytes: Some(Vec::new()) }),
         Err(e) => Err(e),
     };
-    crate::at_once::each(ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)), slot).into_iter().collect()
+    crate::at_once::each(ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)), slot)
 }
 
-/// Whether this is one of the two files on a target.
+/// Whether this is one of the two files on a target. The other may be unreadable then.
 pub fn lies_on(target: &dyn Target, alias: ZoneAlias, file: &OwnerKeyFile) -> Result<bool, TargetError> {
-    let bytes = Some(file.to_bytes());
-    Ok(read(target, alias)?.iter().any(|slot| slot.bytes == bytes))
+    let (bytes, slots) = (Some(file.to_bytes()), read_each(target, alias));
+    if slots.iter().flatten().any(|slot| slot.bytes == bytes) {
+        return Ok(true);
+    }
+    slots.into_iter().try_for_each(|slot| slot.map(drop)).map(|()| false)
 }
 
 /// Whether other words than those of `old` open the key file `new`.

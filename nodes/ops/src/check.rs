@@ -9,7 +9,12 @@ use zoneward_sectors::ids::CopyId;
 use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::{Zone, archived};
 
+use zoneward_backup::health::mending;
+use zoneward_targets::ParityWork;
+
+use crate::Voice;
 use crate::errors::Failure;
+use crate::units::plural;
 
 /// Records the findings in the state, so that damage is shown and bad copies are rebuilt. A bad copy counts again if it
 /// is whole after all, or is needed to make whole ones.
@@ -44,4 +49,14 @@ pub fn record(zone: &mut Zone, report: &CheckReport, depth: Depth) -> Result<(),
         zone.propose(Command::Verified { copies: copies.to_vec(), read, sampled })?;
     }
     Ok(())
+}
+
+/// Tells of the damage that parity has mended in this process, after the work on it.
+pub fn tell_mended(zone: &Zone, work: ParityWork, voice: &dyn Voice) {
+    let due = mending::due(zone.state());
+    for (id, files) in mending::tend(zone, work, |id| due.contains(&id)) {
+        let name = zone.state().targets.get(&id).map_or("", |t| &t.name);
+        let files = plural(files.len() as u64, "file", "files");
+        voice.warn(&format!("target {name} had damage in {files}, which its parity has mended. The disk may be failing: zoneward check --read-data"));
+    }
 }

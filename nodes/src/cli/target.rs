@@ -126,6 +126,10 @@ pub struct SetTargetArgs {
     /// This disk is used in turns with others, and you swap them so often, as in 7d. '' removes it
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::terms::parse_swap)]
     pub swap_every: Option<Said<u32>>,
+    /// Keep parity beside new sectors in this folder, so that they survive bad blocks. It takes 3.4 % more room. `=no` ends
+    /// it [initially: yes]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
+    pub parity: Option<bool>,
 }
 
 #[derive(Debug, Args)]

@@ -83,7 +83,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         "files": r.files.iter().map(|f| serde_json::json!({
             "path": show_path(&f.path), "checkpoints": f.checkpoints, "other_copy": f.other_copy,
         })).collect::<Vec<_>>(),
-        "files_count": r.files_count,
+        "files_count": r.files_count, "mended": r.mended,
         "secrets": r.secrets.iter().map(|(path, seqs)| serde_json::json!({"path": show_path(path), "checkpoints": seqs})).collect::<Vec<_>>(),
     }));
     // The words in capitals stay in every language: scripts look for them.
@@ -147,6 +147,14 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         duration(seconds),
         if r.is_clean() { "no damage" } else { "see above" }
     ));
+    if r.mended > 0 {
+        out.say(
+            "next: a disk that changes its bytes may fail soon. Keep a copy on another one: zoneward target add URL",
+        );
+    }
+    if r.lacks_catalog {
+        out.say("a list of files is damaged, so its files are not named here. This gives back those that are whole: zoneward sector salvage --to DIR");
+    }
     let concerned: Vec<_> = r.findings.iter().filter(|f| f.damage).filter_map(|f| f.sector).collect();
     let state = zone.state();
     let of_today = || state.complete().pop().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);

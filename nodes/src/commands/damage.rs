@@ -2,6 +2,7 @@
 
 use zoneward_backup::health::suspects::examine;
 use zoneward_ops::errors::Failure;
+use zoneward_targets::ParityWork;
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Suspects;
 
@@ -11,6 +12,7 @@ use crate::cli::Global;
 /// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
 /// files matter more, and the home may be read-only or busy.
 pub(super) fn record(g: &Global, zone: &mut Zone) -> bool {
+    zoneward_ops::check::tell_mended(zone, ParityWork::Rewrite, &g.out());
     let suspects = zone.suspects().clone();
     !suspects.is_empty() && tell(g, mark(g, zone, &suspects))
 }

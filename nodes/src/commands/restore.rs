@@ -153,8 +153,10 @@ pub(super) fn tell_after_loss(
     mut report: RestoreReport,
     started: Instant,
 ) -> RestoreReport {
-    for target in zone.not_at_hand().into_iter().filter(|_| report.failed_count == 0) {
-        report.bad_copies.retain(|why| !why.contains(&format!(" on target {}: ", target.name)));
+    for target in zone.not_at_hand().filter(|_| report.failed_count == 0) {
+        report
+            .bad_copies
+            .retain(|why| !why.split_once(": ").is_some_and(|(copy, _)| copy.ends_with(&format!(" {}", target.name))));
     }
     tell(out, &report, plan.to(), started.elapsed().as_secs_f64());
     report

@@ -14,7 +14,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
-use super::open;
+use super::{Purpose, open, open_for};
 use crate::cli::{Global, SectorCommand};
 use crate::columns::{left, listed, word};
 use crate::output::Out;
@@ -35,8 +35,9 @@ fn reader(zone: &Zone, s: &RawSector) -> Result<Arc<SectorReader>, Failure> {
 }
 
 pub fn sector(g: &Global, out: Out, command: SectorCommand) -> Result<i32, Failure> {
-    let zone = open(g)?;
+    let zone = if matches!(command, SectorCommand::Salvage { .. }) { open_for(g, Purpose::Read) } else { open(g) }?;
     match command {
+        SectorCommand::Salvage { to } => super::salvage::salvage(g, out, &zone, &to),
         SectorCommand::Ls { id: None } => list(&zone, out),
         SectorCommand::Ls { id: Some(id) } => members(&zone, out, &id),
         SectorCommand::Cat { id } => cat(&zone, &id),

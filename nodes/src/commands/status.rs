@@ -64,7 +64,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             || matches!(kind, Kind::RulesWait { .. } | Kind::PruneDue { .. } | Kind::DatabaseInFolder { .. })
             || matches!(kind, Kind::SourceUnfollowed { .. } | Kind::MomentsStopped { .. } | Kind::MomentsUnsent { .. })
             || matches!(kind, Kind::SourcePolled { .. } | Kind::ChangesMissed { .. } | Kind::FilesLate { .. })
-            || matches!(kind, Kind::DrillNotRun { .. } | Kind::NotBack { .. })
+            || matches!(kind, Kind::DrillNotRun { .. } | Kind::NotBack { .. } | Kind::TargetMended { .. })
             || matches!(kind.area(), Area::Notices | Area::Store)
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()

@@ -61,6 +61,7 @@ fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure>
         swap_every: swap,
         in_return,
         data,
+        parity,
     } = a;
     let in_return = in_return.map(|account| friends::account(account, data)).transpose()?;
     by_name(zone.state(), &target)?;
@@ -72,7 +73,7 @@ fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure>
         g,
         zone,
         &target,
-        Change { name, url, login, domain, price, paid_until, quota, swap, in_return, ..Change::default() },
+        Change { name, url, login, domain, price, paid_until, quota, swap, in_return, parity, ..Change::default() },
     )?;
     if moves {
         place::tell(g.out(), zone, id);

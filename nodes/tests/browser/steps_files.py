@@ -239,6 +239,8 @@ def test_35_a_wrong_byte_lowers_the_level_until_the_zone_has_repaired_it(zone: Z
         return int(re.findall(r"level (\d)", browser.run("return document.querySelector('#zone').textContent"))[0])
 
     wait("the best level", lambda: level() == 1)
+    for parity in office.rglob("*.zwp"):
+        parity.unlink()
     with max(office.rglob("*.zws"), key=lambda file: file.stat().st_size).open("r+b") as sector:
         wrong = os.pread(sector.fileno(), 1, 3 << 20)[0] ^ 1
         os.pwrite(sector.fileno(), bytes([wrong]), 3 << 20)

@@ -110,6 +110,7 @@ fn a_server_answers_for_all_of_a_large_copy_and_cannot_for_one_that_lacks_a_segm
     until("another answer was taken", || (challenges().0 > told.map(|n| n + 1)).then_some(()));
     // A segment is gone: zeros stand there.
     let file = file_of(&b.path("server"), &large(b.data_sectors()), "server");
+    crate::support::drop_parity(&file);
     let file = fs::File::options().write(true).open(file).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &vec![0; 1 << 20], 9 << 20).unwrap();
     // Another one may have taken its place by then.

@@ -25,8 +25,11 @@ fn the_paper_alone_brings_two_computers_back() {
             &["source", "add", source.to_str().unwrap(), "--before", &format!("touch {}.ran", source.display())],
         );
         zone.ok(i, &["backup", source.to_str().unwrap()]);
-        fs::remove_file(source.with_extension("ran")).unwrap();
     }
+    let records = |i| fs::read(zone.home(i).join("secrets/devices.json")).unwrap();
+    crate::support::until("each has the record of the other", || (records(0) == records(1)).then_some(()));
+    zone.ok(0, &["backup", sources[0].to_str().unwrap()]);
+    sources.iter().for_each(|source| fs::remove_file(source.with_extension("ran")).unwrap());
     zone.catch_up(0, 1);
     let nas = zone.nodes(0).iter().map(|n| n["name"].as_str().unwrap().to_owned()).find(|n| n != "laptop").unwrap();
     let has = |zone: &Zone, i, kind: &str| {

@@ -216,9 +216,9 @@ fn after_a_recovery_each_new_device_takes_the_place_of_one_lost_device() {
     h.zone.up.clear();
     rescue(&h);
     h.says(2, NEW_NAS, "recover --target %/target --in-place", "--as laptop");
-    h.says(0, NEW_NAS, "recover --target %/target --state-only --as nas", "node invite --as laptop");
+    h.ok(NEW_NAS, "recover --target %/target --state-only --as nas");
     h.says(2, NEW_NAS, "recover --in-place --as laptop", "ZW-1426");
-    h.ok(NEW_NAS, "recover --in-place --as nas");
+    h.says(0, NEW_NAS, "recover --in-place --as nas", "node invite --as laptop");
     h.has("%/disk2", "nas");
     h.ok(NEW_NAS, "backup");
     assert_eq!(h.ok(NEW_NAS, "cat latest laptop:@/who"), "laptop");
@@ -227,7 +227,7 @@ fn after_a_recovery_each_new_device_takes_the_place_of_one_lost_device() {
     h.join(NEW_NAS, NEW_LAPTOP, "laptop");
     h.says(2, NEW_LAPTOP, "cat latest @/who", "nas:@/who");
     h.says(2, NEW_LAPTOP, "source remove @", "laptop~");
-    h.says(0, NEW_LAPTOP, "node replace laptop laptop", "restore latest @ --in-place");
+    h.says(0, NEW_LAPTOP, "node replace laptop laptop", "recover --rest");
     let fresh = h.disk(NEW_LAPTOP).join(".bashrc");
     fs::write(&fresh, "new").unwrap();
     h.says(4, NEW_LAPTOP, "backup @", "lacks most of its stored files");

@@ -194,6 +194,7 @@ fn targets() -> BTreeSet<String> {
     r.b.expect(0, &["target", "add", "third", "--name", "old"]);
     r.b.expect(0, &["target", "evacuate", "old"]);
     r.follows("target-leaving");
+    fs::remove_file(r.b.path("target/parity/marker")).unwrap();
     fs::write(r.b.path("target/zoneward-target.json"), "another store").unwrap();
     r.follows("target-exchanged");
     r.ended
@@ -226,7 +227,8 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 11] = [
+const LEFT_OUT: [(&str, &str); 12] = [
+    ("`fire.rs` has the zones that this needs, and types its advice", "not-back"),
     (
         "`store.rs` has the engines that these need, and types the advice of those that a command mends",
         "store-objects-lost bucket-emptied store-lacks-disks store-full store-disk-missing store-device-silent \
@@ -251,7 +253,7 @@ const LEFT_OUT: [(&str, &str); 11] = [
         "the commands only show more, or time ends the trouble",
         "actor-waits chore-fails searching release-older dates-stuck target-rolled-back target-server-older backlog-grows \
          source-passed older-damaged electing source-lost all-lost original-gone one-disk rollback-unreadable \
-         channels-unreadable zone-unopened home-unchecked account-silent",
+         channels-unreadable zone-unopened home-unchecked account-silent target-mended",
     ),
     (
         "a person mends the machine: its clock, disk, firewall or packages, or prints the kit",

@@ -299,7 +299,12 @@ fn a_server_that_hangs_holds_up_no_disk() {
     b.expect(0, &["target", "add", &url, "--name", "server", "--credentials-file", "credentials"]);
     write(&b, "src/old", b"old");
     b.expect(0, &["backup", "src", "--copies", "3"]);
-    let heads = || ["a", "b"].map(|disk| fs::read(pointer(&b.path(disk))).unwrap());
+    // New settings get a head too, which names the old backup.
+    let named = |head: &[u8]| {
+        let head: serde_json::Value = serde_json::from_slice(head).unwrap();
+        serde_json::from_str::<serde_json::Value>(head["payload"].as_str().unwrap()).unwrap()["checkpoint"].take()
+    };
+    let heads = || ["a", "b"].map(|disk| named(&fs::read(pointer(&b.path(disk))).unwrap()));
     let (before, _daemon) = (heads(), daemon(&b));
     until("the first check", || (b.status()["daemon"]["actors"]["health-checker"]["done"].as_u64()? > 0).then_some(()));
     write(&b, "src/new", &noise(1, 4 * MIB));

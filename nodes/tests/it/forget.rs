@@ -208,6 +208,7 @@ fn the_zones_own_rules_are_applied_after_each_backup() {
 fn spoil(b: &Bench, sector: &Value) {
     let copy = sector["copies"][0]["id"].as_str().unwrap();
     let path = file_of_copy(&b.path("target"), copy);
+    crate::support::drop_parity(&path);
     let mut bytes = fs::read(&path).unwrap();
     // The header, and behind the segments the leaf table and the trailer, stay as they are.
     let end = bytes.len() - 32_768;

@@ -34,6 +34,7 @@ mod nested_sources;
 mod one_file;
 mod over_s3;
 mod owner_key;
+mod parity;
 mod patches;
 mod path_in_checkpoint;
 mod placing;

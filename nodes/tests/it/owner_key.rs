@@ -219,6 +219,7 @@ fn recovery_dictates_the_marker_of_a_target_that_lost_it() {
     for (i, (now, exits)) in
         [(None, &[7, 5][..]), (Some(&good[1..]), &[7, 5]), (Some(&other), &[5])].into_iter().enumerate()
     {
+        zoneward_sectors::fsx::remove_file(&b.path("target/parity/marker")).unwrap();
         now.map_or_else(|| fs::remove_file(&marker), |text| fs::write(&marker, text)).unwrap();
         let run = || recover(&b, &words, &format!("home-{i}"), &["--target", "target"]);
         for exit in exits {

@@ -88,7 +88,7 @@ fn settings_and_targets_from_after_the_last_backup_come_back_and_a_burnt_target_
     let source = owner.b.arg("src");
     owner.b.says(4, &["backup", &source], "source allow");
     owner.b.says(0, &["recover", "--rest", &source], "--before touch ran");
-    owner.b.expect(0, &["backup", &source]);
+    owner.b.says(3, &["backup", &source], "done in");
     assert_eq!(owner.b.status()["not_back"], serde_json::json!(["not-back/three#target"]));
     owner.b.says(0, &["recover", "--give-up", "three"], "nothing is left");
 }
@@ -285,6 +285,7 @@ fn forge(file: &Path, owner: &OwnerKeys) {
     segment[4] ^= 0x10;
     keys.seal_segment(0, layout.is_last(0), &mut segment);
     sealed.copy_from_slice(&segment);
+    crate::support::drop_parity(file);
     fs::write(file, bytes).unwrap();
 }
 
@@ -485,7 +486,7 @@ fn a_target_that_was_added_after_the_last_backup_brings_all_back() {
     fs::remove_dir_all(o.b.path("src")).unwrap();
     o.recover(0, &["--target", "later", "--in-place"]);
     assert_eq!(fs::read(o.b.path("src/a")).unwrap(), b"a");
-    o.b.expect(0, &["target", "remove", "first"]);
+    o.b.expect(0, &["target", "remove", "first", "--lose-copies"]);
     o.b.expect(0, &["backup"]);
     o.b.expect(0, &["check"]);
 }
@@ -495,6 +496,8 @@ fn a_target_that_was_added_after_the_last_backup_brings_all_back() {
 fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {
     let b = Bench::with_zone();
     b.write("src/a", b"a");
+    // If the daemon's start changed this setting, that would write system data already.
+    b.expect(0, &["schedule", "conditions", "--battery", "run", "--metered", "run"]);
     b.expect(0, &["backup", "src"]);
     let system = b.sectors().into_iter().find(|s| s["system"] == true).unwrap();
     fs::remove_file(file_of_copy(&b.path("target"), system["copies"][0]["id"].as_str().unwrap())).unwrap();

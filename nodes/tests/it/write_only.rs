@@ -281,10 +281,7 @@ fn a_damaged_copy_is_marked_and_never_relayed() {
         assert_eq!(copies.len(), 2);
         // The one that is read first.
         let damaged = file_of(&b, &s, &copies[0]);
-        let mut bytes = fs::read(&damaged).unwrap();
-        let at = bytes.len() - 5000;
-        bytes[at] ^= 1;
-        fs::write(&damaged, &bytes).unwrap();
+        crate::support::flip_at(&damaged, fs::metadata(&damaged).unwrap().len() - 5000);
         if !with_tables {
             fs::remove_dir_all(b.path("zone/pieces")).unwrap();
         }
@@ -302,9 +299,7 @@ fn a_damaged_copy_is_marked_and_never_relayed() {
         b.expect(0, &["check", "--read-data"]);
         // A byte that changes now is found without any key, by the reading of all and by that of parts.
         let victim = file_of(&b, &now, &here[0]);
-        let mut bytes = fs::read(&victim).unwrap();
-        bytes[4096 + 100] ^= 1;
-        fs::write(&victim, &bytes).unwrap();
+        crate::support::flip_at(&victim, 4096 + 100);
         b.says(5, &["check", "--read-data"], "piece 1 of its stored bytes");
     }
 }

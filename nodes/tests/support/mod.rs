@@ -37,7 +37,9 @@ pub use program::{
     write_credentials, zoneward, zoneward_at,
 };
 pub use rest::{http, rest};
-pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};
+pub use stored::{
+    drop_parity, file_of_copy, flip, flip_at, largest_sector, parity_of, pointer, rot_at, sector_files, zone_of,
+};
 pub use terminal::Terminal;
 pub use user::{ANN, admit_ann, as_ann, give};
 pub use wait::{LIMIT, settled, until, until_or_tell};

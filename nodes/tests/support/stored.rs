@@ -38,8 +38,24 @@ pub fn flip(path: &Path) {
     flip_at(path, fs::metadata(path).unwrap().len() / 2);
 }
 
-/// Flips a bit of one byte. The rest is not written again: a daemon may be reading it.
+/// The parity file of a sector's file.
+pub fn parity_of(sector: &Path) -> PathBuf {
+    sector.with_extension("zwp").to_str().unwrap().replace("/sectors/", "/parity/").into()
+}
+
+/// Makes any damage of a sector one that is beyond its parity.
+pub fn drop_parity(sector: &Path) {
+    zoneward_sectors::fsx::remove_file(&parity_of(sector)).unwrap();
+}
+
+/// Flips a bit of one byte, so that no parity mends it.
 pub fn flip_at(path: &Path, at: u64) {
+    drop_parity(path);
+    rot_at(path, at);
+}
+
+/// Flips a bit of one byte. The rest is not written again: a daemon may be reading it.
+pub fn rot_at(path: &Path, at: u64) {
     let (file, mut byte) = (fs::File::options().read(true).write(true).open(path).unwrap(), [0]);
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[byte[0] ^ 1], at).unwrap();

@@ -15,6 +15,7 @@ pub mod fsx;
 pub mod ids;
 pub mod kernel;
 pub mod limits;
+pub mod parity;
 pub mod planted;
 pub mod repeats;
 pub mod shown;

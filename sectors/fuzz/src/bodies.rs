@@ -279,3 +279,30 @@ pub fn fuzz_journal(data: &[u8]) {
         read_frames(&reader);
     }
 }
+
+/// The sector of the golden parity file.
+pub fn sector_with_parity() -> Vec<u8> {
+    (0..9000u32).map(|n| (n * n % 251) as u8).collect()
+}
+
+pub fn reading(bytes: &[u8]) -> impl Fn(&mut [u8], u64) -> io::Result<()> {
+    move |buf, at| {
+        let part = bytes.get(at as usize..).and_then(|rest| rest.get(..buf.len()));
+        part.map(|part| buf.copy_from_slice(part)).ok_or(io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+/// Whatever a parity file holds, a damaged block comes out right or as it was.
+pub fn fuzz_parity(data: &[u8]) {
+    zoneward_sectors::salvage::members(&|_| Ok(Some(data.to_vec())), 1, &mut |_, _| Ok(())).unwrap();
+    let (copy, right) = (CopyId([7; 16]), sector_with_parity());
+    let Some(layout) = zoneward_sectors::parity::Layout::of_file(&reading(data), data.len() as u64, copy) else {
+        return;
+    };
+    let mut damaged = right.clone();
+    damaged[5000] ^= 1;
+    let mut read = vec![0; right.len()];
+    if layout.read(&reading(&damaged), &reading(data), &mut read, 0).is_ok() {
+        assert!(read == right || (read == damaged && !layout.is_whole(&reading(data), data.len() as u64, copy)));
+    }
+}

@@ -50,12 +50,18 @@ impl Records {
     }
 
     pub(super) fn last_piece(&self) -> Result<Piece, SectorReadError> {
+        let sealed = self.sealed_end()?;
+        let (leaves, trailer) = sealed.split_at(self.layout.leaves_len());
+        Ok(last_piece(leaves, trailer))
+    }
+
+    pub(super) fn sealed_end(&self) -> Result<Vec<u8>, SectorReadError> {
         let mut sealed = vec![0u8; self.layout.leaves_len() + HEADER_LEN];
         self.input.read_at(&mut sealed, self.layout.leaves_at())?;
         let (leaves, trailer) = sealed.split_at(self.layout.leaves_len());
         self.keys.open_leaves(leaves).map_err(|_| SectorReadError::LeafTable)?;
         self.keys.open_trailer(trailer)?;
-        Ok(last_piece(leaves, trailer))
+        Ok(sealed)
     }
 
     pub(super) fn trailer(&self) -> Result<Trailer, SectorReadError> {

@@ -421,6 +421,7 @@ fn sectors_that_a_server_swaps_or_replays_do_not_open() {
     // Bytes of itself, at another place.
     let mut replayed = bytes.clone();
     replayed.copy_within(8192..12_288, 100_000);
+    home.drop_parity(alias, second);
     std::fs::write(home.sealed(alias, second), &replayed).unwrap();
     assert!(open_sector(&target, alias, second, &owner, &b).unwrap_err().is_damage());
     // The server's own scrub, were it honest, names both.

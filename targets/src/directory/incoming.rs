@@ -13,6 +13,7 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 use zoneward_base::{fsx, planted};
 
 use super::dir::{Dir, Taken, file_stat};
+use super::parity::NewParity;
 use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
@@ -40,6 +41,8 @@ pub(super) struct DirectoryIncoming {
     /// A file takes one writer at a time: here the others sleep, in the kernel they would spin. Holds the end of what was
     /// handed to the disk.
     writing: Mutex<u64>,
+    /// `None` if there is to be none, or it has failed. The sector never waits for it.
+    parity: Mutex<Option<NewParity>>,
 }
 
 /// The directories from a sealed sector up to the target's root.
@@ -85,7 +88,8 @@ impl DirectoryIncoming {
             file.set_len(offset).map_err(io)?;
         }
         let (shared, failed, writing) = (shared.clone(), AtomicBool::new(false), Mutex::new(offset));
-        let new = Self { shared, alias, copy, incoming, name, file, offset, failed, urgent, writing };
+        let parity = Mutex::new(NewParity::begin(&shared, alias, copy));
+        let new = Self { shared, alias, copy, incoming, name, file, offset, failed, urgent, writing, parity };
         // Where it could not be sealed it is not begun: another target may take it.
         new.chain(Op::Open)?;
         Ok(new)
@@ -111,6 +115,10 @@ impl DirectoryIncoming {
             }
             None => self.io(Op::Write)(e),
         }
+    }
+
+    fn add_to_parity(&self, bytes: &[u8], offset: u64) {
+        self.parity.lock().unwrap_or_else(PoisonError::into_inner).take_if(|parity| !parity.add(bytes, offset));
     }
 
     /// Lets the disk begin with a stretch. Otherwise it idles until gigabytes wait for it, and the seal waits for them all.
@@ -149,7 +157,7 @@ impl DirectoryIncoming {
     }
 
     /// Whether bytes that the file had when it was opened are lost. After a loss of power its length may cover blocks that never
-    /// reached the disk, or did before they were full. Those end in zeros.
+    /// reached the disk, or did before they were full. Those end in zeros. The parity gets them on the way.
     fn has_gap(&self) -> io::Result<bool> {
         let mut piece = vec![0; self.offset.min(1 << 20) as usize];
         for at in (0..self.offset).step_by(1 << 20) {
@@ -159,6 +167,7 @@ impl DirectoryIncoming {
             if (at == 0 && piece.starts_with(&[0; 8])) || blocks.any(|block| block.ends_with(&[0; 8])) {
                 return Ok(true);
             }
+            self.add_to_parity(piece, at);
         }
         Ok(false)
     }
@@ -189,6 +198,9 @@ impl DirectoryIncoming {
             let _ = self.remove().and_then(|()| self.incoming.sync());
             return Err(self.io(Op::Seal)(e));
         }
+        if let Some(parity) = self.parity.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            parity.finish_or_tell(&self.file, len);
+        }
         fsx::point("target-seal:synced");
         match self.incoming.rename_new(&self.name, &chain.shard, &sector_file(self.copy)) {
             // Somebody sealed it since we looked. Only a writer outside this target's locks can.
@@ -211,6 +223,7 @@ impl Incoming for DirectoryIncoming {
             let what = Subject::Incoming(self.copy).to_string();
             return Err(TargetError::TooLarge { op: Op::Write, what, len: end, limit: SECTOR_LEN_MAX });
         }
+        self.add_to_parity(bytes, offset);
         let mut handed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let write = || fsx::write_all_at(&self.file, bytes, offset).map_err(|e| self.write_error(e, end));
         self.with_room(write).inspect_err(|_| self.failed.store(true, Ordering::SeqCst))?;
@@ -242,6 +255,7 @@ impl Incoming for DirectoryIncoming {
     }
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
+        drop(self.parity.lock().unwrap_or_else(PoisonError::into_inner).take());
         self.remove().and_then(|()| self.incoming.sync()).map_err(self.io(Op::Abandon))?;
         self.shared.keep_reserve();
         Ok(())

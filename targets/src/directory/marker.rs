@@ -7,7 +7,10 @@ use rustix::io::Errno;
 use zoneward_base::fsx;
 use zoneward_base::ids::TargetId;
 
+use zoneward_base::parity::crc;
+
 use super::dir::{Dir, Found, Taken};
+use super::{PARITY, mending};
 use crate::errors::{Op, TargetError};
 use crate::limits::MARKER_LEN_MAX;
 
@@ -15,6 +18,9 @@ use crate::limits::MARKER_LEN_MAX;
 pub(super) const NAME: &str = crate::marker::NAME;
 /// Where it is written before it is put in place.
 const NEW_NAME: &str = ".zoneward-target.json.new";
+
+/// Its spare, in the target's folder `parity`: the id and a checksum.
+const SPARE: &str = "marker";
 
 /// The id in the marker; `None` if there is no marker.
 pub(super) fn read(root: &Dir, op: Op, what: &dyn Display) -> Result<Option<TargetId>, TargetError> {
@@ -32,6 +38,54 @@ pub(super) fn read(root: &Dir, op: Op, what: &dyn Display) -> Result<Option<Targ
     let got = fsx::read_full_at(&file, &mut bytes, 0).map_err(io)?;
     bytes.truncate(got);
     crate::marker::parse(&bytes).map(Some).map_err(bad)
+}
+
+fn spare_of(id: TargetId) -> Vec<u8> {
+    [&id.0[..], &crc(&id.0).to_le_bytes()].concat()
+}
+
+fn spare(root: &Dir) -> Option<TargetId> {
+    let Found::File(file, _) = root.open(PARITY).ok()?.read(SPARE).ok()? else { return None };
+    let mut bytes = [0; 20];
+    fsx::read_exact_at(&file, &mut bytes, 0).ok()?;
+    Some(TargetId(*bytes.first_chunk()?)).filter(|id| spare_of(*id) == bytes)
+}
+
+pub(super) fn keep_spare(root: &Dir, id: TargetId) -> io::Result<()> {
+    if spare(root) != Some(id)
+        && let Taken::Held(file, _) = root.make(PARITY)?.take(SPARE)?
+    {
+        replace_content(&file, &spare_of(id))?;
+    }
+    Ok(())
+}
+
+/// Like [`read`], with the spare in the place of a damaged marker. A marker that is gone, or names a quite different id,
+/// was meant so.
+pub(super) fn read_mended(
+    root: &Dir,
+    wanted: Option<TargetId>,
+    op: Op,
+    url: &str,
+) -> Result<Option<TargetId>, TargetError> {
+    let found = read(root, op, &url);
+    let is_damaged = |right: &TargetId| match &found {
+        Ok(id) => id.is_some_and(|id| id.0.iter().zip(right.0).filter(|(one, other)| **one != *other).count() == 1),
+        Err(e) => matches!(e, TargetError::BadMarker { .. } | TargetError::Io { .. }),
+    };
+    if found.as_ref().is_ok_and(|id| id.is_none() || *id == wanted) {
+        return found;
+    }
+    let Some(right) = spare(root).filter(is_damaged) else { return found };
+    mending::note(url, None);
+    Ok(Some(right))
+}
+
+/// Writes a damaged marker anew.
+pub(super) fn rewrite(root: &Dir, id: TargetId) -> io::Result<()> {
+    let Taken::Held(file, _) = root.take(NEW_NAME)? else { return Err(io::ErrorKind::ResourceBusy.into()) };
+    replace_content(&file, crate::marker::render(id).as_bytes())?;
+    root.rename(NEW_NAME, root, NAME).and_then(|()| root.sync())
 }
 
 /// Puts a marker where there is none, durably. Somebody else's that came first wins: the caller reads it again.

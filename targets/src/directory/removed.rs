@@ -144,6 +144,9 @@ impl DirectoryTarget {
         let Some(removed) = self.shared.find(op, alias, Some(REMOVED))? else { return Ok(()) };
         let remove = || removed.remove(&aside.name(alias)).and_then(|()| removed.sync());
         self.urgently(remove).map_err(io)?;
+        if aside.piece.is_none() {
+            self.shared.tidy_parity(alias, aside.copy);
+        }
         self.shared.keep_reserve();
         Ok(())
     }

@@ -38,6 +38,10 @@ impl Home {
         self.zone().join(format!("sectors/{}/{copy}.zws", shard(copy)))
     }
 
+    fn parity(&self, copy: CopyId) -> PathBuf {
+        self.zone().join(format!("parity/{}/{copy}.zwp", shard(copy)))
+    }
+
     fn incoming(&self, copy: CopyId) -> PathBuf {
         self.zone().join(format!("incoming/{copy}"))
     }
@@ -96,7 +100,9 @@ fn the_layout_is_the_documented_one_and_private() {
         home.root().join("zoneward-reserve"),
         home.zone().join("pointer.json"),
         home.zone().join("owner-key.json"),
+        home.root().join("parity/marker"),
         home.sealed(copy),
+        home.parity(copy),
         home.incoming(begun),
     ];
     expected.sort();
@@ -329,6 +335,7 @@ fn hostile_names_are_left_alone_and_counted() {
 fn a_sector_cut_while_it_is_open_is_truncated() {
     let (home, target) = Home::new();
     let copy = home.put(&target, &[7; 1000]);
+    fs::remove_file(home.parity(copy)).unwrap();
     let reader = target.reader(home.alias, copy).unwrap();
     fs::OpenOptions::new().write(true).open(home.sealed(copy)).unwrap().set_len(600).unwrap();
     let e = reader.read_at(&mut [0; 100], 550).unwrap_err();

@@ -109,6 +109,10 @@ impl Lender {
             Ask::ReadJournal { id, offset, len } => answer((), &read_journal(id, offset, len)?),
             Ask::RemoveJournal { id } => target.remove_journal(alias, id).map(done)?,
             Ask::Reserve => answer(target.reserve_is_whole()?, &[]),
+            Ask::Mended { sweep } => answer(
+                target.parity(alias, if sweep { crate::ParityWork::Sweep } else { crate::ParityWork::Look })?,
+                &[],
+            ),
             Ask::Protection => answer(target.protection()?, &[]),
             Ask::Guard { living, purge } => answer(target.guard(alias, &living, purge)?, &[]),
             Ask::Prove { copy, challenge } => answer(target.prove(alias, copy, &challenge)?, &[]),

@@ -77,6 +77,10 @@ pub enum Ask {
         id: CopyId,
     },
     Reserve,
+    /// Since release 0.4.
+    Mended {
+        sweep: bool,
+    },
     Protection,
     Guard {
         living: BTreeSet<CopyId>,

@@ -16,7 +16,7 @@ use super::{Event, Server};
 use crate::errors::TargetError;
 use crate::limits::{CHORES_EVERY, DAMAGED_MAX, SCRUB_EVERY_DAYS, TOKEN_FILE_LEN_MAX, TOKENS_EVERY};
 use crate::protocol::ScrubReport;
-use crate::target::Target;
+use crate::target::{Mended, ParityWork, Target};
 
 /// The last scrub's findings, kept over restarts.
 pub(super) struct Scrubbed {
@@ -98,6 +98,7 @@ fn chores(server: &Server, stop: &Stop) {
 
 fn scrubs(server: &Server, stop: &Stop) {
     while !stop.after(CHORES_EVERY) {
+        server.rewrite_mended();
         let ended = server.scrubbed().state.ended_ms;
         let due = ended.is_none_or(|e| server.now_ms().saturating_sub(e) >= SCRUB_EVERY_DAYS * 86_400_000);
         if due && let Err(e) = server.scrub(&mut |time| stop.after(time)) {
@@ -182,13 +183,28 @@ impl Server {
         }
     }
 
+    /// A failure is told, and stops no chore.
+    fn tend(&self, alias: ZoneAlias, work: ParityWork) -> Vec<Mended> {
+        self.target.parity(alias, work).inspect_err(|e| (self.tell)(Event::Failed(e.to_string()))).unwrap_or_default()
+    }
+
+    pub(super) fn rewrite_mended(&self) {
+        for (alias, _) in self.accounts.zones() {
+            if crate::has_files_to_rewrite(&self.target.describe(), alias) {
+                let before = self.tend(alias, ParityWork::Look);
+                let new = self.tend(alias, ParityWork::Rewrite).into_iter().filter(|it| !before.contains(it));
+                new.for_each(|it| (self.tell)(Event::Mended(alias, it)));
+            }
+        }
+    }
+
     /// The last scrub's findings for a zone.
     pub(super) fn scrub_report(&self, alias: ZoneAlias) -> ScrubReport {
-        let now = self.now_ms();
+        let (now, mended) = (self.now_ms(), self.tend(alias, ParityWork::Look));
         let scrubbed = self.scrubbed();
         let mut report = scrubbed.state.zones.get(&alias).cloned().unwrap_or_default();
         report.age_s = scrubbed.state.ended_ms.map(|e| now.saturating_sub(e) / 1000);
-        report
+        ScrubReport { mended, ..report }
     }
 
     /// Reads every sealed sector and compares it with what was received. `pause` waits that its reading stays within
@@ -213,7 +229,7 @@ impl Server {
                 }
                 report.sectors += 1;
                 match found {
-                    Ok(Health::Whole) => {}
+                    Ok(Health::Whole { crc }) => _ = self.tend(alias, ParityWork::Protect { copy, crc }),
                     Ok(Health::Unknown) => report.unknown += 1,
                     // Removed since it was listed.
                     Err(TargetError::NotFound { .. }) => report.sectors -= 1,
@@ -226,6 +242,7 @@ impl Server {
                     Err(e) => return Err(std::io::Error::other(e)),
                 }
             }
+            self.tend(alias, ParityWork::Sweep);
             state.zones.insert(alias, report);
         }
         state.ended_ms = Some(self.now_ms());

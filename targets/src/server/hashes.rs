@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
+use zoneward_base::parity::{crc, crc_of_both};
 
 use crate::errors::TargetError;
 use crate::limits::{HASHES_LEN_MAX, LEAF_LEN};
@@ -74,7 +75,10 @@ pub(crate) fn save(own: &Path, alias: ZoneAlias, copy: CopyId, hashes: &[u8]) ->
 /// How a sector compares with its hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
-    Whole,
+    /// With the checksum of all its bytes.
+    Whole {
+        crc: u32,
+    },
     Damaged,
     /// It has no hashes: it came another way than through this server.
     Unknown,
@@ -98,7 +102,7 @@ pub(crate) fn check(
     if hashes.len() as u64 != 32 * len.div_ceil(LEAF_LEN as u64) {
         return Ok(Health::Damaged);
     }
-    let mut buf = vec![0u8; LEAF_LEN];
+    let (mut buf, mut all) = (vec![0u8; LEAF_LEN], crc(&[]));
     for (i, want) in hashes.chunks(32).enumerate() {
         let at = i as u64 * LEAF_LEN as u64;
         let piece = buf.get_mut(..(len - at).min(LEAF_LEN as u64) as usize).unwrap_or_default();
@@ -111,9 +115,10 @@ pub(crate) fn check(
         if blake3::hash(piece).as_bytes() != want {
             return Ok(Health::Damaged);
         }
+        all = crc_of_both(all, crc(piece), piece.len() as u64);
         pace(piece.len());
     }
-    Ok(Health::Whole)
+    Ok(Health::Whole { crc: all })
 }
 
 #[cfg(test)]

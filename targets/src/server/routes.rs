@@ -529,5 +529,5 @@ async fn get_replaced(server: ServerData, req: HttpRequest) -> Reply {
 
 async fn scrub(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
-    if mine { json(&server.scrub_report(alias)) } else { json(&crate::protocol::ScrubReport::default()) }
+    json(&on_disk(&server, move |s| Ok(if mine { s.scrub_report(alias) } else { Default::default() })).await?)
 }

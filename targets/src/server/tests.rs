@@ -93,6 +93,12 @@ impl Home {
     pub fn sealed(&self, alias: ZoneAlias, copy: CopyId) -> PathBuf {
         self.data().join(format!("zones/{alias}/sectors/{}/{copy}.zws", &copy.to_string()[..2]))
     }
+
+    /// Makes any damage of a sector one that is beyond its parity.
+    pub fn drop_parity(&self, alias: ZoneAlias, copy: CopyId) {
+        fs::remove_file(self.data().join(format!("zones/{alias}/parity/{}/{copy}.zwp", &copy.to_string()[..2])))
+            .unwrap();
+    }
 }
 
 impl Server {
@@ -367,6 +373,7 @@ fn a_scrub_without_keys_finds_what_is_not_as_it_was_received() {
     assert_eq!((report.sectors, report.unknown, report.damaged.len()), (5, 0, 0));
     assert!(report.age_s.is_some_and(|s| s < 600), "{:?}", report.age_s);
     // A flipped bit, a cut end, and one that came past the server.
+    home.drop_parity(alias, all[0]);
     let flipped = home.sealed(alias, all[0]);
     let mut bytes = fs::read(&flipped).unwrap();
     bytes[LEAF_LEN + 77] ^= 1;
@@ -381,6 +388,23 @@ fn a_scrub_without_keys_finds_what_is_not_as_it_was_received() {
     assert_eq!((report.sectors, report.unknown, report.damaged), (6, 1, want.clone()));
     let told: Vec<Event> = home.told.lock().unwrap().try_iter().collect();
     assert_eq!(told, want.iter().map(|c| Event::Damaged(alias, *c)).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_scrub_gives_an_old_sector_parity_and_has_what_that_mends_written_anew() {
+    let home = Home::new();
+    let target = home.open(&home.account("ann")).unwrap();
+    let (alias, right) = (ZoneAlias::random(), bytes(LEAF_LEN + 9));
+    let copy = put(&target, alias, &right);
+    home.drop_parity(alias, copy);
+    home.server.scrub_now();
+    fs::File::options().write(true).open(home.sealed(alias, copy)).unwrap().write_all(&[0; 5000]).unwrap();
+    home.server.scrub_now();
+    home.server.rewrite_mended();
+    assert!(fs::read(home.sealed(alias, copy)).unwrap() == right);
+    let report = target.scrub_report(alias).unwrap();
+    let mended = Vec::from_iter(report.mended.iter().map(|it| (it.copy, it.is_rewritten)));
+    assert_eq!((report.damaged, mended), (vec![], vec![(Some(copy), true)]));
 }
 
 #[test]
@@ -412,6 +436,7 @@ fn a_proof_is_right_only_over_the_right_bytes() {
     assert_ne!(prove(&ask(&other, 0, 4)), right);
     assert_ne!(prove(&last), prove(&ask(&key, 2, 1)));
     // A flipped bit in a block that the key asks for is seen, one beside it is not.
+    home.drop_parity(alias, copy);
     let flip = |at: u64| {
         let path = home.sealed(alias, copy);
         let mut bytes = fs::read(&path).unwrap();

@@ -3,10 +3,20 @@
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::rotation::compare_list;
-use zoneward_sectors::ids::{CopyId, TargetId};
-use zoneward_targets::{Listing, Target};
+use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_targets::{Listing, Target, TargetError};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
+
+/// A target's list. A file whose length is not the known one is asked about: parity may mend its end.
+pub fn of(state: &State, target: &dyn Target, alias: ZoneAlias) -> Result<Listing, TargetError> {
+    let mut listing = target.list(alias)?;
+    for (copy, len) in &mut listing.sectors {
+        let known = state.copies.get(copy).map(|known| known.stored_len).filter(|known| known != len && *known > 0);
+        *len = known.filter(|known| target.len(alias, *copy).is_ok_and(|len| len == Some(*known))).unwrap_or(*len);
+    }
+    Ok(listing)
+}
 
 /// Marks copies as lost that the list lacks, unless they are hidden, and lets lost ones count that it has again. `state` must
 /// be older than the list. Returns the stored copies that are listed.

@@ -144,7 +144,7 @@ impl Heads {
             let is_behind = !current.contains(id) || wrong.iter().any(|w| w.target == *id);
             let Some(target) = zone.target(*id).cloned().filter(|_| is_behind && has_copies()) else { continue };
             let state = zone.shared_state();
-            match target.list(zone.keys().alias(*id)) {
+            match listing::of(&state, &*target, zone.keys().alias(*id)) {
                 Ok(listed) => {
                     let is_hidden = |c: &Copy| listing::is_hidden(&*target, c);
                     zone.chore(|authority| listing::compare(authority, &state, (*id, listed), is_hidden))?;

@@ -21,7 +21,7 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sectors::stream::Layout;
 use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
 use zoneward_targets::protocol::Challenge;
-use zoneward_targets::{ObjectName, Target};
+use zoneward_targets::{ObjectName, ParityWork, Target};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
@@ -31,8 +31,8 @@ use zoneward_zone::{Zone, archived};
 use crate::copies::SAMPLES;
 use crate::copies::copy_sector::CopyProgress;
 use crate::heads::freshness::POINTER_LEN_MAX;
-use crate::health::identify;
 use crate::health::verify_copy::{Examined, Room, any_of, are_whole_together};
+use crate::health::{identify, mending};
 
 /// Segments that are read where the target has proved the whole copy: it must also hand out what it has.
 const SAMPLES_PROVED: u64 = 2;
@@ -84,6 +84,8 @@ pub(crate) fn audit(
             Err(e) => return Err(e),
         }
     }
+    let audited = BTreeSet::from_iter(results.iter().filter_map(|r| Some(zone.state().copies.get(&r.copy)?.target)));
+    mending::tend(zone, ParityWork::Rewrite, |id| audited.contains(&id) && !stopped);
     let gone = |r: &&Audited| matches!(r.found, Found::Gone { .. });
     let lost: BTreeSet<TargetId> =
         results.iter().filter(gone).filter_map(|r| zone.state().copies.get(&r.copy).map(|c| c.target)).collect();
@@ -192,6 +194,7 @@ fn look(
         let large = store.capabilities().proves && x.units() > SAMPLES;
         let learns = x.reader().filter(|_| large).map(|r| Stripes::new(r.audit_root(), copy.id, next));
         let read = sample(&x, all, some, learns.as_ref(), p)?;
+        x.protect(zone, copy);
         let answers = learns.and_then(|s| s.answers(copy.stored_len));
         *set = answers.map(|a| StripeSet::new(copy.id, next, &a));
         Ok(read)

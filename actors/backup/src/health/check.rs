@@ -15,13 +15,15 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::sector_reader::SectorReadError;
-use zoneward_targets::{ObjectName, Target, TargetError};
+use zoneward_targets::{MARKER_NAME, Mended, ObjectName, ParityWork, Target, TargetError};
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, archived};
 
+use crate::copies::listing;
+use crate::health::mending;
 use crate::health::verify_copy::{Examined, Room, any_of};
 use crate::journal::timeline::Timeline;
 use lost::{Lost, Reach};
@@ -69,6 +71,10 @@ pub struct CheckReport {
     pub keyless: u64,
     pub entries: u64,
     pub findings: Vec<Finding>,
+    /// Those of them that parity has mended.
+    pub mended: u64,
+    /// A list of files is damaged, so `files` does not name all that is affected.
+    pub lacks_catalog: bool,
     /// The command that tells the zone of damaged journals.
     pub of_journals: Option<zoneward_consensus::command::Command>,
     /// Files that lie in damaged stretches: path of the source and path inside, with checkpoint numbers.
@@ -180,6 +186,7 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
         let damage = matches!(u.error, TargetError::BadMarker { .. } | TargetError::OtherTarget { .. });
         c.find(Some(u.target), None, None, format!("the target cannot be used: {}", chain(&u.error)), damage);
     }
+    let before = mending::tend(zone, ParityWork::Look, |_| true);
     c.home();
     c.objects();
     if matches!(depth, Depth::Everything) {
@@ -188,6 +195,7 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
     c.listings();
     c.copies()?;
     c.catalogs()?;
+    c.mended(&before);
     let mut timeline = Timeline::read(zone);
     for doubt in if depth == Depth::Everything { timeline.check() } else { timeline.doubts.clone() } {
         c.find(None, None, None, doubt.why, doubt.damage);
@@ -253,6 +261,7 @@ impl Checker<'_> {
 
     fn unreadable_catalog(&mut self, seqs: &[u64], e: &ZoneError) {
         let what = format!("the catalog of backup {seqs:?} cannot be read: {}", chain(e));
+        self.report.lacks_catalog |= e.is_damage();
         self.find(None, None, None, what, e.is_damage());
     }
 
@@ -295,6 +304,30 @@ impl Checker<'_> {
         }
     }
 
+    /// Names the damage that this check has met and parity has mended. No copy is lost by it.
+    fn mended(&mut self, before: &BTreeMap<TargetId, Vec<Mended>>) {
+        let state = self.zone.state();
+        mending::tend(self.zone, ParityWork::Sweep, |_| true);
+        for (id, all) in mending::tend(self.zone, ParityWork::Rewrite, |_| true) {
+            let is_old = |it: &Mended| it.is_rewritten && before.get(&id).is_some_and(|old| old.contains(it));
+            for it in all.iter().filter(|it| !is_old(it)) {
+                let copy = it.copy.and_then(|copy| state.copies.get(&copy));
+                if it.copy.is_some() && copy.is_none_or(|copy| self.lost.contains_key(&copy.id)) {
+                    continue;
+                }
+                let file = it.copy.map_or_else(|| MARKER_NAME.to_owned(), |copy| format!("{copy}.zws"));
+                let what = match it.is_rewritten {
+                    true => format!("{file} was mended from its parity, and written anew. No data is lost"),
+                    false => format!(
+                        "{file} is mended from its parity in each read, and not written anew yet. No data is lost"
+                    ),
+                };
+                self.report.mended += 1;
+                self.find(Some(id), None, None, what, true);
+            }
+        }
+    }
+
     /// No backup needs the bytes of a reserve, but a disk that changes them will change others too.
     fn reserves(&mut self) {
         for (id, target) in self.zone.targets().clone() {
@@ -324,7 +357,7 @@ impl Checker<'_> {
                 Err(e) if e.retry() == zoneward_targets::Retry::Later => {}
                 Err(e) => self.find(Some(id), None, None, chain(&e), false),
             }
-            match target.list(self.zone.keys().alias(id)) {
+            match listing::of(self.zone.state(), &**target, self.zone.keys().alias(id)) {
                 Ok(listing) => {
                     let state = self.zone.state();
                     let known = |c: &CopyId| state.copies.get(c).is_some_and(|k| k.target == id);
@@ -388,6 +421,9 @@ impl Checker<'_> {
             }
         }
         self.read(&opened)?;
+        for (c, copy) in opened.iter().take_while(|_| !self.progress.stop.load(Ordering::Relaxed)) {
+            copy.protect(self.zone, c);
+        }
         let bad: BTreeSet<CopyId> = self.lost.keys().copied().collect();
         // Copies on a target that is away were not checked.
         let seen = all.iter().filter(|c| self.zone.target(c.target).is_some()).map(|c| c.id);

@@ -1,15 +1,21 @@
 //! Verifies the bytes of a copy: first its identity, then each segment.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::parity::{crc, crc_of_both};
 use zoneward_sectors::sector_reader::{Announced, Records, SEGMENTS_AHEAD, SectorReadError, SectorReader};
+use zoneward_sectors::stream::Layout;
+use zoneward_targets::ParityWork;
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::log::dropped;
 
 use crate::copies::keyless::{Reading, Sealed, keep};
 
@@ -18,6 +24,8 @@ use crate::copies::keyless::{Reading, Sealed, keep};
 pub(crate) struct Examined<'a> {
     how: How,
     opener: &'a Opener,
+    /// The length and the checksum of each stretch of stored bytes that was found right, by its offset.
+    verified: Mutex<BTreeMap<u64, (u64, u32)>>,
 }
 
 enum How {
@@ -47,9 +55,9 @@ impl Room {
 impl<'a> Examined<'a> {
     pub fn of(opener: &'a Opener, copy: &BackupCopy) -> Result<Self, SectorReadError> {
         if copy.is_keyless() && !opener.has_owner() {
-            return Ok(Self { how: How::Sealed(Sealed::of(opener, copy)?), opener });
+            return Ok(Self::new(How::Sealed(Sealed::of(opener, copy)?), opener));
         }
-        let (_, reader) = opener.copy(copy)?;
+        let (header, reader) = opener.copy(copy)?;
         if reader.layout().file_len() != copy.stored_len {
             return Err(SectorReadError::Length(reader.layout().file_len()));
         }
@@ -59,12 +67,46 @@ impl<'a> Examined<'a> {
         if index.sector != copy.sector {
             return Err(SectorReadError::Other("its index names another sector"));
         }
-        Ok(Self { how: How::Open(Box::new(comparing)), opener })
+        let examined = Self::new(How::Open(Box::new(comparing)), opener);
+        examined.note(0, header.bytes());
+        Ok(examined)
+    }
+
+    fn new(how: How, opener: &'a Opener) -> Self {
+        Self { how, opener, verified: Mutex::default() }
+    }
+
+    fn note(&self, at: u64, stored: &[u8]) {
+        let sum = crc(stored);
+        self.verified.lock().insert(at, (stored.len() as u64, sum));
+    }
+
+    /// Has a folder make the copy's parity, if that lacks and every byte was found right. A failure harms no backup.
+    pub fn protect(&self, zone: &Zone, copy: &BackupCopy) {
+        let is_folder = zone.state().targets.get(&copy.target).is_some_and(|t| t.url.starts_with("file:"));
+        let Some(target) = zone.target(copy.target).filter(|target| is_folder && target.through().is_none()) else {
+            return;
+        };
+        if let Some(reader) = self.reader().filter(|_| self.verified.lock().len() as u64 > self.units())
+            && let Ok(end) = reader.sealed_end()
+        {
+            self.note(reader.layout().leaves_at(), &end);
+        }
+        let join = |(end, all), (at, (len, sum)): (&u64, &(u64, u32))| {
+            (*at == end).then(|| (end + len, crc_of_both(all, *sum, *len)))
+        };
+        let whole = self.verified.lock().iter().try_fold((0, crc(&[])), join);
+        if let Some((_, crc)) = whole.filter(|(len, _)| *len == copy.stored_len) {
+            dropped(
+                "make the parity of a sector",
+                target.parity(copy.alias, ParityWork::Protect { copy: copy.id, crc }),
+            );
+        }
     }
 
     /// The segments of a copy that [`Examined::of`] refuses.
     pub fn rest(opener: &'a Opener, copy: &BackupCopy) -> Result<Self, SectorReadError> {
-        Ok(Self { how: How::Torn(opener.records(copy)?), opener })
+        Ok(Self::new(How::Torn(opener.records(copy)?), opener))
     }
 
     /// Whether something beside its segments is wrong.
@@ -121,12 +163,16 @@ impl<'a> Examined<'a> {
             How::Open(reader) => {
                 room.plain.resize(reader.layout().segment_len(unit), 0);
                 reader.read_segment(unit, &mut room.sealed, &mut room.plain)?;
+                self.note(Layout::segment_at(unit), &room.sealed);
             }
             How::Torn(records) => {
                 room.plain.resize(records.layout().segment_len(unit), 0);
                 records.segment(unit, &mut room.sealed, &mut room.plain)?;
             }
-            How::Sealed(s) if s.has_table() => s.read(unit, &mut room.sealed)?,
+            How::Sealed(s) if s.has_table() => {
+                s.read(unit, &mut room.sealed)?;
+                self.note(s.layout().piece(unit).start, &room.sealed);
+            }
             How::Sealed(s) => {
                 let how = Reading { done: None, stop: Some(stop) };
                 let Some(pieces) = s.read_all(&mut room.sealed, &how)? else { return Ok(None) };

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CopyState, Standing, State, TaskState};
+use zoneward_consensus::model::{CopyState, RawSector, Standing, State, TaskState};
 use zoneward_consensus::plan::{Takes, Work, newest_system, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
@@ -70,7 +70,7 @@ impl Leftovers {
                 zoneward_zone::log::dropped("remove the leftovers of an interrupted copy", discarded);
             }
         }
-        give_up_cut_work(zone)?;
+        give_up_cut_work(zone, |_| true)?;
         remove_given_up(zone)
     }
 }
@@ -156,10 +156,10 @@ pub fn end_stale_leases(zone: &mut Zone) -> Result<(), ZoneError> {
 }
 
 /// Nobody else works in this home, so a copy that is still open was cut; so was a system sector.
-fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
+fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result<(), ZoneError> {
     let state = zone.state();
     let systems: Vec<SectorId> = state.sectors.values().filter(|s| s.system && !s.is_sealed()).map(|s| s.id).collect();
-    let sealed = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed());
+    let sealed = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed() && is_meant(s));
     let copies: Vec<CopyId> =
         state.copies.values().filter(|c| c.state == CopyState::Open && sealed(&c.sector)).map(|c| c.id).collect();
     end_stale_leases(zone)?;
@@ -193,7 +193,8 @@ pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
     if !has_settings_to_save(zone)? {
         return Ok(());
     }
-    give_up_cut_work(zone)?;
+    // The next daemon goes on with a cut copy of data.
+    give_up_cut_work(zone, |sector| sector.system)?;
     settings::save(zone)?;
     let away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let newest = newest_system(zone.state()).map(|sector| sector.id);

@@ -17,7 +17,7 @@ use super::system::{Opened, any_sector};
 pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys: &ZoneKeys) {
     return_keys(state, owner, keys);
     for (target, o) in opened {
-        let Ok(listing) = o.target.list(o.alias) else { continue };
+        let Ok(listing) = zoneward_backup::copies::listing::of(state, &*o.target, o.alias) else { continue };
         let listed: BTreeMap<CopyId, u64> = listing.sectors.into_iter().collect();
         for c in state.copies.values_mut().filter(|c| c.target == *target && c.is_stored()) {
             if listed.get(&c.id) != Some(&c.stored_len) {
@@ -37,9 +37,11 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
             let core = header.core();
             let named = Relayed { copy: core.copy, alias: core.alias };
             // A header of another copy is right only on what repeats that copy's bytes, and the state knows that copy.
-            let from = state.copies.values().find(|c| c.header_hash == header.hash() && c.sector == it.sector);
+            // The state may also have this very copy, as one that is begun.
+            let alike = state.copies.values().filter(|c| c.header_hash == header.hash() && c.sector == it.sector);
             let relayed = Some(named).filter(|n| (n.copy, n.alias) != (copy, o.alias));
-            let stored_id = from.filter(|c| c.named() == named && c.stored_len == stored_len).and_then(|c| c.stored_id);
+            let stored_id =
+                alike.filter(|c| c.named() == named && c.stored_len == stored_len).find_map(|c| c.stored_id);
             if relayed.is_some() && !(write_only && stored_id.is_some()) {
                 continue;
             }

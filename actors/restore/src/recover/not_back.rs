@@ -331,6 +331,18 @@ pub fn rows(here: Here<'_>, answers: impl Fn(TargetId) -> bool) -> Vec<Row> {
     see_returns(here, &mut records);
     let mut all = rows_of(here.state, &records);
     all.retain(|row| !matches!(row.item, Item::Target(id) if answers(id)));
+    let Here { state, node, home } = here;
+    // A folder may also come by `source set --node`, or from a release that keeps no records.
+    let has_come = |s: &&Source| s.nodes == [node] && !s.grounds.is_empty() && !s.grounds.contains_key(&node);
+    for source in state.sources.values().filter(has_come).filter(|s| state.is_folder(s) && s.mirrors.is_empty()) {
+        let item = Item::Content(source.id);
+        let is_known =
+            records.losses().any(|(_, loss)| loss.sources.contains(&source.id) || loss.settled.contains(&item));
+        if !is_known && state.newest_version(source.id).is_some() && !noted_back(home).contains(&source.id) {
+            all.push(Row { part: Part::Folder, name: state.full_name(source), device: Some(node), item, lost: node });
+        }
+    }
+    all.sort();
     all
 }
 

@@ -165,6 +165,8 @@ table! {
     EXPORT_NOTE = "export.json", WithFolder, len_max(MIB), synced(), unreadable(Error), initial();
     /// The last measurement of data that no checkpoint needs, in a home without a daemon.
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
+    /// The files of each target that parity has mended (decision 0340).
+    MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The id of a zone that was made here, and the level up to which a backup may raise it (decision 0071).
     NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.

@@ -14,7 +14,11 @@ pub const KINDS: &[Kind] = &[
     Kind {
         on: &[TARGET],
         with: &["flip", "truncate", "extend"],
-        ..Kind::fault("corrupt", harm, "a sector's bytes change: `flip`, `truncate` or `extend`")
+        ..Kind::fault(
+            "corrupt",
+            harm,
+            "a sector loses its parity, and its bytes change: `flip`, `truncate` or `extend`",
+        )
     },
     Kind {
         on: &[TARGET],
@@ -66,6 +70,14 @@ fn harm(act: &Act) -> Result<String> {
         }
         image.sync(entry.inode);
         image.sync(entry.folder);
+    }
+    if act.step.kind == "corrupt" {
+        let is_its =
+            |parity: &Entry| hit.iter().any(|entry| entry.path.with_extension("zwp").file_name() == Some(&parity.name));
+        for parity in image.walk().into_iter().filter(is_its) {
+            image.name(vec![(parity.folder, parity.name, None)]);
+            image.sync(parity.folder);
+        }
     }
     drop(state);
     lock(&world.harmed).extend(hit.iter().map(|entry| entry.name.to_string_lossy().into_owned()));

@@ -73,6 +73,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         | Kind::SourceLate { .. }
         | Kind::SuddenChange { .. }
         | Kind::TargetExpires { paid: true, .. }
+        | Kind::TargetMended { .. }
         | Kind::TargetFull { .. } => return usual,
         Kind::ClockWrong { .. } => {
             let what = say!(v, "the clock of {name} is wrong", "{name} 的时钟不准");

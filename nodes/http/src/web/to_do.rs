@@ -38,6 +38,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         },
         Kind::BackupCut {} | Kind::Backlog { .. } => return Some(Cure::BackUp),
         Kind::TargetFull { .. } => return add_target(),
+        Kind::TargetMended { .. } => return open("checks", say!(v, "Check now", "立即检查")),
         Kind::NobodyTold {} | Kind::NoticeUndelivered { .. } => {
             return open("notices", say!(v, "Set up warnings", "设置通知"));
         }

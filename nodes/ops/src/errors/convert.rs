@@ -178,7 +178,7 @@ impl From<&ZoneError> for Failure {
                 .help("run it again: it continues after the last sealed sector"),
             ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
             e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
-                .help("zoneward check --read-data names the affected files; all others can be restored"),
+                .help("zoneward check --read-data names what is affected. This gives back all that is whole, also without a list of files: zoneward sector salvage --to DIR"),
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
                 if e.needs_owner_key() =>
             {

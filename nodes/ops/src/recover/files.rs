@@ -69,6 +69,8 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         return Err(Failure::new(table::WORKLOAD_UNFIT, only_by_itself(bucket)));
     }
     let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan)?));
+    // A recovery writes nothing to a target.
+    crate::check::tell_mended(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {
         Some(Doubt::Older) => person.warn("these files are from an older state: the newest one could not be read"),
         Some(Doubt::NoHead) => {

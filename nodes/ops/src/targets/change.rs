@@ -7,7 +7,7 @@ use zoneward_consensus::model::{State, Target};
 use zoneward_consensus::terms::Price;
 use zoneward_sectors::ids::{Digest, TargetId};
 use zoneward_targets::code::TargetCode;
-use zoneward_targets::{Credentials, Url};
+use zoneward_targets::{Credentials, DirectoryTarget, Url};
 use zoneward_zone::archived;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::init::{Edit, credentials_of, edit_target, set_credentials};
@@ -47,6 +47,8 @@ pub struct Change {
     pub in_return: Option<Said<(String, std::path::PathBuf)>>,
     /// Seconds between two swaps of a disk that is used in turns with others.
     pub swap: Option<Said<u32>>,
+    /// Whether a folder of this device keeps parity beside new sectors. The folder itself remembers that.
+    pub parity: Option<bool>,
 }
 
 /// New credentials. They are stored only if they open the target.
@@ -69,10 +71,10 @@ impl Change {
     }
 
     fn check(&self, cx: &Context, state: &State, old: &Target) -> Result<(), Failure> {
-        let is_empty = self.paused.is_none() && self.login.is_none() && self.swap.is_none();
+        let is_empty = self.paused.is_none() && self.login.is_none() && self.swap.is_none() && self.parity.is_none();
         if is_empty && !self.edits_record() && !self.edits_terms() {
             return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
-                .help("--name, --url, --domain, --price, --paid-until, --quota or --swap-every")
+                .help("--name, --url, --domain, --price, --paid-until, --quota, --swap-every or --parity")
                 .at("", "there is nothing to change"));
         }
         self.name.as_deref().filter(|name| *name != old.name).map_or(Ok(()), |name| check_name(state, name))?;
@@ -83,6 +85,19 @@ impl Change {
             return Err(Failure::new(table::LAST_TARGET, why).conflict(why));
         }
         Ok(())
+    }
+
+    /// The folder whose parity this change sets, if it does.
+    fn folder_for_parity(&self, old: &Target) -> Result<Option<DirectoryTarget>, Failure> {
+        if self.parity.is_none() {
+            return Ok(None);
+        }
+        let Some(Url::File(path)) = self.url.clone().or_else(|| old.url.parse().ok()) else {
+            return Err(Failure::new(table::BAD_COMMAND_LINE, "--parity is only for a folder").help(
+                "a target server keeps parity unless its own folder has the file parity/off. Other targets get none",
+            ));
+        };
+        Ok(Some(DirectoryTarget::open(&path, Some(old.id)).map_err(ZoneError::from)?))
     }
 
     /// The command that changes how the target is swapped, if this change does.
@@ -108,6 +123,7 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
         cx.with_zone(survey::record_all)?;
     }
     let swap = change.swap_command(cx, &state, old)?;
+    let parity = change.folder_for_parity(old)?.zip(change.parity);
     let in_return = change
         .in_return
         .as_ref()
@@ -146,6 +162,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
         terms.in_return = in_return.unwrap_or(terms.in_return);
         cx.propose_if(seen.or(Some(of_target(&now))), Command::SetTerms { target, terms })?;
         seen = renewed(seen)?;
+    }
+    if let Some((folder, is_on)) = parity {
+        folder.set_parity(is_on).map_err(ZoneError::from)?;
     }
     if let Some(command) = swap {
         cx.propose_if(seen, command)?;

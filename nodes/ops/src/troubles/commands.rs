@@ -74,6 +74,7 @@ impl Trouble {
             Kind::ClockWrong { .. } | Kind::DatesAhead { .. } => "sudo timedatectl set-ntp true".into(),
             Kind::TargetUnusable { .. } | Kind::TargetFails { .. } => format!("zoneward target test {name}"),
             Kind::TargetRolledBack { .. } | Kind::TargetArchived { .. } => "zoneward check".into(),
+            Kind::TargetMended { .. } => "zoneward check --read-data".into(),
             Kind::PortTaken { address, .. } => {
                 format!("ss -tulpn sport = :{}", address.rsplit(':').next().unwrap_or_default())
             }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use zoneward_actors::health_board::Health;
 use zoneward_actors::node::Node;
 use zoneward_actors::services::chores::ChoreReport;
+use zoneward_backup::health::mending::{Suspicion, suspicions};
 use zoneward_backup::repack::dead_data::DeadData;
 use zoneward_consensus::terms::Outlook;
 use zoneward_restore::recover::not_back::{self, Row};
@@ -36,6 +37,8 @@ pub struct Here {
     pub(super) is_guest: bool,
     /// Targets that it cannot use, not even through another device, and why.
     pub(super) unusable: BTreeMap<TargetId, String>,
+    /// Targets on which parity has mended damage.
+    pub(super) suspicions: BTreeMap<TargetId, Suspicion>,
     /// Target servers that run an older release.
     pub(super) older_servers: BTreeSet<TargetId>,
     /// How far the zone's dates were ahead of its clock.
@@ -137,6 +140,7 @@ impl Here {
         };
         Self {
             is_guest: home.is_guest(),
+            suspicions: suspicions(home.dir()),
             failing_channels: book.as_ref().map(failing).unwrap_or_default(),
             channels_unreadable: book.err().map(|e| chain(&e)),
             rollback: IntentLog::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),

@@ -97,6 +97,7 @@ kinds! {
     TargetUnusable { why: String } = "target-unusable", Warning, Target;
     TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
     TargetArchived { sectors: u64 } = "target-archived", Error, Target;
+    TargetMended { files: u64 } = "target-mended", Warning, Target;
     TargetServerOlder {} = "target-server-older", Warning, Target;
     TargetLeaving { sectors: u64 } = "target-leaving", Info, Target;
     TargetExpires { until_ms: u64, days: i64, paid: bool } = "target-expires", Warning, Target;
@@ -212,6 +213,7 @@ impl Kind {
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
                 | Self::TargetUnusable { .. }
+                | Self::TargetMended { .. }
                 | Self::KitInHome { .. }
                 | Self::KitUnproved {}
                 | Self::KitOutdated {}

@@ -6,6 +6,7 @@ use zoneward_actors::node::{NodeReport, no_room};
 use zoneward_actors::roles::health_checker::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::roles::scheduler::calendar;
 use zoneward_actors::services::garage::Count;
+use zoneward_backup::health::mending::SUSPECT_MS;
 use zoneward_backup::health::smart::FailingDisk;
 use zoneward_backup::retention::unkept;
 use zoneward_consensus::continuous::FOLD;
@@ -127,6 +128,9 @@ impl Sight<'_> {
         }
         if let Some(m) = t.misshown.as_ref().filter(|m| self.now_ms.saturating_sub(m.at_ms) < WEEK_MS) {
             all.push(about(Kind::TargetRolledBack { showed: m.what.clone() }).since(m.at_ms));
+        }
+        if let Some(it) = self.here.suspicions.get(&t.id).filter(|it| self.now_ms.abs_diff(it.last_ms) < SUSPECT_MS) {
+            all.push(about(Kind::TargetMended { files: it.files.len() as u64 }).since(it.last_ms));
         }
         if self.here.older_servers.contains(&t.id) {
             all.push(about(Kind::TargetServerOlder {}));

@@ -101,6 +101,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool, moments: Momen
         }
         owner => owner,
     })
+    .map(|zone| show_rest(g, &zone))
 }
 
 /// Cuts a node off. `owner` is asked for the keys that confirm it, once nothing else is in the way.
@@ -111,7 +112,7 @@ pub(super) fn take_out<U: Borrow<Unlocked>>(
     yes: bool,
     moments: Moments,
     owner: impl FnOnce(&Zone) -> Result<Option<U>, Failure>,
-) -> Result<i32, Failure> {
+) -> Result<Zone, Failure> {
     let client = need_daemon(g)?;
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
@@ -170,8 +171,13 @@ pub(super) fn take_out<U: Borrow<Unlocked>>(
     if before != Standing::Witness {
         tell_secrets(out, zone.state());
     }
-    show(out, &zone, client.status().ok().as_ref());
-    Ok(0)
+    Ok(zone)
+}
+
+/// Shows the devices that are left.
+pub(super) fn show_rest(g: &Global, zone: &Zone) -> i32 {
+    show(g.out(), zone, serving(g).and_then(|client| client.status().ok()).as_ref());
+    0
 }
 
 pub(super) fn tell_secrets(out: Out, state: &State) {
@@ -261,8 +267,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     }
     move_sources(g, &mut zone, out, old_id, new_id)?;
     if !zone.state().nodes.contains_key(&old_id) {
-        show(out, &zone, serving(g).and_then(|client| client.status().ok()).as_ref());
-        return Ok(0);
+        return Ok(show_rest(g, &zone));
     }
     if keep {
         nodes::set_standing(&context(g, &mut zone), old_id, Standing::Standby)?;

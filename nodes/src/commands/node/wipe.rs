@@ -74,7 +74,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     }
     let done = known.wipe == Some(Wipe::Done) || (asked && wait_for_wipe(out, &client, &mut zone, &known)?);
     tell_end(out, node, done, asked);
-    take_out(g, out, node, true, roster::Moments::Keep, |_| Ok(owner))
+    take_out(g, out, node, true, roster::Moments::Keep, |_| Ok(owner)).map(|zone| super::leave::show_rest(g, &zone))
 }
 
 /// The node's record, if it may be wiped and its name was typed again.

@@ -31,6 +31,10 @@ fn told(event: &Event) -> String {
         Event::Damaged(zone, copy) => {
             format!("DAMAGED: sector {copy} of zone {zone} is not what was received; look at the disk")
         }
+        Event::Mended(zone, mended) => {
+            let file = mended.copy.map_or_else(|| zoneward_targets::MARKER_NAME.to_owned(), |copy| copy.to_string());
+            format!("DAMAGED: {file} of zone {zone} was mended from its parity; look at the disk")
+        }
         Event::Purged(zone, copy) => format!("sector {copy} of zone {zone} is gone: its lock ended"),
         Event::Failed(why) => format!("a chore failed and will be tried again: {why}"),
     }
@@ -46,6 +50,7 @@ fn tell(event: &Event) {
     // A chore that fails does so each minute, and locks of a thousand sectors end together. Damage is always named.
     let damaged = match event {
         Event::Damaged(_, copy) => Some(copy),
+        Event::Mended(_, mended) => mended.copy.as_ref(),
         _ => None,
     };
     let subject = (std::mem::discriminant(event), damaged);
@@ -53,6 +58,7 @@ fn tell(event: &Event) {
     match event {
         Event::ClockJumped(_) | Event::Failed(_) => warn!(more, "{text}"),
         Event::Damaged(zone, copy) => error!(%zone, %copy, more, "{text}"),
+        Event::Mended(zone, _) => error!(%zone, more, "{text}"),
         Event::Purged(zone, copy) => info!(%zone, %copy, more, "{text}"),
     }
 }

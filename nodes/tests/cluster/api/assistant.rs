@@ -181,7 +181,7 @@ fn the_kit_and_one_target_bring_the_files_back() {
     a.comes_to(&cookie, "/return", "Your files are back");
     assert_eq!(fs::read_to_string(format!("{folder}/file")).unwrap(), "the content of letters");
     assert_ne!(a.answer_of(&["source", "ls"])["sources"][0], Value::Null);
-    assert!(!says(&a.page(&cookie, "/"), "not back yet"));
+    assert!(!says(&a.page(&cookie, "/"), "back yet"));
     a.ok(&["backup"]);
 
     let new = format!("passphrase={PASSPHRASE}&again={PASSPHRASE}");
@@ -205,13 +205,15 @@ fn a_computer_in_the_place_of_another_gets_its_files_back() {
 
     let (a, cookie) = assistant(&dir, "heir");
     for page in ["/", "/folders"] {
-        a.comes_to(&cookie, page, "are not back yet");
+        a.comes_to(&cookie, page, "Not everything is back yet");
     }
-    a.takes(&cookie, "/return", "");
-    a.comes_to(&cookie, "/return", "Your files are back");
+    a.comes_to(&cookie, "/rest", "in place, and back it up");
+    a.takes(&cookie, "/rest/agree", "");
+    a.comes_to(&cookie, "/rest/work", "This step has ended");
+    a.comes_to(&cookie, "/rest", "Everything is back");
     assert_eq!(fs::read_to_string(format!("{folder}/file")).unwrap(), "the content of letters");
     until("the next backup", || {
         heir.run(&["cat", "latest", &format!("{folder}/.bashrc")]).status.success().then_some(())
     });
-    assert!(!says(&a.page(&cookie, "/"), "not back yet"));
+    assert!(!says(&a.page(&cookie, "/"), "back yet"));
 }

@@ -121,9 +121,7 @@ fn an_archive_has_a_folders_files_under_safe_names_and_a_damaged_one_has_no_end(
         .filter(|file| file.extension().is_some_and(|e| e == "zws"))
         .max_by_key(|file| file.metadata().unwrap().len())
         .unwrap();
-    let mut bytes = fs::read(sector).unwrap();
-    bytes[5 << 19] ^= 1;
-    fs::write(sector, bytes).unwrap();
+    crate::support::flip_at(sector, 5 << 19);
     let cut = get(&format!("{source}/sub"));
     let has_end = cut.body.windows(4).any(|mark| mark == b"PK\x05\x06");
     assert!(cut.status == 500 || (joined(&cut.body).is_none() && !has_end), "{}", cut.status);

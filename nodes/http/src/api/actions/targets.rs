@@ -143,6 +143,7 @@ pub async fn change(api: &Data<Api>, id: &str, basis: Basis<'_>, patch: TargetPa
         paid_until: parsed(paid_until, "/paid_until", terms::parse_day)?,
         quota: parsed(quota, "/quota", terms::parse_quota)?,
         in_return: None,
+        parity: None,
         swap: parsed(swap_every, "/swap_every", terms::parse_swap)?,
     };
     operate(api, Asker::Token(None), move |cx| targets::change(cx, id, change)).await?;

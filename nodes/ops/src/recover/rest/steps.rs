@@ -63,7 +63,10 @@ pub fn run(zone: &mut Zone, rest: &Rest, heir: &dyn Heir) -> Result<i32, Failure
         }
         let name = one_line(&show_path(&row.name));
         let taken = match open.iter().find(|other| is_for(steps.zone, other) && steps.needs(row, other)) {
-            Some(other) => Ok(heir.warn(&format!("{name} waits until {} is back", one_line(&show_path(&other.name))))),
+            Some(other) => {
+                heir.warn(&format!("{name} waits until {} is back", one_line(&show_path(&other.name))));
+                Ok(())
+            }
             None => steps.take(row),
         };
         match taken {

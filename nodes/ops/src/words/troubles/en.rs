@@ -138,6 +138,11 @@ pub fn text(t: &Trouble) -> String {
             "the daemon could not use {address} (--{option}), and backs up without it: free it or set another address, and \
              restart the daemon"
         ),
+        Kind::TargetMended { files } => format!(
+            "the disk of target {name} has damaged {}. Zoneward could mend that, but the disk may be failing: check all \
+             of it, and keep a copy on another one",
+            plural(*files, "file", "files")
+        ),
         Kind::TargetServerOlder {} => format!(
             "target {name} is served by an older zoneward, which keeps one copy of the owner's sealed key and lets any \
              token replace it: update zoneward on that server"

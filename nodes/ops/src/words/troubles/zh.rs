@@ -119,6 +119,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::PortTaken { option, address } => {
             format!("守护进程无法使用 {address}（--{option}），备份照常进行：请腾出该端口或另设地址，再重启守护进程")
         }
+        Kind::TargetMended { files } => format!(
+            "备份目标 {name} 的磁盘损坏了 {files} 个文件。Zoneward 已将其修复，但磁盘可能快坏了：请完整检查一遍，并在另一块磁盘上保留副本"
+        ),
         Kind::TargetServerOlder {} => {
             format!("备份目标 {name} 的服务器版本较旧，只保存一份所有者密钥，且任何令牌都能替换它：请升级")
         }

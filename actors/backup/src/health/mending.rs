@@ -1,0 +1,74 @@
+//! Has the files written anew that parity has mended, and remembers their disks (decision 0340).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::{Mended, ParityWork, has_files_to_rewrite};
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::home::{HomeFile, files};
+use zoneward_zone::log::dropped;
+
+/// A disk stays under suspicion so long after its last damage.
+pub const SUSPECT_MS: u64 = 30 * DAY_MS;
+/// Files of one target that are remembered.
+const FILES_MAX: usize = 256;
+
+/// The damage that this device has heard of on one target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspicion {
+    pub files: BTreeSet<Mended>,
+    /// When the newest was heard of, by this device's clock.
+    pub last_ms: u64,
+}
+
+fn file(home: &Path) -> HomeFile<BTreeMap<TargetId, Suspicion>> {
+    HomeFile::of(&files::MENDED, home)
+}
+
+pub fn suspicions(home: &Path) -> BTreeMap<TargetId, Suspicion> {
+    file(home).load_if_readable().unwrap_or_default()
+}
+
+/// The folders in which this process has mended a file that is still to be written. It asks no disk.
+pub fn due(state: &State) -> BTreeSet<TargetId> {
+    state.targets.values().filter(|t| has_files_to_rewrite(&t.url, t.alias)).map(|t| t.id).collect()
+}
+
+/// Has some targets do the work, and notes and returns their mended files. One that fails, or is too old to know of
+/// parity, has none: its reads say what is wrong with it.
+pub fn tend(zone: &Zone, work: ParityWork, is_meant: impl Fn(TargetId) -> bool) -> BTreeMap<TargetId, Vec<Mended>> {
+    let mut told = BTreeMap::new();
+    for (id, target) in zone.targets().iter().filter(|(id, _)| is_meant(**id)) {
+        match target.parity(zone.keys().alias(*id), work) {
+            Ok(mended) if mended.is_empty() => {}
+            Ok(mended) => _ = told.insert(*id, Vec::from_iter(mended.into_iter().take(FILES_MAX))),
+            Err(e) => tracing::debug!(error = %e, "a target does not tell of its parity"),
+        }
+    }
+    if !told.is_empty() {
+        note(zone, &told);
+    }
+    told
+}
+
+fn note(zone: &Zone, told: &BTreeMap<TargetId, Vec<Mended>>) {
+    let (before, now_ms) = (suspicions(zone.home.dir()), now_ms());
+    let mut all = before.clone();
+    all.retain(|id, _| zone.state().targets.contains_key(id));
+    for (id, mended) in told {
+        let known = all.entry(*id).or_default();
+        if mended.iter().any(|new| !known.files.iter().any(|old| (old.copy, old.met_ms) == (new.copy, new.met_ms))) {
+            known.last_ms = now_ms;
+        }
+        let older = known.files.iter().filter(|old| mended.iter().all(|new| new.copy != old.copy));
+        known.files = mended.iter().chain(older).copied().take(FILES_MAX).collect();
+    }
+    if all != before {
+        dropped("note the damage of a disk", file(zone.home.dir()).store(&all));
+    }
+}

@@ -1,0 +1,153 @@
+//! Writes the files that lie whole in sectors, where no catalog can say where they are (decision 0341).
+
+use std::collections::HashSet;
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::fs::{self, AtFlags, Mode, OFlags, Timespec, Timestamps};
+use zoneward_consensus::model::RawSector;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::pax::{Member, MemberKind, Reader};
+use zoneward_sectors::salvage::members;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::io_at;
+use zoneward_zone::paths::is_within;
+
+/// A file has this name until it is whole.
+const UNFINISHED: &str = ".zoneward-salvage";
+const FAILED_MAX: usize = 1000;
+
+/// A source whose newest backup could not be restored whole.
+#[derive(Debug)]
+pub struct Wanted {
+    pub path: Vec<u8>,
+    /// The start of the backup that was restored instead. Members from then on replace its files.
+    pub restored_ms: u64,
+    /// That backup lacked files too, so older members fill in.
+    pub has_gaps: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Salvaged {
+    pub files: u64,
+    pub bytes: u64,
+    /// Some files that a gap has cut, or that could not be written, and why.
+    pub failed: Vec<(Vec<u8>, String)>,
+    pub failed_count: u64,
+    /// Segments that no copy has right, and sectors of which no copy can be opened.
+    pub gaps: u64,
+}
+
+/// The names on the way to a file. Members spell `postgres://main` with one slash.
+fn parts(path: &[u8]) -> Vec<&[u8]> {
+    path.split(|b| *b == b'/').filter(|part| !part.is_empty()).collect()
+}
+
+/// Opens the folder of a file, and follows no link: an earlier member may have planted one.
+fn folder_of(root: &File, above: &[&[u8]]) -> io::Result<File> {
+    above.iter().try_fold(root.try_clone()?, |dir, name| {
+        match fs::mkdirat(&dir, *name, Mode::from(0o755)) {
+            Err(rustix::io::Errno::EXIST) => {}
+            made => made?,
+        }
+        Ok(fs::openat(&dir, *name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+    })
+}
+
+fn write(dir: &File, name: &[u8], member: &Member, reader: &mut Reader<impl io::Read>) -> io::Result<()> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let file = File::from(fs::openat(dir, UNFINISHED, flags, Mode::from(0o600))?);
+    let spans = reader.sparse_map().map_err(io::Error::other)?.map_or_else(|| vec![(0, member.size)], |map| map.spans);
+    let mut piece = vec![0; member.size.clamp(1, 1 << 20) as usize];
+    for (start, end) in spans {
+        for at in (start..end).step_by(piece.len()) {
+            let len = (end - at).min(piece.len() as u64) as usize;
+            reader.read_content(&mut piece[..len]).map_err(|_| io::Error::other("a part of it is destroyed"))?;
+            file.write_all_at(&piece[..len], at)?;
+        }
+    }
+    file.set_len(member.real_size)?;
+    if rustix::process::geteuid().is_root() {
+        // A disk without owners takes the file all the same, and one without modes too.
+        let _ = std::os::unix::fs::fchown(&file, Some(member.meta.uid), Some(member.meta.gid));
+    }
+    let _ = file.set_permissions(Permissions::from_mode(member.meta.mode & 0o777));
+    let time = Timespec { tv_sec: member.meta.mtime.secs, tv_nsec: member.meta.mtime.nanos.into() };
+    fs::futimens(&file, &Timestamps { last_access: time, last_modification: time })?;
+    Ok(fs::renameat(dir, UNFINISHED, dir, name)?)
+}
+
+/// Writes the newest whole version of each file of these sources below `to`.
+pub fn salvage(zone: &Zone, wanted: &[Wanted], to: &Path, stop: &AtomicBool) -> Result<Salvaged, ZoneError> {
+    let (state, opener, root) = (zone.state(), zone.opener(), File::open(to).map_err(io_at("open", to))?);
+    let since_ms = wanted.iter().map(|it| if it.has_gaps { 0 } else { it.restored_ms }).min().unwrap_or(u64::MAX);
+    let mut sectors =
+        Vec::from_iter(state.sectors.values().filter(|s| s.is_sealed() && !s.system && s.created_ms >= since_ms));
+    sectors.sort_by_key(|s| std::cmp::Reverse(s.created_ms));
+    let tops = Vec::from_iter(wanted.iter().map(|it| (parts(&it.path).join(&b'/'), it)));
+    let (mut done, mut written) = (Salvaged::default(), HashSet::new());
+    for sector @ RawSector { id, created_ms, .. } in sectors {
+        let copies = state.copies.values().filter(|c| c.sector == *id && !c.is_open());
+        let copies = Vec::from_iter(copies.filter_map(|c| opener.records(c).ok()));
+        let lost = std::cell::RefCell::new(HashSet::new());
+        let segments = |i| {
+            if stop.load(Ordering::Relaxed) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            let found = copies.iter().find_map(|copy| {
+                let mut plain = vec![0; copy.layout().segment_len(i)];
+                copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
+            });
+            lost.borrow_mut().extend(found.is_none().then_some(i));
+            Ok(found)
+        };
+        let count = copies.first().map_or(u64::from(sector.raw_len > 0), |copy| copy.layout().segments());
+        let walked = members(&segments, count, &mut |member, reader| {
+            let (all, key) = (parts(&member.name), sha256(&[&member.name]));
+            let source = tops.iter().find(|(top, _)| top.is_empty() || is_within(&all.join(&b'/'), top));
+            let (Some((_, source)), Some((name, above))) = (source, all.split_last()) else { return Ok(()) };
+            let is_plain = all.iter().all(|part| ![&b"."[..], b".."].contains(part)) && all[0] != b".zoneward";
+            let is_newer = *created_ms >= source.restored_ms;
+            if member.kind != MemberKind::Entry(Kind::File)
+                || !is_plain
+                || written.contains(&key)
+                || !(is_newer || source.has_gaps)
+            {
+                return Ok(());
+            }
+            let made = folder_of(&root, above).and_then(|dir| {
+                if !is_newer && fs::statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
+                    return Ok(false);
+                }
+                write(&dir, name, member, reader)
+                    .map(|()| true)
+                    .inspect_err(|_| _ = fs::unlinkat(&dir, UNFINISHED, AtFlags::empty()))
+            });
+            match made {
+                Ok(false) => {}
+                Ok(true) => {
+                    written.insert(key);
+                    (done.files, done.bytes) = (done.files + 1, done.bytes + member.real_size);
+                }
+                Err(e) if e.kind() == io::ErrorKind::StorageFull => return Err(e),
+                Err(e) => {
+                    done.failed_count += 1;
+                    done.failed.extend((done.failed.len() < FAILED_MAX).then(|| (member.name.clone(), e.to_string())));
+                }
+            }
+            Ok(())
+        });
+        match walked {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => return Err(ZoneError::Interrupted),
+            walked => walked.map_err(io_at("write", to))?,
+        }
+        done.gaps += lost.into_inner().len() as u64;
+    }
+    fs::syncfs(&root).map_err(|e| io_at("write", to)(e.into()))?;
+    Ok(done)
+}

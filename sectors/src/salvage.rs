@@ -1,0 +1,190 @@
+//! Finds the members of a raw sector without its catalog, index or seek table, and beyond gaps (decision 0341).
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use zstd::stream::raw::{Decoder, Operation};
+
+use crate::pax::{Member, Reader};
+
+const FRAME_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// The mark of a tar header, and its place in that.
+const TAR_MAGIC: &[u8; 8] = b"ustar\x0000";
+const TAR_MAGIC_AT: usize = 257;
+const STEP_LEN: usize = 1 << 17;
+const LAST_MEMBER: &[u8] = b".zoneward/index.json";
+
+/// The plaintext of a segment; `None` if no copy has it right.
+pub type Segments<'a> = &'a dyn Fn(u64) -> io::Result<Option<Vec<u8>>>;
+/// Gets a member, and may read its content. That fails if a gap cuts it.
+pub type Take<'a> = &'a mut dyn FnMut(&Member, &mut Reader<&mut Stretch<'_>>) -> io::Result<()>;
+
+/// The tar bytes up to the next gap.
+pub struct Stretch<'a> {
+    segments: Segments<'a>,
+    unread: std::ops::Range<u64>,
+    raw: Vec<u8>,
+    raw_at: usize,
+    /// `None` in a gap.
+    decoder: Option<Decoder<'static>>,
+    tar: Vec<u8>,
+    tar_at: usize,
+    /// A failure of `segments`, which ends the walk.
+    failure: Option<io::Error>,
+}
+
+impl Stretch<'_> {
+    /// `false` at a damaged segment, and at the end.
+    fn next_segment(&mut self) -> bool {
+        let read = self.unread.next().map_or(Ok(None), self.segments);
+        let read = read.map_err(|e| (self.failure, self.unread) = (Some(e), 0..0));
+        (self.raw, self.raw_at) = (read.ok().flatten().unwrap_or_default(), 0);
+        !self.raw.is_empty()
+    }
+
+    /// Adds bytes to `tar`. `false` in a gap.
+    fn fill(&mut self) -> bool {
+        self.tar.drain(..std::mem::take(&mut self.tar_at));
+        let had = self.tar.len();
+        while let Some(mut decoder) = self.decoder.take() {
+            self.tar.resize(had + STEP_LEN, 0);
+            let step = decoder.run_on_buffers(&self.raw[self.raw_at..], &mut self.tar[had..]);
+            self.tar.truncate(had + step.as_ref().map_or(0, |step| step.bytes_written));
+            // After an error, the search for a frame must not find the same place again.
+            self.raw_at = (self.raw_at + step.as_ref().map_or(1, |step| step.bytes_read)).min(self.raw.len());
+            if step.is_ok() && (self.tar.len() > had || self.raw_at < self.raw.len() || self.next_segment()) {
+                self.decoder = Some(decoder);
+            }
+            if self.tar.len() > had {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Goes on at the next frame behind a gap. `false` at the end.
+    fn next_frame(&mut self) -> io::Result<bool> {
+        (self.tar, self.tar_at) = (Vec::new(), 0);
+        loop {
+            if let Some(skipped) = self.raw[self.raw_at..].windows(4).position(|bytes| bytes == FRAME_MAGIC) {
+                (self.raw_at, self.decoder) = (self.raw_at + skipped, Some(Decoder::new()?));
+                return Ok(true);
+            } else if !self.next_segment() && self.unread.is_empty() {
+                return self.failure.take().map_or(Ok(false), Err);
+            }
+        }
+    }
+
+    /// Goes on at the next thing that looks like a tar header. `false` at the end.
+    fn next_header(&mut self) -> io::Result<bool> {
+        loop {
+            let rest = self.tar.get(self.tar_at + TAR_MAGIC_AT..).unwrap_or_default();
+            if let Some(skipped) = rest.windows(TAR_MAGIC.len()).position(|bytes| bytes == TAR_MAGIC) {
+                self.tar_at += skipped;
+                return Ok(true);
+            }
+            self.tar_at += rest.len().saturating_sub(TAR_MAGIC.len());
+            if !self.fill() && !self.next_frame()? {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+impl Read for Stretch<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if self.tar_at == self.tar.len() {
+            self.fill();
+        }
+        (&self.tar[self.tar_at..]).read(buf).inspect(|len| self.tar_at += len)
+    }
+}
+
+/// Walks the runs of members, and hands on those that are `wanted`. Returns those that are the sector's own.
+fn walk(segments: Segments<'_>, count: u64, wanted: &BTreeSet<u64>, take: Take<'_>) -> io::Result<BTreeSet<u64>> {
+    let (raw, tar, decoder) = (Vec::new(), Vec::new(), Some(Decoder::new()?));
+    let mut stretch = Stretch { segments, unread: 0..count, raw, raw_at: 0, decoder, tar, tar_at: 0, failure: None };
+    let mut own = BTreeSet::new();
+    for run in 0.. {
+        let (mut reader, mut is_last) = (Reader::new(&mut stretch), false);
+        let has_end = loop {
+            match reader.next_member() {
+                Ok(Some(member)) => {
+                    is_last = member.name == LAST_MEMBER;
+                    if wanted.contains(&run) {
+                        take(&member, &mut reader)?;
+                    }
+                }
+                end => break end.is_ok(),
+            }
+        };
+        // A run that ends before the index is a tar inside a stored file. So is one that breaks without a gap.
+        own.extend((is_last || (!has_end && stretch.decoder.is_none())).then_some(run));
+        if !stretch.next_header()? {
+            break;
+        }
+    }
+    Ok(own)
+}
+
+/// Hands on each member whose header is whole. A sector with a gap is read twice.
+pub fn members(segments: Segments<'_>, count: u64, take: Take<'_>) -> io::Result<()> {
+    let mut later = walk(segments, count, &BTreeSet::from([0]), take)?;
+    later.remove(&0);
+    if later.is_empty() { Ok(()) } else { walk(segments, count, &later, take).map(drop) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{frames, pax};
+
+    const SEGMENT_LEN: usize = 5000;
+
+    fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
+        let mut tar = Vec::new();
+        for (name, content) in files {
+            pax::append_simple(&mut tar, name, content.len() as u64);
+            tar.extend(*content);
+            tar.resize(tar.len() + pax::padding(content.len() as u64), 0);
+        }
+        pax::finish(&mut tar);
+        tar
+    }
+
+    #[test]
+    fn a_gap_costs_what_it_hits_and_a_stored_tar_gives_no_members() {
+        let inner = tar(&[("a", &[9; 9000]), ("b", b"an older b"), ("c", b"an older c")]);
+        let files: [(&str, &[u8]); 5] = [
+            ("a", &[1; 3000]),
+            ("old.tar", &inner),
+            ("b", &[2; 9000]),
+            ("c", &[3; 3000]),
+            (".zoneward/index.json", b"{}"),
+        ];
+        let mut raw = Vec::new();
+        tar(&files).chunks(1111).for_each(|frame| frames::store(frame, &mut raw));
+        let count = raw.len().div_ceil(SEGMENT_LEN) as u64;
+        let without = |lost: u64| {
+            let mut found = String::new();
+            let segments = |i| Ok(raw.chunks(SEGMENT_LEN).nth(i as usize).filter(|_| i != lost).map(<[u8]>::to_vec));
+            members(&segments, count, &mut |member, reader| {
+                let mut content = vec![0; member.size as usize];
+                if reader.read_content(&mut content).is_ok() {
+                    assert!(
+                        files.iter().any(|(name, own)| name.as_bytes() == member.name && *own == content),
+                        "{lost}"
+                    );
+                    found.push(member.name[0].into());
+                }
+                Ok(())
+            })
+            .unwrap();
+            found
+        };
+        assert_eq!(
+            Vec::from_iter((0..=count).map(without)),
+            ["bc.", "abc.", "abc.", "ac.", "aoc.", "ao.", "aob", "aobc."]
+        );
+    }
+}
