@@ -7,6 +7,7 @@ pub mod chores;
 mod cleaner;
 pub mod garage;
 pub(crate) mod journaler;
+mod knocker;
 mod stop;
 mod threads;
 mod watcher;
@@ -28,12 +29,13 @@ pub trait Service: Send + Sync + 'static {
 }
 
 pub(crate) fn of_every_node() -> impl Iterator<Item = Arc<dyn Service>> {
-    let all: [Arc<dyn Service>; 5] = [
+    let all: [Arc<dyn Service>; 6] = [
         Arc::new(chores::Chores::default()),
         Arc::new(cleaner::Cleaner::default()),
         Arc::new(awake::Recorder),
         Arc::new(journaler::Journaler),
         Arc::new(watcher::Watcher),
+        Arc::new(knocker::Knocker),
     ];
     all.into_iter()
 }

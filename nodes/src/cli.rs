@@ -286,7 +286,7 @@ pub struct InitArgs {
     pub retention: Option<Retention>,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct BackupArgs {
     /// Folders or files to back up. Settings that you do not name stay as they are [default: all sources]
     pub paths: Vec<PathBuf>,
@@ -470,7 +470,8 @@ pub enum KeyCommand {
 
 #[derive(Debug, Args)]
 pub struct TryArgs {
-    /// Folder to back up [default: the current folder]
+    /// Folder to back up [default: the current folder]. With smb://HOST/SHARE/FOLDER or sftp://HOST/FOLDER, each file there is
+    /// only opened, and a report without names is printed
     pub path: Option<PathBuf>,
     /// Run three devices on this machine instead, with sample files. One is killed, a copy is destroyed, and the zone heals
     #[arg(long, conflicts_with = "path")]
@@ -478,6 +479,9 @@ pub struct TryArgs {
     /// Folder to work in [default: a new one in the system's temporary folder]
     #[arg(long, value_name = "DIR")]
     pub work: Option<PathBuf>,
+    /// JSON file with the login for smb:// or sftp://, which only you can read
+    #[arg(long, value_name = "FILE", requires = "path", conflicts_with = "work")]
+    pub credentials_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

@@ -46,6 +46,11 @@ pub enum Body {
     Failed(std::io::Error),
 }
 
+/// The error with which a [`Body::Long`] ends if it is whole, but changed while it was read.
+#[derive(Debug, thiserror::Error)]
+#[error("changed while it was read")]
+pub struct Unsteady;
+
 impl std::fmt::Debug for Fetched {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.entry.fmt(f)

@@ -23,7 +23,9 @@ mod named;
 mod net;
 pub mod protocol;
 mod provider;
+mod rclone;
 mod read_ahead;
+pub mod remote;
 mod s3;
 mod said;
 pub mod server;
@@ -47,7 +49,7 @@ pub use target::{
     Access, Capabilities, Guarded, Incoming, Journals, Listing, Mended, NewCopy, ObjectName, Offer, ParityWork,
     Protection, RangeStream, SectorReader, Target,
 };
-pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
+pub use url::{RcloneUrl, S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;
 
 use disk::Disk;
@@ -67,6 +69,7 @@ pub fn open(
         Url::WebDav(url) => Ok(named(WebDavTarget::open(url, id, credentials)?)),
         Url::Server(server) => Ok(named(ServerTarget::open(server, id, credentials)?)),
         Url::Sftp(url) => Ok(named(SftpTarget::open(url, id, credentials)?)),
+        Url::Rclone(url) => Ok(named(WebDavTarget::open_with(webdav::Client::of_rclone(url, Op::OpenTarget)?, id)?)),
     }
 }
 
@@ -108,6 +111,9 @@ pub fn create(
             }
         }
         Url::Sftp(url) => Ok(named(SftpTarget::create(url, id, existing, credentials)?)),
+        Url::Rclone(url) => {
+            Ok(named(WebDavTarget::create_with(webdav::Client::of_rclone(url, Op::CreateTarget)?, id, existing)?))
+        }
     }
 }
 

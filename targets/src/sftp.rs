@@ -4,6 +4,7 @@
 //! make files durable, as OpenSSH's can. No server can make names durable for us: after a loss of power in the very moment of
 //! a seal, a server may find the sector in `incoming/` again, whole, and the zone seals it once more.
 
+pub(crate) mod files;
 mod folder;
 mod gaps;
 mod handles;

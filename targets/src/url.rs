@@ -5,6 +5,7 @@
 //! refused, and the message does not repeat it.
 
 mod net;
+mod rclone;
 mod server;
 
 use std::ffi::OsString;
@@ -18,11 +19,12 @@ use std::str::FromStr;
 use zoneward_base::text::is_blank;
 
 pub use self::net::{S3Url, Server, SftpUrl, WebDavUrl};
+pub use self::rclone::RcloneUrl;
 pub use self::server::ServerUrl;
 use crate::limits::{PATH_LEN_MAX, URL_LEN_MAX};
 
 /// The end of a message that lists the supported URLs.
-const SUPPORTED: &str = "this release supports file:///path/to/folder, zoneward://host:port/#fingerprint, s3://host/bucket/folder, webdav://host/folder and sftp://host/folder";
+const SUPPORTED: &str = "this release supports file:///path/to/folder, zoneward://host:port/#fingerprint, s3://host/bucket/folder, webdav://host/folder, sftp://host/folder and rclone://remote/folder";
 
 /// Where a target is.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -37,6 +39,8 @@ pub enum Url {
     Sftp(SftpUrl),
     /// A target server.
     Server(ServerUrl),
+    /// A folder of a remote in this device's settings of rclone.
+    Rclone(RcloneUrl),
 }
 
 /// Why a text is not the URL of a target. No message repeats what could be a secret.
@@ -94,6 +98,8 @@ pub enum UrlError {
     NoBucket,
     #[error("the URL names no folder on the server: sftp://host/folder, or sftp://host/~/folder below the user folder")]
     NoFolder,
+    #[error("an rclone URL names a remote that rclone listremotes shows, and a folder in it: rclone://remote/folder")]
+    NoRemote,
     #[error("the path of the URL must not contain ..")]
     Climbs,
     #[error("this URL takes no such query; an s3 URL may end with ?region=NAME, and nothing secret belongs in a URL")]
@@ -140,6 +146,11 @@ impl Url {
             out.pop();
         }
         Url::File(out)
+    }
+
+    /// A folder needs none, and rclone has its own.
+    pub fn needs_credentials(&self) -> bool {
+        !matches!(self, Url::File(_) | Url::Rclone(_))
     }
 
     /// The URL of a path; a relative one starts at the current directory.
@@ -221,6 +232,7 @@ impl FromStr for Url {
             "webdav+http" => return WebDavUrl::parse(false, rest).map(Url::WebDav),
             "http" | "https" => return Err(UrlError::Web),
             "sftp" => return SftpUrl::parse(rest).map(Url::Sftp),
+            "rclone" => return RcloneUrl::parse(rest).map(Url::Rclone),
             _ => return Err(UrlError::UnknownScheme { scheme: scheme.chars().take(32).collect() }),
         }
         if !authority.is_empty() && !authority.eq_ignore_ascii_case("localhost") {
@@ -272,6 +284,7 @@ impl fmt::Display for Url {
             Url::S3(url) => url.fmt(f),
             Url::WebDav(url) => url.fmt(f),
             Url::Sftp(url) => url.fmt(f),
+            Url::Rclone(url) => url.fmt(f),
         }
     }
 }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
-use self::client::Client;
+pub(crate) use self::client::Client;
 use self::store::Sealed;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
@@ -64,8 +64,11 @@ impl WebDavTarget {
         existing: Existing,
         credentials: Option<&Credentials>,
     ) -> Result<Self, TargetError> {
-        let op = Op::CreateTarget;
-        let client = Arc::new(Client::new(url, credentials)?);
+        Self::create_with(Client::new(url, credentials)?, id, existing)
+    }
+
+    pub(crate) fn create_with(client: Client, id: TargetId, existing: Existing) -> Result<Self, TargetError> {
+        let (op, client) = (Op::CreateTarget, Arc::new(client));
         let what = client.url().to_owned();
         if read_marker(&client, op)?.is_none() {
             let text = what.clone();
@@ -82,7 +85,11 @@ impl WebDavTarget {
 
     /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
     pub fn open(url: &WebDavUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        let client = Arc::new(Client::new(url, credentials)?);
+        Self::open_with(Client::new(url, credentials)?, id)
+    }
+
+    pub(crate) fn open_with(client: Client, id: Option<TargetId>) -> Result<Self, TargetError> {
+        let client = Arc::new(client);
         let id = marker::opened(client.url(), read_marker(&client, Op::OpenTarget)?, id)?;
         Ok(Self { client, id })
     }

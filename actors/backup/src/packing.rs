@@ -3,6 +3,7 @@
 
 pub(crate) mod chunk_index;
 pub mod dropped;
+mod feeding;
 mod fold;
 pub(crate) mod orphans;
 pub mod patches;
@@ -220,6 +221,8 @@ fn pack_all(
         }
         // If that fails, the alarm stays.
         dropped("compare the content of changed files", sudden::clear_restored(zone, checkpoint, r));
+        // A list that cannot be read raises a warning sooner, and not never.
+        dropped("look for new files", feeding::is_fed(zone, checkpoint, r.source).map(|is_fed| r.is_fed = is_fed));
         if let Some(round) = r.round.take() {
             // Without the ledger, the next backup scans.
             dropped("sum up a watched source", round.end(zone, checkpoint, r.unread_scope()));
@@ -328,7 +331,7 @@ fn pack_group(
                 (changes, Some(found))
             }
         };
-        scans.push(scan);
+        scans.push(if p.source.taken_ms.is_some() { (unread::without_fallbacks(scan.0), scan.1) } else { scan });
     }
     let mut provider = Provider::new(zone, checkpoint, of.clone(), min_priority)?;
     provider.index = (request.kind != CheckpointKind::Full).then_some(&index);

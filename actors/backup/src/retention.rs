@@ -108,7 +108,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let mut each: BTreeSet<_> =
         reads.into_iter().map(|(s, series)| (!state.sources.contains_key(&s), series)).collect();
     let is = |i: &usize, so: fn(&Checkpoint) -> bool| all.get(*i).is_some_and(|c| so(c));
-    each.insert((false, (0..all.len()).filter(|i| !is(i, Checkpoint::is_prune)).collect()));
+    each.insert((false, (0..all.len()).filter(|i| !is(i, |c| c.is_prune() || c.taken_ms.is_some())).collect()));
     // A repair or a fold may be the only backup of its day, so the series count with it too.
     for (removed, mut series) in each.clone() {
         series.retain(|i| !is(i, |c| c.tags.contains(REPAIR) || c.tags.contains(FOLD)));
@@ -151,6 +151,11 @@ fn keep_last_content(state: &State, all: &[&Checkpoint], out: &mut [Judged]) {
     }
 }
 
+/// The clock that nobody can set forward. No time passes between imports, so a person's word for their dates counts.
+fn passed_ms(c: &Checkpoint) -> u64 {
+    c.taken_ms.unwrap_or(c.credit_ms)
+}
+
 /// Applies the rules that count to some checkpoints, newest first, each with its position among all.
 fn judge_series(
     series: &[(usize, &Checkpoint)],
@@ -161,8 +166,8 @@ fn judge_series(
     let Some((_, newest)) = series.first() else { return };
     let span = rules.within_s.saturating_mul(1000);
     for (i, c) in series {
-        let by_wall = newest.started_ms.saturating_sub(c.started_ms) <= span;
-        let by_credit = newest.credit_ms.saturating_sub(c.credit_ms) <= span;
+        let by_wall = newest.date_ms().saturating_sub(c.date_ms()) <= span;
+        let by_credit = passed_ms(newest).saturating_sub(passed_ms(c)) <= span;
         if span > 0 && (by_wall || by_credit) {
             keep(*i, "within");
         }
@@ -179,11 +184,14 @@ fn judge_series(
             if used >= p.count {
                 break;
             }
-            let now = (p.of)(&local(c.started_ms, zone));
+            let now = (p.of)(&local(c.date_ms(), zone));
             let stamped = c.stamped_ms.map(|ms| (p.of)(&local(ms, zone)));
             match before {
                 Some((then, _)) if then == now && clocks.contains(&stamped) => {}
-                Some((then, credit)) if then == now || credit.saturating_sub(c.credit_ms) < p.ms / CREDIT_PART => {
+                Some((then, credit))
+                    if then == now
+                        || (c.taken_ms.is_none() && credit.saturating_sub(c.credit_ms) < p.ms / CREDIT_PART) =>
+                {
                     keep(*i, p.doubtful);
                     clocks.retain(|_| then == now);
                     clocks.push(stamped);
@@ -310,6 +318,7 @@ mod tests {
             rewrite: None,
             interrupted: false,
             folds: Vec::new(),
+            taken_ms: None,
         }
     }
 

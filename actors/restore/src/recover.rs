@@ -16,7 +16,7 @@ mod new_home;
 mod newest;
 pub mod not_back;
 mod reunite;
-mod system;
+pub(crate) mod system;
 mod whole;
 mod zones;
 

@@ -1,22 +1,30 @@
 //! Writes the files that lie whole in sectors, where no catalog can say where they are (decision 0341).
 
+use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, Timespec, Timestamps};
-use zoneward_consensus::model::RawSector;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::{CopyId, Digest, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pax::{Member, MemberKind, Reader};
 use zoneward_sectors::salvage::members;
+use zoneward_sectors::sector_reader::SectorReader;
+use zoneward_targets::Target;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::io_at;
 use zoneward_zone::paths::is_within;
+
+use crate::recover::system::{Open, any_sector};
 
 /// A file has this name until it is whole.
 const UNFINISHED: &str = ".zoneward-salvage";
@@ -39,6 +47,11 @@ pub struct Salvaged {
     /// Some files that a gap has cut, or that could not be written, and why.
     pub failed: Vec<(Vec<u8>, String)>,
     pub failed_count: u64,
+    /// Some files that are older than the restored backup, because that lacked them.
+    pub older: Vec<Vec<u8>>,
+    pub older_count: u64,
+    /// Sectors of a backup whose record is destroyed.
+    pub newer_sectors: u64,
     /// Segments that no copy has right, and sectors of which no copy can be opened.
     pub gaps: u64,
 }
@@ -82,57 +95,88 @@ fn write(dir: &File, name: &[u8], member: &Member, reader: &mut Reader<impl io::
     Ok(fs::renameat(dir, UNFINISHED, dir, name)?)
 }
 
-/// Writes the newest whole version of each file of these sources below `to`.
-pub fn salvage(zone: &Zone, wanted: &[Wanted], to: &Path, stop: &AtomicBool) -> Result<Salvaged, ZoneError> {
-    let (state, opener, root) = (zone.state(), zone.opener(), File::open(to).map_err(io_at("open", to))?);
-    let since_ms = wanted.iter().map(|it| if it.has_gaps { 0 } else { it.restored_ms }).min().unwrap_or(u64::MAX);
-    let mut sectors =
-        Vec::from_iter(state.sectors.values().filter(|s| s.is_sealed() && !s.system && s.created_ms >= since_ms));
-    sectors.sort_by_key(|s| std::cmp::Reverse(s.created_ms));
-    let tops = Vec::from_iter(wanted.iter().map(|it| (parts(&it.path).join(&b'/'), it)));
-    let (mut done, mut written) = (Salvaged::default(), HashSet::new());
-    for sector @ RawSector { id, created_ms, .. } in sectors {
-        let copies = state.copies.values().filter(|c| c.sector == *id && !c.is_open());
-        let copies = Vec::from_iter(copies.filter_map(|c| opener.records(c).ok()));
-        let lost = std::cell::RefCell::new(HashSet::new());
+/// The sectors on the targets that the zone's state does not know. If the newest system data is destroyed, they hold the
+/// newest backup.
+pub fn unknown(zone: &Zone) -> Vec<(TargetId, CopyId)> {
+    let of = |(id, target): (&TargetId, &Arc<dyn Target>)| {
+        let listed = target.list(zone.keys().alias(*id)).map(|listing| listing.sectors).unwrap_or_default();
+        Vec::from_iter(listed.into_iter().map(|(copy, _)| (*id, copy)))
+    };
+    zone.targets().iter().flat_map(of).filter(|(_, copy)| !zone.state().copies.contains_key(copy)).collect()
+}
+
+/// Opens those that are newer than the newest known backup, the newest first, and each sector once.
+fn newer(zone: &Zone, owner: &OwnerKeys) -> Vec<SectorReader> {
+    let open = |(id, copy): (TargetId, CopyId)| {
+        let place = Open::new(String::new(), zone.keys().alias(id), zone.targets().get(&id)?.clone());
+        any_sector(&place, copy, owner, false).map(|(.., reader)| reader)
+    };
+    let since_ms = zone.state().newest().map_or(0, |c| c.started_ms);
+    let is_new = |it: &SectorReader| {
+        it.trailer().created_ms >= since_ms && !zone.state().sectors.contains_key(&it.trailer().sector)
+    };
+    let mut all = Vec::from_iter(unknown(zone).into_iter().filter_map(open).filter(is_new));
+    all.sort_by_key(|it| Reverse((it.trailer().created_ms, it.trailer().sector)));
+    all.dedup_by_key(|it| it.trailer().sector);
+    all
+}
+
+/// The folder that gets the files, and what it has got.
+struct Output<'a> {
+    to: &'a Path,
+    root: File,
+    stop: &'a AtomicBool,
+    written: HashSet<Digest>,
+    done: Salvaged,
+}
+
+/// What a member does to a file of its name that was restored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Age {
+    Replaces,
+    FillsIn,
+}
+
+impl Output<'_> {
+    /// Takes the files of one sector for which `age_of` has an answer. Returns whether it had any.
+    fn take(
+        &mut self,
+        (count, segment): (u64, &dyn Fn(u64) -> Option<Vec<u8>>),
+        age_of: &dyn Fn(&[u8]) -> Option<Age>,
+    ) -> Result<bool, ZoneError> {
+        let (lost, stop, mut has_any) = (RefCell::new(HashSet::new()), self.stop, false);
         let segments = |i| {
             if stop.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let found = copies.iter().find_map(|copy| {
-                let mut plain = vec![0; copy.layout().segment_len(i)];
-                copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
-            });
+            let found = segment(i);
             lost.borrow_mut().extend(found.is_none().then_some(i));
             Ok(found)
         };
-        let count = copies.first().map_or(u64::from(sector.raw_len > 0), |copy| copy.layout().segments());
         let walked = members(&segments, count, &mut |member, reader| {
             let (all, key) = (parts(&member.name), sha256(&[&member.name]));
-            let source = tops.iter().find(|(top, _)| top.is_empty() || is_within(&all.join(&b'/'), top));
-            let (Some((_, source)), Some((name, above))) = (source, all.split_last()) else { return Ok(()) };
+            let Some((name, above)) = all.split_last() else { return Ok(()) };
             let is_plain = all.iter().all(|part| ![&b"."[..], b".."].contains(part)) && all[0] != b".zoneward";
-            let is_newer = *created_ms >= source.restored_ms;
-            if member.kind != MemberKind::Entry(Kind::File)
-                || !is_plain
-                || written.contains(&key)
-                || !(is_newer || source.has_gaps)
-            {
-                return Ok(());
-            }
-            let made = folder_of(&root, above).and_then(|dir| {
-                if !is_newer && fs::statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
+            let is_wanted = member.kind == MemberKind::Entry(Kind::File) && is_plain && !self.written.contains(&key);
+            let Some(age) = age_of(&all.join(&b'/')).filter(|_| is_wanted) else { return Ok(()) };
+            has_any = true;
+            let made = folder_of(&self.root, above).and_then(|dir| {
+                if age == Age::FillsIn && fs::statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
                     return Ok(false);
                 }
                 write(&dir, name, member, reader)
                     .map(|()| true)
                     .inspect_err(|_| _ = fs::unlinkat(&dir, UNFINISHED, AtFlags::empty()))
             });
+            let done = &mut self.done;
             match made {
                 Ok(false) => {}
                 Ok(true) => {
-                    written.insert(key);
+                    self.written.insert(key);
                     (done.files, done.bytes) = (done.files + 1, done.bytes + member.real_size);
+                    done.older_count += u64::from(age == Age::FillsIn);
+                    done.older
+                        .extend((age == Age::FillsIn && done.older.len() < FAILED_MAX).then(|| member.name.clone()));
                 }
                 Err(e) if e.kind() == io::ErrorKind::StorageFull => return Err(e),
                 Err(e) => {
@@ -144,10 +188,57 @@ pub fn salvage(zone: &Zone, wanted: &[Wanted], to: &Path, stop: &AtomicBool) -> 
         });
         match walked {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => return Err(ZoneError::Interrupted),
-            walked => walked.map_err(io_at("write", to))?,
+            walked => walked.map_err(io_at("write", self.to))?,
         }
-        done.gaps += lost.into_inner().len() as u64;
+        self.done.gaps += lost.into_inner().len() as u64;
+        Ok(has_any)
     }
-    fs::syncfs(&root).map_err(|e| io_at("write", to)(e.into()))?;
-    Ok(done)
+}
+
+/// Writes the newest whole version of each file of these sources below `to`. With the `owner`'s keys, it also writes all
+/// files of the [`unknown`] sectors that are newer.
+pub fn salvage(
+    zone: &Zone,
+    wanted: &[Wanted],
+    owner: Option<&OwnerKeys>,
+    to: &Path,
+    stop: &AtomicBool,
+) -> Result<Salvaged, ZoneError> {
+    let (state, opener, root) = (zone.state(), zone.opener(), File::open(to).map_err(io_at("open", to))?);
+    let mut output = Output { to, root, stop, written: HashSet::new(), done: Salvaged::default() };
+    for reader in owner.map(|owner| newer(zone, owner)).unwrap_or_default() {
+        let segment = |i| {
+            let mut plain = vec![0; reader.layout().segment_len(i)];
+            reader.read_segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
+        };
+        let has_files = output.take((reader.layout().segments(), &segment), &|_| Some(Age::Replaces))?;
+        output.done.newer_sectors += u64::from(has_files);
+    }
+    let since_ms = wanted.iter().map(|it| if it.has_gaps { 0 } else { it.restored_ms }).min().unwrap_or(u64::MAX);
+    let mut sectors =
+        Vec::from_iter(state.sectors.values().filter(|s| s.is_sealed() && !s.system && s.created_ms >= since_ms));
+    sectors.sort_by_key(|s| Reverse(s.created_ms));
+    let tops = Vec::from_iter(wanted.iter().map(|it| (parts(&it.path).join(&b'/'), it)));
+    for sector in sectors {
+        let copies = state.copies.values().filter(|c| c.sector == sector.id && !c.is_open());
+        let copies = Vec::from_iter(copies.filter_map(|c| opener.records(c).ok()));
+        let segment = |i| {
+            copies.iter().find_map(|copy| {
+                let mut plain = vec![0; copy.layout().segment_len(i)];
+                copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
+            })
+        };
+        let age_of = |path: &[u8]| {
+            let (_, source) = tops.iter().find(|(top, _)| top.is_empty() || is_within(path, top))?;
+            if sector.created_ms >= source.restored_ms {
+                Some(Age::Replaces)
+            } else {
+                source.has_gaps.then_some(Age::FillsIn)
+            }
+        };
+        let count = copies.first().map_or(u64::from(sector.raw_len > 0), |copy| copy.layout().segments());
+        output.take((count, &segment), &age_of)?;
+    }
+    fs::syncfs(&output.root).map_err(|e| io_at("write", to)(e.into()))?;
+    Ok(output.done)
 }

@@ -174,7 +174,7 @@ impl SourceKind for BucketKind {
 
 impl Reviver for BucketKind {}
 
-fn excludes(source: &Source) -> Result<Excludes, WorkloadError> {
+pub(crate) fn excludes(source: &Source) -> Result<Excludes, WorkloadError> {
     Excludes::new(&source.excludes, false).map_err(|e| WorkloadError::Unfit(e.to_string()))
 }
 

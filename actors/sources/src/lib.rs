@@ -26,6 +26,7 @@ pub mod fuzz;
 pub mod guard;
 mod leftovers;
 pub mod ready;
+pub mod remote;
 pub mod revival;
 pub mod sanity;
 pub mod shared;
@@ -132,7 +133,7 @@ trait SourceKind: Reviver + Sync {
 }
 
 /// Stopped containers are started first: a command after a source, or a database, may need them.
-const KINDS: [&dyn SourceKind; 7] = [
+const KINDS: [&dyn SourceKind; 8] = [
     &docker::Docker,
     &folder::Folder,
     &vm::Vm,
@@ -140,6 +141,7 @@ const KINDS: [&dyn SourceKind; 7] = [
     &database::DatabaseServer,
     &stream::Stream,
     &bucket::BucketKind,
+    &remote::RemoteKind,
 ];
 
 /// Like [`kind_of`], for a dfs name too.
@@ -155,6 +157,7 @@ fn kind_of(name: &[u8]) -> &'static dyn SourceKind {
         Some(Workload::Database(_)) => &database::DatabaseServer,
         Some(Workload::Disk) => &disk::Disk,
         Some(Workload::Vm) => &vm::Vm,
+        Some(Workload::Remote(_)) => &remote::RemoteKind,
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Verdict {
     pub own_files: Option<String>,
     /// Members that may not be consistent: their path in the source, and the reason.
     pub doubtful: BTreeMap<Vec<u8>, String>,
+    /// Its computer stopped answering. The rest counts as unread.
+    pub is_cut: bool,
     /// The times that the stored log of a continuous database covers.
     pub log: Option<zoneward_consensus::continuous::Span>,
 }

@@ -3,6 +3,7 @@
 pub(crate) mod dump;
 pub mod image;
 pub mod lookout;
+pub(crate) mod names;
 pub(crate) mod on_behalf;
 pub mod run;
 pub(crate) mod sandbox;

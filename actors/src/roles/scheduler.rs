@@ -71,6 +71,11 @@ fn begin_scheduled(node: &Arc<Node>) -> Result<bool, ZoneError> {
     // First the others are asked: that tells how their clocks stand, too.
     let heard = heard(node);
     let Some(due) = scheduled(node, &heard) else { return Ok(false) };
+    begin_due(node, due)
+}
+
+/// `false`: others were faster.
+pub(crate) fn begin_due(node: &Arc<Node>, due: calendar::Due) -> Result<bool, ZoneError> {
     let calendar::Due { name, after_ms, due_ms, sources } = due;
     turns::begin(node, sources, |checkpoint, sources| Command::RunSchedule {
         name,

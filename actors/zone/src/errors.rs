@@ -174,6 +174,7 @@ impl ZoneError {
             Self::SourceMoved { .. } | Self::DiskChanged { .. } => RefusedSource::MOVED,
             Self::Hook { .. } => RefusedSource::HOOK,
             Self::Workload { source: WorkloadError::Empty(_), .. } => RefusedSource::EMPTY,
+            Self::Workload { source: WorkloadError::Asleep(_), .. } => RefusedSource::SILENT,
             Self::Workload { .. } => RefusedSource::TOOL,
             Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
             Self::NotAllowed { .. } => RefusedSource::NOT_ALLOWED,
@@ -281,6 +282,9 @@ pub enum WorkloadError {
     /// This device lacks a program or an image.
     #[error("{0}")]
     Missing(String),
+    /// The computer of a remote source is off, asleep or away.
+    #[error("{0}")]
+    Asleep(String),
     #[error("{0}")]
     Empty(&'static str),
     #[error("{0} exists already, and is never written over")]

@@ -176,6 +176,8 @@ fn find(state: &State, subjects: &Subjects, before: &Findings) -> Findings {
         let now = subjects.targets.get(&t.id).and_then(|url| match url.parse().ok()? {
             // The marker is missing in the empty mount point of a disk that was just unplugged.
             Url::File(folder) => machine.folder(&folder.join(zoneward_targets::MARKER_NAME)),
+            // A remote's name is no host, and only rclone knows where it leads.
+            Url::Rclone(_) => None,
             url => server(t, &url),
         });
         Some((t.id, (t.url.clone(), renewed(before.of_target(t), now)?)))

@@ -248,8 +248,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
             Some(_) => Err(Refusal::Differs("the record")),
             None => Err(Refusal::Unknown("the record")),
         },
-        Command::AddTarget { .. } => targets::add(c, command),
-        Command::EditTarget { .. } => targets::edit(c, command),
+        Command::AddTarget { .. } => targets::add(c, command).map(|()| c.need_level(command.level())),
+        Command::EditTarget { .. } => targets::edit(c, command).map(|()| c.need_level(command.level())),
         Command::RemoveTarget { target, lose } => targets::remove(c, *target, *lose),
         Command::SetCredentials { target, credentials } => {
             credentials_ok(credentials)?;
@@ -453,7 +453,10 @@ pub(crate) fn credentials_ok(sealed: &str) -> Applied {
 }
 
 fn reading_ok(source: &crate::model::Source, reading: &ReadOptions) -> Applied {
-    let misplaced = (reading.is_of_workload() && source.workload().is_none()).then_some(ReadFault::Command);
+    reading.credentials.as_deref().map_or(Ok(()), credentials_ok)?;
+    let is_misplaced = (reading.is_of_workload() && source.workload().is_none())
+        || (reading.credentials.is_some() && !source.is_remote());
+    let misplaced = is_misplaced.then_some(ReadFault::Command);
     reading.fault().or(misplaced).map_or(Ok(()), |fault| Err(Refusal::Range(fault.subject())))
 }
 
@@ -475,6 +478,9 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     }
     if source.targets.iter().any(|id| !c.state.targets.contains_key(id)) {
         return Err(Refusal::Unknown("the target"));
+    }
+    if source.taken_ms.is_some_and(|taken_ms| taken_ms > c.now) {
+        return Err(Refusal::Range("the date"));
     }
     reading_ok(source, &source.reading)?;
     users::may_be(c, source)?;
@@ -501,6 +507,11 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
         record.drill = None;
         record.drills = Default::default();
         record.mirrors = Default::default();
+    }
+    let fed_ms = c.state.sources.get(&source.id).and_then(|old| old.fed_ms);
+    record.fed_ms = source.expect_every_s.map(|_| fed_ms.unwrap_or(c.now));
+    if source.needs_reach() {
+        c.need_level(crate::workloads::REACH_LEVEL);
     }
     if source.continuous {
         c.need_level(crate::continuous::LEVEL);

@@ -20,6 +20,9 @@ fn digest(settings: &impl Serialize) -> Digest {
 pub fn of_source(s: &Source) -> Digest {
     let Source { id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading, .. } = s;
     let settings = (id, path, priority, copies, excludes, exclude_caches, one_file_system, nodes, reading);
+    if let Some(every_s) = s.expect_every_s {
+        return digest(&(settings, s.write_only, &s.targets, s.continuous, every_s));
+    }
     if let Some(auto_drill) = s.drills.is_on {
         return digest(&(settings, s.write_only, &s.targets, s.continuous, auto_drill));
     }

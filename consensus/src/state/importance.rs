@@ -15,11 +15,16 @@ impl Source {
     pub fn is_important(&self) -> bool {
         self.priority >= IMPORTANT
     }
+
+    /// Whether others make way for it. Another computer's files may take days, and never hold up a device's own.
+    fn goes_first(&self) -> bool {
+        self.is_important() && !self.is_remote()
+    }
 }
 
 impl State {
     pub fn is_important(&self, source: SourceId) -> bool {
-        self.source_ever(source).is_some_and(Source::is_important)
+        self.source_ever(source).is_some_and(Source::goes_first)
     }
 
     /// True if a checkpoint reads sources, and no important one.
@@ -32,16 +37,16 @@ impl State {
         self.is_minor(c) && sources.iter().any(|id| self.is_important(*id))
     }
 
-    /// True if a node should leave a checkpoint for important work. Only folders go on where they were left.
+    /// True if a node should leave a checkpoint for important work. Only folders and remote sources go on where they were left.
     pub fn should_make_way(&self, node: NodeId, c: &Checkpoint, now_ms: u64) -> bool {
         let waits = |other: &Checkpoint, t: &Task| {
-            let is_mine = |s: &Source| s.is_important() && self.should_read(node, other.id, s, now_ms);
+            let is_mine = |s: &Source| s.goes_first() && self.should_read(node, other.id, s, now_ms);
             t.state == TaskState::Running
                 && self.sources.get(&t.source).is_some_and(is_mine)
                 && self.lease_of(&Work::Pack { checkpoint: other.id, source: t.source }).is_none()
         };
         self.is_minor(c)
-            && c.reads().filter_map(|id| self.source_ever(id)).all(|s| s.workload().is_none())
+            && c.reads().filter_map(|id| self.source_ever(id)).all(|s| s.workload().is_none() || s.is_remote())
             && self
                 .running_all()
                 .iter()

@@ -418,6 +418,15 @@ pub struct Source {
     pub drills: Box<crate::workloads::Drills>,
     #[serde(default, skip_serializing_if = "Mirrors::is_empty")]
     pub mirrors: Box<Mirrors>,
+    /// A warning is raised if no backup finds a new or changed file for so many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expect_every_s: Option<u32>,
+    /// When a backup last found one, or when they began to be expected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fed_ms: Option<u64>,
+    /// Set if it stands for the old backups of another program: the date of the one that is read now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_ms: Option<u64>,
 }
 
 impl Source {
@@ -442,6 +451,9 @@ impl Source {
             drill: None,
             drills: Box::default(),
             mirrors: Box::default(),
+            expect_every_s: None,
+            fed_ms: None,
+            taken_ms: None,
         }
     }
 }

@@ -91,7 +91,7 @@ pub struct Schedule {
 impl Schedule {
     /// Whether the schedule's kind of work is done for a source, unless it is paused.
     pub fn covers(&self, source: &Source) -> bool {
-        let fits = if self.drill.is_some() { source.takes_drills() } else { !source.is_piped() };
+        let fits = if self.drill.is_some() { source.takes_drills() } else { !source.is_read_on_request() };
         fits && (self.sources.is_empty() || self.sources.contains(&source.id))
     }
 

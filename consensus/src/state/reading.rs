@@ -27,6 +27,9 @@ pub struct ReadOptions {
     /// The path of the file with that user's password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<String>,
+    /// The login of a remote source, sealed under the zone's secret for `from`; base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credentials: Option<String>,
     /// Shell command that tests the private copy in a drill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drill: Option<String>,
@@ -43,6 +46,7 @@ impl Default for ReadOptions {
             command: None,
             from: None,
             password_file: None,
+            credentials: None,
             drill: None,
         }
     }

@@ -117,7 +117,8 @@ pub fn sudden(state: &State) -> Vec<Sudden> {
 
 fn changes(state: &State, figures: impl Fn(&Checkpoint, &Task) -> Option<(u64, u64)>) -> Vec<Sudden> {
     let now = state.zone.as_ref().map_or(0, |z| z.credit_ms);
-    let lately = |c: &&Checkpoint| now.saturating_sub(c.credit_ms) < PINNED_MS && c.rewrite.is_none();
+    let lately =
+        |c: &&Checkpoint| now.saturating_sub(c.credit_ms) < PINNED_MS && c.rewrite.is_none() && c.taken_ms.is_none();
     let recent = state.checkpoints.values().filter(|c| c.is_complete()).filter(lately);
     let tasks = recent.flat_map(|c| c.tasks.iter().map(move |t| (c, t)));
     let sudden = |(c, t): (&Checkpoint, &Task)| {

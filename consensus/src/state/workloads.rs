@@ -11,6 +11,8 @@ use crate::names::SourceName;
 pub const LEVEL: u32 = 3;
 /// The feature level of [`Drills`].
 pub const DRILLS_LEVEL: u32 = 4;
+/// The feature level of remote sources, targets behind rclone, expected deliveries and imports.
+pub const REACH_LEVEL: u32 = 4;
 /// A drill ends after its backup began, so a week or a day later the backup at that hour comes a little early.
 const EARLY_MS: u64 = DAY_MS / 2;
 
@@ -22,6 +24,15 @@ pub enum Workload {
     Database(Family),
     Disk,
     Vm,
+    /// The files of another computer or of a cloud drive, which a device of the zone fetches.
+    Remote(Protocol),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protocol {
+    Smb,
+    Sftp,
+    Rclone,
 }
 
 /// Database servers that share their tools and formats.
@@ -34,7 +45,7 @@ pub enum Family {
 }
 
 /// Each scheme, without `://`.
-pub const SCHEMES: [(&str, Workload); 10] = [
+pub const SCHEMES: [(&str, Workload); 13] = [
     ("stream", Workload::Stream),
     ("docker", Workload::Docker),
     ("postgres", Workload::Database(Family::Postgres)),
@@ -45,6 +56,9 @@ pub const SCHEMES: [(&str, Workload); 10] = [
     ("valkey", Workload::Database(Family::Redis)),
     ("disk", Workload::Disk),
     ("vm", Workload::Vm),
+    ("smb", Workload::Remote(Protocol::Smb)),
+    ("sftp", Workload::Remote(Protocol::Sftp)),
+    ("rclone", Workload::Remote(Protocol::Rclone)),
 ];
 
 /// The last drill of a source.
@@ -134,6 +148,20 @@ impl Source {
         matches!(self.workload(), Some(Workload::Database(_)))
     }
 
+    pub fn is_remote(&self) -> bool {
+        matches!(self.workload(), Some(Workload::Remote(_)))
+    }
+
+    /// Whether it needs [`REACH_LEVEL`].
+    pub fn needs_reach(&self) -> bool {
+        self.is_remote() || self.expect_every_s.is_some() || self.taken_ms.is_some()
+    }
+
+    /// Whether only a backup that names it reads it.
+    pub fn is_read_on_request(&self) -> bool {
+        self.is_piped() || self.taken_ms.is_some()
+    }
+
     /// Whether it is stored as images of disks.
     pub fn has_images(&self) -> bool {
         matches!(self.workload(), Some(Workload::Disk | Workload::Vm))
@@ -166,7 +194,7 @@ impl Source {
         self.is_database() || self.workload() == Some(Workload::Stream)
     }
 
-    /// Whether it comes from standard input. Only a backup that names it reads it.
+    /// Whether it comes from standard input.
     pub fn is_piped(&self) -> bool {
         self.workload() == Some(Workload::Stream) && self.reading.command.is_none()
     }

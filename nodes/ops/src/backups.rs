@@ -46,7 +46,7 @@ pub fn no_source() -> Failure {
 
 /// The sources of a backup that names none.
 pub fn all_sources(state: &State) -> Vec<SourceId> {
-    state.sources.values().filter(|s| !s.is_piped()).map(|s| s.id).collect()
+    state.sources.values().filter(|s| !s.is_read_on_request()).map(|s| s.id).collect()
 }
 
 /// Whether a rollback on one device stops the backups of all.

@@ -205,6 +205,13 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
     // The login that was given has outlasted the loss of the zone, as the kit must.
     let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
     crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
+    if !file.has_passphrase() && !fresh {
+        // Only the words open such a file, so the kit has just been tried.
+        zoneward_zone::log::dropped(
+            "note that the kit was tried",
+            crate::kit::proof::Proof::of(&state).write(&Home::guest(dir)),
+        );
+    }
     channels.iter().for_each(|line| person.say(line));
     // Their row stays on the list otherwise.
     if let Err(failure) = rest::take_own_people(dir, &owner, person) {

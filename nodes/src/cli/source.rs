@@ -11,8 +11,8 @@ pub enum SourceCommand {
     Ls,
     /// Add a source. The next backup includes it
     Add {
-        /// Path of the source, DEVICE:PATH, or KIND://NAME. KIND is stream, docker, disk, vm, postgres, mariadb, mysql, mongodb, redis or
-        /// valkey
+        /// Path of the source, DEVICE:PATH, or KIND://NAME. KIND is smb, sftp, rclone, stream, docker, disk, vm, postgres,
+        /// mariadb, mysql, mongodb, redis or valkey
         #[arg(required_unless_present = "preset")]
         path: Option<PathBuf>,
         /// Add the usual folders of a system instead, each with its priority. Known sources stay as they are
@@ -28,6 +28,8 @@ pub enum SourceCommand {
         #[command(flatten)]
         settings: SourceArgs,
     },
+    /// Store the old backups of restic, BorgBackup or rsnapshot with their dates. Each must be a folder, so mount them first
+    Import(ImportArgs),
     /// Let the zone back up a path of this device, and run the commands of its source. Needed if another device set them
     Allow {
         /// Path, DEVICE:PATH or id of the source, or a folder in which other devices may add sources
@@ -48,6 +50,29 @@ pub enum SourceCommand {
         /// Path, DEVICE:PATH or id of the source
         source: OsString,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    /// Path under which they are kept, as in /old/laptop. It need not exist, and must be no source
+    pub name: PathBuf,
+    /// One folder for each old backup. DIR@TIME gives its date
+    #[arg(required = true, value_name = "DIR")]
+    pub folders: Vec<PathBuf>,
+    /// Take each date from the folder's path, or from the time of the folder by which the paths differ
+    #[arg(long, value_name = "FROM", default_value = "path")]
+    pub dates: Dates,
+    /// Store them. Without this, only the folders and their dates are shown
+    #[arg(long)]
+    pub apply: bool,
+    #[command(flatten)]
+    pub rules: RuleArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum Dates {
+    Path,
+    Mtime,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -86,6 +111,9 @@ pub struct SourceArgs {
     /// Drill a database after its first backup, and then each week. `=no` ends it [initially: yes]
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub auto_drill: Option<bool>,
+    /// Warn if no backup finds a new or changed file for this long, as in 7d. `never` ends it
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time_or_never)]
+    pub expect_every: Option<u32>,
     #[command(flatten)]
     pub reading: ReadingArgs,
 }
@@ -131,12 +159,15 @@ pub struct ReadingArgs {
     pub command: Option<String>,
     /// Address of a database server: its socket, HOST:PORT or container:NAME, with USER@ in front if needed [initially:
     /// the usual socket or port]. For a disk: its device or image file. For a machine: qemu:///session or its QMP socket
-    /// [initially: qemu:///system]
+    /// [initially: qemu:///system]. For smb: HOST/SHARE/FOLDER. For sftp: HOST/FOLDER. For rclone: REMOTE:FOLDER
     #[arg(long, value_name = "ADDRESS")]
     pub from: Option<String>,
     /// File whose first line is that user's password. '' removes it
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<String>,
+    /// JSON file with the login of an smb:// or sftp:// source, which only you can read. The zone keeps its content
+    #[arg(long, value_name = "FILE")]
+    pub credentials_file: Option<PathBuf>,
     /// Command that tests the private copy in a drill. It finds the copy's socket in ZONEWARD_SOCKET. '' removes the command
     #[arg(long, value_name = "CMD")]
     pub drill: Option<String>,

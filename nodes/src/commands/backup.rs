@@ -210,6 +210,15 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     Ok(code)
 }
 
+/// Stores the old backup that the source of an import points at. Any date may look quite unlike the one before.
+pub(super) fn of_import(g: &Global, out: Out, zone: &mut Zone, source: SourceId) -> Result<i32, Failure> {
+    zoneward_ops::recover::refuse_while_pending(zone.home.dir())?;
+    let (sources, kind) = (vec![source], CheckpointKind::Incremental);
+    let request =
+        BackupRequest { sources, kind, dry_run: false, allow_empty: true, allow_older_home: false, threads: threads() };
+    one_round(g, out, zone, &BackupArgs::default(), &request, Vec::new(), Vec::new()).map(|made| made.code)
+}
+
 /// Makes one backup, or two for `--important-first`.
 fn in_rounds(
     g: &Global,

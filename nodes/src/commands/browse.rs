@@ -57,7 +57,7 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
         .collect();
     serde_json::json!({
         "id": c.id, "seq": c.seq, "kind": zone.state().kind_made(c), "state": c.state, "started": utc_time(c.started_ms),
-        "finished": c.finished_ms.map(utc_time), "published": c.state == CheckpointState::Published,
+        "taken": c.taken_ms.map(utc_time), "finished": c.finished_ms.map(utc_time), "published": c.state == CheckpointState::Published,
         "tags": c.tags, "forgotten": c.forgotten.map(|f| utc_time(f.at_ms)),
         "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0), "sources": tasks,
     })
@@ -97,12 +97,12 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
             false => listed(&format!("  forgotten {}", local_time(f.at_ms))).into_owned(),
         });
         let gone = gone.unwrap_or_default();
-        let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.started_ms));
+        let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.date_ms()));
         let disks = disks.map_or_else(String::new, |disks| format!("  {}", listed(&disks)));
         out.answer(format!("{head}{kind}{tags}{gone}{note}{disks}"));
         for t in &c.tasks {
             let Some(s) = zone.state().source_ever(t.source) else { continue };
-            let as_of = if has_own_date(t.state, t.as_of_ms, c.started_ms) {
+            let as_of = if has_own_date(t.state, t.as_of_ms, c.date_ms()) {
                 format!("  {} {}", word("as of"), local_time(t.as_of_ms))
             } else {
                 String::new()

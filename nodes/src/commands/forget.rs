@@ -42,7 +42,7 @@ fn find(state: &State, names: &[String]) -> Result<Vec<CheckpointId>, Failure> {
 fn line(c: &Checkpoint) -> String {
     let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
     let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
-    format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.started_ms))
+    format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.date_ms()))
 }
 
 pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {

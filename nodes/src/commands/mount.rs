@@ -82,8 +82,8 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
 /// A checkpoint's folder. Its name begins with the number, so that names sort in order.
 fn folder(c: &Checkpoint, newest: u64) -> Shown {
     let digits = newest.to_string().len().max(4);
-    let name = format!("{:0digits$}_{}", c.seq, local_stamp(c.started_ms)).into_bytes();
-    let made = Stamp { secs: (c.started_ms / 1000) as i64, nanos: (c.started_ms % 1000) as u32 * 1_000_000 };
+    let name = format!("{:0digits$}_{}", c.seq, local_stamp(c.date_ms())).into_bytes();
+    let made = Stamp { secs: (c.date_ms() / 1000) as i64, nanos: (c.date_ms() % 1000) as u32 * 1_000_000 };
     Shown { checkpoint: c.id, name, made }
 }
 

@@ -15,7 +15,6 @@ use zoneward_restore::salvage::{Salvaged, Wanted};
 use zoneward_restore::{Held, sources_of};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::io_at;
 
 use super::restore;
 use crate::cli::Global;
@@ -46,7 +45,18 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
     let (latest, mut wanted, mut code) = (zone.state().find_checkpoint("latest")?.id, Vec::new(), exit::OK);
     // This refuses a place in a target or in the home.
     Plan::new(zone, latest, Selection::of_paths(zone, latest, &[])?, Place::Below(to), Default::default(), &out)?;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(to).map_err(io_at("make", to))?;
+    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(to);
+    made.and_then(|()| Ok(rustix::fs::access(to, rustix::fs::Access::WRITE_OK)?)).map_err(|e| {
+        Failure::new(table::BAD_COMMAND_LINE, format!("cannot write {}", to.display()))
+            .why(e.to_string())
+            .help("choose a new name. Nothing was changed")
+    })?;
+    let has_unknown = !zoneward_restore::salvage::unknown(zone).is_empty();
+    let owner = has_unknown.then(|| super::keys::unlock(g, zone)).transpose().unwrap_or_else(|e| {
+        out.warn(format!("a target has sectors that the zone does not know, and they may hold newer files. They open only for the owner: {}", e.what));
+        code = exit::DAMAGE;
+        None
+    });
     for source in sources_of(zone, latest) {
         let (name, found) = (show_path(&source.name), readable(zone, &source)?);
         let mut want = Wanted { path: source.path.clone(), restored_ms: 0, has_gaps: true };
@@ -74,14 +84,26 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
         }
         wanted.push(want);
     }
-    let found = zoneward_restore::salvage::salvage(zone, &wanted, to, &zoneward_ops::interrupt::stop())?;
-    let Salvaged { files, bytes: len, failed, failed_count, gaps } = found;
+    let found = zoneward_restore::salvage::salvage(
+        zone,
+        &wanted,
+        owner.as_ref().map(|it| &it.keys),
+        to,
+        &zoneward_ops::interrupt::stop(),
+    )?;
+    let Salvaged { files, bytes: len, failed, failed_count, older, older_count, newer_sectors, gaps } = found;
+    out.warn_some(
+        older.iter().map(|path| format!("/{}: this is an older version, or a file that was deleted", show_path(path))),
+        older_count,
+    );
     out.warn_some(failed.iter().map(|(path, why)| format!("/{}: {why}", show_path(path))), failed_count);
     out.json(&serde_json::json!({
-        "type": "summary", "schema": "zoneward.salvage/1", "files": files, "bytes": len, "failed": failed_count, "gaps": gaps,
+        "type": "summary", "schema": "zoneward.salvage/1", "files": files, "bytes": len, "failed": failed_count, "older": older_count, "gaps": gaps,
         "sources": Vec::from_iter(wanted.iter().map(|it| show_path(&it.path))),
     }));
-    if wanted.is_empty() {
+    if newer_sectors > 0 {
+        out.warn("the record of a newer backup is destroyed, or that backup was not finished. Its files come from its sectors");
+    } else if wanted.is_empty() {
         return Ok(code);
     }
     out.say(format!("taken from the sectors: {}, {}", plural(files, "file", "files"), bytes(len)));

@@ -2,6 +2,7 @@
 
 mod consent;
 mod forget_keys;
+mod import;
 mod lookup;
 mod notes;
 mod preset;
@@ -14,7 +15,7 @@ use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
-use zoneward_ops::units::{show_path, shown};
+use zoneward_ops::units::{show_path, shown, span};
 use zoneward_ops::words::next;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sources::folder::permitted::is_permitted;
@@ -35,6 +36,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
     let mut zone = open(g)?;
     let said = match command {
         SourceCommand::Ls => None,
+        SourceCommand::Import(a) => return import::import(g, out, zone, &a),
         SourceCommand::Add { preset: Some(preset), settings, .. } => {
             preset::add(g, out, &mut zone, preset, settings)?;
             Some("zoneward backup includes these sources from now on".into())
@@ -116,7 +118,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
         "continuous": s.continuous, "kind": state.kind_name(s), "command": s.reading.command, "from": s.reading.from, "password_file": s.reading.password_file,
-        "auto_drill": s.has_auto_drill(), "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
+        "expect_every_s": s.expect_every_s, "auto_drill": s.has_auto_drill(), "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
     })).collect::<Vec<_>>()}));
     for s in all {
         let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
@@ -134,6 +136,12 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         }
         if state.drills_unasked(s) {
             out.row("      drilled each week (--auto-drill)");
+        }
+        if let Some(every_s) = s.expect_every_s {
+            out.row(format!("      expects a new or changed file every {}", span(every_s.into())));
+        }
+        if s.taken_ms.is_some() {
+            out.row("      its import has not ended: run zoneward source import again");
         }
         if s.write_only {
             out.row("      write-only: restoring asks for the owner's key");

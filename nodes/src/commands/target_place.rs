@@ -11,7 +11,7 @@ pub(crate) use zoneward_ops::targets::place::{apart, parse_url, separate};
 
 /// Pairs a URL with its credentials. A network target needs the file; a directory ignores it.
 pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess, Failure> {
-    let needed = !matches!(url, Url::File(_));
+    let needed = url.needs_credentials();
     let credentials = match credentials.filter(|_| needed) {
         Some(path) => Some(read_credentials(path)?),
         None if needed => {
@@ -31,7 +31,7 @@ fn credentials_form(url: &Url) -> &'static str {
         Url::S3(_) => r#"{"access_key_id": "…", "secret_access_key": "…"}"#,
         Url::WebDav(_) => r#"{"user": "…", "password": "…"}"#,
         Url::Sftp(_) => r#"{"user": "…", "host_key": "…", "private_key": "…"}"#,
-        Url::Server(_) | Url::File(_) => "the token or the code from zoneward target token add",
+        Url::Server(_) | Url::File(_) | Url::Rclone(_) => "the token or the code from zoneward target token add",
     }
 }
 

@@ -3,6 +3,7 @@
 mod comparison;
 mod devices;
 mod folder;
+mod remote;
 mod sample;
 mod wait;
 mod zone;
@@ -29,6 +30,12 @@ pub(crate) use self::devices::end_with_trial;
 pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     if a.zone {
         return zone::trial(out, a.work.as_deref());
+    }
+    if let Some(place) = a.path.as_deref().and_then(Path::to_str).and_then(remote::place) {
+        return remote::trial(out, place, a.credentials_file.as_deref());
+    }
+    if a.credentials_file.is_some() {
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "--credentials-file is only for smb:// and sftp://"));
     }
     folder::trial(g, out, a.path.as_deref().unwrap_or(Path::new(".")), a.work.as_deref())
 }

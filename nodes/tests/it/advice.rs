@@ -272,7 +272,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
     ),
     (
         "it needs days to pass, and its advice is a plain backup or check",
-        "backup-stale backup-late source-late backlog copies-unaudited",
+        "backup-stale backup-late source-late source-unfed backlog copies-unaudited",
     ),
     (
         "it needs a kill, a race or another user",

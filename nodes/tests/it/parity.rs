@@ -209,6 +209,23 @@ fn a_salvage_takes_from_the_last_readable_list_what_only_a_list_knows() {
     }
 }
 
+#[test]
+fn a_salvage_finds_the_files_of_a_backup_whose_system_data_is_destroyed() {
+    let (b, _) = stored(2);
+    let before = sector_files(&b.path("target"));
+    photos(&b, 9);
+    b.expect(0, &["backup"]);
+    let new = sector_files(&b.path("target")).into_iter().filter(|it| !before.contains(it));
+    fs::remove_file(new.min_by_key(|it| len_of(it)).unwrap()).unwrap();
+    b.write("words", b.words());
+    crate::support::set_mode(b.path("words"), 0o600);
+    let anew = |args: &[&'static str]| [&["--home", "new", "--passphrase-file", "words"], args].concat();
+    b.run(&anew(&["recover", "--target", "target", "--state-only"]));
+    b.says(5, &["--home", "new", "sector", "salvage", "--to", "closed"], "They open only for the owner");
+    b.says(5, &anew(&["sector", "salvage", "--to", "out"]), "the record of a newer backup is destroyed");
+    assert_eq!(files_below(&b.restored("out")).len(), 9);
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_daemon_and_a_target_server_mend_by_themselves() {

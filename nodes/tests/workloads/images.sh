@@ -593,6 +593,7 @@ a_machine_of_libvirt_comes_back_as_a_new_one() {
     # A stored disk becomes a machine.
     zoneward -q source add disk://old --from vda
     zoneward -q backup disk://old
+    mkdir -p /var/lib/libvirt/images
     zoneward restore latest:disk://old --into vm://old
     same "$(virsh domstate old)" running
     qemu-img compare -U -F raw "$(virsh domblklist old | grep -o '/.*')" vda

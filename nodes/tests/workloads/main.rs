@@ -19,6 +19,7 @@ mod drills;
 mod home_server;
 mod images;
 mod kills;
+mod reach;
 mod servers;
 mod shell;
 mod streams;

@@ -10,7 +10,7 @@ use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use zoneward_consensus::model::Source;
-use zoneward_consensus::workloads::{Family, SCHEMES, Workload};
+use zoneward_consensus::workloads::{Family, Protocol, SCHEMES, Workload};
 use zoneward_sectors::ids::SourceId;
 
 use self::fixture::Fixture;
@@ -46,6 +46,9 @@ impl Column {
             Kind::Workload(Workload::Docker) => ("docker", None),
             Kind::Workload(Workload::Disk) => ("disk", None),
             Kind::Workload(Workload::Vm) => ("vm", None),
+            Kind::Workload(Workload::Remote(Protocol::Smb)) => ("smb", None),
+            Kind::Workload(Workload::Remote(Protocol::Sftp)) => ("sftp", None),
+            Kind::Workload(Workload::Remote(Protocol::Rclone)) => ("rclone", None),
             Kind::Workload(Workload::Database(Family::Postgres)) => ("postgres", Some(POSTGRES)),
             Kind::Workload(Workload::Database(Family::Mariadb)) => ("mariadb", Some(MARIADB)),
             Kind::Workload(Workload::Database(Family::Mongodb)) => ("mongodb", Some(MONGODB)),
@@ -136,6 +139,9 @@ columns! {
     disk: Kind::Workload(Workload::Disk), false;
     machine: Kind::Workload(Workload::Vm), false;
     bucket: Kind::Bucket, false;
+    smb: Kind::Workload(Workload::Remote(Protocol::Smb)), false;
+    sftp: Kind::Workload(Workload::Remote(Protocol::Sftp)), false;
+    rclone: Kind::Workload(Workload::Remote(Protocol::Rclone)), false;
 }
 
 #[test]

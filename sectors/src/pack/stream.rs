@@ -10,6 +10,7 @@ use super::outlet::{Behind, Outlet};
 use super::tracking::Tracking;
 use super::work::{Large, LargeEnd, Mode, Part, PieceBody};
 use crate::chunk::Sizes;
+use crate::diff::Unsteady;
 use crate::entry::{Meta, Xattrs};
 use crate::walk::Fallback;
 
@@ -49,7 +50,8 @@ pub(super) fn feed(
         let (path, meta, tracking) = (path.to_vec(), Meta { size: at + cut as u64, ..meta }, Tracking::Never);
         let (xattrs, fallback, (prefix, head)) = (xattrs.clone(), fallback.clone(), Default::default());
         let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking });
-        let end = at_end.then_some(LargeEnd { unsteady: false, full: true, again: false, error });
+        let unsteady = error.as_ref().and_then(|e| e.get_ref()).is_some_and(|e| e.is::<Unsteady>());
+        let end = at_end.then_some(LargeEnd { unsteady, full: true, again: false, error: error.filter(|_| !unsteady) });
         out.send(PieceBody::Large { large, mode: Mode::Stream, at, head, buf, parts, pad: 0, end }, cut as u64 + 4096)?;
         if at_end {
             shared.buffers.give(next);

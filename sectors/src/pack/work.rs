@@ -253,7 +253,10 @@ impl Worker<'_> {
             let start = tar.len();
             let news = match change {
                 Change::Gone(path) => News::Gone(path),
-                Change::Fetched(fetched) => self.fetched(&mut tar, *fetched),
+                Change::Fetched(fetched) => {
+                    unit.news.extend(fetched.entry.unsteady.then(|| News::Unsteady(fetched.entry.path.clone())));
+                    self.fetched(&mut tar, *fetched)
+                }
                 Change::Keep(entry) => News::Kept(entry),
                 // The first stage reads disks, and puts none into a batch.
                 Change::Disk(_) => return Err(PackError::Threads),
@@ -421,7 +424,7 @@ impl Worker<'_> {
             tar,
             &member_name(&self.task.prefix, &entry.path),
             &entry.meta,
-            b"",
+            &entry.link,
             &entry.xattrs,
             len,
             None,

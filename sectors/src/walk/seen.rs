@@ -44,9 +44,15 @@ pub struct Seen {
     pub former: Option<Box<Former>>,
     pub in_use: Option<InUse>,
     dev: u64,
-    root: Arc<Root>,
+    place: Place,
     /// The bytes at the start of `path` that are not on the disk.
     pub(super) added: usize,
+}
+
+enum Place {
+    Disk(Arc<Root>),
+    /// On another computer, under this path.
+    Remote(Vec<u8>),
 }
 
 /// The stored content of a large file that has changed since.
@@ -133,18 +139,20 @@ pub(super) fn close_last_dir() {
 
 impl Seen {
     pub(super) fn new(root: &Arc<Root>, path: Vec<u8>, meta: Meta, dev: u64, data: u64) -> Self {
-        Self {
-            path,
-            meta,
-            data,
-            had_base: false,
-            line: None,
-            former: None,
-            in_use: None,
-            dev,
-            root: root.clone(),
-            added: 0,
-        }
+        Self::at(Place::Disk(root.clone()), path, meta, dev, data)
+    }
+
+    /// An entry of another computer. It cannot be opened: its kind of source fetches it from `remote_path`.
+    pub fn remote(path: Vec<u8>, remote_path: Vec<u8>, meta: Meta) -> Self {
+        Self::at(Place::Remote(remote_path), path, meta, 0, meta.size)
+    }
+
+    fn at(place: Place, path: Vec<u8>, meta: Meta, dev: u64, data: u64) -> Self {
+        Self { path, meta, data, had_base: false, line: None, former: None, in_use: None, dev, place, added: 0 }
+    }
+
+    pub fn remote_path(&self) -> Option<&[u8]> {
+        if let Place::Remote(path) = &self.place { Some(path) } else { None }
     }
 
     /// Device and inode, which are equal for hard links of one file.
@@ -154,19 +162,20 @@ impl Seen {
 
     /// Runs `f` with the directory that holds the entry, and its name there.
     pub(super) fn with_dir<T>(&self, f: impl FnOnce(&OwnedFd, &[u8]) -> io::Result<T>) -> io::Result<T> {
-        if let Some(name) = &self.root.file {
-            return f(&self.root.fd, name);
+        let Place::Disk(root) = &self.place else { return Err(io::ErrorKind::Unsupported.into()) };
+        if let Some(name) = &root.file {
+            return f(&root.fd, name);
         }
         let path = &self.path[self.added..];
         if path.is_empty() {
-            return f(&self.root.fd, b".");
+            return f(&root.fd, b".");
         }
         let (dir, name) = split(path);
         LAST_DIR.with_borrow_mut(|last| {
-            if last.as_ref().is_none_or(|l| l.root != self.root.id || l.path != dir) {
+            if last.as_ref().is_none_or(|l| l.root != root.id || l.path != dir) {
                 let flags = OFlags::PATH | OFlags::DIRECTORY;
-                let fd = open_beneath(self.root.fd.as_fd(), dir, flags, Mode::empty())?;
-                *last = Some(LastDir { root: self.root.id, path: dir.to_vec(), fd });
+                let fd = open_beneath(root.fd.as_fd(), dir, flags, Mode::empty())?;
+                *last = Some(LastDir { root: root.id, path: dir.to_vec(), fd });
             }
             match last {
                 Some(l) => f(&l.fd, name),

@@ -26,6 +26,7 @@ const FURTHER_SERVERS: &[(&str, Run)] = &[
     ("WebDAV (rclone)", webdav::tests::over_rclone),
     ("WebDAV (sabre/dav)", webdav::tests::over_sabre),
     ("SFTP (rclone)", sftp::tests::over_rclone),
+    ("rclone://", webdav::tests::through_rclone),
 ];
 
 /// These servers replace a file in several steps, so a race for it may go either way. `docs/targets.md` warns of them.

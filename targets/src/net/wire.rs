@@ -3,8 +3,11 @@
 //! All requests that are sent here may be sent twice: they put a whole thing, ask, or remove. [`meaning`] says what an answer
 //! means, for all stores alike.
 
+mod rclone;
+
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -17,6 +20,7 @@ use super::patience::{Patience, Pauses};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, OPEN_TIME, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
+use crate::rclone::Rclone;
 use crate::said::{self, after_colon};
 use crate::xml;
 
@@ -96,6 +100,8 @@ pub(crate) fn meaning(status: StatusCode, code: &str, said: &str) -> Meaning {
 /// A connection pool to one server, and what went over it.
 pub(crate) struct Wire {
     client: reqwest::Client,
+    /// Takes the place of `client`, for a drive.
+    rclone: Option<Arc<Rclone>>,
     /// Looks at what comes as a success.
     look: Look,
     /// The target's URL, for people.
@@ -246,7 +252,11 @@ impl Wire {
         let (sent, received) = (AtomicU64::new(0), AtomicU64::new(0));
         let secrets = SECRETS.iter().filter_map(|name| Some(credentials?.get(name)?.to_owned())).collect();
         let (url, pauses) = (what.to_owned(), Pauses::default());
-        Ok(Self { client, look, url, sent, received, pauses, secrets, open_time: OPEN_TIME })
+        Ok(Self { client, rclone: None, look, url, sent, received, pauses, secrets, open_time: OPEN_TIME })
+    }
+
+    pub fn through(self, rclone: Arc<Rclone>) -> Self {
+        Self { rclone: Some(rclone), ..self }
     }
 
     /// Bytes of content that went out and came in.
@@ -305,11 +315,22 @@ impl Wire {
         // A dozen short reads may share the line, so their bytes count twice.
         let answer_len = ask.answer_max.saturating_mul(2).min(ANSWER_LEN_MAX).max(ask.answer_max);
         let limit = request_ms(ask.body.len() as u64 + answer_len);
-        let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
-        answer.unwrap_or(Err(WireError::TimedOut(limit))).and_then(|answer| (self.look)(ask, answer))
+        let exchange = async {
+            match &self.rclone {
+                Some(rclone) => self.exchange_with_rclone(rclone, ask).await,
+                None => self.exchange(&self.client, ask).await,
+            }
+        };
+        let answer = tokio::time::timeout(limit, exchange).await;
+        let answer = answer.unwrap_or(Err(WireError::TimedOut(limit)));
+        if let (Err(WireError::TimedOut(_)), Some(rclone)) = (&answer, self.rclone.clone()) {
+            // Without a thread, the old server is tried again.
+            let _ = tokio::task::spawn_blocking(move || rclone.end()).await;
+        }
+        answer.and_then(|answer| (self.look)(ask, answer))
     }
 
-    async fn exchange(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
+    async fn exchange(&self, client: &reqwest::Client, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let mut url: Url = ask.url.parse().map_err(|_| WireError::Nonsense("the URL cannot be used".to_owned()))?;
         let mut headers = ask.headers.clone();
         if ask.method == Method::PUT || ask.method == Method::POST {
@@ -322,7 +343,7 @@ impl Wire {
             *request.body_mut() = Some(ask.body.clone().into());
             // The answer to a read may be long, but it begins soon. Other requests may take work first.
             let is_read = ask.method == Method::GET || ask.method == Method::HEAD;
-            let (sent, limit) = (self.client.execute(request), request_ms(0));
+            let (sent, limit) = (client.execute(request), request_ms(0));
             let response = match is_read {
                 true => tokio::time::timeout(limit, sent).await.map_err(|_| WireError::TimedOut(limit))?,
                 false => sent.await,

@@ -31,7 +31,11 @@ pub(super) const EOF: u32 = 1;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Attrs {
     pub len: u64,
-    mode: u32,
+    pub mode: u32,
+    /// User and group.
+    pub owner: (u32, u32),
+    /// Seconds since 1970.
+    pub modified: u32,
 }
 
 impl Attrs {
@@ -115,13 +119,13 @@ impl<'a> In<'a> {
             out.len = self.u64()?;
         }
         if flags & 2 != 0 {
-            self.u64()?;
+            out.owner = (self.u32()?, self.u32()?);
         }
         if flags & 4 != 0 {
             out.mode = self.u32()?;
         }
         if flags & 8 != 0 {
-            self.u64()?;
+            (_, out.modified) = (self.u32()?, self.u32()?);
         }
         if flags & 0x8000_0000 != 0 {
             for _ in 0..self.u32()? {

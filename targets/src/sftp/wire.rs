@@ -18,7 +18,7 @@ pub(super) const CREATE: u32 = 8;
 pub(super) const TRUNCATE: u32 = 16;
 
 /// Bytes of content in one request: what every server takes.
-const PIECE_LEN: usize = 32 << 10;
+pub(super) const PIECE_LEN: usize = 32 << 10;
 /// Bytes of an answer to a read or a write, without its content.
 const STATUS_LEN_MAX: usize = 8 << 10;
 /// Requests that one read has in flight: more than twice the window of an SSH channel.
@@ -67,7 +67,7 @@ impl Session {
         if late { Err(SftpError::Line(io::ErrorKind::TimedOut)) } else { Ok(()) }
     }
 
-    pub fn open(&self, path: &str, flags: u32) -> Pending<Handle> {
+    pub fn open(&self, path: &(impl AsRef<[u8]> + ?Sized), flags: u32) -> Pending<Handle> {
         // Mode 0600 for what is made.
         self.ask(about(3, path).u32(flags).u32(4).u32(0o600), handle)
     }
@@ -89,7 +89,7 @@ impl Session {
     }
 
     /// Up to `len` bytes; `None` at the end of the file.
-    fn read_piece(&self, handle: &[u8], offset: u64, len: usize) -> Pending<Option<Bytes>> {
+    pub fn read_piece(&self, handle: &[u8], offset: u64, len: usize) -> Pending<Option<Bytes>> {
         let data = |kind, body| unless(EOF, string(DATA, kind, body));
         self.send(about(5, handle).u64(offset).u32(len as u32), len as u64, len + STATUS_LEN_MAX, data)
     }
@@ -190,9 +190,26 @@ impl Session {
         self.knows(b"statvfs@openssh.com").then(|| self.ask(request, free_bytes))
     }
 
+    pub fn open_dir(&self, path: &[u8]) -> Pending<Handle> {
+        self.ask(about(11, path), handle)
+    }
+
+    /// The next entries of an open directory, with their names as bytes. Its end is the status `EOF`.
+    pub fn read_dir(&self, handle: &[u8]) -> Pending<Vec<(Vec<u8>, Attrs)>> {
+        self.ask(about(12, handle), names)
+    }
+
+    pub fn read_link(&self, path: &[u8]) -> Pending<Bytes> {
+        self.ask(about(19, path), |kind, body| {
+            let body = expect(NAMES, kind, body)?;
+            let mut p = In(&body);
+            p.u32().and_then(|_| p.string()).map(|target| body.slice_ref(target))
+        })
+    }
+
     /// The entries of some directories, which are read side by side. A missing one has none.
     pub fn list(&self, paths: &[String]) -> Result<Vec<Entries>, SftpError> {
-        let asked: Vec<_> = paths.iter().map(|path| self.ask(about(11, path), handle)).collect();
+        let asked: Vec<_> = paths.iter().map(|path| self.open_dir(path.as_bytes())).collect();
         let opened: Vec<_> = asked.into_iter().map(|answer| unless(NO_SUCH_FILE, answer.wait())).collect();
         let all = opened.iter().cloned().collect::<Result<_, _>>().and_then(|handles| self.read_dirs(handles));
         opened.iter().flatten().flatten().for_each(|handle| drop(self.close(handle)));
@@ -205,11 +222,12 @@ impl Session {
             self.in_time(begun, LISTING_LEN * all.len() as u64)?;
             // Two pages of each: the second one mostly says that there are no more.
             let open = unread.iter().enumerate().filter_map(|(i, handle)| Some((i, handle.as_ref()?)));
-            let pages: Vec<_> =
-                open.flat_map(|dir| [dir; 2]).map(|(i, h)| (i, self.ask(about(12, h), names))).collect();
+            let pages: Vec<_> = open.flat_map(|dir| [dir; 2]).map(|(i, h)| (i, self.read_dir(h))).collect();
             for (i, page) in pages {
                 match page.wait() {
-                    Ok(entries) => all[i].extend(entries),
+                    Ok(entries) => all[i].extend(
+                        entries.iter().map(|(name, attrs)| (String::from_utf8_lossy(name).into_owned(), *attrs)),
+                    ),
                     Err(SftpError::Status(n, _)) if n == EOF || unread[i].is_none() => unread[i] = None,
                     Err(e) => return Err(e),
                 }
@@ -253,14 +271,14 @@ fn free_bytes(kind: u8, body: Bytes) -> Result<u64, SftpError> {
     Ok(unit.saturating_mul(free))
 }
 
-fn names(kind: u8, body: Bytes) -> Result<Entries, SftpError> {
+fn names(kind: u8, body: Bytes) -> Result<Vec<(Vec<u8>, Attrs)>, SftpError> {
     let body = expect(NAMES, kind, body)?;
-    let (mut p, mut all) = (In(&body), Entries::new());
+    let (mut p, mut all) = (In(&body), Vec::new());
     for _ in 0..p.u32()? {
-        let name = String::from_utf8_lossy(p.string()?).into_owned();
+        let name = p.string()?.to_vec();
         p.string()?;
         let attrs = p.attrs()?;
-        if name != "." && name != ".." {
+        if name != b"." && name != b".." {
             all.push((name, attrs));
         }
     }

@@ -87,7 +87,7 @@ fn host_port(host: &str) -> (&str, Option<&str>) {
 }
 
 /// A path without doubled slashes; one that climbs is refused.
-fn clean(path: &str) -> Result<String, UrlError> {
+pub(super) fn clean(path: &str) -> Result<String, UrlError> {
     let names: Vec<&str> = path.split('/').filter(|n| !n.is_empty() && *n != ".").collect();
     if names.contains(&"..") {
         return Err(UrlError::Climbs);

@@ -17,7 +17,8 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, NAMES_MAX, PART_LEN};
 use crate::net::{Ask, HttpAnswer, Wire, WireError, object_names};
 use crate::provider::Provider;
-use crate::url::WebDavUrl;
+use crate::rclone::Rclone;
+use crate::url::{RcloneUrl, Server, WebDavUrl};
 
 /// Bytes of a listing: a folder of 8,200 parts has about 3 MiB.
 const LISTING_LEN_MAX: u64 = 4 * ANSWER_LEN_MAX;
@@ -28,7 +29,7 @@ const LIST: &str = "<?xml version=\"1.0\" encoding=\"utf-8\"?><propfind xmlns=\"
                     <getcontentlength/></prop></propfind>";
 
 /// One folder of a server.
-pub(super) struct Client {
+pub(crate) struct Client {
     pub(super) wire: Wire,
     /// URL of the folder, for requests.
     base: String,
@@ -49,7 +50,7 @@ pub(super) struct Client {
 
 /// An entry of a folder.
 #[derive(Debug, PartialEq)]
-pub(super) struct DavEntry {
+pub(crate) struct DavEntry {
     pub name: String,
     pub folder: bool,
     pub len: u64,
@@ -87,6 +88,15 @@ impl Client {
         let (made, swept, stuck) = (Mutex::default(), AtomicBool::new(false), Mutex::default());
         let provider = Provider::at(&url.server.host);
         Ok(Self { wire, base, root, server, auth, provider, url: what, made, swept, stuck })
+    }
+
+    /// A client of an rclone that serves a remote. It waits for rclone's start.
+    pub fn of_rclone(url: &RcloneUrl, op: Op) -> Result<Self, TargetError> {
+        let (rclone, what) = (Rclone::webdav(url), url.to_string());
+        rclone.client().map_err(|reason| TargetError::Unreachable { op, what: what.clone(), reason })?;
+        let server = Server { tls: false, host: "rclone".into() };
+        let plain = Self::new(&WebDavUrl { server, folder: url.below_top().into() }, None)?;
+        Ok(Self { wire: Wire::new(None, &what, looked_at)?.through(rclone), url: what, ..plain })
     }
 
     /// The target's URL, for people.

@@ -101,6 +101,15 @@ pub(crate) fn over_rclone() -> Option<Vec<conformance::CheckResult>> {
     Some(Dav::of(servers::rclone()?, PASSWORD).results())
 }
 
+/// A target `rclone://`, whose rclone is our own child.
+pub(crate) fn through_rclone() -> Option<Vec<conformance::CheckResult>> {
+    drop(servers::rclone()?);
+    let dir = tempfile::tempdir().unwrap();
+    let url = Url::Rclone(crate::RcloneUrl::local(&dir.path().join("my drive/backups")));
+    let _kept = crate::create(&url, TargetId::random(), Existing::Refuse, None).unwrap();
+    Some(conformance::run(&|| crate::open(&url, None, None).unwrap()))
+}
+
 pub(crate) fn over_sabre() -> Option<Vec<conformance::CheckResult>> {
     Some(Dav::of(servers::sabre()?, PASSWORD).results())
 }

@@ -4,6 +4,7 @@ use zoneward_consensus::retention_rules::{FILES_MIN, MOST_CHANGED, MOST_GONE};
 use zoneward_sectors::diff::{Counts, Dropped, Hiding};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Why;
+use zoneward_sources::remote::CUT;
 use zoneward_zone::path_warnings::shorten;
 
 /// Bytes of a path in a warning, so that several fit.
@@ -14,7 +15,7 @@ const NO_LONGER: &str = "stored files that are no longer backed up: ";
 
 /// Whether a warning of a checkpoint is one of these.
 pub fn is_note(warning: &str) -> bool {
-    [NO_LONGER, MOST_GONE, MOST_CHANGED].iter().any(|start| warning.starts_with(start))
+    [NO_LONGER, MOST_GONE, MOST_CHANGED, CUT].iter().any(|start| warning.starts_with(start))
 }
 
 /// The warning that raises the alarm for a dump or an image.

@@ -48,6 +48,10 @@ pub struct SourceReport {
     pub notes: Vec<String>,
     /// The number of notes that report a failure.
     pub hooks_failed: u64,
+    /// Its computer stopped answering.
+    pub(super) is_cut: bool,
+    /// It expects new or changed files, and had one.
+    pub(super) is_fed: bool,
     /// Its identity and sizes, once it was read.
     pub(super) facts: Option<Facts>,
     /// Whether all unchanged content was taken over from the base.
@@ -93,7 +97,7 @@ pub(crate) fn unpacked(mut planned: Vec<Planned>) -> Vec<SourceReport> {
 
 /// Finishes the reading of a source, and makes its report.
 pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) -> SourceReport {
-    let Verdict { mut notes, failures, own_files, doubtful, refusal, log } =
+    let Verdict { mut notes, failures, own_files, doubtful, refusal, is_cut, log } =
         p.ready.finish(has_failed, &mut p.survey.scanned.counts);
     notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
     notes.extend(own_files);
@@ -121,6 +125,8 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         doubtful,
         notes,
         hooks_failed: failures,
+        is_cut,
+        is_fed: false,
         read: p.source.continuous.then_some(Step::Read { read_ms: p.begun_ms, log }),
         facts: p.ready.facts(),
         has_base: p.compare != Compare::All && p.gone.is_empty() && !p.base.is_empty(),
@@ -170,6 +176,8 @@ fn stats_of(r: &SourceReport) -> TaskStats {
         unsteady: packed.unsteady_count,
         vanished: counts.vanished + packed.vanished,
         hooks_failed: r.hooks_failed,
+        is_cut: r.is_cut,
+        is_fed: r.is_fed,
     }
 }
 

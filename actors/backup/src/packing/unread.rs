@@ -3,6 +3,8 @@
 //! An incremental backup builds on the newest one and has that version already, except for hard links to deleted files.
 //! A full backup builds on nothing, and a differential one on the last full one. Missing entries come from the newest
 //! checkpoint, in a layer of their own. A full backup stores their content again, so that it needs no older sector.
+//!
+//! An imported backup does the opposite: what it cannot read is left out, and never filled from another date.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter::Peekable;
@@ -12,11 +14,12 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_consensus::names;
 use zoneward_sectors::catalog::{CatalogError, Line};
-use zoneward_sectors::diff::Unseen;
+use zoneward_sectors::diff::{Change, Unseen};
 use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{Moving, PackError, PackReport, Packer, Progress, Settings, Task};
+use zoneward_sources::ready::Changes;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{Catalogs, Entries};
 use zoneward_zone::errors::ZoneError;
@@ -58,6 +61,16 @@ impl Unread {
     }
 }
 
+/// The changes of an import. So each file that fails is named as lacking, also in a whole catalog.
+pub(super) fn without_fallbacks(changes: Changes) -> Changes {
+    Box::new(changes.map(|mut change| {
+        if let Ok(Change::Put(seen) | Change::Link { seen, .. }) = &mut change {
+            seen.line = None;
+        }
+        change
+    }))
+}
+
 /// A source that was packed, with what it lacks.
 pub(crate) struct Lacking<'a> {
     source: SourceId,
@@ -89,6 +102,9 @@ impl Chains {
         let state = zone.state();
         let newest = state.base_chain(l.source, CheckpointKind::Incremental);
         let task = state.checkpoints.get(&checkpoint)?.tasks.iter().find(|t| t.source == l.source)?;
+        if state.sources.get(&l.source)?.taken_ms.is_some() {
+            return Some(Self { newest: Vec::new(), base: task.layers.clone(), own: Vec::new(), holds_last: false });
+        }
         let is_own = |l: &LayerId| state.layers.get(l).is_some_and(|l| l.checkpoint == checkpoint);
         let (own, base): (Vec<_>, Vec<_>) = task.layers.iter().copied().partition(is_own);
         let holds_last = base == newest;

@@ -62,7 +62,7 @@ impl Outlook {
             "newest" => Kept::WhileNewest,
             // No newer backup of a removed source will come.
             "tag" | "removed source" => Kept::NoEnd,
-            _ => match safe_until(c.started_ms, reason, rules, (now_ms, zone)).filter(|ms| *ms > now_ms) {
+            _ => match safe_until(c.date_ms(), reason, rules, (now_ms, zone)).filter(|ms| *ms > now_ms) {
                 Some(ms) => Kept::AtLeast(ms.saturating_add(grace_ms)),
                 None => Kept::UntilReplaced,
             },

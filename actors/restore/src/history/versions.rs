@@ -51,7 +51,7 @@ pub struct Past {
 
 impl Moment {
     pub fn of(c: &Checkpoint) -> Self {
-        Self { checkpoint: c.id, seq: c.seq, time_ms: c.started_ms }
+        Self { checkpoint: c.id, seq: c.seq, time_ms: c.date_ms() }
     }
 }
 

@@ -185,6 +185,7 @@ fn part_of(state: &State, source: &Source) -> Option<Part> {
         None if state.is_in_store(source) => Part::Bucket,
         // It lies elsewhere, and was not lost with a device.
         None if !state.is_folder(source) => return None,
+        Some(Workload::Remote(_)) => return None,
         None => Part::Folder,
         Some(Workload::Docker) => Part::Project,
         Some(Workload::Database(_)) => Part::Database,

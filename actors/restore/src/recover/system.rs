@@ -36,7 +36,7 @@ const SECRET_LEN_MAX: u64 = 1 << 16;
 pub(super) const WASTE_MAX: Duration = Duration::from_secs(60);
 
 /// A target that is open, with the zone's alias there.
-pub(super) struct Open {
+pub(crate) struct Open {
     pub name: String,
     pub alias: ZoneAlias,
     pub target: Arc<dyn Target>,
@@ -87,7 +87,7 @@ fn open_sector(
 }
 
 /// Any sector that a target lists, if it is this owner's and whole enough to be opened.
-pub(super) fn any_sector(
+pub(crate) fn any_sector(
     o: &Open,
     copy: CopyId,
     owner: &OwnerKeys,

@@ -56,6 +56,7 @@ impl Stored {
             rewrite: None,
             interrupted: false,
             folds: Vec::new(),
+            taken_ms: None,
         });
         c.tasks.retain(|t| t.source != source.id);
         c.tasks.push(Task {

@@ -4,14 +4,11 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_targets::objects::Object;
 
+use crate::shared::names::escaped;
+
 /// The beginning of each attribute's name. A header's name follows, or [`KEY`].
 const ATTRIBUTE: &str = "user.s3.";
 const KEY: &str = "key";
-/// Bytes of a name that file systems take.
-const NAME_LEN_MAX: usize = 255;
-/// Bytes of a name that stay when it is escaped, and the digits of the hash behind them.
-const KEPT_LEN: usize = 200;
-const HASH_LEN: usize = 32;
 
 /// The path of an object, and whether it only marks a folder. `is_displaced`: a folder has its name.
 pub(super) fn path_of(object: &Object, is_displaced: bool) -> (String, bool) {
@@ -20,21 +17,6 @@ pub(super) fn path_of(object: &Object, is_displaced: bool) -> (String, bool) {
     let file = names.pop().filter(|_| !is_folder).map(|name| escaped(name, b'f', is_displaced));
     let folders = names.into_iter().map(|name| escaped(name, b'd', false));
     (folders.chain(file).collect::<Vec<_>>().join("/"), is_folder)
-}
-
-fn escaped(name: &str, kind: u8, is_forced: bool) -> String {
-    let looks_escaped = name.rsplit_once("%%").is_some_and(|(_, hash)| hash.len() == HASH_LEN);
-    if !(is_forced
-        || looks_escaped
-        || matches!(name, "" | "." | "..")
-        || name.len() > NAME_LEN_MAX
-        || name.contains('\0'))
-    {
-        return name.to_owned();
-    }
-    let kept: String =
-        name.char_indices().take_while(|(at, c)| at + c.len_utf8() <= KEPT_LEN && *c != '\0').map(|(_, c)| c).collect();
-    format!("{kept}%%{:.HASH_LEN$}", sha256(&[&[kind], name.as_bytes()]).to_string())
 }
 
 /// The number that stands for an object's ETag, in the place of an inode.

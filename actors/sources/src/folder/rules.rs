@@ -47,6 +47,8 @@ pub struct Rules {
     /// Places whose last version stays.
     lost: Arc<Vec<Lost>>,
     one_file_system: bool,
+    /// The source is an old backup that is moved in. Its own path is only a name.
+    pub(super) is_import: bool,
     caches: bool,
     spill: Spill,
     scales: Option<Arc<Mutex<Scales>>>,
@@ -128,6 +130,7 @@ impl Rules {
             home,
             lost: Arc::default(),
             one_file_system: source.one_file_system,
+            is_import: source.taken_ms.is_some(),
             caches: source.exclude_caches,
             spill,
             scales: None,

@@ -78,7 +78,7 @@ pub(super) fn survey(
     threads: usize,
     stop: &Arc<AtomicBool>,
 ) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
-    let mut ground = ground_of(live, rules.one_file_system())?;
+    let mut ground = ground_of(if rules.is_import { root } else { live }, rules.one_file_system())?;
     // A lost mount stays listed until a person confirms that it is gone for good.
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
     ground.below.sort_unstable();

@@ -35,7 +35,7 @@ pub struct Backlog {
 pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
     let tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);
     tasks
-        .filter(|t| t.source == source.id && t.state == TaskState::Done)
+        .filter(|t| t.source == source.id && t.state == TaskState::Done && !t.stats.is_cut)
         .map(|t| t.as_of_ms)
         .max()
         .unwrap_or(source.added_ms)

@@ -100,7 +100,7 @@ impl Seen {
 
 /// How each schedule stands at a moment. `nodes`: those that were heard of late and reach a target.
 pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeMap<String, Stands> {
-    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, false));
+    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, Asked::Now));
     state.policy.schedules.iter().map(stand).collect()
 }
 
@@ -111,19 +111,24 @@ pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>
         .schedules
         .iter()
         .filter(|(_, s)| s.makes_backups())
-        .map(|(name, s)| stands(state, name, s, now_ms, nodes, true));
+        .map(|(name, s)| stands(state, name, s, now_ms, nodes, Asked::AsIfFree));
     let sources = |s| if let Stands::Begins(due) = s { due.sources } else { Vec::new() };
     all.flat_map(sources).collect()
 }
 
 /// The first schedule that begins a backup now.
 pub fn due(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<Due> {
-    first_due(state, now_ms, nodes, Schedule::makes_backups)
+    first_due(state, now_ms, nodes, Schedule::makes_backups, Asked::Now)
+}
+
+/// The first schedule that would begin a backup of a remote source now, if its computer answered.
+pub fn due_remote(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>, source: SourceId) -> Option<Due> {
+    first_due(state, now_ms, nodes, Schedule::makes_backups, Asked::Remote(source))
 }
 
 /// The first source that one of these nodes is to drill now.
 pub fn due_drill(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<SourceId> {
-    first_due(state, now_ms, nodes, |s| s.drill.is_some())?.sources.first().copied()
+    first_due(state, now_ms, nodes, |s| s.drill.is_some(), Asked::Now)?.sources.first().copied()
 }
 
 fn first_due(
@@ -131,9 +136,10 @@ fn first_due(
     now_ms: u64,
     nodes: &BTreeMap<NodeId, MachineLoad>,
     counts: fn(&Schedule) -> bool,
+    asked: Asked,
 ) -> Option<Due> {
     let mut all = state.policy.schedules.iter().filter(|(_, s)| counts(s));
-    all.find_map(|(name, s)| match stands(state, name, s, now_ms, nodes, false) {
+    all.find_map(|(name, s)| match stands(state, name, s, now_ms, nodes, asked) {
         Stands::Begins(due) => Some(due),
         _ => None,
     })
@@ -162,7 +168,8 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
     }
     let c = &state.policy.conditions;
     let can_begin = |source: &&Source| {
-        let wanted = state.policy.schedules.values().any(|s| s.backs_up(source));
+        // A remote source may be asleep. Its next backup stores again what is lost.
+        let wanted = !source.is_remote() && state.policy.schedules.values().any(|s| s.backs_up(source));
         wanted && state.obstacle(source.id).is_none() && readers(state, source, nodes).any(|a| is_fit(c, a))
     };
     let (mut sources, mut all) = (Vec::new(), BTreeSet::new());
@@ -181,15 +188,25 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
     (!sources.is_empty()).then_some(Repair { sources, gone: all })
 }
 
-/// `free`: as if no checkpoint or rollback were in the way.
+/// The sources that a look at a schedule is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Asked {
+    /// All but the remote ones. Only their own device can tell whether those answer.
+    Now,
+    /// The same, as if no checkpoint or rollback were in the way.
+    AsIfFree,
+    Remote(SourceId),
+}
+
 fn stands(
     state: &State,
     name: &str,
     s: &Schedule,
     now_ms: u64,
     nodes: &BTreeMap<NodeId, MachineLoad>,
-    free: bool,
+    asked: Asked,
 ) -> Stands {
+    let free = asked == Asked::AsIfFree;
     if s.paused {
         return Stands::Paused;
     }
@@ -208,7 +225,8 @@ fn stands(
             None => Stands::Unreadable("no date ever matches it".into()),
         };
     }
-    let missed = |x: &Source| missed(state, s, x, &tab, since, now_ms);
+    let is_meant = |x: &Source| if let Asked::Remote(id) = asked { x.id == id } else { !x.is_remote() };
+    let missed = |x: &Source| is_meant(x).then(|| missed(state, s, x, &tab, since, now_ms))?;
     let mut due: Vec<(&Source, u64)> = all.into_iter().filter_map(|x| Some((x, missed(x)?))).collect();
     let Some(at) = due.iter().map(|(_, at)| *at).min() else {
         return tab.after(now_ms).map_or_else(|| Stands::Unreadable("no date ever matches it".into()), Stands::Next);
@@ -270,7 +288,7 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
             .after(since.max(drilled))
             .filter(|at| *at <= now_ms && zoneward_backup::health::drill::newest_of(state, source).is_some());
     }
-    let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source.id, now_ms)).max();
+    let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source, now_ms)).max();
     let at = tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms)?;
     // Somebody gave up a backup that stood for this moment: they do not want it again before the next one.
     let stopped = |c: &&Checkpoint| {
@@ -286,7 +304,15 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
 }
 
 /// When a source was read, as far as a checkpoint tells: by itself, or by an earlier one, which may have been forgotten.
-fn read_ms(state: &State, c: &Checkpoint, source: SourceId, now_ms: u64) -> Option<u64> {
+fn read_ms(state: &State, c: &Checkpoint, source: &Source, now_ms: u64) -> Option<u64> {
+    let is_cut = c.tasks.iter().any(|t| t.source == source.id && t.stats.is_cut);
+    let was_refused =
+        |is_meant: bool| c.refused.iter().any(|r| r.source == source.id && r.was_asleep(source) == is_meant);
+    // A refused login must not be tried again and again, whatever was cut before.
+    if was_refused(true) || (is_cut && !was_refused(false)) {
+        return None;
+    }
+    let source = source.id;
     if was_read(c, source) {
         // Beside other checkpoints, the source may have been read days before or after the checkpoint's date.
         let own = c.tasks.iter().find(|t| t.source == source && t.state == TaskState::Done && state.is_parallel());

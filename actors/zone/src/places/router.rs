@@ -29,7 +29,7 @@ fn answers(address: SocketAddr, wait: Duration) -> io::Result<bool> {
 
 fn port(url: &Url) -> Option<u16> {
     let server = match url {
-        Url::File(_) => return None,
+        Url::File(_) | Url::Rclone(_) => return None,
         Url::Sftp(url) => return Some(url.port),
         Url::Server(url) => return Some(url.port),
         Url::S3(url) => &url.server,

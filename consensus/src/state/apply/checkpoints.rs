@@ -109,6 +109,7 @@ pub(super) fn begin(
         rewrite: None,
         interrupted: false,
         folds: Vec::new(),
+        taken_ms: None,
     };
     c.state.next_seq = seq;
     c.state.checkpoints.insert(id, checkpoint);
@@ -327,12 +328,16 @@ pub fn finish_task(c: &mut Change<'_>, command: &Command) -> Applied {
         c.rows.insert(Row::Checkpoint(*checkpoint));
         return Ok(());
     }
+    let taken_ms = c.state.sources.get(source).and_then(|s| s.taken_ms);
     if !is_moment {
-        task.as_of_ms = scanned_ms.unwrap_or(x.started_ms);
+        task.as_of_ms = taken_ms.or(scanned_ms).unwrap_or(x.started_ms);
     }
     task.stats = stats.clone();
     task.warnings = warnings.iter().take(WARNINGS_MAX).cloned().collect();
+    let as_of_ms = task.as_of_ms;
+    x.taken_ms = taken_ms.filter(|_| x.reads().count() == 1);
     if let Some(s) = c.state.sources.get_mut(source) {
+        s.fed_ms = s.fed_ms.map(|before| if stats.is_fed { as_of_ms } else { before });
         if let Some(ground) = ground {
             let below = ground.below.iter().take(MOUNTS_MAX).cloned().collect();
             s.grounds.retain(|node, _| c.state.nodes.contains_key(node));

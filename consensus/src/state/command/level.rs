@@ -2,6 +2,7 @@
 
 use super::{Command, FIRST_LEVEL};
 use crate::model::Source;
+use crate::workloads::REACH_LEVEL;
 use crate::{chosen, continuous, mirrors};
 
 impl Command {
@@ -18,6 +19,10 @@ impl Command {
             Self::MapBucket { .. } => crate::names::BUCKET_LEVEL,
             Self::SetTerms { terms, .. } if terms.in_return.is_some() => crate::terms::RETURN_LEVEL,
             Self::SetNodeDomain { .. } => crate::hosts::DOMAIN_LEVEL,
+            Self::PutSource { source } if source.needs_reach() => REACH_LEVEL,
+            Self::AddTarget { url, .. } | Self::EditTarget { url: Some(url), .. } if url.starts_with("rclone:") => {
+                REACH_LEVEL
+            }
             Self::PutSource { source: Source { targets, .. } } | Self::OpenSector { targets, .. }
                 if !targets.is_empty() =>
             {

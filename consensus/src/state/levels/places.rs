@@ -130,13 +130,14 @@ impl Place {
         let readers = all.iter().filter(|(n, _)| state.can_read(**n, s));
         let spots: Vec<_> = readers.filter_map(|(n, f)| Some((*n, f.sources.get(&s.id)?))).collect();
         let mut place = Self::of_spots(&spots);
+        let remote = || s.reading.from.as_ref().filter(|_| s.is_remote()).map(|from| format!("remote://{from}"));
         if state.is_in_store(s) {
             place.nodes = state.nodes.keys().copied().filter(|n| state.engine_on(*n).is_some()).collect();
             place.any_disk =
                 place.nodes.iter().any(|n| spots.iter().all(|(of, spot)| of != n || spot.disks.is_empty()));
-        } else if let Some(bucket) = state.bucket_of(&s.path) {
+        } else if let Some(url) = state.bucket_of(&s.path).map(|bucket| bucket.url.clone()).or_else(remote) {
             place.any_disk = true;
-            match host_of(&bucket.url).filter(|host| !is_loopback(host)) {
+            match host_of(&url).filter(|host| !is_loopback(host)) {
                 Some(host) => place.hosts = [host].into(),
                 None => place.nodes = state.readers(s).collect(),
             }

@@ -209,7 +209,7 @@ impl<'a> World<'a> {
         }
         for c in self.content.complete.iter().rev() {
             let refused = c.refused.iter().find(|r| r.source == s.id);
-            if let Some(r) = refused.filter(|r| !r.was_away()) {
+            if let Some(r) = refused.filter(|r| !r.was_away() && !r.was_asleep(s)) {
                 return (
                     if r.code == RefusedSource::NO_TARGET { Original::There } else { Original::Doubtful },
                     Some(r),

@@ -62,9 +62,17 @@ pub struct Checkpoint {
     pub interrupted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folds: Vec<crate::continuous::Fold>,
+    /// Set if it was imported: when another program took it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_ms: Option<u64>,
 }
 
 impl Checkpoint {
+    /// The date that lists and the rules go by. Order, grace and levels do not.
+    pub fn date_ms(&self) -> u64 {
+        self.taken_ms.unwrap_or(self.started_ms)
+    }
+
     /// True for the synthetic checkpoint that a prune makes.
     pub fn is_prune(&self) -> bool {
         self.rewrite.as_ref().is_some_and(|r| r.max_waste.is_some())
@@ -149,6 +157,11 @@ impl RefusedSource {
     /// No node looked at the source yet: its device comes after the one that this checkpoint reads.
     pub const NEXT: u16 = 1631;
 
+    /// True if the computer of a remote source was off or asleep, which is no trouble until the source is late.
+    pub fn was_asleep(&self, source: &super::Source) -> bool {
+        self.code == Self::SILENT && source.is_remote()
+    }
+
     /// True if nobody looked at the source, so that it is still due.
     pub fn was_away(&self) -> bool {
         matches!(self.code, Self::AWAY | Self::NEXT)
@@ -215,6 +228,12 @@ pub struct TaskStats {
     pub vanished: u64,
     /// Commands after the source that failed, and snapshots that could not be removed.
     pub hooks_failed: u64,
+    /// The source's computer stopped answering. What was not fetched counts as unread, and the source is still due.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut: bool,
+    /// A source that expects new or changed files had one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_fed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

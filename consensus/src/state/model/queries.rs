@@ -35,7 +35,7 @@ impl Checkpoint {
     /// The time of the content. A synthetic checkpoint holds the content of an earlier one.
     pub fn content_ms(&self) -> u64 {
         let newest = self.tasks.iter().map(|t| t.as_of_ms).max();
-        newest.filter(|_| self.kind == CheckpointKind::Synthetic).unwrap_or(self.started_ms)
+        newest.filter(|_| self.kind == CheckpointKind::Synthetic).unwrap_or(self.date_ms())
     }
 
     /// True if every source in the checkpoint can be restored.

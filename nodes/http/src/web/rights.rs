@@ -72,6 +72,8 @@ const TABLE: &[(&str, Need, Option<Act>)] = &[
     ("GET /phones", OWNER, None),
     ("POST /phones", OWNER, Some(Act::LetPhoneIn)),
     ("POST /phones/close", OWNER, Some(Act::ShutPhonesOut)),
+    ("GET /sources/computer", OWNER, None),
+    ("POST /sources/computer", OWNER, Some(Act::AddSource)),
     ("GET /sources/new", OWNER, None),
     ("POST /sources/new", OWNER, Some(Act::AddSource)),
     ("GET /sources/{id}", OWNER, None),

@@ -6,6 +6,7 @@ mod examples;
 mod growth;
 mod lines;
 mod mirrors;
+mod new_computer;
 mod new_source;
 mod new_target;
 mod notices;
@@ -39,6 +40,7 @@ pub fn configure(config: &mut ServiceConfig) {
     config.service((rules::show, rules::save, providers::show, providers::begin));
     config.service((notices::show, notices::ask, notices::add, notices::test, notices::remove));
     // `new` and `picture` come before the ids, which would match them too.
+    config.service((new_computer::show, new_computer::add));
     config.service((new_source::show, new_source::add, source::show, source::save, source::allow, source::remove));
     config.service((new_target::show, new_target::begin, new_target::picture, new_target::add));
     config.service((target::show, target::test, target::switch, target::ask_remove, target::remove));

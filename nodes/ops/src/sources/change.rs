@@ -16,7 +16,7 @@ use zoneward_zone::log::chain;
 use super::devices::{self, Before};
 use super::settings::{Settings, checked_readers};
 use super::typed_patterns::Notes;
-use super::{choice, continuous, drills, known, workload};
+use super::{choice, continuous, drills, known, remote, workload};
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 use crate::{Asker, Context, Outcome};
@@ -182,9 +182,17 @@ pub(super) struct Put<'a> {
 
 impl Put<'_> {
     pub fn run(mut self, cx: &Context, before: Option<Source>, mut source: Source) -> Result<Change, Failure> {
+        if before.is_none() {
+            remote::begin(&mut source);
+        }
         let pattern_notes = self.settings.apply(cx, &mut source)?;
         workload::complete_path(cx, &mut source);
         workload::check(&cx.state(), &source)?;
+        remote::complete(cx, before.as_ref(), &mut source, self.settings)?;
+        if source.needs_reach() && source.workload().is_none() {
+            let put = Command::PutSource { source: source.clone() };
+            devices::demand_level(cx, &cx.state(), &put, "the zone cannot have this kind of source yet")?;
+        }
         let comes_here = source.is_on(cx.me()) && before.as_ref().is_some_and(|old| !old.is_on(cx.me()));
         if comes_here && matches!(cx.asker, Asker::Typed) {
             allowed::take_over(cx.home(), &source)?;
@@ -223,6 +231,10 @@ impl Put<'_> {
         }
         if before.as_ref().is_some_and(|old| old.write_only != write_only) {
             cx.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
+        }
+        if source.is_remote() && !cx.state().is_parallel() {
+            // So the device's own backups need not wait for it.
+            cx.propose(Command::SeparateBackups {})?;
         }
         if let Some(command) = switch {
             cx.propose(command)?;

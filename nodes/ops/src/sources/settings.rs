@@ -7,6 +7,7 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::reading::{ReadFault, ReadOptions, SnapshotKind};
 use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_targets::Credentials;
 
 use super::patterns::Refused;
 use super::typed_patterns::{Notes, PatternResolver};
@@ -28,6 +29,10 @@ pub struct Settings {
     pub continuous: Option<bool>,
     /// Whether a database is drilled without being asked.
     pub auto_drill: Option<bool>,
+    /// Seconds within which a new or changed file is expected. 0 ends that.
+    pub expect_every_s: Option<u32>,
+    /// The date of the old backup that an import reads next.
+    pub taken_ms: Option<u64>,
     /// Only the command line sets its commands: they may run on this device from then on.
     pub reading: ReadChange,
 }
@@ -51,6 +56,7 @@ pub struct ReadChange {
     pub command: Option<String>,
     pub from: Option<String>,
     pub password_file: Option<String>,
+    pub credentials: Option<Credentials>,
     pub drill: Option<String>,
 }
 
@@ -74,6 +80,8 @@ impl Settings {
         source.one_file_system = self.one_file_system.unwrap_or(source.one_file_system);
         source.write_only = self.write_only.unwrap_or(source.write_only);
         source.continuous = self.continuous.unwrap_or(source.continuous);
+        source.expect_every_s = self.expect_every_s.or(source.expect_every_s).filter(|every_s| *every_s > 0);
+        source.taken_ms = self.taken_ms.or(source.taken_ms);
         self.targets.iter().try_for_each(|asked| super::choice::choose(cx, source, asked))?;
         self.reading.apply(&mut source.reading)?;
         self.patterns.apply(cx, source)

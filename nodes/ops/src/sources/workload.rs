@@ -10,12 +10,13 @@ use zoneward_sources::{Here, allowed};
 use zoneward_zone::errors::ZoneError;
 
 use super::devices::demand_level;
+use super::remote;
 use super::settings::ReadChange;
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 use crate::{Asker, Context};
 
-fn unfit(field: &str, what: impl Into<String>) -> Failure {
+pub(super) fn unfit(field: &str, what: impl Into<String>) -> Failure {
     let what = what.into();
     Failure::new(table::WORKLOAD_UNFIT, &what).at(field, what)
 }
@@ -26,6 +27,10 @@ pub(super) fn path(name: SourceName<'_>) -> Result<Vec<u8>, Failure> {
 if matches!(name.workload(), Some(Workload::Disk | Workload::Vm)) {
 return unfit("/path", "the name after :// has only letters, digits and -_.").help("for example: zoneward source add disk://system --from DEVICE. A machine of libvirt goes by its name or its UUID");
 }
+        if matches!(name.workload(), Some(Workload::Remote(_))) {
+            return unfit("/path", "the name after :// is a label of letters, digits and -_. The address follows --from")
+                .help("for example: zoneward source add smb://ann --from ann-laptop.local/Users/Ann --credentials-file FILE");
+        }
         unfit("/path", "the name after :// is a label of letters, digits and -_. for a whole server, project or stream")
             .help("for example: zoneward source add postgres://main --from USER@HOST:PORT --password-file FILE")
     })
@@ -47,22 +52,29 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let has_parts = matches!(
         kind,
         None | Some(Workload::Docker | Workload::Vm | Workload::Database(Family::Postgres | Family::Mariadb))
-    );
+    ) || source.is_remote();
     let is_salvaged = kind == Some(Workload::Disk) && source.excludes == [zoneward_sources::disk::salvage::PATTERN];
     let takes_snapshot = match reading.snapshot {
         SnapshotKind::Auto => true,
-        _ if state.bucket_of(&source.path).is_some() => false,
+        _ if state.bucket_of(&source.path).is_some() || source.is_remote() => false,
         SnapshotKind::Reflink | SnapshotKind::Command => kind.is_none(),
         SnapshotKind::Off if kind == Some(Workload::Vm) => true,
         _ => !source.is_dumped() && !source.has_images(),
     };
     let misfits = [
         ("--command", "/path", reading.command.is_some() && kind != Some(Workload::Stream)),
-        ("--from", "/from", reading.from.is_some() && !source.is_database() && !source.has_images()),
+        (
+            "--from",
+            "/from",
+            reading.from.is_some() && !source.is_database() && !source.has_images() && !source.is_remote(),
+        ),
         ("--password-file", "/password_file", reading.password_file.is_some() && !source.is_database()),
         ("--drill", "/path", reading.drill.is_some() && !source.takes_drills()),
         ("--exclude", "/excludes", !source.excludes.is_empty() && !has_parts && !is_salvaged),
         ("--snapshot", "/path", !takes_snapshot),
+        ("--exclude-caches", "/exclude_caches", source.exclude_caches && source.is_remote()),
+        ("--one-file-system", "/one_file_system", source.one_file_system && source.is_remote()),
+        ("--expect-every", "/path", source.expect_every_s.is_some() && (source.is_dumped() || source.has_images())),
     ];
     if let Some((option, field, _)) = misfits.into_iter().find(|(.., is_misfit)| *is_misfit) {
         return Err(unfit(field, format!("this {option} does not apply to {}", show_path(&source.path))));
@@ -75,6 +87,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
     }
     match (kind, reading.from.as_deref()) {
         (Some(Workload::Disk | Workload::Vm), Some(path)) if path.starts_with('/') => Ok(()),
+        (Some(Workload::Remote(_)), _) => Ok(()),
         (Some(Workload::Disk), _) => {
             Err(unfit("/from", "a disk needs --from with the path of a device or an image file"))
         }
@@ -107,15 +120,23 @@ pub(super) fn admit(
         typed.from.is_some() && (typed.password_file.is_some() || source.reading.password_file.is_none());
     let is_allowed = |old| allowed::has_workload(cx.home(), old, allowed::Use::Read);
     let is_known_here = is_all_typed || before.map_or(Ok(true), is_allowed)?;
-    if !matches!(cx.asker, Asker::Typed) || !is_known_here {
+    let is_trusted = matches!(cx.asker, Asker::Typed) || remote::is_given_in_console(cx, typed.credentials.as_ref());
+    if !is_trusted || !is_known_here {
         return Ok(Vec::new());
     }
-    let is_new = before.is_none() || typed.from.is_some() || typed.password_file.is_some() || typed.command.is_some();
+    let is_new = before.is_none()
+        || typed.from.is_some()
+        || typed.password_file.is_some()
+        || typed.command.is_some()
+        || typed.credentials.is_some();
     // The command before a backup may be what starts the server.
     let can_try = is_new && source.is_on(cx.me()) && source.reading.before.is_none();
     let was_allowed = is_allowed(source)?;
     allowed::allow_typed_workload(cx.home(), cx.me(), source)?;
-    let probe = || zoneward_sources::probe(Here { home: cx.home(), state: &state, node: cx.me() }, source, &cx.stop());
+    let probe = || {
+        remote::try_login(cx, source, typed.credentials.as_ref())?;
+        zoneward_sources::probe(Here { home: cx.home(), state: &state, node: cx.me() }, source, &cx.stop())
+    };
     let tried = can_try.then(probe).transpose();
     if tried.is_err() && !was_allowed {
         allowed::disallow_workload(cx.home(), source)?;

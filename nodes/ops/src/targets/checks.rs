@@ -118,7 +118,7 @@ impl Run<'_> {
         if matches!(url, Url::Server(_) | Url::Sftp(_)) {
             passed(Step::Fingerprint);
         }
-        if !matches!(url, Url::File(_)) {
+        if url.needs_credentials() {
             passed(Step::Login);
         }
     }

@@ -28,7 +28,7 @@ impl Address {
             false => parse_url(text).map(|url| TargetCode { url, credentials: Credentials::default(), secret: false }),
         }
         .map_err(|failure| failure.in_field("/address"))?;
-        let credentials = (!matches!(url, Url::File(_))).then_some(credentials);
+        let credentials = url.needs_credentials().then_some(credentials);
         Ok(Self { access: TargetAccess { url, credentials }, shared, is_secret: secret })
     }
 

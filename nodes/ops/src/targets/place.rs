@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::workloads::REACH_LEVEL;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::bucket;
 use zoneward_targets::Url;
@@ -11,6 +12,7 @@ use zoneward_zone::mounts::probe::refuse_silent;
 
 use crate::Context;
 use crate::errors::{Failure, table};
+use crate::sources::devices::demand_level;
 use crate::units::show_path;
 
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
@@ -34,7 +36,14 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
 pub(super) fn check_place(cx: &Context, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
     check_answers(cx, url)?;
     let state = cx.state();
-    if let Some(source) = state.sources.values().find(|s| bucket::overlaps(&state, &s.path, url)) {
+    if matches!(url, Url::Rclone(_)) {
+        demand_level(cx, &state, &state.upgrade(REACH_LEVEL), "the zone cannot have this kind of target yet")?;
+    }
+    if let Some(source) = state
+        .sources
+        .values()
+        .find(|s| bucket::overlaps(&state, &s.path, url) || zoneward_sources::remote::overlaps(s, url))
+    {
         let text = format!("the target overlaps the source {}", show_path(&source.path));
         return Err(Failure::new(table::TARGETS_NESTED, text)
             .help("choose another folder for one of them")

@@ -121,7 +121,12 @@ fn trouble(sight: Sight<'_>, cause: &Cause) -> Trouble {
     match cause {
         Cause::Unread { source, .. } | Cause::Refused { source, .. } => about(Subject::Source(show_path(&source.path)))
             .on(find(source).and_then(|s| reader(state, s)))
-            .since(find(source).and_then(|s| incomplete_since(state, s))),
+            .since(find(source).and_then(|s| incomplete_since(state, s)))
+            // A computer that fell asleep raises no alarm until it is late.
+            .rated_if(
+                matches!(cause, Cause::Unread { .. }) && find(source).is_some_and(|s| is_cut(state, s)),
+                Severity::Info,
+            ),
         Cause::TargetAway { target, .. } | Cause::WrongTarget { target } => {
             let paused = state.targets.values().any(|t| t.name == *target && t.paused);
             about(Subject::Target(target.clone())).on(holder(state, target)).rated_if(paused, Severity::Info)
@@ -146,6 +151,10 @@ fn trouble(sight: Sight<'_>, cause: &Cause) -> Trouble {
         Cause::NeverStored { source } => about(Subject::Zone).since(find(source).map(|s| s.added_ms)),
         _ => about(Subject::Zone),
     }
+}
+
+fn is_cut(state: &State, source: &Source) -> bool {
+    state.newest().and_then(|c| c.content_of(source.id)).is_some_and(|task| task.stats.is_cut)
 }
 
 /// The start of the first backup that tried a source after its last complete one.

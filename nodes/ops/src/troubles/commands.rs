@@ -89,6 +89,7 @@ impl Trouble {
             | Kind::MomentsStopped { path, .. }
             | Kind::FilesLate { path, .. }
             | Kind::CommandFailed { path, .. }
+            | Kind::SourceUnfed { path, .. }
             | Kind::LogUnsafe { path }
             | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
             Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {

@@ -108,6 +108,7 @@ kinds! {
     BacklogGrows { bytes: u64, before: u64 } = "backlog-grows", Info, Zone;
     Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
     SourcePassed { node: String, why: String } = "source-passed", Info, Source;
+    SourceUnfed { path: String, age_ms: u64 } = "source-unfed", Warning, Source;
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     LogUnsafe { path: String } = "log-unsafe", Warning, Source;
     DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;

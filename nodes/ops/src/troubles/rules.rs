@@ -33,6 +33,8 @@ const CLOCK_OFF_MS: u64 = 300_000;
 const FULL_DAYS: u64 = 14;
 /// A backup that is later than its schedule by less is not mentioned.
 const LATE_MS: u64 = 3 * 3_600_000;
+/// Another computer may be off for a weekend.
+const REMOTE_LATE_MS: u64 = 3 * DAY_MS;
 /// A mirror that lacks a backup for less is not mentioned.
 const MIRROR_LATE_MS: u64 = 3_600_000;
 /// The time that the owner of a new zone has to print the kit and try it.
@@ -236,11 +238,12 @@ impl Sight<'_> {
         let schedules = self.state.policy.schedules.iter().filter(|(_, x)| x.backs_up(s));
         let late = schedules.clone().filter_map(|(name, x)| Some((late_at(x, backed_up)?, name))).min();
         let awake = s.nodes.is_empty() || s.nodes.iter().any(|n| self.is_awake(*n));
-        if let Some((at, name)) = late.filter(|(at, _)| awake && *at <= self.now_ms) {
+        if let Some((at, name)) = late.filter(|(at, _)| awake && !s.is_remote() && *at <= self.now_ms) {
             all.push(self.on_source(s.id, Kind::BackupLate { path: path(), age_ms, schedule: name.clone() }).since(at));
         }
         let is_read = self.state.running_all().iter().any(|c| c.reads().any(|id| id == s.id));
         let due = schedules.filter_map(|(_, x)| due_at(x, backed_up)).filter(|(_, told)| *told <= self.now_ms).min();
+        let due = due.filter(|_| !s.is_remote() || age_ms >= REMOTE_LATE_MS);
         // Without a daemon no schedule runs, and nobody is heard.
         if let Some((at, _)) = due.filter(|_| self.here.daemon.is_some() && !(is_read && awake)) {
             let off = s.nodes.first().filter(|_| !awake).map(|id| device_name(self.state, *id));
@@ -257,7 +260,16 @@ impl Sight<'_> {
         let complete = self.state.checkpoints.values().filter(|c| c.is_complete());
         let tasks = complete.flat_map(|c| c.tasks.iter().map(move |t| (c.seq, t)));
         let reads = tasks.filter(|(_, t)| t.source == s.id && t.state == TaskState::Done);
-        let Some((_, last)) = reads.max_by_key(|(seq, _)| *seq) else { return };
+        let Some((_, last)) = reads.clone().max_by_key(|(seq, _)| *seq) else { return };
+        // A side backup leaves the source's own record as it is.
+        let fed_ms = reads.filter(|(_, t)| t.stats.is_fed).map(|(_, t)| t.as_of_ms).max().max(s.fed_ms);
+        if let Some((every_s, fed_ms)) = s.expect_every_s.zip(fed_ms)
+            && last.as_of_ms.saturating_sub(fed_ms) > u64::from(every_s) * 1000
+            && !last.stats.is_cut
+        {
+            let kind = Kind::SourceUnfed { path: path(), age_ms: last.as_of_ms - fed_ms };
+            all.push(self.on_source(s.id, kind).since(fed_ms + u64::from(every_s) * 1000));
+        }
         if last.stats.hooks_failed > 0 {
             let kind = Kind::CommandFailed { path: path(), failures: last.stats.hooks_failed };
             all.push(self.on_source(s.id, kind).since(last.as_of_ms));

@@ -11,7 +11,9 @@ pub(crate) const CONFIRM: &str = "zoneward forget --apply --owner";
 
 /// Whether the sudden changes of the source with this name are measured in percent of its data, not in files.
 pub(super) fn is_measured_in_percent(name: &str) -> bool {
-    SCHEMES.iter().any(|(scheme, kind)| *kind != Workload::Docker && name.contains(&format!("{scheme}://")))
+    SCHEMES.iter().any(|(scheme, kind)| {
+        !matches!(kind, Workload::Docker | Workload::Remote(_)) && name.contains(&format!("{scheme}://"))
+    })
 }
 
 /// A sudden change in words.

@@ -167,21 +167,23 @@ async fn ask_words(v: Visit, fields: Fields) -> Answer {
 }
 
 fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
-    let found = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?.found;
+    let seen = recover::look(&desk.home, &Search::default(), false, &Browser { desk, way: Some(&way) })?;
+    let (found, fingerprint) = (seen.found, zoneward_ops::kit::grouped(&seen.chosen.keys.public().fingerprint()));
     let state = found.state;
     let away = state.targets.values().filter(|t| !found.at_hand.contains(&t.id)).map(|t| t.name.clone()).collect();
     *desk.loss.way.lock() = Some(way.into());
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();
     computers.sort();
-    Ok(Found { newest_ms: state.complete().last().map(|c| c.started_ms), computers, away })
+    Ok(Found { newest_ms: state.complete().last().map(|c| c.started_ms), fingerprint, computers, away })
 }
 
 #[post("/open")]
 async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let [place, words] = ["place", "secret"].map(|field| Zeroizing::new(fields.text(field)));
+    let has_slip = zoneward_sectors::keyfile::Words::parse(&words).is_err();
     let found = async {
-        let place = if place.starts_with('/') {
+        let place = if place.starts_with('/') || place.starts_with("rclone:") {
             Address::parse(&place).map_err(problem)?.access
         } else {
             let code = TargetCode::parse(&place).map_err(|e| Problem::value("/place", e.to_string()))?;
@@ -191,8 +193,11 @@ async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
-        // The login code comes back, because it is too long to be typed twice.
-        Err(problem) => respond(&v, pages::open(&v, &place, &Retry::of(Fields::default(), problem))),
+        // The login code comes back, because it is too long to be typed twice. So do words with a slip, which open nothing.
+        Err(problem) => {
+            let typed = if has_slip { fields } else { Fields::default() };
+            respond(&v, pages::open(&v, &place, &Retry::of(typed, problem)))
+        }
     })
 }
 

@@ -79,6 +79,7 @@ mod tests {
             rewrite: None,
             interrupted: false,
             folds: Vec::new(),
+            taken_ms: None,
         };
         assert!(has_taken(&refused(RefusedSource::AWAY), id) && has_taken(&refused(RefusedSource::NEXT), id));
         assert!(

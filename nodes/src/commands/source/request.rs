@@ -15,6 +15,7 @@ use zoneward_zone::Zone;
 use super::find_source;
 use crate::cli::{RuleArgs, SourceArgs};
 use crate::commands::node_by_name;
+use crate::commands::target_place::read_credentials;
 
 pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
     let (device, plain) = zoneward_ops::stored_names::typed(zone, path)?;
@@ -61,7 +62,7 @@ fn targets(zone: &Zone, names: &[String]) -> Result<Option<Vec<TargetId>>, Failu
     }
 }
 
-fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure> {
+pub(super) fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure> {
     Ok(Settings {
         priority: a.priority,
         copies: a.copies.map(Some),
@@ -77,6 +78,8 @@ fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure> {
         write_only: (a.write_only || a.zone_readable).then_some(a.write_only),
         continuous: a.continuous,
         auto_drill: a.auto_drill,
+        expect_every_s: a.expect_every,
+        taken_ms: None,
         reading: ReadChange {
             before: a.reading.before.clone(),
             after: a.reading.after.clone(),
@@ -88,6 +91,7 @@ fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure> {
                 .password_file
                 .clone()
                 .map(|path| std::path::absolute(&path).map_or(path, |p| p.display().to_string())),
+            credentials: a.reading.credentials_file.as_deref().map(read_credentials).transpose()?,
             drill: a.reading.drill.clone(),
             limit_s: a.reading.hook_limit,
             snapshot: a.reading.snapshot,

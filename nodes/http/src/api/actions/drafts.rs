@@ -177,6 +177,6 @@ fn fingerprints(url: &Url, credentials: &Credentials) -> Vec<String> {
         Url::Sftp(_) => {
             credentials.get("host_key").unwrap_or_default().lines().filter_map(of_host_key).take(4).collect()
         }
-        Url::File(_) | Url::S3(_) | Url::WebDav(_) => Vec::new(),
+        Url::File(_) | Url::S3(_) | Url::WebDav(_) | Url::Rclone(_) => Vec::new(),
     }
 }

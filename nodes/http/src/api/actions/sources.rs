@@ -21,6 +21,7 @@ use zoneward_ops::sources::{
 use zoneward_ops::{Asker, Context, Outcome};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_targets::Credentials;
 
 use super::Basis;
 use crate::api::changes::{aside, operate};
@@ -127,6 +128,28 @@ pub async fn add(api: &web::Data<Api>, by: Asker, id: SourceId, new: NewSource) 
         reading: ReadChange { from: new.from, password_file: new.password_file, ..ReadChange::default() },
         ..Settings::default()
     };
+    put(api, by, id, (path, readers), settings).await
+}
+
+/// Adds the files of another computer as a source of this device, if the login works.
+pub async fn add_remote(
+    api: &web::Data<Api>,
+    id: SourceId,
+    name: String,
+    from: String,
+    credentials: Credentials,
+) -> Result<Arc<State>, Problem> {
+    let reading = ReadChange { from: Some(from), credentials: Some(credentials), ..ReadChange::default() };
+    put(api, Asker::Browser, id, (name.into(), Readers::Default), Settings { reading, ..Settings::default() }).await
+}
+
+async fn put(
+    api: &web::Data<Api>,
+    by: Asker,
+    id: SourceId,
+    (path, readers): (PathBuf, Readers),
+    settings: Settings,
+) -> Result<Arc<State>, Problem> {
     let (if_known, shared_path) = (IfKnown::Refuse, SharedPath::Literal);
     let request = AddSource { id, path, readers, settings, if_known, shared_path, dry_run: false };
     let warnings = operate(api, by, |cx| warnings(cx, sources::add(cx, request)?)).await?;

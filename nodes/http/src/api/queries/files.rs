@@ -241,7 +241,9 @@ pub fn chosen<'a>(state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint,
 
 pub fn checkpoint_before(state: &State, ms: u64) -> Result<&Checkpoint, Problem> {
     let all = state.complete();
-    all.iter().rfind(|c| c.started_ms <= ms).or(all.first()).copied().map_or_else(|| checkpoint(state, None), Ok)
+    let imported = || all.iter().filter(|c| c.date_ms() <= ms).max_by_key(|c| c.date_ms());
+    let found = all.iter().rfind(|c| c.started_ms <= ms).or_else(imported).or(all.first());
+    found.copied().map_or_else(|| checkpoint(state, None), Ok)
 }
 
 fn taken(view: &View) -> Vec<TakenView> {

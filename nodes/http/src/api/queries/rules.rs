@@ -50,7 +50,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<Choice>) -> Result<RulesView, 
         let ids = due(&then);
         let going = records(&then, &ids).map(|c| Going {
             id: c.id.to_string(),
-            started_ms: c.started_ms,
+            started_ms: c.date_ms(),
             devices: devices_of(&then, c.reads().filter_map(|id| then.source_ever(id))),
         });
         let kept = then.complete().iter().filter(|c| c.forgotten.is_none()).count();

@@ -51,7 +51,16 @@ pub fn all() -> Vec<Example> {
         one("assistant-found", |v| {
             let computers =
                 vec![("desktop".into(), vec!["/home/ann".into()]), ("laptop".into(), vec!["/home/bo".into()])];
-            loss::found(v, &Found { newest_ms: Some(v.now_ms - 86_400_000), computers, away: vec!["usb".into()] }, &[])
+            loss::found(
+                v,
+                &Found {
+                    newest_ms: Some(v.now_ms - 86_400_000),
+                    fingerprint: ["5551 8a4b"; 8].join(" "),
+                    computers,
+                    away: vec!["usb".into()],
+                },
+                &[],
+            )
         }),
         one("assistant-return", |v| loss::returning(v, Some(&Return::default()), &[])),
         one("assistant-rest", |v| {

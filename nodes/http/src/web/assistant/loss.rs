@@ -15,6 +15,8 @@ use crate::web::recovery::running;
 #[derive(Clone, Debug, Default)]
 pub struct Found {
     pub newest_ms: Option<u64>,
+    /// Of the owner's key, as the kit prints it.
+    pub fingerprint: String,
     /// Each lost computer, with its folders.
     pub computers: Vec<(String, Vec<String>)>,
     /// The other targets that do not answer.
@@ -38,7 +40,7 @@ pub fn place(v: &Visit, all: &Result<Vec<Disk>, String>) -> Page {
         (start(v))
         (heading(&title, say!(v, "Have the printed recovery kit at hand. Its second sheet lists the places.", "请准备好打印的恢复套件。第二页列出了存放位置。")))
         (disks::list(v, all, pick))
-        p { a href=(v.to("open")) { (say!(v, "They are on a NAS or in online storage", "在 NAS 或网上的存储里")) } }
+        p { a href=(v.to("open")) { (say!(v, "They are in another folder, on a NAS or in online storage", "在其他文件夹、NAS 或网上的存储里")) } }
     };
     live(title, body)
 }
@@ -54,7 +56,7 @@ pub fn open(v: &Visit, place: &str, retry: &Retry) -> Page {
             (Field::new("place", say!(v, "Folder or login code", "文件夹或登录码"))
                 .hint(say!(v, "The last sheet has a login code for each NAS or online storage.", "最后一页上有每个 NAS 或网上存储的登录码。"))
                 .fault(retry.fault(v, "place", say!(v, "This is no folder and no whole login code.", "这既不是文件夹，也不是完整的登录码。"))).lines(place))
-            (Field::new("secret", say!(v, "The 24 words", "24 个单词")).fault(retry.fault(v, "secret", say!(v, "This does not open the backups.", "这无法打开备份。"))).lines(""))
+            (Field::new("secret", say!(v, "The 24 words", "24 个单词")).fault(retry.fault(v, "secret", say!(v, "This does not open the backups.", "这无法打开备份。"))).lines(&retry.value("secret", "")))
             div { button { (say!(v, "Look for my backups", "查找我的备份")) } }
         }
     };
@@ -75,6 +77,7 @@ pub fn found(v: &Visit, found: &Found, warned: &[String]) -> Page {
     let body = html! {
         (back(v, "loss", say!(v, "Another place", "换一个位置")))
         (heading(&title, second))
+        p { (say!(v, "The second sheet must have this fingerprint. If it differs, stop: ", "第二页上必须是这个指纹。如果不一致，请停下：")) code { (name(&found.fingerprint)) } }
         (warnings(v, warned))
         @if !found.away.is_empty() { p.hush { (named(say!(v, "There were backups on @ too. If that still exists, plug it in and go back: it may have newer ones.", "@ 上原来也有备份。如果它还在，请插上后返回重试：那里可能有更新的备份。"), &[&found.away.join(", ")])) } }
         @if found.newest_ms.is_some() { form.card method="post" action=(v.to("return")) {

@@ -8,7 +8,9 @@ use zoneward_ops::targets::probe::Step;
 use zoneward_ops::troubles::{Kind, Subject, Trouble};
 use zoneward_ops::words::Ladder;
 
-use super::{device, new_source, new_target, notices, page, providers, rules, schedule, source, speed, target};
+use super::{
+    device, new_computer, new_source, new_target, notices, page, providers, rules, schedule, source, speed, target,
+};
 use crate::api::Problem;
 use crate::api::actions::checks::{Check, Line, Outcome};
 use crate::api::actions::drafts::DraftView;
@@ -326,6 +328,8 @@ pub fn examples() -> Vec<Example> {
         one("notices-mail", |v| notices::form_page(v, "mail", &Retry::default()).unwrap()),
         one("notices-robot", |v| notices::form_page(v, "dingtalk", &Retry::default()).unwrap()),
         one("provider-good", |v| providers::page(v, &providers::ALL[2], &Retry::default())),
+        one("source-new-windows", |v| new_computer::page(v, false, &Retry::default())),
+        one("source-new-mac", |v| new_computer::page(v, true, &Retry::default())),
         one("source-new-empty", |v| new_source::choose(v, &good(), &folders(), &Retry::default())),
         one("source-new-bad", |v| {
             new_source::choose(

@@ -120,6 +120,10 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
         (suggestions(v, folders))
         section #folders { h2 { span { (on) } } (browser(v, folders)) }
         @if !typed_first { section { h2 { (say!(v, "Or type a path", "或者输入路径")) } (typed) } }
+        section {
+            h2 { (say!(v, "Or add a Windows PC or Mac", "或者添加 Windows 电脑或 Mac")) }
+            (super::new_computer::choices(v))
+        }
     };
     retry.finish(Page::new(Entry::Setup, title, body))
 }

@@ -5,7 +5,7 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_consensus::model::{RefusedSource, Source};
 use zoneward_consensus::names::SourceName;
-use zoneward_consensus::workloads::Workload;
+use zoneward_consensus::workloads::{Protocol, Workload};
 use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 use zoneward_ops::units::bytes;
@@ -179,6 +179,8 @@ fn kind(v: &Visit, s: &SourceView) -> String {
         Some(Workload::Database(_)) => say!(v, "Database server", "数据库服务器"),
         Some(Workload::Disk) => say!(v, "Disk", "磁盘"),
         Some(Workload::Vm) => say!(v, "Virtual machine", "虚拟机"),
+        Some(Workload::Remote(Protocol::Rclone)) => say!(v, "Cloud drive", "网盘"),
+        Some(Workload::Remote(_)) => say!(v, "Another computer", "另一台电脑"),
     }
 }
 

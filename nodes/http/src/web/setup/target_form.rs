@@ -145,7 +145,7 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
 
 /// The form for new credentials of a target that has some.
 pub fn new_secrets(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
-    let Some(url) = t.url.parse().ok().filter(|url| !matches!(url, Url::File(_))) else { return html! {} };
+    let Some(url) = t.url.parse().ok().filter(Url::needs_credentials) else { return html! {} };
     let fault = retry.fault(
         v,
         "credentials",
@@ -230,7 +230,7 @@ pub fn place_field(v: &Visit, retry: &Retry, stored: &str) -> Markup {
 /// The names of the credentials that a kind of target takes.
 fn secrets(url: &Url) -> &'static [&'static str] {
     match url {
-        Url::File(_) => &[],
+        Url::File(_) | Url::Rclone(_) => &[],
         Url::Server(server) if server.pin.is_some() => &["token"],
         Url::Server(_) => &["token", "pin"],
         Url::S3(s3) if s3.server.tls => &["access_key_id", "secret_access_key", "ca"],

@@ -169,6 +169,12 @@ pub fn text(t: &Trouble) -> String {
             let why = off.as_ref().map(|device| format!(": {device} is off")).unwrap_or_default();
             format!("the backup of {name} is {} late{why}", age(*late_ms))
         }
+        Kind::SourceUnfed { age_ms, .. } => {
+            format!(
+                "nothing new has come to {name} for {}: look at the phone or the program that should feed it",
+                age(*age_ms)
+            )
+        }
         Kind::BacklogGrows { bytes: len, before } => {
             format!("more is left without a backup each day: {} now, {} three days ago", bytes(*len), bytes(*before))
         }

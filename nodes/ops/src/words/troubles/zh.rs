@@ -142,6 +142,9 @@ pub fn text(t: &Trouble) -> String {
             let why = off.as_ref().map(|device| format!("：{device} 没有开机")).unwrap_or_default();
             format!("{name} 的备份已经晚了 {}{why}", age(*late_ms))
         }
+        Kind::SourceUnfed { age_ms, .. } => {
+            format!("{name} 已经 {} 没有新内容了：请检查应当向它发送文件的手机或程序", age(*age_ms))
+        }
         Kind::BacklogGrows { bytes: len, before } => {
             format!("尚未备份的数据每天都在增加：现在是 {}，三天前是 {}", bytes(*len), bytes(*before))
         }

@@ -42,7 +42,7 @@ pub async fn content_preview(
     Ok(ContentPreview {
         path: show_path(&name),
         on,
-        at: utc_time(when.at_ms().unwrap_or(checkpoint.started_ms)),
+        at: utc_time(when.at_ms().unwrap_or(checkpoint.date_ms())),
         size,
         content: content(&bytes, size > bytes.len() as u64),
         put_back_on: put_back_on(api, share, &[name]),

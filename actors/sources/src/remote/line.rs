@@ -1,0 +1,117 @@
+//! The threads that ask one server side by side, and what they have seen of it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use parking_lot::Mutex;
+use zoneward_targets::Credentials;
+use zoneward_targets::remote::{Address, Fault, Item, ItemKind, PIECE_LEN, Remote};
+use zoneward_zone::errors::WorkloadError;
+
+use crate::shared::tool::LOOK;
+
+/// Requests in flight. A drive counts them, and throttles.
+const THREADS: usize = 32;
+const THREADS_FOR_A_DRIVE: usize = 8;
+/// Requests that wait for a thread.
+const QUEUE_MAX: usize = 1024;
+/// The bytes that are fetched ahead of the packer.
+pub(super) const AHEAD_LEN: u64 = 32 << 20;
+/// So many keep the line to a computer busy. More would only be lost when it falls asleep.
+const BUSY_LEN: u64 = 6 << 20;
+
+type Job = Box<dyn FnOnce(&Remote) + Send>;
+pub(super) type Answer<T> = Receiver<Result<T, Fault>>;
+
+pub(super) enum Piece {
+    Bytes(Vec<u8>),
+    End { is_steady: bool },
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Observed {
+    /// Set once the computer has stopped answering.
+    pub silence: Option<Fault>,
+    /// Why the top folder cannot be listed.
+    pub top: Option<Fault>,
+    /// The first SQLite database that is in use.
+    pub database: Option<Vec<u8>>,
+}
+
+/// Its threads end with its last clone.
+#[derive(Clone)]
+pub(super) struct Line {
+    jobs: Sender<Job>,
+    /// No further file is begun while so many bytes are under way.
+    pub busy_len: u64,
+    stop: Arc<AtomicBool>,
+    pub observed: Arc<Mutex<Observed>>,
+}
+
+impl Line {
+    pub fn new(address: Address, credentials: Credentials, stop: &Arc<AtomicBool>) -> Result<Self, WorkloadError> {
+        let is_drive = matches!(address, Address::Rclone(_));
+        let count = if is_drive { THREADS_FOR_A_DRIVE } else { THREADS };
+        let busy_len = if is_drive { AHEAD_LEN } else { BUSY_LEN };
+        let (remote, (jobs, queue)) = (Arc::new(Remote::new(address, credentials)), bounded::<Job>(QUEUE_MAX));
+        for _ in 0..count {
+            let (remote, queue) = (remote.clone(), queue.clone());
+            std::thread::Builder::new()
+                .name("fetch".into())
+                .spawn(move || queue.iter().for_each(|job| job(&remote)))?;
+        }
+        Ok(Self { jobs, busy_len, stop: stop.clone(), observed: Arc::default() })
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
+    pub fn seen(&self) -> Observed {
+        self.observed.lock().clone()
+    }
+
+    /// Has a thread do some work, which may answer with so many parts before it waits for their reader.
+    fn begin<T: Send + 'static>(
+        &self,
+        parts: usize,
+        work: impl FnOnce(&Remote, &Sender<Result<T, Fault>>) -> Result<T, Fault> + Send + 'static,
+    ) -> Answer<T> {
+        let (tell, answer) = bounded(parts);
+        // Nobody may be waiting any more. And without threads, the answer's end tells that.
+        let _ = self.jobs.send(Box::new(move |remote| _ = tell.send(work(remote, &tell))));
+        answer
+    }
+
+    pub fn describe(&self) -> Answer<String> {
+        self.begin(1, |remote, _| remote.describe())
+    }
+
+    pub fn list(&self, path: Vec<u8>) -> Answer<Vec<Item>> {
+        self.begin(1, move |remote, _| remote.list(&path))
+    }
+
+    /// Dropping the answer ends the reading.
+    pub fn read(&self, path: Vec<u8>, kind: ItemKind, size: u64) -> Answer<Piece> {
+        let parts = 2 + size.saturating_mul(2).min(AHEAD_LEN) as usize / PIECE_LEN;
+        self.begin(parts, move |remote, tell| {
+            let read = remote.read(&path, kind, size, &mut |bytes| tell.send(Ok(Piece::Bytes(bytes.into()))).is_ok());
+            read.map(|is_steady| Piece::End { is_steady })
+        })
+    }
+
+    /// The next part of an answer.
+    pub fn wait<T>(&self, answer: &Answer<T>) -> Result<T, Fault> {
+        loop {
+            match answer.recv_timeout(LOOK) {
+                Ok(Err(silent @ Fault::Silent(_))) => {
+                    return Err(self.observed.lock().silence.get_or_insert(silent).clone());
+                }
+                Ok(part) => return part,
+                Err(RecvTimeoutError::Timeout) if !self.is_stopped() => {}
+                Err(_) => return Err(Fault::Other("interrupted".into())),
+            }
+        }
+    }
+}

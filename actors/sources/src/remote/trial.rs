@@ -1,0 +1,69 @@
+//! Lists all of a remote source and opens each file, as a backup would. Its report has no name of a file or a computer.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use serde::Serialize;
+use zoneward_consensus::model::Source;
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::walk::Found;
+use zoneward_targets::Credentials;
+use zoneward_targets::remote::{Address, ItemKind};
+use zoneward_zone::errors::WorkloadError;
+
+use super::line::{Line, Piece};
+use super::walk::Walk;
+use super::{filter, refusal};
+
+/// Files that are opened at once.
+const AT_ONCE: usize = 16;
+
+#[derive(Debug, Default, Serialize)]
+pub struct Report {
+    pub protocol: String,
+    pub folders: u64,
+    pub files: u64,
+    pub bytes: u64,
+    /// The files whose first bytes came.
+    pub opened: u64,
+    /// Entries that the usual patterns exclude, and junctions.
+    pub left_out: u64,
+    /// The number of entries for each reason for which one cannot be had.
+    pub failures: BTreeMap<String, u64>,
+}
+
+pub fn run(
+    source: &Source,
+    (address, credentials): (Address, Credentials),
+    stop: &Arc<AtomicBool>,
+) -> Result<Report, WorkloadError> {
+    let line = Line::new(address, credentials, stop)?;
+    let protocol = line.wait(&line.describe()).map_err(|fault| refusal(&line, fault))?;
+    let (mut report, mut asked) = (Report { protocol, ..Report::default() }, VecDeque::new());
+    let mut walk = Walk::new(line.clone(), filter(source)?).fuse();
+    while !line.is_stopped() {
+        let found = walk.next();
+        let is_over = found.is_none();
+        match found {
+            Some(Found::Entry(seen)) if seen.meta.kind == Kind::File => {
+                (report.files, report.bytes) = (report.files + 1, report.bytes.saturating_add(seen.meta.size));
+                asked.extend(seen.remote_path().map(|path| line.read(path.to_vec(), ItemKind::File, seen.meta.size)));
+            }
+            Some(Found::Entry(seen)) => report.folders += u64::from(seen.meta.kind == Kind::Dir),
+            Some(Found::Skipped { .. }) => report.left_out += 1,
+            Some(Found::Problem { what, error, .. }) => {
+                *report.failures.entry(format!("cannot {what}: {error}")).or_default() += 1;
+            }
+            None if asked.is_empty() => return line.seen().top.map_or(Ok(report), |fault| Err(refusal(&line, fault))),
+            None => {}
+        }
+        if let Some(answer) = (is_over || asked.len() > AT_ONCE).then(|| asked.pop_front()).flatten() {
+            match line.wait::<Piece>(&answer) {
+                Ok(_) => report.opened += 1,
+                Err(fault) => *report.failures.entry(fault.to_string()).or_default() += 1,
+            }
+        }
+    }
+    Err(WorkloadError::Stopped)
+}

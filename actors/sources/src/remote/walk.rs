@@ -1,0 +1,196 @@
+//! Goes through the folders of a server in the order of a catalog, and lists the next ones ahead.
+
+use std::collections::VecDeque;
+use std::io;
+
+use zoneward_sectors::entry::{Kind, Meta, Stamp};
+use zoneward_sectors::walk::{Filter, Found, LOOK_AT, Seen, Why};
+use zoneward_targets::remote::{Fault, Item, ItemKind, Time};
+
+use super::line::{Answer, Line};
+use crate::shared::names::escaped_bytes;
+
+/// Folders beside each other that are listed ahead.
+const AHEAD: usize = 16;
+/// A server that invents folders must come to an end.
+const PATH_LEN_MAX: usize = 4096;
+const ENTRIES_MAX: u64 = 100_000_000;
+
+const IN_A_CLOUD: &str =
+    "it lies only in a cloud, and is not downloaded. Exclude it, and add that drive as rclone://NAME";
+const TWIN: &str = "another entry of its folder has the same name";
+
+struct Row {
+    /// Its path in the catalog, and on the server.
+    path: Vec<u8>,
+    remote_path: Vec<u8>,
+    item: Item,
+    is_twin: bool,
+}
+
+/// A folder that is being gone through.
+#[derive(Default)]
+struct Level {
+    /// The rows that were not looked at yet.
+    rest: std::vec::IntoIter<Row>,
+    /// The next results, each folder with its listing.
+    next: VecDeque<(Found, Option<Answer<Vec<Item>>>)>,
+    listings: usize,
+}
+
+pub(super) struct Walk {
+    line: Line,
+    excludes: Filter,
+    levels: Vec<Level>,
+    /// The folder that was handed out last: its two paths, and its listing.
+    entered: Option<(Vec<u8>, Vec<u8>, Answer<Vec<Item>>)>,
+    owner: (u32, u32),
+    count: u64,
+}
+
+fn joined(folder: &[u8], name: &[u8]) -> Vec<u8> {
+    [folder, if folder.is_empty() { b"" } else { b"/" }, name].concat()
+}
+
+fn problem(path: Vec<u8>, what: &'static str, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Found {
+    Found::Problem { path, what, error: io::Error::other(why), vanished: false }
+}
+
+/// The rows of a listing in order, each under a sound name of its own.
+fn rows(folder: &[u8], remote_folder: &[u8], mut items: Vec<Item>) -> Vec<Row> {
+    items.sort_by(|a, b| (&a.name, a.kind != ItemKind::Folder).cmp(&(&b.name, b.kind != ItemKind::Folder)));
+    let mut all = Vec::<Row>::with_capacity(items.len());
+    for item in items {
+        let is_twin = all.last().is_some_and(|last| last.item.name == item.name);
+        let name = escaped_bytes(&item.name, if item.kind == ItemKind::Folder { b'd' } else { b'f' }, is_twin);
+        all.push(Row { path: joined(folder, &name), remote_path: joined(remote_folder, &item.name), item, is_twin });
+    }
+    all.sort_by(|a, b| a.path.cmp(&b.path));
+    all.dedup_by(|a, b| a.path == b.path);
+    all
+}
+
+impl Walk {
+    pub fn new(line: Line, excludes: Filter) -> Self {
+        let item = Item { kind: ItemKind::Folder, ..Item::default() };
+        let top = Row { path: Vec::new(), remote_path: Vec::new(), item, is_twin: false };
+        let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+        let levels = vec![Level { rest: vec![top].into_iter(), ..Level::default() }];
+        Self { line, excludes, levels, entered: None, owner, count: 0 }
+    }
+
+    fn judge(&self, Row { path, remote_path, item, is_twin }: Row) -> (Found, Option<Answer<Vec<Item>>>) {
+        let kind = match item.kind {
+            _ if !path.is_empty() && (self.excludes)(&path, item.kind == ItemKind::Folder) => {
+                return (Found::Skipped { path, why: Why::Excluded }, None);
+            }
+            _ if is_twin => return (problem(path, LOOK_AT, TWIN), None),
+            _ if path.len() > PATH_LEN_MAX => return (problem(path, LOOK_AT, "its path is too long"), None),
+            ItemKind::Placeholder => return (problem(path, LOOK_AT, IN_A_CLOUD), None),
+            ItemKind::Junction => return (Found::Skipped { path, why: Why::Excluded }, None),
+            ItemKind::Special => return (Found::Skipped { path, why: Why::Socket }, None),
+            ItemKind::File => Kind::File,
+            ItemKind::Folder => Kind::Dir,
+            ItemKind::Link => Kind::Symlink,
+            ItemKind::Fifo => Kind::Fifo,
+        };
+        let private = if kind == Kind::Dir { 0o700 } else { 0o600 };
+        let (mode, uid, gid) = item.access.unwrap_or((private, self.owner.0, self.owner.1));
+        let stamp = |(secs, nanos): Time| Stamp { secs, nanos };
+        let (mtime, ctime) = (stamp(item.modified), stamp(item.changed));
+        // No length may overflow a sum.
+        let size = if kind == Kind::File { item.size.min(1 << 47) } else { 0 };
+        let meta = Meta { kind, mode, uid, gid, mtime, ctime, ino: 1, nlink: 1, size, rdev: (0, 0) };
+        let listing = (kind == Kind::Dir).then(|| self.line.list(remote_path.clone()));
+        (Found::Entry(Seen::remote(path, remote_path, meta)), listing)
+    }
+
+    fn note_database(&self, rows: &[Row]) {
+        let is_log = |row: &&Row| row.item.size > 0 && !(self.excludes)(&row.path, false);
+        let owners = rows.iter().filter_map(|row| {
+            let owner = row.path.strip_suffix(b"-wal").or_else(|| row.path.strip_suffix(b"-journal"))?;
+            (is_log(&row) && rows.binary_search_by(|other| other.path[..].cmp(owner)).is_ok()).then_some(owner)
+        });
+        if let Some(owner) = owners.into_iter().next() {
+            self.line.observed.lock().database.get_or_insert_with(|| owner.to_vec());
+        }
+    }
+
+    /// Goes into the folder that was handed out last, or tells why not. It keeps its last version then.
+    fn enter(&mut self) -> Option<Found> {
+        let (path, remote_path, listing) = self.entered.take()?;
+        let endless = || Fault::Other("its listing does not end".into());
+        match self
+            .line
+            .wait(&listing)
+            .and_then(|items| if self.count > ENTRIES_MAX { Err(endless()) } else { Ok(items) })
+        {
+            Ok(items) => {
+                let rows = rows(&path, &remote_path, items);
+                self.count += rows.len() as u64;
+                self.note_database(&rows);
+                self.levels.push(Level { rest: rows.into_iter(), ..Level::default() });
+                None
+            }
+            Err(Fault::Gone) if !path.is_empty() => {
+                Some(Found::Problem { path, what: "list", error: io::ErrorKind::NotFound.into(), vanished: true })
+            }
+            Err(fault) => {
+                if path.is_empty() {
+                    self.line.observed.lock().top = Some(fault.clone());
+                }
+                Some(problem(path, "list", fault))
+            }
+        }
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Found;
+
+    fn next(&mut self) -> Option<Found> {
+        if let Some(problem) = self.enter() {
+            return Some(problem);
+        }
+        loop {
+            let mut level = self.levels.pop()?;
+            while level.listings < AHEAD
+                && level.next.len() < 64 * AHEAD
+                && let Some(row) = level.rest.next()
+            {
+                let (found, listing) = self.judge(row);
+                level.listings += usize::from(listing.is_some());
+                level.next.push_back((found, listing));
+            }
+            let Some((found, listing)) = level.next.pop_front() else { continue };
+            if let (Found::Entry(seen), Some(listing)) = (&found, listing) {
+                level.listings -= 1;
+                self.entered = Some((seen.path.clone(), seen.remote_path().unwrap_or_default().to_vec(), listing));
+            }
+            self.levels.push(level);
+            return Some(found);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whatever_a_server_calls_its_entries_each_gets_a_sound_path_of_its_own() {
+        let long = "名".repeat(255);
+        let names: [&[u8]; 11] = [b"a", b"a", b"a", b"..", b".", b"", b"../x", b"/", b"n\0l", b"\xff", long.as_bytes()];
+        let all = rows(b"top", b"far", names.map(|name| Item { name: name.into(), ..Item::default() }).into());
+        assert_eq!((all.len(), all.iter().filter(|row| row.is_twin).count()), (10, 1));
+        assert!(all.is_sorted_by(|a, b| a.path < b.path));
+        for row in &all {
+            let name = row.path.strip_prefix(b"top/").unwrap();
+            assert!(
+                !matches!(name, b"" | b"." | b"..") && name.len() <= 255 && !name.contains(&0) && !name.contains(&b'/')
+            );
+            assert_eq!(row.remote_path, [b"far/", &row.item.name[..]].concat());
+        }
+        assert!(all.iter().any(|row| row.path == b"top/\xff"));
+    }
+}

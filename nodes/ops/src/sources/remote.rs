@@ -1,0 +1,75 @@
+//! The address and the login of a source on another computer or a cloud drive.
+
+use zoneward_consensus::model::Source;
+use zoneward_consensus::workloads::{Protocol, Workload};
+use zoneward_sources::remote::{self, address_of};
+use zoneward_targets::Credentials;
+use zoneward_targets::remote::Address;
+
+use super::settings::Settings;
+use super::workload::unfit;
+use crate::errors::{Failure, table};
+use crate::units::show_path;
+use crate::{Asker, Context};
+
+/// Gives a new source the usual patterns, before its own are applied.
+pub(super) fn begin(source: &mut Source) {
+    if let Some(Workload::Remote(protocol)) = source.workload() {
+        source.excludes = remote::usual_excludes(protocol).iter().map(|pattern| (*pattern).to_owned()).collect();
+    }
+}
+
+pub fn parse(protocol: Protocol, from: Option<&str>) -> Result<Address, Failure> {
+    remote::parse(protocol, from.unwrap_or_default()).map_err(|e| unfit("/from", format!("--from: {e}")))
+}
+
+/// Fails unless there are credentials exactly if the protocol takes some.
+pub fn require_login(protocol: Protocol, has_one: bool) -> Result<(), Failure> {
+    let form = match protocol {
+        Protocol::Rclone if has_one => return Err(unfit("/credentials", "rclone signs in by itself: rclone config")),
+        Protocol::Smb if !has_one => r#"{"user": "…", "password": "…"}"#,
+        Protocol::Sftp if !has_one => r#"{"user": "…", "host_key": "…", "private_key": "…"}"#,
+        _ => return Ok(()),
+    };
+    Err(Failure::new(table::CREDENTIALS_NEEDED, "this address needs credentials")
+        .help(format!("put {form} in a file that only you can read, and name it: --credentials-file FILE (docs/other-computers.md)"))
+        .in_field("/credentials"))
+}
+
+/// Writes the address in its one spelling, and seals the credentials for it. Another address needs them anew.
+pub(super) fn complete(
+    cx: &Context,
+    before: Option<&Source>,
+    source: &mut Source,
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let given = settings.reading.credentials.as_ref();
+    let Some(Workload::Remote(protocol)) = source.workload() else {
+        let misfit =
+            || unfit("/credentials", format!("this --credentials-file does not apply to {}", show_path(&source.path)));
+        return given.map_or(Ok(()), |_| Err(misfit()));
+    };
+    source.reading.from = Some(parse(protocol, source.reading.from.as_deref())?.to_string());
+    source.reading.credentials.take_if(|_| before.is_some_and(|old| old.reading.from != source.reading.from));
+    if let Some(credentials) = given {
+        source.reading.credentials = Some(cx.read_zone(|zone| Ok(remote::seal(zone, source, credentials)))?);
+    }
+    require_login(protocol, source.reading.credentials.is_some())?;
+    let here = zoneward_sources::Here { home: cx.home(), state: &cx.state(), node: cx.me() };
+    Ok(zoneward_sources::check(here, source)?)
+}
+
+/// Whether a person in this device's console has given all that leads to a computer. That runs no program of their choice.
+pub(super) fn is_given_in_console(cx: &Context, login: Option<&Credentials>) -> bool {
+    matches!(cx.asker, Asker::Browser) && login.is_some()
+}
+
+/// Logs in with credentials that were just given.
+pub(super) fn try_login(
+    cx: &Context,
+    source: &Source,
+    given: Option<&Credentials>,
+) -> Result<(), zoneward_zone::errors::ZoneError> {
+    let Some((address, credentials)) = address_of(source).zip(given) else { return Ok(()) };
+    remote::try_out(address, credentials.clone(), &cx.stop()).map_err(|e| e.of(&source.path))
+}

@@ -1,0 +1,47 @@
+//! `try smb://…`: whether another computer's files can be fetched. Nothing is stored, and the report may be sent to others.
+
+use std::path::Path;
+
+use zoneward_consensus::model::Source;
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::workloads::{Protocol, Workload};
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::sources::remote::{parse, require_login};
+use zoneward_ops::units::{bytes, plural};
+use zoneward_sectors::ids::SourceId;
+use zoneward_sources::remote::{trial, usual_excludes};
+
+use crate::commands::target_place::read_credentials;
+use crate::output::Out;
+
+/// The protocol, its scheme and the address, if a text names another computer.
+pub(super) fn place(text: &str) -> Option<(Protocol, &str, &str)> {
+    let Workload::Remote(protocol @ (Protocol::Smb | Protocol::Sftp)) =
+        SourceName::parse(text.as_bytes()).workload()?
+    else {
+        return None;
+    };
+    text.split_once("://").map(|(scheme, from)| (protocol, scheme, from))
+}
+
+pub(super) fn trial(
+    out: Out,
+    (protocol, scheme, from): (Protocol, &str, &str),
+    login: Option<&Path>,
+) -> Result<i32, Failure> {
+    let (address, credentials) = (parse(protocol, Some(from))?, login.map(read_credentials).transpose()?);
+    require_login(protocol, credentials.is_some())?;
+    let mut source = Source::new(SourceId::random(), format!("{scheme}://try").into(), Vec::new());
+    source.excludes = usual_excludes(protocol).iter().map(|pattern| (*pattern).to_owned()).collect();
+    let report = trial::run(&source, (address, credentials.unwrap_or_default()), &zoneward_ops::interrupt::stop());
+    let report = report.map_err(|e| e.of(&source.path))?;
+    let version = env!("CARGO_PKG_VERSION");
+    out.json(&serde_json::json!({"schema": "zoneward.try-remote/1", "version": version, "report": report}));
+    out.row(format!("Zoneward {version} has read through {}", report.protocol));
+    let (files, folders) = (plural(report.files, "file", "files"), plural(report.folders, "folder", "folders"));
+    out.row(format!("listed: {files} with {}, in {folders}", bytes(report.bytes)));
+    out.row(format!("opened: {}; left out by the usual patterns: {}", report.opened, report.left_out));
+    report.failures.iter().for_each(|(why, count)| out.row(format!("failed {count} times: {why}")));
+    out.say("nothing was stored. This report names no file and no computer, so you can send it to others");
+    Ok(if report.failures.is_empty() { exit::OK } else { exit::INCOMPLETE })
+}

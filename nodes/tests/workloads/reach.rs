@@ -1,0 +1,70 @@
+//! Other computers, cloud drives, deliveries and old backups, with real Samba, OpenSSH, rclone, restic and the others. The
+//! steps are in `reach/`.
+
+use std::io::Write;
+
+use crate::shell::Shell;
+
+/// Runs a function of a script in namespaces of its own, so that it meets no server of this machine and leaves none.
+#[track_caller]
+fn run(script: &str, needs: &str, call: &str) {
+    let sh = Shell::new(None);
+    if !sh.succeeds(&format!("[ $(id -u) = 0 ]; type ip jq python3 {needs}")) {
+        return zoneward_support::skip(format!("it needs root, ip, jq, python3 {needs}"));
+    }
+    let script = format!("{}/tests/workloads/reach/{script}.sh", env!("CARGO_MANIFEST_DIR"));
+    let told =
+        sh.types(&format!(r#"unshare --net --pid --kill-child --mount-proc bash -c '. "$0"; {call}' '{script}'"#));
+    // `print!` would be shown only after a failure.
+    told.lines()
+        .filter(|line| line.starts_with("figure: "))
+        .for_each(|line| writeln!(std::io::stderr(), "\n{line}").unwrap());
+}
+
+macro_rules! scripted {
+    ($($module:ident in $script:literal with $needs:literal after $first:literal { $($name:ident,)* })*) => {$(
+        mod $module {$(
+            #[test]
+            fn $name() {
+                super::run($script, $needs, concat!($first, "; ", stringify!($name)));
+            }
+        )*}
+    )*};
+}
+
+scripted! {
+    smb in "computers" with "smbd smbpasswd setfattr" after "kind=smb" {
+        an_awkward_tree_comes_back_equal,
+        a_first_backup_goes_on_across_five_sleeps,
+        a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
+        a_daemon_knocks_and_begins_when_it_is_answered,
+        a_second_client_holds_locks_renames_and_saves_files,
+        a_wrong_login_is_refused_and_a_trial_names_no_file,
+        the_console_adds_one_and_a_member_finds_their_files,
+    }
+    sftp in "computers" with "sshd ssh ssh-keygen setpriv" after "kind=sftp" {
+        an_awkward_tree_comes_back_equal,
+        a_first_backup_goes_on_across_five_sleeps,
+        a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
+        a_file_that_is_saved_while_it_is_read_is_named,
+        the_console_adds_one_and_a_member_finds_their_files,
+    }
+    rclone in "drives" with "rclone apache2 pgrep" after "serve_drive" {
+        a_drive_is_a_target_also_after_a_fire,
+        a_killed_rclone_and_a_failing_drive_cost_no_copy,
+        a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone,
+    }
+    import in "imports" with "restic borg rsnapshot fusermount3" after "true" {
+        the_backups_of_restic_keep_their_dates,
+        the_backups_of_borg_keep_their_dates,
+        the_backups_of_rsnapshot_keep_their_dates,
+        an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date,
+    }
+    recipe in "recipes" with "restic rclone garage mbsync dovecot wg wireguard-go faketime" after "true" {
+        a_whole_windows_through_restic,
+        the_photos_of_a_phone,
+        mail,
+        two_houses,
+        a_bucket_as_a_network_drive,
+    }
+}

@@ -1,0 +1,126 @@
+# shellcheck shell=bash disable=SC2154 # See common.sh.
+# shellcheck source=/dev/null
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+export TZ=UTC RESTIC_PASSWORD=old RESTIC_REPOSITORY=$PWD/repo RESTIC_CACHE_DIR=$PWD/cache
+export BORG_REPO=$PWD/repo BORG_BASE_DIR=$PWD/cache BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes
+dates=(2021-03-04T05:06:07 2023-06-01T01:00:00 2023-06-01T23:00:00 2023-06-02T01:00:00)
+home=$PWD/home/ann
+format='%m %U %T@'
+mkdir -p "$home" own old
+echo today >own/file
+zoneward -q backup own
+
+# live NUMBER: the files of that date.
+live() {
+    local n
+    case $1 in
+    0) mkdir "$home/dir"; noise 3M >"$home/big"; for n in {1..30}; do echo first >"$home/dir/$n"; done
+        ln -s big "$home/link"; mkfifo "$home/pipe"; echo odd >"$home/名 \$x'"; chown 1234 "$home/big" ;;
+    1) for n in {1..30}; do echo "second $n" >"$home/dir/$n"; done ;;
+    2) rm -r "$home/dir"; echo now-a-file >"$home/dir"; chmod 600 "$home/big" ;;
+    3) echo more >>"$home/big" ;;
+    esac
+}
+number_of() { zoneward --json checkpoints | jq -e ".checkpoints[] | select(.taken // \"\" | startswith(\"$1\")) | .seq"; }
+
+# Compares each date with what its own program has restored into `theirs/NUMBER`.
+each_date_is_equal() {
+    local n
+    same "$(backups)" 5
+    same "$(zoneward --json source ls | jq '.sources | length')" 1
+    not has_trouble sudden-change
+    restores "latest:$PWD/own" own
+    zoneward checkpoints | grep "${dates[0]/T/ }"
+    zoneward --json versions /old/laptop/big | grep -F "${dates[0]}"
+    zoneward -q restore latest:/old/laptop --at 2022-01-01 --to by-time
+    diff <(tree theirs/0 "$format") <(tree by-time "$format")
+    for n in "${!dates[@]}"; do restores "$(number_of "${dates[n]}"):/old/laptop" "theirs/$n" "$format"; done
+    below "$(stored)" $((8 << 20))
+
+    # The rules go by the old dates, and the zone's own backup is not pushed out.
+    zoneward --json forget --keep-daily 2 >judged
+    same "$(jq -c '[.forget[].seq] | sort' judged)" "[$(number_of "${dates[0]}"),$(number_of "${dates[1]}")]"
+
+    rm -r zone
+    zoneward -q --passphrase-file words recover --target target --state-only --api off
+    for n in "${!dates[@]}"; do
+        restores "$(number_of "${dates[n]}"):/old/laptop" "theirs/$n" "$format"
+        "$python" -B "$root/docs/rescue/rescue.py" --target target --words-file words --checkpoint "$(number_of "${dates[n]}")" --to "rescued-$n"
+        diff <(tree "theirs/$n" "$format") <(tree "rescued-$n/old/laptop" "$format")
+    done
+}
+
+the_backups_of_restic_keep_their_dates() {
+    restic -q init
+    mkdir theirs
+    for n in "${!dates[@]}"; do
+        live "$n"
+        restic -q backup --time "${dates[n]/T/ }" "$home"
+        restic -q restore latest --target whole
+        mv "whole$home" "theirs/$n"
+    done
+    follow moving-in.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots"
+    fusermount3 -u old
+    each_date_is_equal
+}
+
+the_backups_of_borg_keep_their_dates() {
+    borg init -e none
+    mkdir theirs whole
+    for n in "${!dates[@]}"; do
+        live "$n"
+        borg create --timestamp "${dates[n]}" "::laptop-$((9 - n))" "$home"
+        (cd whole && borg extract "::laptop-$((9 - n))")
+        mv "whole$home" "theirs/$n"
+    done
+    follow moving-in.md 'borg mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; s|/backup/repo|$PWD/repo|"
+    borg umount old
+    each_date_is_equal
+}
+
+the_backups_of_rsnapshot_keep_their_dates() {
+    printf '%s\t%s\n' config_version 1.2 link_dest 1 snapshot_root "$PWD/old/" cmd_rsync "$(command -v rsync)" cmd_cp "$(command -v cp)" \
+        retain $'daily\t3' retain $'weekly\t3' backup "$home/"$'\tlocalhost/' >rsnapshot.conf
+    mkdir theirs
+    for n in "${!dates[@]}"; do
+        live "$n"
+        [ "$n" != 3 ] || rsnapshot -c rsnapshot.conf weekly
+        rsnapshot -c rsnapshot.conf daily
+        touch -d "${dates[n]}" old/daily.0
+        cp -a "old/daily.0/localhost$home" "theirs/$n"
+    done
+    says 2 'has no date in its path' source import /old/laptop old/*/localhost
+    follow moving-in.md 'daily,weekly' "s|/backup|$PWD/old|; s|/home/ann|$home|"
+    each_date_is_equal
+}
+
+an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
+    mkdir -p real/2020-01-0{1,2,3}/dir
+    for n in 1 2 3; do for name in stays fails dir/inside; do echo "$name of $n" >"real/2020-01-0$n/$name"; done; done
+    says 0 'nothing was stored' source import /old real/*
+    same "$(backups)" 1
+    says 4 'is a source' source import "$PWD/own" real/* --apply
+    says 2 'have the same date' source import /old real/2020-01-01 real/2020-01-02@2020-01-01T00:00
+    says 2 'in the future' source import /old real/2020-01-01@2999-01-01
+
+    # This process may not read everything.
+    chown 1234 real/2020-01-02/{fails,dir}; chmod 700 real/2020-01-02/{fails,dir}
+    local import=(setpriv '--bounding-set=-dac_override,-dac_read_search' zoneward source import /old real/* --apply)
+    ZONEWARD_POINT=store-checkpoint:before:2 not "${import[@]}"
+    # Neither a schedule nor a plain backup reads the source that is left.
+    zoneward backup >said
+    not grep /old said
+    zoneward source ls | grep 'its import has not ended'
+    "${import[@]}" >said 2>&1 || same $? 3
+    grep '(stored)' said
+    same "$(backups)" 5
+    zoneward -q restore "$(number_of 2020-01-02):/old" --to second
+    same "$(find second -type f -exec cat {} +)" 'stays of 2'
+    restores "$(number_of 2020-01-03):/old" real/2020-01-03
+
+    # A daemon does it too, and what is stored already is passed over.
+    up --api off
+    zoneward source import /old real/2020-01-03 real/2020-01-01@2020-02-01 --apply
+    restores "$(number_of 2020-02-01):/old" real/2020-01-01
+    down
+}

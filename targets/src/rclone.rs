@@ -1,0 +1,181 @@
+//! Runs rclone as a server on a socket that only this user can open (decision 0352).
+//!
+//! As a target it serves WebDAV, and [`crate::WebDavTarget`] does the rest. As a source it serves [`files`].
+
+pub(crate) mod files;
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use zoneward_base::ids::CopyId;
+
+use crate::limits::OPEN_TIME;
+use crate::url::RcloneUrl;
+
+pub const NOT_INSTALLED: &str = "the program rclone is not installed on this device: get it from rclone.org/install";
+/// Runs rclone until it ends or our end of the input closes, and then removes the socket's folder. So no rclone
+/// outlives a killed Zoneward.
+const GUARD: &str = r#"folder=$1; shift; exec 3<&0
+rclone "$@" </dev/null & server=$!
+(read -r _ <&3; kill -KILL $server) 2>/dev/null &
+wait $server 2>/dev/null; code=$?; kill $! 2>/dev/null; rm -r "$folder"; exit $code"#;
+const LOOK: Duration = Duration::from_millis(10);
+/// Bytes of a line of its log.
+const LINE_LEN_MAX: u64 = 4096;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A server that is started when it is needed, and again after it has died.
+pub(crate) struct Rclone {
+    /// The last one is the option that takes the socket.
+    arguments: Vec<String>,
+    running: Mutex<Option<Running>>,
+    last_error: Arc<Mutex<String>>,
+}
+
+struct Running {
+    guard: Child,
+    client: reqwest::Client,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // This closes its input first. Nothing is left to do about a failure.
+        let _ = self.guard.wait();
+    }
+}
+
+/// The text of a line of its log, if that tells of a failure.
+fn error_in(line: &str) -> Option<&str> {
+    let marks = ["ERROR : ", "CRITICAL: ", "Fatal error: ", "Error: "];
+    let marked = marks.iter().find_map(|mark| line.split_once(mark)).map(|(_, text)| text);
+    marked.or_else(|| line.find("Failed to ").map(|at| &line[at..]))
+}
+
+impl Rclone {
+    fn new(arguments: &[&str]) -> Self {
+        let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
+        Self { arguments, running: Mutex::default(), last_error: Arc::default() }
+    }
+
+    /// The WebDAV server of a remote. All handles of this process share it.
+    pub fn webdav(url: &RcloneUrl) -> Arc<Self> {
+        static ALL: Mutex<BTreeMap<String, Weak<Rclone>>> = Mutex::new(BTreeMap::new());
+        let (mut all, top) = (lock(&ALL), url.top());
+        all.retain(|_, server| server.strong_count() > 0);
+        all.get(&top).and_then(Weak::upgrade).unwrap_or_else(|| {
+            // A cache would confirm what is not uploaded, and an audit must ask the drive.
+            let uncached = ["--vfs-cache-mode=off", "--dir-cache-time=5s", "--poll-interval=0", "--etag-hash="];
+            let server = Arc::new(Self::new(&[&["serve", "webdav", &top], &uncached[..], &["--addr"]].concat()));
+            all.insert(top, Arc::downgrade(&server));
+            server
+        })
+    }
+
+    /// rclone's own words for its last failure.
+    pub fn last_error(&self) -> String {
+        lock(&self.last_error).clone()
+    }
+
+    /// The client of a server that runs. It may wait for the start.
+    pub fn client(&self) -> Result<reqwest::Client, String> {
+        let mut running = lock(&self.running);
+        running.take_if(|it| !matches!(it.guard.try_wait(), Ok(None)));
+        let it = running.take().map_or_else(|| self.start(), Ok)?;
+        Ok(running.insert(it).client.clone())
+    }
+
+    /// Ends the server, which may hang. The next request starts another.
+    pub fn end(&self) {
+        lock(&self.running).take();
+    }
+
+    fn start(&self) -> Result<Running, String> {
+        let unstarted = |e: &dyn std::fmt::Display| format!("rclone cannot be started: {e}");
+        // A socket's path has at most 107 bytes.
+        let above =
+            Some(std::env::temp_dir()).filter(|dir| dir.as_os_str().len() < 60).unwrap_or_else(|| "/tmp".into());
+        let folder = above.join(format!("zoneward-rclone-{:.16}", CopyId::random().to_string()));
+        let socket = folder.join("socket");
+        let client = reqwest::Client::builder().unix_socket(&*socket).no_proxy().http1_only();
+        let client = client.redirect(reqwest::redirect::Policy::none()).build().map_err(|e| unstarted(&e))?;
+        std::fs::DirBuilder::new().mode(0o700).create(&folder).map_err(|e| unstarted(&e))?;
+        let guard = self.command(&folder, &socket).spawn().inspect_err(|_| drop(std::fs::remove_dir(&folder)));
+        let mut running = Running { guard: guard.map_err(|e| unstarted(&e))?, client };
+        lock(&self.last_error).clear();
+        let (log, last_error) = (running.guard.stderr.take(), self.last_error.clone());
+        let listener = std::thread::Builder::new().name("rclone-log".into()).spawn(move || listen(log, &last_error));
+        let (listener, begun) = (listener.map_err(|e| unstarted(&e))?, Instant::now());
+        while std::os::unix::net::UnixStream::connect(&socket).is_err() {
+            match running.guard.try_wait().map_err(|e| unstarted(&e))? {
+                Some(status) if status.code() == Some(127) => return Err(NOT_INSTALLED.into()),
+                Some(_) if listener.is_finished() => return Err(self.start_failure()),
+                _ if begun.elapsed() > OPEN_TIME => return Err(unstarted(&"it does not get ready")),
+                _ => std::thread::sleep(LOOK),
+            }
+        }
+        Ok(running)
+    }
+
+    fn start_failure(&self) -> String {
+        match self.last_error() {
+            said if said.contains("didn't find section") => UNKNOWN_REMOTE.into(),
+            said if said.contains("listen tcp") => {
+                "this rclone is too old: get a newer one from rclone.org/install".into()
+            }
+            said => format!("rclone cannot be started: {said}"),
+        }
+    }
+
+    fn command(&self, folder: &Path, socket: &Path) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", GUARD, "zoneward-guard"]).arg(folder).args(&self.arguments);
+        command.arg(format!("unix://{}", socket.display()));
+        command.args(["--ask-password=false", "--log-file=", "--use-json-log=false", "--dry-run=false"]);
+        zoneward_base::child::without_secrets(&mut command);
+        // Ctrl-C must not end it before the last write.
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        command
+    }
+}
+
+pub(crate) const UNKNOWN_REMOTE: &str =
+    "rclone has no remote of this name for this user on this device: rclone config makes one";
+
+fn listen(log: Option<impl Read>, last_error: &Mutex<String>) {
+    let Some(mut log) = log.map(BufReader::new) else { return };
+    let mut line = Vec::new();
+    while (&mut log).take(LINE_LEN_MAX).read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
+        if let Some(text) = error_in(&String::from_utf8_lossy(&line)) {
+            *lock(last_error) = without_queries(text);
+        }
+        line.clear();
+    }
+}
+
+/// rclone's words, made harmless. The address of an upload may hold a token.
+pub(crate) fn without_queries(text: &str) -> String {
+    let words =
+        text.split(' ').map(|word| if word.contains("://") { word.split('?').next().unwrap_or(word) } else { word });
+    crate::said::plain(&Vec::from_iter(words).join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_are_taken_from_the_log_without_tokens() {
+        let line = "2026/01/02 03:04:05 ERROR : a/b: Put \"https://x.example/up?tempauth=secret\": EOF";
+        assert_eq!(error_in(line).map(without_queries).unwrap(), "a/b: Put \"https://x.example/up EOF");
+        assert_eq!(error_in("2026/01/02 03:04:05 NOTICE: WebDav Server started"), None);
+    }
+}

@@ -1,0 +1,143 @@
+//! The files of a cloud drive, as a source.
+
+use std::future::Future;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use percent_encoding::percent_encode;
+use reqwest::{RequestBuilder, Response, StatusCode};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{Rclone, UNKNOWN_REMOTE, without_queries};
+use crate::limits::NAMES_MAX;
+use crate::net::runtime;
+use crate::remote::{Client, Fault, Item, ItemKind, PIECE_LEN, Sink, below};
+use crate::said::after_colon;
+use crate::url::{IN_PATH, RcloneUrl};
+
+/// rclone waits for a drive that asks for patience, and answers only when it has a folder's whole listing.
+const SILENCE: Duration = Duration::from_secs(600);
+const LISTING_LEN_MAX: usize = 256 << 20;
+
+pub(crate) struct Files {
+    client: reqwest::Client,
+    server: Rclone,
+    url: RcloneUrl,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    #[serde(default)]
+    error: String,
+    list: Option<Vec<Entry>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    name: String,
+    /// -1 for a document that is made when it is fetched.
+    size: i64,
+    mod_time: String,
+    is_dir: bool,
+}
+
+impl From<Entry> for Item {
+    fn from(entry: Entry) -> Self {
+        // Many drives give a folder the time of the listing.
+        let time = entry.mod_time.parse::<jiff::Timestamp>().ok().filter(|_| !entry.is_dir);
+        let nanos = time.map_or(0, jiff::Timestamp::as_nanosecond);
+        let modified = (nanos.div_euclid(1_000_000_000) as i64, nanos.rem_euclid(1_000_000_000) as u32);
+        let kind = if entry.is_dir { ItemKind::Folder } else { ItemKind::File };
+        let size = entry.size.try_into().unwrap_or(0);
+        Self { name: entry.name.into(), kind, size, modified, changed: modified, access: None }
+    }
+}
+
+fn wait<T>(work: impl Future<Output = reqwest::Result<T>>) -> Result<T, Fault> {
+    let runtime = runtime().map_err(|e| Fault::Other(e.to_string()))?;
+    let done = runtime.block_on(async { tokio::time::timeout(SILENCE, work).await });
+    done.ok().and_then(Result::ok).ok_or_else(|| Fault::Silent("rclone broke off".into()))
+}
+
+fn send(request: RequestBuilder) -> Result<Response, Fault> {
+    wait(async { request.send().await })
+}
+
+impl Files {
+    pub fn connect(url: &RcloneUrl) -> Result<Self, Fault> {
+        let server = Rclone::new(&["rcd", "--rc-serve", "--rc-no-auth", "--rc-addr"]);
+        let files = Self { client: server.client().map_err(Fault::Refused)?, server, url: url.clone() };
+        match files.ask_list(b"") {
+            Ok(_) | Err(Fault::Gone) => Ok(files),
+            Err(Fault::Other(why)) if why.contains("didn't find section") => Err(Fault::Refused(UNKNOWN_REMOTE.into())),
+            Err(e) => Err(Fault::Refused(e.to_string())),
+        }
+    }
+
+    fn path(&self, path: &[u8]) -> Vec<u8> {
+        below(self.url.below_top().as_bytes(), path)
+    }
+
+    fn ask_list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        let remote = String::from_utf8_lossy(&self.path(path)).into_owned();
+        let request = json!({"fs": self.url.top(), "remote": remote, "opt": {"noMimeType": true}});
+        let post = self.client.post("http://rclone/operations/list").header("content-type", "application/json");
+        let (mut response, mut body) = (send(post.body(request.to_string()))?, Vec::new());
+        while let Some(piece) = wait(response.chunk())? {
+            body.extend_from_slice(&piece);
+            if body.len() > LISTING_LEN_MAX {
+                return Err(Fault::too_many());
+            }
+        }
+        match serde_json::from_slice(&body) {
+            Ok(Answer { list: Some(all), .. }) if all.len() > NAMES_MAX => Err(Fault::too_many()),
+            Ok(Answer { list: Some(all), .. }) if response.status().is_success() => {
+                Ok(all.into_iter().map(Item::from).collect())
+            }
+            Ok(Answer { error, .. }) if error.ends_with("directory not found") => Err(Fault::Gone),
+            Ok(Answer { error, .. }) => Err(Fault::Other(format!("rclone: {}", without_queries(&error)))),
+            Err(_) => Err(Fault::Other("rclone's answer has an unknown form".into())),
+        }
+    }
+
+    /// One failure does not tell whether the whole drive is away, so its top is asked.
+    fn unless_away(&self, fault: Fault) -> Fault {
+        self.ask_list(b"").map_or_else(|e| Fault::Silent(e.to_string()), |_| fault)
+    }
+
+    fn unfetched(&self) -> Fault {
+        self.unless_away(Fault::Other(format!("rclone cannot fetch it{}", after_colon(&self.server.last_error()))))
+    }
+}
+
+impl Client for Files {
+    fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        self.ask_list(path).map_err(|e| if matches!(e, Fault::Other(_)) { self.unless_away(e) } else { e })
+    }
+
+    fn read(&self, path: &[u8], _: ItemKind, _: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+        let whole = [b"[", self.url.top().as_bytes(), b"]/", &self.path(path)].concat();
+        let mut response = send(self.client.get(format!("http://rclone/{}", percent_encode(&whole, IN_PATH))))?;
+        match response.status() {
+            StatusCode::OK => {}
+            // rclone says this of each file that it cannot open.
+            StatusCode::NOT_FOUND => return Err(Fault::Gone),
+            _ => return Err(self.unfetched()),
+        }
+        let mut piece = BytesMut::new();
+        // A read that fails halfway ends before the length that it promised.
+        while let Some(part) = wait(response.chunk()).map_err(|_| self.unfetched())? {
+            if piece.len() + part.len() > PIECE_LEN && !sink(piece.split().freeze()) {
+                return Ok(false);
+            }
+            piece.extend_from_slice(&part);
+        }
+        Ok(sink(piece.freeze()))
+    }
+
+    fn describe(&self) -> String {
+        "rclone".into()
+    }
+}

@@ -1,0 +1,187 @@
+//! Reads the files of another computer, or of a cloud drive. Nothing here writes to one.
+
+mod address;
+mod smb;
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+
+pub use self::address::{Address, AddressError};
+use crate::Credentials;
+
+/// Bytes that one piece of a file has at most.
+pub const PIECE_LEN: usize = 2 << 20;
+
+/// Why a folder or a file cannot be had. No text holds a file's name, except in rclone's own words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// The computer is off, asleep or away.
+    #[error("it does not answer ({0})")]
+    Silent(String),
+    /// The login or the address is wrong.
+    #[error("{0}")]
+    Refused(String),
+    #[error("it is not there")]
+    Gone,
+    #[error("another program has it locked")]
+    Locked,
+    #[error("this account may not read it")]
+    Denied,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Fault {
+    pub(crate) fn too_many() -> Self {
+        Self::Other("it has more than a million entries".into())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ItemKind {
+    #[default]
+    File,
+    Folder,
+    Link,
+    Fifo,
+    /// A file whose content lies only in a cloud. Opening it would download it, or fail.
+    Placeholder,
+    /// A junction or a link of Windows, which may lead in a circle.
+    Junction,
+    /// A socket or a device.
+    Special,
+}
+
+/// Seconds since 1970, and nanoseconds.
+pub type Time = (i64, u32);
+
+/// An entry of a folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Item {
+    /// As the server gives it, so it may be anything.
+    pub name: Vec<u8>,
+    pub kind: ItemKind,
+    pub size: u64,
+    pub modified: Time,
+    pub changed: Time,
+    /// Mode, user and group, where the server has them.
+    pub access: Option<(u32, u32, u32)>,
+}
+
+/// Takes the pieces of a file in order. `false` ends the reading.
+pub type Sink<'a> = &'a mut dyn FnMut(Bytes) -> bool;
+
+/// One connection, which many threads use at once. Paths are below the address, and empty for its own folder.
+pub(crate) trait Client: Send + Sync {
+    fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault>;
+
+    /// Reads a file that had `size` bytes, or the target of a link. `false`: it changed while it was read.
+    fn read(&self, path: &[u8], kind: ItemKind, size: u64, sink: Sink<'_>) -> Result<bool, Fault>;
+
+    /// The protocol and its protection, for a report.
+    fn describe(&self) -> String;
+}
+
+/// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed, every
+/// call fails at once.
+pub struct Remote {
+    address: Address,
+    credentials: Credentials,
+    client: Mutex<Option<Result<Arc<dyn Client>, Fault>>>,
+    /// The folder that was last listed again, with its names.
+    listed_again: Mutex<Option<(Vec<u8>, HashSet<Vec<u8>>)>>,
+}
+
+impl Remote {
+    pub fn new(address: Address, credentials: Credentials) -> Self {
+        Self { address, credentials, client: Mutex::default(), listed_again: Mutex::default() }
+    }
+
+    fn connect(&self) -> Result<Arc<dyn Client>, Fault> {
+        Ok(match &self.address {
+            Address::Smb(share) => Arc::new(smb::Smb::connect(share, &self.credentials)?),
+            Address::Sftp(url) => Arc::new(crate::sftp::files::Files::connect(url, &self.credentials)?),
+            Address::Rclone(url) => Arc::new(crate::rclone::files::Files::connect(url)?),
+        })
+    }
+
+    /// The connection. One that is `broken` is replaced, unless another thread has done that.
+    fn client(&self, broken: Option<&Arc<dyn Client>>) -> Result<Arc<dyn Client>, Fault> {
+        let mut slot = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        slot.take_if(|now| now.as_ref().is_ok_and(|now| broken.is_some_and(|broken| Arc::ptr_eq(now, broken))));
+        let connect = || match self.connect() {
+            // What was right a moment ago is no wrong setting.
+            Err(Fault::Refused(why)) if broken.is_some() => Err(Fault::Silent(why)),
+            connected => connected,
+        };
+        slot.get_or_insert_with(connect).clone()
+    }
+
+    /// Does some work, and once more on a new connection. Only a failed login is [`Fault::Silent`].
+    fn with<T>(&self, mut work: impl FnMut(&dyn Client) -> Result<T, Fault>) -> Result<T, Fault> {
+        let mut client = self.client(None)?;
+        for _ in 0..2 {
+            match work(&*client) {
+                Err(Fault::Silent(_)) => client = self.client(Some(&client))?,
+                done => return done,
+            }
+        }
+        Err(broke())
+    }
+
+    pub fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        self.with(|client| client.list(path)).map_err(|fault| self.unless_listed(path, fault))
+    }
+
+    /// A server may list a name that it cannot open, and call that missing. Only a new listing tells whether it is gone.
+    fn unless_listed(&self, path: &[u8], fault: Fault) -> Fault {
+        if fault != Fault::Gone || path.is_empty() {
+            return fault;
+        }
+        let at = path.iter().rposition(|byte| *byte == b'/');
+        let (folder, name) = at.map_or((&b""[..], path), |at| (&path[..at], &path[at + 1..]));
+        let last = || self.listed_again.lock().unwrap_or_else(PoisonError::into_inner);
+        // One listing does for all files that were deleted together.
+        if last().as_ref().is_some_and(|(listed, names)| listed == folder && !names.contains(name)) {
+            return fault;
+        }
+        let names = match self.list(folder) {
+            Ok(items) => HashSet::from_iter(items.into_iter().map(|item| item.name)),
+            Err(fault) => return fault,
+        };
+        let is_listed = names.contains(name);
+        *last() = Some((folder.to_vec(), names));
+        if is_listed { Fault::Other("it is listed, but its server does not give it".into()) } else { fault }
+    }
+
+    /// Reads a file that had `size` bytes, or the target of a link. `false`: it changed while it was read.
+    pub fn read(&self, path: &[u8], kind: ItemKind, size: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+        let mut has_begun = false;
+        self.with(|client| {
+            if has_begun {
+                return Err(broke());
+            }
+            client.read(path, kind, size, &mut |piece| {
+                has_begun = true;
+                sink(piece)
+            })
+        })
+        .map_err(|fault| self.unless_listed(path, fault))
+    }
+
+    /// The protocol and its protection, for a report.
+    pub fn describe(&self) -> Result<String, Fault> {
+        Ok(self.client(None)?.describe())
+    }
+}
+
+fn broke() -> Fault {
+    Fault::Other("the connection broke while it was read".into())
+}
+
+/// `path` below `top`. Either may be empty.
+pub(crate) fn below(top: &[u8], path: &[u8]) -> Vec<u8> {
+    [top, if top.is_empty() || path.is_empty() { b"" } else { b"/" }, path].concat()
+}

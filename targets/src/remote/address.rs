@@ -1,0 +1,140 @@
+//! The address of a place with files, as people type it after `--from`.
+
+use std::fmt;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::url::{RcloneUrl, SftpUrl, Url};
+
+const SMB_PORT: u16 = 445;
+const SSH_PORT: u16 = 22;
+const KNOCK_TIME: Duration = Duration::from_secs(3);
+/// Addresses of one name that a knock tries.
+const KNOCKS_MAX: usize = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    Smb(Share),
+    Sftp(SftpUrl),
+    Rclone(RcloneUrl),
+}
+
+/// A folder in a share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Share {
+    pub host: String,
+    pub port: u16,
+    pub name: String,
+    pub folder: String,
+}
+
+/// No message repeats the text, which may hold a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error(
+        "the address is HOST/SHARE or HOST/SHARE/FOLDER, as in ann-laptop.local/Users/Ann. The user goes into the credentials"
+    )]
+    Smb,
+    #[error("the address is HOST/FOLDER, as in bo-mac.local/Users/bo. The user goes into the credentials")]
+    Sftp,
+    #[error("the address is REMOTE: or REMOTE:FOLDER, with a remote that rclone listremotes shows")]
+    Rclone,
+}
+
+/// The host, the port if there is one, and the names below them.
+fn split(text: &str) -> Option<(String, Option<u16>, Vec<&str>)> {
+    let mut names = text.split('/').filter(|name| !matches!(*name, "" | "."));
+    let server = names.next().filter(|server| !server.starts_with('-'))?;
+    let names = Vec::from_iter(names);
+    let encoded =
+        String::from_iter(names.iter().map(|name| format!("/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))));
+    let Url::WebDav(_) = format!("webdav://{server}{encoded}").parse().ok()? else { return None };
+    let (host, port) = server.rsplit_once(':').filter(|(_, port)| !port.contains(']')).unzip();
+    let host = host.unwrap_or(server).to_ascii_lowercase();
+    (!names.is_empty()).then(|| (host, port.and_then(|port| port.parse().ok()), names))
+}
+
+impl Address {
+    /// Takes `\\host\share` and `smb://host/share` too.
+    pub fn smb(text: &str) -> Result<Self, AddressError> {
+        let text = text.strip_prefix("smb://").unwrap_or(text).replace('\\', "/");
+        let (host, port, names) = split(&text).ok_or(AddressError::Smb)?;
+        let (name, folder) = (names[0].to_owned(), names[1..].join("/"));
+        Ok(Self::Smb(Share { host, port: port.unwrap_or(SMB_PORT), name, folder }))
+    }
+
+    /// `HOST/~` is the user's own folder.
+    pub fn sftp(text: &str) -> Result<Self, AddressError> {
+        let text = text.strip_prefix("sftp://").unwrap_or(text).replacen(":/", "/", 1);
+        let (host, port, names) = split(&text).ok_or(AddressError::Sftp)?;
+        let top = if names[0] == "~" { ".".to_owned() } else { format!("/{}", names[0]) };
+        let path = [&[&*top], &names[1..]].concat().join("/");
+        Ok(Self::Sftp(SftpUrl { host, port: port.unwrap_or(SSH_PORT), path }))
+    }
+
+    pub fn rclone(text: &str) -> Result<Self, AddressError> {
+        let (remote, folder) = text.split_once(':').filter(|_| !text.contains("://")).ok_or(AddressError::Rclone)?;
+        RcloneUrl::new(remote, folder).map(Self::Rclone).map_err(|_| AddressError::Rclone)
+    }
+
+    /// Whether its computer takes a connection. That is no login, so it locks no account. A drive always does.
+    pub fn answers_knock(&self) -> bool {
+        let (host, port) = match self {
+            Self::Smb(share) => (&share.host, share.port),
+            Self::Sftp(url) => (&url.host, url.port),
+            Self::Rclone(_) => return true,
+        };
+        let found = (host.trim_matches(['[', ']']), port).to_socket_addrs().into_iter().flatten();
+        found.take(KNOCKS_MAX).any(|address| TcpStream::connect_timeout(&address, KNOCK_TIME).is_ok())
+    }
+}
+
+/// The one spelling that the zone keeps.
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let port = |port, usual| if port == usual { String::new() } else { format!(":{port}") };
+        match self {
+            Self::Smb(Share { host, port: own, name, folder }) => {
+                write!(f, "{host}{}/{}", port(*own, SMB_PORT), format!("{name}/{folder}").trim_end_matches('/'))
+            }
+            Self::Sftp(SftpUrl { host, port: own, path }) => {
+                let path = path.strip_prefix('.').map_or_else(|| path.clone(), |below| format!("/~{below}"));
+                write!(f, "{host}{}{path}", port(*own, SSH_PORT))
+            }
+            Self::Rclone(url) => write!(f, "{}{}", url.top(), url.below_top()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_taken_as_each_system_writes_it() {
+        let share = Share { host: "pc".into(), port: 445, name: "Users".into(), folder: "Ann Lee/100% #1".into() };
+        for text in ["pc/Users/Ann Lee/100% #1", r"\\PC\Users\Ann Lee\100% #1\", "smb://pc/Users/Ann Lee/100% #1"] {
+            assert_eq!(Address::smb(text), Ok(Address::Smb(share.clone())), "{text}");
+        }
+        let sftp =
+            |host: &str, port, path: &str| Ok(Address::Sftp(SftpUrl { host: host.into(), port, path: path.into() }));
+        assert_eq!(Address::sftp("mac:/Users/bo"), sftp("mac", 22, "/Users/bo"));
+        assert_eq!(Address::sftp("[::1]:2222/~/a"), sftp("[::1]", 2222, "./a"));
+        for kept in ["pc/Users", "pc:4450/Users/Ann Lee", "[::1]:2222/~/a"] {
+            assert_eq!([Address::smb, Address::sftp].map(|parse| parse(kept).unwrap().to_string()), [kept; 2]);
+        }
+        for wrong in ["", "pc", "pc/", "ann:secret@pc/Users", r"C:\Users\Ann", "pc/Users/../x", "-o/x", "pc:x/y"] {
+            assert_eq!(Address::smb(wrong), Err(AddressError::Smb), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_remote_of_rclone_is_a_plain_name_which_can_set_nothing() {
+        assert!(Address::rclone("My drive-2:").is_ok() && Address::rclone("a:/srv/x y").is_ok());
+        for wrong in [":sftp,ssh=sh:", "a,ssh=sh:", "/etc", "-v:", "a:../b", "a]:", "./a:", "rclone://a"] {
+            assert_eq!(Address::rclone(wrong), Err(AddressError::Rclone), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The files of another computer behind SSH, as a source.
+
+use super::login::Login;
+use super::packet::{Attrs, DENIED, EOF, NO_SUCH_FILE, SftpError};
+use super::session::Session;
+use super::wire::{self, READ, unless};
+use crate::limits::NAMES_MAX;
+use crate::remote::{Client, Fault, Item, ItemKind, PIECE_LEN, Sink, below};
+use crate::said::after_colon;
+use crate::{Credentials, SftpUrl, TargetError};
+
+/// Pages of a listing that are asked for at once. OpenSSH's have 100 entries.
+const PAGES_AT_ONCE_MAX: usize = 16;
+
+pub(crate) struct Files {
+    session: Session,
+    folder: Vec<u8>,
+}
+
+fn item((name, attrs): (Vec<u8>, Attrs)) -> Item {
+    let kind = match attrs.mode & 0o170_000 {
+        0o100_000 => ItemKind::File,
+        0o040_000 => ItemKind::Folder,
+        0o120_000 => ItemKind::Link,
+        0o010_000 => ItemKind::Fifo,
+        _ => ItemKind::Special,
+    };
+    let (modified, access) = ((attrs.modified.into(), 0), Some((attrs.mode & 0o7777, attrs.owner.0, attrs.owner.1)));
+    Item { name, kind, size: attrs.len, modified, changed: modified, access }
+}
+
+impl Files {
+    pub fn connect(url: &SftpUrl, credentials: &Credentials) -> Result<Self, Fault> {
+        let session = Login::new(url, Some(credentials)).and_then(|login| login.connect()).map_err(|e| match e {
+            TargetError::Unreachable { reason, .. } if !reason.starts_with("the program ssh") => Fault::Silent(reason),
+            TargetError::Unreachable { reason, .. }
+            | TargetError::Auth { reason, .. }
+            | TargetError::Protocol { reason, .. } => Fault::Refused(reason),
+            e => Fault::Refused(e.to_string()),
+        })?;
+        Ok(Self { session, folder: url.path.clone().into() })
+    }
+
+    fn fault(&self, e: SftpError) -> Fault {
+        match e {
+            SftpError::Status(NO_SUCH_FILE, _) => Fault::Gone,
+            SftpError::Status(DENIED, _) => Fault::Denied,
+            SftpError::Status(n, said) => {
+                Fault::Other(format!("the server answers with failure {n}") + &after_colon(&said))
+            }
+            SftpError::TooMany => Fault::too_many(),
+            SftpError::NoFile | SftpError::NoDirectory(_) => Fault::Other("it is no longer a file".into()),
+            SftpError::End(_) => Fault::Other("it became shorter while it was read".into()),
+            SftpError::Line(kind) => Fault::Silent(kind.to_string()),
+            SftpError::Nonsense(why) => {
+                self.session.end(e);
+                Fault::Silent(why.into())
+            }
+        }
+    }
+
+    fn list_open(&self, handle: &[u8]) -> Result<Vec<Item>, SftpError> {
+        let (mut all, mut count, mut at_once) = (Vec::new(), 0, 2);
+        while count <= NAMES_MAX {
+            for page in Vec::from_iter((0..at_once).map(|_| self.session.read_dir(handle))) {
+                let Some(entries) = unless(EOF, page.wait())? else { return Ok(all) };
+                // Empty pages must end too.
+                count += entries.len().max(1);
+                all.extend(entries.into_iter().map(item));
+            }
+            at_once = PAGES_AT_ONCE_MAX.min(2 * at_once);
+        }
+        Err(SftpError::TooMany)
+    }
+
+    /// A short file takes one round trip.
+    fn read_open(&self, handle: &[u8], sink: Sink<'_>) -> Result<bool, SftpError> {
+        let s = &self.session;
+        let (before, first, after) =
+            (s.stat_open(handle), s.read_piece(handle, 0, wire::PIECE_LEN), s.stat_open(handle));
+        let before = Some(before.wait()?).filter(|attrs| attrs.is_file()).ok_or(SftpError::NoFile)?;
+        let (first, mut after) = (first.wait()?.unwrap_or_default(), after.wait()?);
+        let mut at = first.len() as u64;
+        let mut goes_on = sink(first);
+        while goes_on && at < before.len {
+            let mut piece = vec![0; (before.len - at).min(PIECE_LEN as u64) as usize];
+            s.read(handle, at, &mut piece)?;
+            at += piece.len() as u64;
+            goes_on = sink(piece.into());
+            if at == before.len {
+                after = s.stat_open(handle).wait()?;
+            }
+        }
+        Ok((before.len, before.modified) == (after.len, after.modified) && at == before.len)
+    }
+
+    fn with_open<T>(
+        &self,
+        opened: Result<wire::Handle, SftpError>,
+        work: impl FnOnce(&[u8]) -> Result<T, SftpError>,
+    ) -> Result<T, Fault> {
+        let handle = opened.map_err(|e| self.fault(e))?;
+        let done = work(&handle);
+        drop(self.session.close(&handle));
+        done.map_err(|e| self.fault(e))
+    }
+}
+
+impl Client for Files {
+    fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        self.with_open(self.session.open_dir(&below(&self.folder, path)).wait(), |handle| self.list_open(handle))
+    }
+
+    fn read(&self, path: &[u8], kind: ItemKind, _: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+        let path = below(&self.folder, path);
+        if kind == ItemKind::Link {
+            return self.session.read_link(&path).wait().map(sink).map_err(|e| self.fault(e));
+        }
+        self.with_open(self.session.open(&path, READ).wait(), |handle| self.read_open(handle, sink))
+    }
+
+    fn describe(&self) -> String {
+        "SFTP 3".into()
+    }
+}
