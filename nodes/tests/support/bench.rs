@@ -63,7 +63,7 @@ impl Bench {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut c = zoneward();
         c.args(args).env("ZONEWARD_HOME", self.path("zone")).env("ZONEWARD_PASSPHRASE", PASSPHRASE);
-        c.stdin(Stdio::null()).current_dir(self.dir.path());
+        c.env("RCLONE_CONFIG", self.path("rclone.conf")).stdin(Stdio::null()).current_dir(self.dir.path());
         if let Some(tools) = &self.tools {
             c.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap()));
         }

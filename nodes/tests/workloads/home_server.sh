@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154 # home_server.rs sets NAME and BIN.
+# shellcheck shell=bash disable=SC2153,SC2154 # home_server.rs sets NAME and BIN.
 # Types docs/home-server.md on two devices, which share this machine's Docker. The script plays their services.
 tests=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=/dev/null

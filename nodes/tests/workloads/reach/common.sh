@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # The other scripts use these names.
 # reach.rs runs each function in namespaces of its own, with a new zone whose target is the folder `target`.
 here=$(dirname "${BASH_SOURCE[0]}")
 root=$here/../../../..

@@ -140,7 +140,7 @@ a_second_client_holds_locks_renames_and_saves_files() {
     says 3 'mail.pst: another program has it locked' backup
     grep 'range: another program has it locked' said
     grep 'cloud.docx: cannot look at: it lies only in a cloud' said
-    same "$(for name in written mail.pst range cloud.docx; do zoneward cat latest $source/$name; done | cut -d' ' -f1 | xargs)" 'second first first first'
+    same "$(for name in written mail.pst range cloud.docx; do zoneward cat latest "$source/$name"; done | cut -d' ' -f1 | xargs)" 'second first first first'
     has_trouble files-unread
     kill $!
     end_relay
@@ -156,7 +156,7 @@ a_second_client_holds_locks_renames_and_saves_files() {
     "$python" "$here/second_client.py" 4001 save
     touch go
     wait $backup
-    zoneward cat latest $source/big | cmp - big
+    zoneward cat latest "$source/big" | cmp - big
     zoneward -q backup
     is_equal
 }
@@ -189,8 +189,8 @@ a_wrong_login_is_refused_and_a_trial_names_no_file() {
     done
     says 8 'it has no share of this name' source add smb://other --from 127.0.0.1:4001/None --credentials-file login.json
     says 8 'its folder cannot be listed: it is not there' source add smb://other --from 127.0.0.1:4001/Users/None --credentials-file login.json
-    says 2 'needs credentials' source set $source --from "$(address 4001)"
-    zoneward -q source set $source --from '\\127.0.0.1:4001\Users\Ann' --credentials-file login.json
+    says 2 'needs credentials' source set "$source" --from "$(address 4001)"
+    zoneward -q source set "$source" --from '\\127.0.0.1:4001\Users\Ann' --credentials-file login.json
     says 3 closed-name backup
     not grep -rqaF "$PASSWORD" zone target
     printf 'changed\nchanged\n' | smbpasswd -c samba/smb.conf -s root
