@@ -25,7 +25,8 @@ for ((folder = 0; folder < files / 100; folder++)); do
   head -c 400000 /dev/urandom | split -b 4000 - "live/small/$((folder / 30))/$folder/"
 done
 find live -exec touch -d 2024-05-01 {} +
-"serve_$kind" 4001
+# rclone refuses the unsigned interim answers to reads in the background.
+"serve_$kind" 4001 'aio read size = 0'
 python3 -S "$reach/relay.py" 4000 4001 --delay-ms 5 >/dev/null 2>&1 &
 till answers 4000
 
@@ -51,5 +52,5 @@ for line in loopback:4001 '5 ms:4000'; do
   "$program" -q restore "latest:$kind://it" --to restored
   diff -r live copy
   diff -r live restored
-  rm -r home user target copy restored
+  rm -rf home user target copy restored
 done

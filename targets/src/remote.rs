@@ -18,7 +18,7 @@ pub const PIECE_LEN: usize = 2 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The computer is off, asleep or away.
-    #[error("it does not answer ({0})")]
+    #[error("it gives no answer ({0})")]
     Silent(String),
     /// The login or the address is wrong.
     #[error("{0}")]
@@ -132,7 +132,16 @@ impl Remote {
     }
 
     pub fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
-        self.with(|client| client.list(path)).map_err(|fault| self.unless_listed(path, fault))
+        let items = self.with(|client| client.list(path)).map_err(|fault| self.unless_listed(path, fault))?;
+        // Samba and OpenSSH list a folder as empty if they may read it but not enter it.
+        if items.is_empty()
+            && !matches!(self.address, Address::Rclone(_))
+            && let Err(fault @ (Fault::Denied | Fault::Silent(_))) =
+                self.with(|client| client.list(&below(path, b"none")))
+        {
+            return Err(fault);
+        }
+        Ok(items)
     }
 
     /// A server may list a name that it cannot open, and call that missing. Only a new listing tells whether it is gone.

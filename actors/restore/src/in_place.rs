@@ -25,6 +25,10 @@ pub struct Choice {
 pub fn choose(zone: &Zone, checkpoint: CheckpointId, within: &[Vec<u8>]) -> Choice {
     let (state, mut all) = (zone.state(), sources_of(zone, checkpoint));
     let source = |h: &Held| state.source_ever(h.source);
+    // Imported files never lay at their name, so they go there only when it is given.
+    all.retain(|h| {
+        source(h).is_none_or(|s| s.taken_ms.is_none()) || within.iter().any(|name| name.starts_with(&h.name))
+    });
     let workloads = all.extract_if(.., |h| source(h).is_some_and(|s| s.workload().is_some())).collect();
     let buckets = all.extract_if(.., |h| state.bucket_of(&h.path).is_some()).collect();
     let is_named = |h: &Held| within.iter().any(|name| meet(name, &h.name));

@@ -32,6 +32,7 @@ use self::line::Line;
 use self::walk::Walk;
 use crate::bucket::{excludes, seal_id};
 use crate::facts::{Facts, Nature};
+use crate::folder::own::stores;
 use crate::folder::prepare::Prepared;
 use crate::ready::{Changes, Ready, Shape, Verdict};
 use crate::shared::tool::Patience;
@@ -126,6 +127,15 @@ fn filter(source: &Source) -> Result<Filter, WorkloadError> {
     Ok(Arc::new(move |path, is_dir| !patterns.is_empty() && patterns.matches(path, &absolute(&top, path), is_dir)))
 }
 
+/// Also leaves out the zone's own backups, by whatever way the source leads to a target.
+fn without_backups(zone: &Zone, excludes: Filter) -> Filter {
+    let stores = stores(zone);
+    Arc::new(move |path, is_dir| {
+        (is_dir && path.rsplit(|byte| *byte == b'/').next().is_some_and(|name| stores.contains(name)))
+            || excludes(path, is_dir)
+    })
+}
+
 pub(super) struct RemoteKind;
 
 impl SourceKind for RemoteKind {
@@ -155,7 +165,7 @@ impl SourceKind for RemoteKind {
         let mut layers = state.layers.values().filter(|layer| layer.source == source.id);
         Ok(Box::new(Files {
             line: Line::new(address, credentials.unwrap_or_default(), pass.stop).map_err(|e| e.of(&source.path))?,
-            excludes: filter(source).map_err(|e| e.of(&source.path))?,
+            excludes: without_backups(pass.zone, filter(source).map_err(|e| e.of(&source.path))?),
             has_stored: layers.any(|layer| Some(layer.checkpoint) == running && !layer.parts.is_empty()),
             source: source.clone(),
             prepared,

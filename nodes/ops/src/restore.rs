@@ -193,7 +193,11 @@ fn check_devices(voice: &dyn Voice, zone: &Zone, checkpoint: CheckpointId, s: &S
     }
     if !choice.workloads.is_empty() {
         let names = listed(choice.workloads.iter().map(|h| &h.name));
-        let text = format!("these are no folders, and need zoneward restore with --into or --to: {names}");
+        let text =
+            match choice.workloads.iter().all(|h| zone.state().source_ever(h.source).is_some_and(|s| s.is_remote())) {
+                true => format!("Zoneward never writes to these. Restore them with --to DIR: {names}"),
+                false => format!("these are no folders, and need zoneward restore with --into or --to: {names}"),
+            };
         if s.paths().iter().any(|path| choice.workloads.iter().any(|h| within(path, &h.name))) {
             return Err(Failure::new(table::WORKLOAD_UNFIT, text));
         } else if s.paths().iter().all(|path| path == b"/") {

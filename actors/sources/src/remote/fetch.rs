@@ -48,7 +48,9 @@ impl Read for Download {
             let len = self.piece.read(buf)?;
             let Some(rest) = self.rest.as_ref().filter(|_| len == 0 && !buf.is_empty()) else { return Ok(len) };
             match self.line.wait(rest).map_err(error)? {
-                Piece::Bytes(piece) => self.piece = Cursor::new(piece),
+                Piece::Bytes(piece) => {
+                    self.line.give_back(std::mem::replace(&mut self.piece, Cursor::new(piece)).into_inner())
+                }
                 Piece::End { is_steady: true } => self.rest = None,
                 Piece::End { is_steady: false } => return Err(io::Error::other(Unsteady)),
             }

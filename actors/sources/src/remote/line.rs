@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use parking_lot::Mutex;
+use zoneward_sectors::limits::SMALL_FILE_MAX;
 use zoneward_targets::Credentials;
 use zoneward_targets::remote::{Address, Fault, Item, ItemKind, PIECE_LEN, Remote};
 use zoneward_zone::errors::WorkloadError;
@@ -47,6 +48,8 @@ pub(super) struct Line {
     pub busy_len: u64,
     stop: Arc<AtomicBool>,
     pub observed: Arc<Mutex<Observed>>,
+    /// Room for pieces. The allocator would keep what is freed for each thread by itself.
+    spare: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
 impl Line {
@@ -61,7 +64,7 @@ impl Line {
                 .name("fetch".into())
                 .spawn(move || queue.iter().for_each(|job| job(&remote)))?;
         }
-        Ok(Self { jobs, busy_len, stop: stop.clone(), observed: Arc::default() })
+        Ok(Self { jobs, busy_len, stop: stop.clone(), observed: Arc::default(), spare: Arc::default() })
     }
 
     pub fn is_stopped(&self) -> bool {
@@ -95,10 +98,30 @@ impl Line {
     /// Dropping the answer ends the reading.
     pub fn read(&self, path: Vec<u8>, kind: ItemKind, size: u64) -> Answer<Piece> {
         let parts = 2 + size.saturating_mul(2).min(AHEAD_LEN) as usize / PIECE_LEN;
+        let spare = self.spare.clone();
         self.begin(parts, move |remote, tell| {
-            let read = remote.read(&path, kind, size, &mut |bytes| tell.send(Ok(Piece::Bytes(bytes.into()))).is_ok());
+            let read = remote.read(&path, kind, size, &mut |bytes| {
+                let piece = match size < SMALL_FILE_MAX {
+                    true => bytes.into(),
+                    false => {
+                        let mut room = spare.lock().pop().unwrap_or_default();
+                        room.clear();
+                        room.extend_from_slice(&bytes);
+                        room
+                    }
+                };
+                tell.send(Ok(Piece::Bytes(piece))).is_ok()
+            });
             read.map(|is_steady| Piece::End { is_steady })
         })
+    }
+
+    /// Takes back a piece that was read.
+    pub fn give_back(&self, piece: Vec<u8>) {
+        let mut spare = self.spare.lock();
+        if spare.len() < AHEAD_LEN as usize / PIECE_LEN {
+            spare.push(piece);
+        }
     }
 
     /// The next part of an answer.

@@ -11,7 +11,7 @@ use super::line::{Answer, Line};
 use crate::shared::names::escaped_bytes;
 
 /// Folders beside each other that are listed ahead.
-const AHEAD: usize = 16;
+const AHEAD: usize = 32;
 /// A server that invents folders must come to an end.
 const PATH_LEN_MAX: usize = 4096;
 const ENTRIES_MAX: u64 = 100_000_000;

@@ -32,10 +32,10 @@ pub enum NoSuchCheckpoint {
 }
 
 impl Checkpoint {
-    /// The time of the content. A synthetic checkpoint holds the content of an earlier one.
+    /// The time of the content. A synthetic or imported checkpoint holds the content of earlier ones.
     pub fn content_ms(&self) -> u64 {
         let newest = self.tasks.iter().map(|t| t.as_of_ms).max();
-        newest.filter(|_| self.kind == CheckpointKind::Synthetic).unwrap_or(self.date_ms())
+        newest.filter(|_| self.kind == CheckpointKind::Synthetic || self.taken_ms.is_some()).unwrap_or(self.started_ms)
     }
 
     /// True if every source in the checkpoint can be restored.

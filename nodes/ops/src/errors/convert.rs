@@ -280,6 +280,8 @@ pub fn of_source(e: &ZoneError) -> Failure {
                 Failure::new(table::DESTINATION_EXISTS, text).help("choose a new name. Nothing was changed")
             }
             WorkloadError::Unfit(_) => Failure::new(table::WORKLOAD_UNFIT, text),
+            WorkloadError::Asleep(_) => Failure::new(table::TOOL_FAILED, text)
+                .help("its stored backups are untouched. It is backed up when it answers again"),
             _ => Failure::new(table::TOOL_FAILED, text).help(format!(
                 "its stored backups are untouched; zoneward explain ZW-{} says what to do",
                 table::TOOL_FAILED.number

@@ -68,7 +68,9 @@ impl Course {
         let (state, asked) = (zone.state(), request.within);
         let tasks = state.checkpoints.get(&request.checkpoint).map_or(&[][..], |c| &c.tasks);
         let coming = |held: Held| {
-            let is_whole = asked.is_empty() || asked.iter().any(|path| is_within(&held.name, path));
+            let is_imported = state.source_ever(held.source).is_some_and(|source| source.taken_ms.is_some());
+            let is_whole = (asked.is_empty() && !(is_imported && request.to.is_none()))
+                || asked.iter().any(|path| is_within(&held.name, path));
             let bytes = tasks.iter().find(|t| is_whole && t.source == held.source).map(|t| t.stats.bytes);
             let source =
                 Coming { id: held.source, name: show_path(&held.name), priority: held.priority, bytes, stage: None };

@@ -5,10 +5,11 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, civil};
-use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::clock::now_ms;
@@ -74,11 +75,13 @@ fn own_part<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
     own.last().unwrap_or(path)
 }
 
-fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Option<u64> {
+fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Result<u64, Failure> {
     let own = own_part(path, all);
+    let undated = || unfit(format!("{} has no date in its path", shown(path))).help(GIVE_DATES);
     if dates == Dates::Mtime {
-        let since = own.metadata().ok()?.modified().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
-        return Some(since.as_secs() * 1000);
+        let since =
+            own.metadata().and_then(|meta| meta.modified()).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        return since.map(|since| since.as_secs() * 1000).ok_or_else(undated);
     }
     let date_in = |part: Component<'_>| {
         let name = part.as_os_str().to_string_lossy();
@@ -86,7 +89,13 @@ fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Option<u64> {
     };
     // A date in the part that they share would be the same for all.
     let shared = if all.len() > 1 { own.components().count() - 1 } else { 0 };
-    path.components().skip(shared).find_map(date_in)
+    match Vec::from_iter(path.components().skip(shared).filter_map(date_in))[..] {
+        [] => Err(undated()),
+        [_, _, ..] if all.len() == 1 => {
+            Err(unfit(format!("{} has two dates in its path", shown(path))).help(GIVE_DATES))
+        }
+        [first, ..] => Ok(first),
+    }
 }
 
 /// Takes `DIR@TIME` apart, unless a folder has that whole name.
@@ -112,8 +121,7 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
     let (folders, times): (Vec<_>, Vec<_>) = given.iter().map(|path| split(path)).collect::<Result<_, _>>()?;
     let mut all = Vec::new();
     for (folder, time) in folders.iter().zip(times) {
-        let undated = || unfit(format!("{} has no date in its path", shown(folder))).help(GIVE_DATES);
-        let taken_ms = time.or_else(|| date_of(folder, &folders, dates)).ok_or_else(undated)?;
+        let taken_ms = time.map_or_else(|| date_of(folder, &folders, dates), Ok)?;
         if taken_ms > now_ms() {
             return Err(unfit(format!("the date of {} lies in the future", shown(folder))).help(GIVE_DATES));
         }
@@ -145,11 +153,16 @@ pub fn name(state: &State, typed_name: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// The number of the backup that holds this one already.
-pub fn stored(state: &State, name: &[u8], old: &OldBackup) -> Option<u64> {
+/// The newest backup of this name and date.
+pub fn stored<'a>(state: &'a State, name: &[u8], old: &OldBackup) -> Option<&'a Checkpoint> {
     let is_of_name = |id| state.source_ever(id).is_some_and(|source| source.path == name);
-    let mut all = state.checkpoints.values().filter(|c| c.is_complete() && c.taken_ms == Some(old.taken_ms));
-    all.find(|c| c.reads().any(is_of_name)).map(|c| c.seq)
+    let all = state.checkpoints.values().filter(|c| c.is_complete() && c.taken_ms == Some(old.taken_ms));
+    all.filter(|c| c.reads().any(is_of_name)).max_by_key(|c| c.seq)
+}
+
+/// Whether an import could read all.
+pub fn is_whole(imported: &Checkpoint) -> bool {
+    imported.reads().filter_map(|source| imported.content_of(source)).all(|task| task.stats.unread == 0)
 }
 
 /// The source of an import that has not ended.
@@ -200,6 +213,6 @@ mod tests {
         let all = ["/b/2020-01-01/2024-05-01T00:00Z/a/1999-01-01", "/b/2020-01-01/2024-05-02T00:00Z/a/1999-01-01"]
             .map(PathBuf::from);
         assert_eq!(own_part(&all[0], &all), Path::new("/b/2020-01-01/2024-05-01T00:00Z"));
-        assert_eq!(date_of(&all[1], &all, Dates::Path), Some(1_714_608_000_000));
+        assert_eq!(date_of(&all[1], &all, Dates::Path).ok(), Some(1_714_608_000_000));
     }
 }

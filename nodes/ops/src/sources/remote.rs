@@ -10,6 +10,7 @@ use super::settings::Settings;
 use super::workload::unfit;
 use crate::errors::{Failure, table};
 use crate::units::show_path;
+use crate::words::next;
 use crate::{Asker, Context};
 
 /// Gives a new source the usual patterns, before its own are applied.
@@ -49,6 +50,11 @@ pub(super) fn complete(
             || unfit("/credentials", format!("this --credentials-file does not apply to {}", show_path(&source.path)));
         return given.map_or(Ok(()), |_| Err(misfit()));
     };
+    if source.reading.from.is_none() {
+        let (name, typed) = (show_path(&source.path), next::path(&source.path));
+        return Err(unfit("/from", format!("{name} has no address"))
+            .help(format!("zoneward source add {typed} --from ADDRESS")));
+    }
     source.reading.from = Some(parse(protocol, source.reading.from.as_deref())?.to_string());
     source.reading.credentials.take_if(|_| before.is_some_and(|old| old.reading.from != source.reading.from));
     if let Some(credentials) = given {

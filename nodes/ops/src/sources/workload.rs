@@ -7,7 +7,7 @@ use zoneward_consensus::reading::SnapshotKind;
 use zoneward_consensus::workloads::{Family, Workload};
 use zoneward_sources::database::address::Login;
 use zoneward_sources::{Here, allowed};
-use zoneward_zone::errors::ZoneError;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::devices::demand_level;
 use super::remote;
@@ -147,5 +147,11 @@ pub(super) fn admit(
 
 /// The failure of a workload that was tried.
 pub(super) fn unusable(e: ZoneError) -> Failure {
-    Failure::from(e).help("nothing was changed; zoneward explain ZW-1430 lists what each kind needs")
+    let help = match e {
+        ZoneError::Workload { source: WorkloadError::Asleep(_), .. } => {
+            "nothing was changed. Wake that computer, and try again"
+        }
+        _ => "nothing was changed; zoneward explain ZW-1430 lists what each kind needs",
+    };
+    Failure::from(e).help(help)
 }

@@ -20,39 +20,58 @@ pub(super) fn import(g: &Global, out: Out, mut zone: Zone, a: &ImportArgs) -> Re
     };
     let (name, all) = (import::name(zone.state(), &a.name)?, import::dated(&a.folders, dates)?);
     let args = SourceArgs { rules: super::with_pattern_files(&a.rules)?, ..SourceArgs::default() };
-    let mut code = exit::OK;
+    let (mut code, mut moved) = (exit::OK, 0);
     for old in &all {
-        let is_stored = import::stored(zone.state(), &name, old).is_some();
-        let mark = if is_stored { format!("  {}", word("(stored)")) } else { String::new() };
+        let number = |zone: &Zone| import::stored(zone.state(), &name, old).map(|c| c.seq);
+        let before = number(&zone);
+        let whole = import::stored(zone.state(), &name, old).filter(|c| import::is_whole(c)).map(|c| c.seq);
+        let mark =
+            whole.map_or_else(String::new, |seq| format!("  {}", word(&format!("(backup {seq} has this date)"))));
         if !out.json {
             out.answer(format!("{}  {}{mark}", local_time(old.taken_ms), shown(&old.folder)));
         }
-        if a.apply && !is_stored {
+        if a.apply && whole.is_none() {
             let settings = request::settings(&zone, &args)?;
             let change = operate(g, &mut zone, |cx| import::point_at(cx, &name, old, settings).map(Outcome::new))?;
             let ended = backup::of_import(g, out, &mut zone, change.source.id)?;
             zone.refresh();
             code = code.max(ended);
-            if import::stored(zone.state(), &name, old).is_none() {
+            if number(&zone) == before {
                 out.warn("the import has stopped. The same command goes on with it");
                 return Ok(code.max(exit::INCOMPLETE));
             }
+            moved += 1;
         }
     }
     if let Some(id) = import::unfinished(zone.state(), &name).map(|source| source.id).filter(|_| a.apply) {
         operate(g, &mut zone, |cx| sources::remove(cx, id, None))?;
     }
     let row = |old: &import::OldBackup| {
-        let checkpoint = import::stored(zone.state(), &name, old);
+        let checkpoint = import::stored(zone.state(), &name, old).map(|c| c.seq);
         serde_json::json!({"folder": shown(&old.folder), "taken": utc_time(old.taken_ms), "checkpoint": checkpoint})
     };
     out.json(&serde_json::json!({
         "schema": "zoneward.import/1", "name": show_path(&name), "applied": a.apply, "backups": Vec::from_iter(all.iter().map(row)),
     }));
-    let count = plural(all.len() as u64, "backup", "backups");
-    out.say(match a.apply {
-        true => format!("{count} moved in. To see them: zoneward versions {}", next::path(&name)),
-        false => format!("nothing was stored. --apply stores these {count}"),
-    });
+    let is_forgotten = |old: &&_| import::stored(zone.state(), &name, old).is_none_or(|c| c.forgotten.is_some());
+    let forgotten = all.iter().filter(is_forgotten).count() as u64;
+    if !a.apply {
+        out.say("nothing was stored. --apply stores them");
+        if zone.state().policy.retention.is_some() {
+            out.warn("the zone has rules, and they will thin these out by their dates: zoneward retention show");
+        }
+        return Ok(code);
+    }
+    out.say(format!(
+        "{} moved in. To see them: zoneward versions {}",
+        plural(moved, "backup", "backups"),
+        next::path(&name)
+    ));
+    if forgotten > 0 {
+        out.warn(format!(
+            "the zone's rules have forgotten {}. To keep them, change the rules and undelete them: zoneward checkpoints --forgotten",
+            plural(forgotten, "backup", "backups")
+        ));
+    }
     Ok(code)
 }

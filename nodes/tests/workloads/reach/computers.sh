@@ -55,6 +55,9 @@ an_awkward_tree_comes_back_equal() {
     restores "latest:$source" before
     says 3 'a.b: this account may not read it' backup --full
     restores "latest:$source" before
+    chmod 444 $files/closed
+    says 3 'closed: cannot list: this account may not read it' backup
+    restores "latest:$source" before
     chmod 755 $files/closed $files/a.b
     rm -r $files/many $files/a-b; mv $files/a $files/empty; mkdir $files/a
     if [ "$kind" = smb ]; then echo lock >$files/NTUSER.DAT; else mkdir -p $files/Library/Caches; fi
@@ -76,7 +79,7 @@ a_first_backup_goes_on_across_five_sleeps() {
         not has_trouble files-unread
     done
     # While it sleeps, nothing is lost and nobody is alarmed.
-    says 8 'it does not answer' backup
+    says 8 'it gives no answer' backup
     not has_trouble source-refused
     relay
     zoneward -q backup
@@ -97,12 +100,12 @@ a_server_that_freezes_in_a_listing_or_a_file_costs_nothing() {
     cp -a $files before
     noise 9M >$files/z-big; echo new >$files/z-later
     relay --pause-at 100000
-    says 8 'it does not answer' backup
+    says 8 'it gives no answer' backup
     end_relay
     restores "latest:$source" before
     rm $files/z-later
     relay --pause-at 4000000
-    says 3 'z-big: it does not answer' backup
+    says 3 'z-big: it gives no answer' backup
     end_relay
     restores "latest:$source" before
     relay; zoneward -q backup

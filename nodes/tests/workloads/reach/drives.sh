@@ -26,6 +26,11 @@ a_drive_is_a_target_also_after_a_fire() {
     grep -F rclone://drive/Backups zone/recovery-kit.html
     says 2 'overlaps the target' source add rclone://all --from drive:
     zoneward -q source add rclone://all --from drive: --exclude Backups
+    printf '%s\n' '[other]' 'type = alias' 'remote = drive:' >>rclone.conf
+    zoneward -q source add rclone://other-way --from other:
+    zoneward -q backup rclone://other-way
+    zoneward -q restore latest:rclone://other-way --to seen
+    below "$(du -sk seen | cut -f1)" 1000
     till is_rclone_gone
 
     rm -r zone; mv src before

@@ -42,7 +42,8 @@ each_date_is_equal() {
     same "$(jq -c '[.forget[].seq] | sort' judged)" "[$(number_of "${dates[0]}"),$(number_of "${dates[1]}")]"
 
     rm -r zone
-    zoneward -q --passphrase-file words recover --target target --state-only --api off
+    zoneward -q --passphrase-file words recover --target target --in-place --yes --api off
+    not test -e /old
     for n in "${!dates[@]}"; do
         restores "$(number_of "${dates[n]}"):/old/laptop" "theirs/$n" "$format"
         "$python" -B "$root/docs/rescue/rescue.py" --target target --words-file words --checkpoint "$(number_of "${dates[n]}")" --to "rescued-$n"
@@ -112,11 +113,27 @@ an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
     not grep /old said
     zoneward source ls | grep 'its import has not ended'
     "${import[@]}" >said 2>&1 || same $? 3
-    grep '(stored)' said
+    grep '(backup 2 has this date)' said
     same "$(backups)" 5
     zoneward -q restore "$(number_of 2020-01-02):/old" --to second
     same "$(find second -type f -exec cat {} +)" 'stays of 2'
     restores "$(number_of 2020-01-03):/old" real/2020-01-03
+
+    # What could not be read is read when the command is typed again.
+    zoneward source import /old real/* --apply
+    restores "$(number_of 2020-01-02 | tail -1):/old" real/2020-01-02
+    says 2 'two dates' source import /old real/2020-01-01/../2020-01-02
+
+    # Nothing is written to the name, and the zone's own backup is as new as it was.
+    zoneward -q source import "$PWD/name" real/2020-01-01 --apply
+    zoneward -q restore latest --in-place
+    not test -e name
+    status '.last_checkpoint.content > "2021"'
+
+    zoneward -q retention set --keep-last 1
+    says 0 'will thin these out' source import /thinned real/*
+    says 0 'have forgotten 2 backups' source import /thinned real/* --apply
+    zoneward -q retention clear
 
     # A daemon does it too, and what is stored already is passed over.
     up --api off

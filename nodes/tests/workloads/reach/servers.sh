@@ -12,7 +12,7 @@ in_background() {
 }
 end_server() { kill -- "-$(<"$1.pid")"; }
 
-# serve_smb PORT: `login.json` has the credentials.
+# serve_smb PORT [SETTING…]: `login.json` has the credentials.
 serve_smb() {
     mkdir -p samba live
     {
@@ -20,7 +20,7 @@ serve_smb() {
             'map to guest = bad user' 'load printers = no' 'disable netbios = yes' 'mangled names = no' 'strict locking = yes' \
             "log file = $PWD/samba/log" "ncalrpc dir = $PWD/samba/rpc"
         for what in 'private dir' {lock,state,cache,pid}' directory'; do echo "$what = $PWD/samba"; done
-        printf '%s\n' '[Users]' "path = $PWD/live" 'force user = nobody' 'read only = no'
+        printf '%s\n' '[Users]' "path = $PWD/live" 'force user = nobody' 'read only = no' "${@:2}"
     } >samba/smb.conf
     printf '%s\n' "$PASSWORD" "$PASSWORD" | smbpasswd -c samba/smb.conf -sa root >/dev/null
     (umask 077; jq -n '{user: "root", password: env.PASSWORD}' >login.json)
