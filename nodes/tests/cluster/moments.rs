@@ -3,11 +3,9 @@
 use std::fs;
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::habit::Habit;
-use zoneward_ops::moments::typed_time::parse_at;
 use zoneward_ops::troubles::Severity::{self, Info, Warning};
 use zoneward_ops::troubles::fixtures::{HOUR_MS, House, add_checkpoint, node};
 use zoneward_sectors::limits::HEADER_LEN;
@@ -15,46 +13,6 @@ use zoneward_zone::following::Following;
 
 use crate::json::schema::Schemas;
 use crate::support::{Bench, Terminal, daemon, files_below, json_lines, text, until};
-
-#[test]
-fn times_are_read_as_people_type_them() {
-    let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-    let ms = |text: &str| text.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs();
-    let read = |text| parse_at(text, ms("2026-12-18T10:30+01"), &zone);
-    for (meant, forms) in [
-        (
-            "12-17T18:00+01",
-            "2026-12-17T17:00:00Z|2026-12-17 17:00 UTC|2026-12-18 01:00:00 +0800|2026-12-17T18:00|2026/12/17 18:00",
-        ),
-        (
-            "12-17T18:00+01",
-            "Yesterday 18:00|yesterday at 6 pm|昨天１８：００|昨天下午六点|昨晚6点|2026年12月17日 18时|十二月十七号18点",
-        ),
-        ("12-17T18:00:01.25+01", "2026-12-17 18:00:01.250999|2026-12-17 17:00:01.25+00"),
-        ("12-17T23:59:59+01", "2026-12-17|yesterday|昨天|12月17日"),
-        ("12-18T00:00+01", "12am|0:00|昨天晚上12点"),
-        (
-            "12-18T08:30+01",
-            "2h ago|120m ago|2 hours ago|1h60min ago|两个小时前|8:30|today 8:30am|今天上午8点半|8点30分",
-        ),
-        ("12-18T09:00+01", "an hour 30 mins ago|一个半小时前|九十分钟之前"),
-        ("12-18T10:30+01", "now|today|2026-12-18|现在"),
-        ("07-01T12:00+02", "2026-07-01 12:00|7月1日中午12点"),
-    ] {
-        forms.split('|').for_each(|form| assert_eq!(read(form), Ok(ms(&format!("2026-{meant}"))), "{form}"));
-    }
-    for (why, forms) in [
-        ("in the future", "11:00|2026-12-19|2027-01-01T00:00:00Z"),
-        ("skipped this time: write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00", "2026-03-29 02:30"),
-        ("twice: write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00", "2026-10-25 02:30"),
-        ("write a time as in", "|7|soon|latest|3/4|2026-02-30|25:00|8:61|18am|1969-01-01|9999-12-31|2h|:"),
-        ("min", "5y ago|ago|-2h ago"),
-    ] {
-        forms
-            .split('|')
-            .for_each(|form| assert!(read(form).is_err_and(|e| e.contains(why)), "{form}: {:?}", read(form)));
-    }
-}
 
 /// The word that follows a text.
 #[track_caller]

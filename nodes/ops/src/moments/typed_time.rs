@@ -1,5 +1,11 @@
 //! Times in the past as people type them, in English and Chinese.
 
+mod spoken;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan, Zoned};
@@ -35,8 +41,39 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 pub fn parse_at(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
+    let text = lowercase(text)?;
+    let refusal = match plain(&text, now_ms, zone) {
+        Ok(ms) => return Ok(ms),
+        Err(refusal) if refusal != FORMS && !text.ends_with(" ago") => return Err(refusal),
+        Err(refusal) => refusal,
+    };
+    let (readings, their_zone) = spoken::readings(&text, &zoned(now_ms, zone))?;
+    let results = Vec::from_iter(readings.iter().map(|reading| plain(reading, now_ms, &their_zone)));
+    let times = BTreeSet::from_iter(results.iter().flatten().copied());
+    match times.first().zip(times.last()) {
+        Some((first, last)) if first == last => Ok(*first),
+        Some((first, last)) => {
+            let [one, other] = [first, last].map(|ms| shown(&zoned(*ms, zone)));
+            Err(format!("this can mean two times: write {one} or {other}"))
+        }
+        None => results.into_iter().next().unwrap_or(Err(refusal)),
+    }
+}
+
+/// Whether a text is a time even where a file's name may stand. `friday` and `3/4` are files there.
+pub fn is_plain(text: &str) -> bool {
+    lowercase(text).and_then(|text| plain(&text, now_ms(), &TimeZone::system())).is_ok()
+}
+
+fn lowercase(text: &str) -> Result<String, String> {
     let text: String = zoneward_sectors::text::plain(Some(text).filter(|t| t.len() <= LEN_MAX).ok_or(FORMS)?).collect();
-    let (text, now) = (with_digits(&text.trim().to_lowercase()), zoned(now_ms, zone));
+    Ok(text.trim().to_lowercase())
+}
+
+/// Reads the forms that have one meaning.
+fn plain(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
+    let text = with_digits(text.trim());
+    let now = zoned(now_ms, zone);
     if let Some(span) = ["ago", "之前", "以前", "前"].iter().find_map(|end| text.strip_suffix(end)) {
         return Ok(now_ms.saturating_sub(seconds(span)? * 1000));
     }
@@ -118,17 +155,22 @@ fn day(text: &str, today: Date) -> Option<(Option<Date>, &str)> {
     }
     let (date, rest) = text.split_once(['日', '号']).or(text.split_once([' ', 't'])).unwrap_or((text, ""));
     let numbers: Vec<&str> = date.split(['-', '/', '年', '月']).map(str::trim).collect();
-    let of = |year, month: &str, day: &str| Date::new(year, month.parse().ok()?, day.parse().ok()?).ok();
     let date = match numbers[..] {
         [_] => return Some((None, text)),
-        [year, month, day] if year.len() == 4 => of(year.parse().ok()?, month, day),
-        [month, day] if date.contains('月') => {
-            of(today.year(), month, day).filter(|date| *date <= today).or(of(today.year() - 1, month, day))
+        [year, month, day] if year.len() == 4 => {
+            Date::new(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?).ok()
         }
+        [month, day] if date.contains('月') => last_date(month.parse().ok()?, day.parse().ok()?, today),
         // 3/4 is not the same day in all countries.
         _ => None,
     };
     Some((Some(date?), rest))
+}
+
+/// That day of this year, or of last year if it is still to come.
+fn last_date(month: i8, day: i8, today: Date) -> Option<Date> {
+    let of = |year| Date::new(year, month, day).ok();
+    of(today.year()).filter(|date| *date <= today).or(of(today.year() - 1))
 }
 
 /// A time of the day, and 1 if it lies after the day's midnight.

@@ -51,7 +51,7 @@ impl Spot {
         let is_id = text.len() >= 4 && text.bytes().all(|b| b.is_ascii_hexdigit());
         let is_number = text.is_empty() || text.parse::<u64>().is_ok();
         let is_source = zoneward_consensus::names::SourceName::parse(typed.as_bytes()).has_scheme();
-        text == "latest" || is_number || is_id || is_source || typed_time::parse(&text).is_ok()
+        text == "latest" || is_number || is_id || is_source || typed_time::is_plain(&text)
     }
 
     pub fn new(zone: &Zone, typed: &OsStr) -> Result<Self, Failure> {
