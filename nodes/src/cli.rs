@@ -156,7 +156,7 @@ pub enum Command {
     Tag(TagArgs),
     /// Show how safe the backups are, why, and what to do next
     Status {
-        /// Name every cause and trouble, not only the first three things to do (the default without a terminal)
+        /// Show all details, causes and troubles (the default without a terminal)
         #[arg(long)]
         all: bool,
         /// Show the levels that the zone would have after losing this device or target (repeatable). Changes nothing

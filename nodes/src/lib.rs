@@ -73,7 +73,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     zoneward_sectors::fsx::report();
     if output::is_lost() && code == 0 {
         let failure = Failure::new(table::STDOUT_UNWRITABLE, "the answer cannot be written")
-            .help("is the disk full? The command itself took effect: see zoneward status");
+            .help("is the disk full? The command itself took effect: see zoneward status --all");
         output::show_failure(&failure, false);
         return failure.exit;
     }

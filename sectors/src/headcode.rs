@@ -19,7 +19,7 @@ pub struct HeadCode {
 /// Why a text is no head code.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum HeadCodeError {
-    #[error("a head code is a number and six words, as zoneward status shows it: 12-ocean-river-…")]
+    #[error("a head code is a number and six words, as zoneward status --all shows it: 12-ocean-river-…")]
     Form,
     #[error("word {position} of the head code is not in the word list")]
     Unknown { position: usize },

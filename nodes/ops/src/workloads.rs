@@ -176,13 +176,23 @@ pub fn proof_lines(state: &State) -> Vec<String> {
         let name = show_path(&source.path);
         if let Some(ms) = source.drill.as_ref().and_then(|last| last.proven_ms) {
             lines.push(format!("{name} was last proven by a drill on {}", local_time(ms)));
-        } else if drill::newest_of(state, source).is_some() {
-            let words = if source.write_only { format!("{name} --with-owner-key") } else { name.clone() };
-            lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
         }
-        if source.drills.is_on.is_none() && state.feature_level() >= DRILLS_LEVEL && state.may_drill_unasked(source) {
-            lines.push(format!("to have {name} drilled each week: zoneward source set {name} --auto-drill"));
-        }
+        lines.extend(proof_advice(state, source));
+    }
+    lines
+}
+
+/// What a person can type to have a source proven.
+pub fn proof_advice(state: &State, source: &Source) -> Vec<String> {
+    let name = show_path(&source.path);
+    let mut lines = Vec::new();
+    let is_proven = source.drill.as_ref().is_some_and(|last| last.proven_ms.is_some());
+    if source.takes_drills() && !is_proven && drill::newest_of(state, source).is_some() {
+        let words = if source.write_only { format!("{name} --with-owner-key") } else { name.clone() };
+        lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
+    }
+    if source.drills.is_on.is_none() && state.feature_level() >= DRILLS_LEVEL && state.may_drill_unasked(source) {
+        lines.push(format!("to have {name} drilled each week: zoneward source set {name} --auto-drill"));
     }
     lines
 }

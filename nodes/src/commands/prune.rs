@@ -97,7 +97,9 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     }
     // Daemons did the work. Scripts rely on getting the document of a backup then.
     let code = made.tell(out, zone.state(), seconds);
-    out.say("the files are deleted when every target shows the new head; zoneward status shows what is left to do");
+    out.say(
+        "the files are deleted when every target shows the new head; zoneward status --all shows what is left to do",
+    );
     if lacks_room {
         out.warn(PART);
     }

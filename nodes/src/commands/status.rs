@@ -1,5 +1,6 @@
 //! `status`: how the zone is, what is under way, what is not yet safe, what to do about it.
 
+mod glance;
 mod without;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use std::io::{IsTerminal, Write};
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
-use zoneward_consensus::model::{CheckpointState, Source, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, TaskState};
 use zoneward_ops::bucket_store::StoreView;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
@@ -86,7 +87,7 @@ fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &st
     if brief.more > 0 {
         out.push(format!("  {}", words::troubles::more(lang, brief.more, all)));
     }
-    out.extend([String::new(), words::troubles::details(lang).to_owned()]);
+    out.push(String::new());
 }
 
 /// The troubles that neither the first lines nor those of the levels have shown.
@@ -147,11 +148,21 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
     }
 }
 
+/// The backups that daemons are making.
+fn backup_lines(state: &State, served: Option<&Status>) -> Vec<String> {
+    let line = |c: &Checkpoint| {
+        let done = c.tasks.iter().filter(|t| t.state != TaskState::Running).count();
+        format!("{}: {done} of {} sources done", zoneward_ops::backups::being_made(state, c), c.tasks.len())
+    };
+    state.running_all().into_iter().filter(|_| served.is_some()).map(line).collect()
+}
+
 /// How the zone is, as lines for a person. With `all` every cause and trouble is named.
 fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: bool) -> Vec<String> {
     let (state, levels) = (zone.state(), &look.levels);
     let (mut out, me) = (Vec::new(), device_name(state, zone.node()));
     brief_lines(&mut out, look, &me, lang, all);
+    out.push(words::troubles::details(lang).to_owned());
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
     out.push(name);
     out.push(format!("home {}", zone.home.dir().display()));
@@ -164,10 +175,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     if let Some(s) = served {
         cluster_lines(&mut out, zone, s);
     }
-    for c in state.running_all().into_iter().filter(|_| served.is_some()) {
-        let done = c.tasks.iter().filter(|t| t.state != TaskState::Running).count();
-        out.push(format!("{}: {done} of {} sources done", zoneward_ops::backups::being_made(state, c), c.tasks.len()));
-    }
+    out.extend(backup_lines(state, served));
     match state.complete().last() {
         Some(c) => out.push(format!(
             "last checkpoint {} ({:.8}), {} ago",
@@ -296,8 +304,12 @@ pub fn status(g: &Global, out: Out, all: bool) -> Result<i32, Failure> {
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
     let now = look(&zone, served.as_ref(), &Places::load(zone.home.dir()));
     out.json(&json(&zone, served.as_ref(), &now));
-    let all = all || !std::io::stdout().is_terminal();
-    lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang), all).iter().for_each(|l| out.answer(l));
+    let lang = Lang::chosen(g.lang);
+    let lines = match all || !std::io::stdout().is_terminal() {
+        true => lines(&zone, served.as_ref(), &now, lang, true),
+        false => glance::lines(&zone, served.as_ref(), &now, lang),
+    };
+    lines.iter().for_each(|l| out.answer(l));
     Ok(0)
 }
 

@@ -69,7 +69,7 @@ fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
     let by = if pid.is_empty() { String::new() } else { format!(", by process {pid}") };
     let end = if pid.is_empty() { "Ctrl-C where it runs".to_owned() } else { format!("kill {pid}") };
     Err(Failure::new(table::HOME_BUSY, format!("the zone in {} is served already{by}", dir.display())).help(format!(
-        "you need not do anything: zoneward status shows its state. To restart it, stop it first: {end}, or systemctl \
+        "you need not do anything: zoneward status --all shows its state. To restart it, stop it first: {end}, or systemctl \
          stop zoneward"
     )))
 }

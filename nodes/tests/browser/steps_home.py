@@ -45,7 +45,7 @@ def test_home_top_and_status_begin_with_the_same_sentences(zone: Zone, browser: 
 
     def first_lines(text: str) -> list[str]:
         """The headline, its reason and what is wrong. The advice differs: a browser has no commands."""
-        head = text.replace("\x1b[H", "").replace("\x1b[K", "").replace("\r", "").split("\n\ndetails:\n")[0].splitlines()
+        head = text.replace("\x1b[H", "").replace("\x1b[K", "").replace("\r", "").split("\n\n")[0].splitlines()
         return [plain(line) for line in head[:2] + [line.split("; ")[0] for line in head if line.startswith("  - ")]]
 
     def pipe() -> str:

@@ -341,6 +341,24 @@ fn a_terminal_gets_commands_with_the_home_that_was_named() {
 }
 
 #[test]
+fn a_terminal_gets_a_short_status_and_a_pipe_gets_all() {
+    let b = Bench::with_zone();
+    ["a/file", "b/file", "c/file"].iter().for_each(|file| b.write(file, "text"));
+    b.expect(0, &["backup", "a"]);
+    let shown = |args: &[&str]| Terminal::run(b.command(args)).1;
+    let short = shown(&["status"]);
+    assert!(short.lines().count() <= 12 && short.contains("  backed up ") && short.contains("status --all"), "{short}");
+    for detail in ["\nhead ", "\nreliability ", "backup sector"] {
+        assert!(!short.contains(detail), "{short}");
+        assert!(shown(&["status", "--all"]).contains(detail) && b.expect(0, &["status"]).contains(detail), "{detail}");
+    }
+    b.expect(0, &["source", "add", "b"]);
+    b.expect(0, &["source", "add", "c"]);
+    assert!(shown(&["status"]).contains("ago, but not all its sources"));
+    assert!(shown(&["--lang", "zh", "status"]).contains("前备份过，但有的备份源还没有备份"));
+}
+
+#[test]
 fn without_sudo_nobody_is_led_to_a_second_zone_unawares() {
     let b = Bench::new();
     let (Some(()), Some(_lib)) = (admit_ann(&b), Disk::small(&b.path("lib"), "1m")) else { return };

@@ -33,12 +33,12 @@ pub struct Backlog {
 
 /// When a source was last looked at by a complete checkpoint; before that, when it was added.
 pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
+    last_backup_ms(state, source).unwrap_or(source.added_ms)
+}
+
+pub fn last_backup_ms(state: &State, source: &Source) -> Option<u64> {
     let tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);
-    tasks
-        .filter(|t| t.source == source.id && t.state == TaskState::Done && !t.stats.is_cut)
-        .map(|t| t.as_of_ms)
-        .max()
-        .unwrap_or(source.added_ms)
+    tasks.filter(|t| t.source == source.id && t.state == TaskState::Done && !t.stats.is_cut).map(|t| t.as_of_ms).max()
 }
 
 /// The source that a node should look at next: overdue, read by it, and not looked at for long.

@@ -34,8 +34,9 @@ impl From<&HomeError> for Failure {
                 Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone(home))
             }
             HomeError::Exists(home) => {
-                Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display()))
-                    .help("zoneward status shows it, zoneward backup PATH uses it; another zone needs another --home")
+                Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display())).help(
+                    "zoneward status --all shows it, zoneward backup PATH uses it; another zone needs another --home",
+                )
             }
             HomeError::Busy { pid, .. } if pid.is_empty() => {
                 Failure::new(table::HOME_BUSY, e.to_string()).help("wait until it is done; there is no lock to remove")
@@ -118,7 +119,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
                 .help("start the zone's daemons: zoneward node ls shows who answers. They then publish the head"),
             ZoneError::LeaseEnded => {
-                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status shows the progress")
+                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status --all shows the progress")
             }
             ZoneError::Target(t) => from_target(t),
             ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text)
@@ -242,11 +243,10 @@ fn of_command(e: &CommandError) -> Failure {
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
         CommandError::NoMajority { sent, .. } => no_majority(text, *sent),
-        CommandError::Unknown => {
-            Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows whether the command took effect")
-        }
+        CommandError::Unknown => Failure::new(table::OUTCOME_UNKNOWN, text)
+            .help("zoneward status --all shows whether the command took effect"),
         CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
-            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows this device's state")
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status --all shows this device's state")
         }
     }
 }

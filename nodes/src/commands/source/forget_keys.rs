@@ -41,7 +41,7 @@ pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) 
             "{unread} sectors keep their keys, because a copy of each has no known hash. Upgrade all devices, run zoneward node confirm, and then this command again"
         ),
         _ if zone.has_workers() => format!(
-            "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status shows what is left"
+            "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status --all shows what is left"
         ),
         _ => format!(
             "{unread} sectors keep their keys until each of their copies was read once. Run this command again when all targets are there"

@@ -1,0 +1,66 @@
+//! `status` on a terminal: the verdict, what to do, and the last backup of each device.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unicode_width::UnicodeWidthStr;
+use zoneward_actors::roles::health_checker::backlog::last_backup_ms;
+use zoneward_consensus::model::{Source, State};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::{duration, show_path};
+use zoneward_ops::words::{Lang, local};
+use zoneward_ops::workloads::proof_advice;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+
+use super::{Look, backup_lines, brief_lines};
+use crate::columns::left;
+
+pub(super) fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang) -> Vec<String> {
+    let state = zone.state();
+    let mut out = Vec::new();
+    brief_lines(&mut out, look, &device_name(state, zone.node()), lang, false);
+    drop_repeated_commands(&mut out);
+    out.extend(state.sources.values().filter(|s| s.is_database()).flat_map(|s| proof_advice(state, s)));
+    out.extend(backup_lines(state, served));
+    let mut out = Vec::from_iter(out.iter().map(|line| local(line).into_owned()));
+    out.extend(last_backups(state));
+    out.push(local("all details: zoneward status --all").into_owned());
+    out
+}
+
+/// Several troubles may have one cure. It stays below the last of them.
+fn drop_repeated_commands(lines: &mut Vec<String>) {
+    let mut seen = BTreeSet::new();
+    lines.reverse();
+    lines.retain(|line| !line.starts_with("      ") || seen.insert(line.clone()));
+    lines.reverse();
+}
+
+/// A computer is as far as its source with the oldest backup.
+fn last_backups(state: &State) -> Vec<String> {
+    let mut computers = BTreeMap::<String, Vec<Option<u64>>>::new();
+    for source in state.sources.values() {
+        computers.entry(computer_of(state, source)).or_default().push(last_backup_ms(state, source));
+    }
+    let Some(width) = computers.keys().map(|name| name.width()).max() else { return Vec::new() };
+    let row = |(name, times): (&String, &Vec<Option<u64>>)| {
+        let age = times.iter().flatten().min().map(|ms| duration(now_ms().saturating_sub(*ms) as f64 / 1000.0));
+        let when = match age {
+            None => "no backup so far".into(),
+            Some(age) if times.contains(&None) => format!("backed up {age} ago, but not all its sources"),
+            Some(age) => format!("backed up {age} ago"),
+        };
+        format!("{}  {}", left(name, width), local(&when))
+    };
+    computers.iter().map(row).collect()
+}
+
+fn computer_of(state: &State, source: &Source) -> String {
+    match source.nodes[..] {
+        _ if source.is_remote() => one_line(&show_path(&source.path)).to_string(),
+        [node] => device_name(state, node),
+        _ => local("shared sources").into_owned(),
+    }
+}
