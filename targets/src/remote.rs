@@ -84,6 +84,8 @@ pub(crate) trait Client: Send + Sync {
     fn describe(&self) -> String;
 }
 
+type Names = HashSet<Vec<u8>>;
+
 /// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed, every
 /// call fails at once.
 pub struct Remote {
@@ -91,7 +93,7 @@ pub struct Remote {
     credentials: Credentials,
     client: Mutex<Option<Result<Arc<dyn Client>, Fault>>>,
     /// The folder that was last listed again, with its names.
-    listed_again: Mutex<Option<(Vec<u8>, HashSet<Vec<u8>>)>>,
+    listed_again: Mutex<Option<(Vec<u8>, Names)>>,
 }
 
 impl Remote {
@@ -156,7 +158,12 @@ impl Remote {
         if last().as_ref().is_some_and(|(listed, names)| listed == folder && !names.contains(name)) {
             return fault;
         }
-        let names = match self.list(folder) {
+        let listing = self.list(folder);
+        // A disk that is unplugged there has not lost its files. The next backup judges the empty or missing folder.
+        if folder.is_empty() && listing.as_ref().map_or_else(|fault| *fault == Fault::Gone, Vec::is_empty) {
+            return Fault::Silent("its whole folder has gone".into());
+        }
+        let names = match listing {
             Ok(items) => HashSet::from_iter(items.into_iter().map(|item| item.name)),
             Err(fault) => return fault,
         };

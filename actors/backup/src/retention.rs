@@ -83,7 +83,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let (pinned, held) = (spared(state), held(state));
     let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
     let for_moments = state.for_moments();
-    let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
+    let mut reads: BTreeMap<(SourceId, bool), Vec<usize>> = BTreeMap::new();
     for (i, c) in all.iter().enumerate() {
         if !c.tags.is_disjoint(&rules.tags) {
             keep(&mut out, i, "tag");
@@ -101,12 +101,16 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
             keep(&mut out, i, "in a mirror");
         }
         for t in c.tasks.iter().filter(|t| t.state == TaskState::Done && c.kind != CheckpointKind::Synthetic) {
-            reads.entry(t.source).or_default().push(i);
+            reads.entry((t.source, false)).or_default().push(i);
+            // A backup that a sleep has cut must not push out a whole one, so those count alone too.
+            if !t.stats.is_cut {
+                reads.entry((t.source, true)).or_default().push(i);
+            }
         }
     }
     // Sources that are always read together are judged once. Removed ones come last, to see what only they keep.
     let mut each: BTreeSet<_> =
-        reads.into_iter().map(|(s, series)| (!state.sources.contains_key(&s), series)).collect();
+        reads.into_iter().map(|((s, _), series)| (!state.sources.contains_key(&s), series)).collect();
     let is = |i: &usize, so: fn(&Checkpoint) -> bool| all.get(*i).is_some_and(|c| so(c));
     each.insert((false, (0..all.len()).filter(|i| !is(i, |c| c.is_prune() || c.taken_ms.is_some())).collect()));
     // A repair or a fold may be the only backup of its day, so the series count with it too.
@@ -115,7 +119,9 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
         each.insert((removed, series));
     }
     for (removed, series) in each {
-        let series: Vec<_> = series.into_iter().filter_map(|i| Some((i, *all.get(i)?))).collect();
+        let mut series: Vec<_> = series.into_iter().filter_map(|i| Some((i, *all.get(i)?))).collect();
+        // An import that is typed again stores its dates out of order.
+        series.sort_by_key(|(_, c)| std::cmp::Reverse(c.taken_ms));
         judge_series(&series, rules, zone, &mut |i, why| {
             if removed && out.get(i).is_some_and(|j| j.reasons.is_empty()) {
                 keep(&mut out, i, REMOVED);
@@ -380,6 +386,28 @@ mod tests {
                 .collect();
         }
         s
+    }
+
+    #[test]
+    fn imports_go_by_their_dates_in_whatever_order_they_were_stored() {
+        let task = Task {
+            side: None,
+            base: None,
+            source: SourceId([1; 16]),
+            state: TaskState::Done,
+            layers: Vec::new(),
+            as_of_ms: 0,
+            stats: Default::default(),
+            warnings: Vec::new(),
+            passed: Default::default(),
+        };
+        let imported = |(n, day): (u8, u64)| Checkpoint {
+            taken_ms: Some(day * DAY_MS),
+            tasks: vec![task.clone()],
+            ..checkpoint(n, 0, 0)
+        };
+        let all = state((1..).zip([3, 4, 1, 2, 5]).map(imported).collect());
+        assert_eq!(kept(&all, &Rules { daily: 3, ..Rules::default() }), [5, 2, 1]);
     }
 
     #[test]

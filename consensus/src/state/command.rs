@@ -39,6 +39,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// One change of the zone, with the ids and times that its proposer chose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+#[expect(clippy::large_enum_variant, reason = "few commands are in memory at once")]
 pub enum Command {
     CreateZone {
         zone: ZoneId,

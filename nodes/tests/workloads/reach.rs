@@ -38,6 +38,8 @@ scripted! {
         a_first_backup_goes_on_across_five_sleeps,
         a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
         a_daemon_knocks_and_begins_when_it_is_answered,
+        a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
+        a_share_that_wants_encryption_gets_it,
         a_second_client_holds_locks_renames_and_saves_files,
         a_wrong_login_is_refused_and_a_trial_names_no_file,
         the_console_adds_one_and_a_member_finds_their_files,
@@ -46,6 +48,8 @@ scripted! {
         an_awkward_tree_comes_back_equal,
         a_first_backup_goes_on_across_five_sleeps,
         a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
+        a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
+        a_file_that_is_held_locked_and_replaced_meanwhile_comes_whole,
         a_file_that_is_saved_while_it_is_read_is_named,
         the_console_adds_one_and_a_member_finds_their_files,
     }
@@ -53,6 +57,7 @@ scripted! {
         a_drive_is_a_target_also_after_a_fire,
         a_killed_rclone_and_a_failing_drive_cost_no_copy,
         a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone,
+        failures_that_rclone_passes_over_are_named,
     }
     import in "imports" with "restic borg rsnapshot fusermount3" after "true" {
         the_backups_of_restic_keep_their_dates,

@@ -7,7 +7,8 @@ use bytes::BytesMut;
 use percent_encoding::percent_encode;
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
+use zoneward_base::ids::CopyId;
 
 use super::{Rclone, UNKNOWN_REMOTE, without_queries};
 use crate::limits::NAMES_MAX;
@@ -26,11 +27,18 @@ pub(crate) struct Files {
     url: RcloneUrl,
 }
 
-#[derive(Deserialize)]
+/// rclone counts the failures of all downloads under this name.
+const DOWNLOADS: &str = "global_stats";
+
+/// The fields of all answers that are used.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Answer {
-    #[serde(default)]
     error: String,
     list: Option<Vec<Entry>>,
+    item: Option<Entry>,
+    errors: u64,
+    last_error: String,
 }
 
 #[derive(Deserialize)]
@@ -65,9 +73,24 @@ fn send(request: RequestBuilder) -> Result<Response, Fault> {
     wait(async { request.send().await })
 }
 
+fn own_words(error: &str) -> Fault {
+    Fault::Other(format!("rclone: {}", without_queries(error)))
+}
+
+fn unknown_form() -> Fault {
+    Fault::Other("rclone's answer has an unknown form".into())
+}
+
 impl Files {
     pub fn connect(url: &RcloneUrl) -> Result<Self, Fault> {
-        let server = Rclone::new(&["rcd", "--rc-serve", "--rc-no-auth", "--rc-addr"]);
+        let server = Rclone::new(&[
+            "rcd",
+            "--rc-serve",
+            "--rc-no-auth",
+            "--rc-server-read-timeout=0",
+            "--rc-server-write-timeout=0",
+            "--rc-addr",
+        ]);
         let files = Self { client: server.client().map_err(Fault::Refused)?, server, url: url.clone() };
         match files.ask_list(b"") {
             Ok(_) | Err(Fault::Gone) => Ok(files),
@@ -80,10 +103,8 @@ impl Files {
         below(self.url.below_top().as_bytes(), path)
     }
 
-    fn ask_list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
-        let remote = String::from_utf8_lossy(&self.path(path)).into_owned();
-        let request = json!({"fs": self.url.top(), "remote": remote, "opt": {"noMimeType": true}});
-        let post = self.client.post("http://rclone/operations/list").header("content-type", "application/json");
+    fn ask(&self, call: &str, request: &Value) -> Result<Answer, Fault> {
+        let post = self.client.post(format!("http://rclone/{call}")).header("content-type", "application/json");
         let (mut response, mut body) = (send(post.body(request.to_string()))?, Vec::new());
         while let Some(piece) = wait(response.chunk())? {
             body.extend_from_slice(&piece);
@@ -92,14 +113,36 @@ impl Files {
             }
         }
         match serde_json::from_slice(&body) {
-            Ok(Answer { list: Some(all), .. }) if all.len() > NAMES_MAX => Err(Fault::too_many()),
-            Ok(Answer { list: Some(all), .. }) if response.status().is_success() => {
-                Ok(all.into_iter().map(Item::from).collect())
-            }
+            Ok(answer) if response.status().is_success() => Ok(answer),
             Ok(Answer { error, .. }) if error.ends_with("directory not found") => Err(Fault::Gone),
-            Ok(Answer { error, .. }) => Err(Fault::Other(format!("rclone: {}", without_queries(&error)))),
-            Err(_) => Err(Fault::Other("rclone's answer has an unknown form".into())),
+            Ok(Answer { error, .. }) => Err(own_words(&error)),
+            Err(_) => Err(unknown_form()),
         }
+    }
+
+    /// Asks about a path. rclone answers in spite of some failures, and only counts them.
+    fn ask_about(&self, call: &str, path: &[u8]) -> Result<Answer, Fault> {
+        let remote = String::from_utf8_lossy(&self.path(path)).into_owned();
+        let group = CopyId::random().to_string();
+        let request = json!({"fs": self.url.top(), "remote": remote, "opt": {"noMimeType": true}, "_group": group});
+        let answer = self.ask(call, &request)?;
+        let counted = self.counts(&group)?;
+        if counted.errors == 0 { Ok(answer) } else { Err(own_words(&counted.last_error)) }
+    }
+
+    fn counts(&self, group: &str) -> Result<Answer, Fault> {
+        self.ask("core/stats", &json!({"group": group}))
+    }
+
+    fn ask_list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        let all = self.ask_about("operations/list", path)?.list.ok_or_else(unknown_form)?;
+        if all.len() > NAMES_MAX { Err(Fault::too_many()) } else { Ok(all.into_iter().map(Item::from).collect()) }
+    }
+
+    /// The size and time of a long file. For each short one, that would cost a drive too many requests.
+    fn version(&self, path: &[u8], size: u64) -> Result<Option<Item>, Fault> {
+        let answer = (size >= PIECE_LEN as u64).then(|| self.ask_about("operations/stat", path)).transpose();
+        Ok(answer.map_err(|e| self.unless_away(e))?.and_then(|answer| answer.item).map(Item::from))
     }
 
     /// One failure does not tell whether the whole drive is away, so its top is asked.
@@ -117,7 +160,9 @@ impl Client for Files {
         self.ask_list(path).map_err(|e| if matches!(e, Fault::Other(_)) { self.unless_away(e) } else { e })
     }
 
-    fn read(&self, path: &[u8], _: ItemKind, _: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+    fn read(&self, path: &[u8], _: ItemKind, size: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+        let before = self.version(path, size)?;
+        let failures = (size == 0).then(|| self.counts(DOWNLOADS)).transpose()?.map(|counted| counted.errors);
         let whole = [b"[", self.url.top().as_bytes(), b"]/", &self.path(path)].concat();
         let mut response = send(self.client.get(format!("http://rclone/{}", percent_encode(&whole, IN_PATH))))?;
         match response.status() {
@@ -126,6 +171,7 @@ impl Client for Files {
             StatusCode::NOT_FOUND => return Err(Fault::Gone),
             _ => return Err(self.unfetched()),
         }
+        let has_length = response.content_length().is_some();
         let mut piece = BytesMut::new();
         // A read that fails halfway ends before the length that it promised.
         while let Some(part) = wait(response.chunk()).map_err(|_| self.unfetched())? {
@@ -134,7 +180,11 @@ impl Client for Files {
             }
             piece.extend_from_slice(&part);
         }
-        Ok(sink(piece.freeze()))
+        // Without a length, a read that broke off looks whole.
+        if !has_length && failures.unwrap_or(0) != self.counts(DOWNLOADS)?.errors {
+            return Err(self.unfetched());
+        }
+        Ok(sink(piece.freeze()) && self.version(path, size)? == before)
     }
 
     fn describe(&self) -> String {

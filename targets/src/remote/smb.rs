@@ -1,7 +1,9 @@
-//! The files of a Windows share. No other file names the library (decision 0351).
+//! The files of a Windows share. No other module names the library (decision 0351).
 //!
 //! Its own calls map characters in names, which Samba does not map back, and hide a change during a read. So the requests
 //! are made here, and the library signs, sends and parses them.
+
+mod offer;
 
 use std::future::Future;
 use std::time::Duration;
@@ -158,9 +160,7 @@ impl Smb {
         let (user, password) = given("user").zip(given("password")).ok_or_else(needs)?;
         let (domain, user) = user.split_once('\\').unwrap_or(("", user));
         let login = async {
-            let mut connection = Connection::connect(&format!("{}:{}", share.host, share.port), OPEN_TIME).await?;
-            connection.set_compression_requested(false);
-            connection.negotiate().await?;
+            let mut connection = offer::negotiated(&share.host, share.port).await?;
             let session = Session::setup(&mut connection, user, password, domain).await?;
             let tree = Tree::connect(&mut connection, &share.name).await?;
             Ok((connection, session, tree))
@@ -325,8 +325,14 @@ impl Smb {
     }
 }
 
+/// The server would take a backslash in a name for the way into a folder, and give another file.
+fn check_name(path: &[u8]) -> Result<(), Fault> {
+    if path.contains(&b'\\') { Err(Fault::Other("SMB cannot ask for a name with a backslash".into())) } else { Ok(()) }
+}
+
 impl Client for Smb {
     fn list(&self, path: &[u8]) -> Result<Vec<Item>, Fault> {
+        check_name(path)?;
         let all = || {
             let open = self.open_request(path, AS_FOLDER);
             let opened: CreateResponse = parsed(block_on(self.ask(&[(Command::Create, &open, 0)]))?.next())?;
@@ -337,6 +343,7 @@ impl Client for Smb {
     }
 
     fn read(&self, path: &[u8], _: ItemKind, size: u64, sink: Sink<'_>) -> Result<bool, Fault> {
+        check_name(path)?;
         if let Some(len) = u32::try_from(size).ok().filter(|len| *len <= self.read_len)
             && let Some(is_steady) = block_on(self.read_short(path, len.max(1), sink)).map_err(fault)?
         {

@@ -11,6 +11,8 @@ use crate::{Credentials, SftpUrl, TargetError};
 
 /// Pages of a listing that are asked for at once. OpenSSH's have 100 entries.
 const PAGES_AT_ONCE_MAX: usize = 16;
+/// Failures that do not pass when the computer wakes.
+const LASTING: [&str; 3] = ["the program ssh", "subsystem request failed", "Unable to negotiate"];
 
 pub(crate) struct Files {
     session: Session,
@@ -32,7 +34,9 @@ fn item((name, attrs): (Vec<u8>, Attrs)) -> Item {
 impl Files {
     pub fn connect(url: &SftpUrl, credentials: &Credentials) -> Result<Self, Fault> {
         let session = Login::new(url, Some(credentials)).and_then(|login| login.connect()).map_err(|e| match e {
-            TargetError::Unreachable { reason, .. } if !reason.starts_with("the program ssh") => Fault::Silent(reason),
+            TargetError::Unreachable { reason, .. } if !LASTING.iter().any(|words| reason.contains(words)) => {
+                Fault::Silent(reason)
+            }
             TargetError::Unreachable { reason, .. }
             | TargetError::Auth { reason, .. }
             | TargetError::Protocol { reason, .. } => Fault::Refused(reason),

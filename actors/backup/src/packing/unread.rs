@@ -281,6 +281,16 @@ fn is_same_content(a: &Entry, b: &Entry) -> bool {
     a.meta.kind == b.meta.kind && a.link == b.link && a.extents.has_content_of(&b.extents)
 }
 
+/// A file without an inode is read by the next backup. So that one finishes a full backup which a sleep has cut.
+fn to_be_read_again(mut line: Line) -> Line {
+    if let Line::Entry(entry) = &mut line
+        && entry.meta.kind == Kind::File
+    {
+        entry.meta.ino = 0;
+    }
+    line
+}
+
 /// Stores the last version of all that these sources lack. Answers the sectors that it took, and their bytes.
 pub(crate) fn keep(
     zone: &mut Zone,
@@ -313,7 +323,9 @@ pub(crate) fn keep(
     let opener = zone.opener();
     let mut lines = Vec::new();
     for (l, t) in &todo {
-        lines.push(Lines::new(zone.catalogs(&opener), &t.chains, &l.unread, &t.holders)?);
+        let is_owed = anew && source(l.source).is_some_and(|s| s.is_remote());
+        let kept = Lines::new(zone.catalogs(&opener), &t.chains, &l.unread, &t.holders)?;
+        lines.push(kept.map(move |line| if is_owed { line.map(to_be_read_again) } else { line }));
     }
     let moving = Moving { sectors: &opener, leaves: &leaves, overlaps: None, foreign: None };
     let (keys, table) = (zone.keys().clone(), zone.table().clone());

@@ -9,7 +9,7 @@ use zoneward_consensus::model::Source;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::walk::Found;
 use zoneward_targets::Credentials;
-use zoneward_targets::remote::{Address, ItemKind};
+use zoneward_targets::remote::{Address, Fault, ItemKind};
 use zoneward_zone::errors::WorkloadError;
 
 use super::line::{Line, Piece};
@@ -33,6 +33,11 @@ pub struct Report {
     pub failures: BTreeMap<String, u64>,
 }
 
+/// The reason for a silence may hold the computer's address.
+fn nameless(fault: &Fault) -> String {
+    if matches!(fault, Fault::Silent(_)) { "the computer went away".into() } else { fault.to_string() }
+}
+
 pub fn run(
     source: &Source,
     (address, credentials): (Address, Credentials),
@@ -53,6 +58,7 @@ pub fn run(
             Some(Found::Entry(seen)) => report.folders += u64::from(seen.meta.kind == Kind::Dir),
             Some(Found::Skipped { .. }) => report.left_out += 1,
             Some(Found::Problem { what, error, .. }) => {
+                let error = error.get_ref().and_then(|e| e.downcast_ref()).map_or_else(|| error.to_string(), nameless);
                 *report.failures.entry(format!("cannot {what}: {error}")).or_default() += 1;
             }
             None if asked.is_empty() => return line.seen().top.map_or(Ok(report), |fault| Err(refusal(&line, fault))),
@@ -61,7 +67,7 @@ pub fn run(
         if let Some(answer) = (is_over || asked.len() > AT_ONCE).then(|| asked.pop_front()).flatten() {
             match line.wait::<Piece>(&answer) {
                 Ok(_) => report.opened += 1,
-                Err(fault) => *report.failures.entry(fault.to_string()).or_default() += 1,
+                Err(fault) => *report.failures.entry(nameless(&fault)).or_default() += 1,
             }
         }
     }

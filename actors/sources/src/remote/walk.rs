@@ -20,6 +20,8 @@ const IN_A_CLOUD: &str =
     "it lies only in a cloud, and is not downloaded. Exclude it, and add that drive as rclone://NAME";
 const TWIN: &str = "another entry of its folder has the same name";
 
+type Listing = Answer<Vec<Item>>;
+
 struct Row {
     /// Its path in the catalog, and on the server.
     path: Vec<u8>,
@@ -34,7 +36,7 @@ struct Level {
     /// The rows that were not looked at yet.
     rest: std::vec::IntoIter<Row>,
     /// The next results, each folder with its listing.
-    next: VecDeque<(Found, Option<Answer<Vec<Item>>>)>,
+    next: VecDeque<(Found, Option<Listing>)>,
     listings: usize,
 }
 
@@ -43,7 +45,7 @@ pub(super) struct Walk {
     excludes: Filter,
     levels: Vec<Level>,
     /// The folder that was handed out last: its two paths, and its listing.
-    entered: Option<(Vec<u8>, Vec<u8>, Answer<Vec<Item>>)>,
+    entered: Option<(Vec<u8>, Vec<u8>, Listing)>,
     owner: (u32, u32),
     count: u64,
 }
@@ -79,7 +81,7 @@ impl Walk {
         Self { line, excludes, levels, entered: None, owner, count: 0 }
     }
 
-    fn judge(&self, Row { path, remote_path, item, is_twin }: Row) -> (Found, Option<Answer<Vec<Item>>>) {
+    fn judge(&self, Row { path, remote_path, item, is_twin }: Row) -> (Found, Option<Listing>) {
         let kind = match item.kind {
             _ if !path.is_empty() && (self.excludes)(&path, item.kind == ItemKind::Folder) => {
                 return (Found::Skipped { path, why: Why::Excluded }, None);

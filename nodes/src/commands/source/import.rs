@@ -4,7 +4,6 @@ use zoneward_ops::Outcome;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::sources::{self, import};
 use zoneward_ops::units::{local_time, plural, show_path, shown, utc_time};
-use zoneward_ops::words::next;
 use zoneward_zone::Zone;
 
 use super::request;
@@ -62,11 +61,7 @@ pub(super) fn import(g: &Global, out: Out, mut zone: Zone, a: &ImportArgs) -> Re
         }
         return Ok(code);
     }
-    out.say(format!(
-        "{} moved in. To see them: zoneward versions {}",
-        plural(moved, "backup", "backups"),
-        next::path(&name)
-    ));
+    out.say(format!("{} moved in. To see them: zoneward checkpoints", plural(moved, "backup", "backups"),));
     if forgotten > 0 {
         out.warn(format!(
             "the zone's rules have forgotten {}. To keep them, change the rules and undelete them: zoneward checkpoints --forgotten",

@@ -204,6 +204,7 @@ a_wrong_login_is_refused_and_a_trial_names_no_file() {
     (umask 077; jq '.password = "changed"' login.json >ann.json)
     not follow other-computers.md 'zoneward try' "s|ann-laptop.local/Users/Ann|$(address 4001)|" >report 2>&1
     grep 'listed: 2 files' report
+    grep encrypted report
     grep 'failed 1 times: this account may not read it' report
     not grep -E -e '-name|127\.0|Ann|root' report
 }
@@ -231,4 +232,66 @@ the_console_adds_one_and_a_member_finds_their_files() {
     post login name=Ann "secret=a long $PASSWORD" >page
     web 'http://127.0.0.1:7443/files?q=letter' | grep letter-to-bo >/dev/null
     down
+}
+
+a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest() {
+    mkdir $files/{photos,z}
+    noise 8M >$files/photos/film
+    for n in {1..9}; do echo old >"$files/z/$n"; done
+    settle
+    add
+    relay; zoneward -q backup; end_relay
+
+    # Its disk is unplugged in a full backup, which was to find a change that keeps size and time.
+    cp -a $files before
+    echo new >$files/z/9
+    settle
+    relay --pause-at 1000000
+    says 3 'its whole folder has gone' backup --full &
+    local backup=$!
+    till test -e paused
+    mv $files live/away
+    touch go
+    wait $backup
+    restores "latest:$source" before
+    mv live/away $files
+    zoneward -q backup
+    end_relay
+    is_equal
+
+    # The old name is gone, and the new one has not come.
+    zoneward -q retention set --keep-last 1
+    mv $files/photos $files/pictures
+    relay --end-at 500000
+    says 3 'it stopped answering' backup
+    zoneward --json checkpoints | jq -e '[.checkpoints[].seq] | any(. == 3)'
+}
+
+a_share_that_wants_encryption_gets_it() {
+    mkdir $files/d; echo inner >$files/d/e; echo odd >"$files/d\\e"
+    settle
+    serve_smb 4001 'server smb encrypt = required'
+    zoneward -q source add smb://ann --from "$(address 4001)" --credentials-file login.json
+    says 3 'a name with a backslash' backup
+    rm "$files/d\\e"
+    restores latest:smb://ann $files
+}
+
+a_file_that_is_held_locked_and_replaced_meanwhile_comes_whole() {
+    noise 9M | tee big >$files/big
+    settle
+    add
+    exec 9>>$files/big
+    flock 9
+    relay --pause-at 2000000
+    zoneward -q backup &
+    local backup=$!
+    till test -e paused
+    mv $files/big $files/big.old
+    echo saved >$files/big
+    touch go
+    wait $backup
+    zoneward cat latest "$source/big" | cmp - big
+    zoneward -q backup
+    is_equal
 }

@@ -123,3 +123,33 @@ a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone() {
     restores latest:rclone://drive $files
     till is_rclone_gone
 }
+
+failures_that_rclone_passes_over_are_named() {
+    printf '%s\n' '[disk]' 'type = local' '[documents]' 'type = http' 'url = http://127.0.0.1:4002/' >>rclone.conf
+    echo text | tee live/Documents/{open,closed/secret}
+    zoneward -q source add rclone://disk --from "disk:$PWD/live/Documents"
+    zoneward -q backup
+    chmod 700 live/Documents/closed
+    not setpriv '--bounding-set=-dac_override,-dac_read_search' zoneward backup >said 2>&1
+    grep 'closed: cannot list' said
+    restores latest:rclone://disk live/Documents
+
+    in_background documents 4002 python3 -S "$here/document.py"
+    zoneward -q source add rclone://documents --from documents:
+    zoneward -q backup rclone://documents
+    touch cut
+    says 3 'letter: rclone cannot fetch it' backup rclone://documents
+    same "$(zoneward cat latest rclone://documents/letter | wc -c)" 100000
+
+    noise 9M >live/Documents/big
+    touch -d 2024-05-01 live/Documents/big
+    zoneward -q source add rclone://drive --from drive:Documents
+    end_relay
+    relay --pause-at 2000000
+    says 3 'big: changed while it was read' backup rclone://drive &
+    local backup=$!
+    till test -e paused
+    noise 9M 1<>live/Documents/big
+    touch go
+    wait $backup
+}

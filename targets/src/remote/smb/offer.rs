@@ -1,0 +1,69 @@
+//! Offers encryption to the server. The library names its ciphers, but lacks the bit without which Samba ignores them.
+
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use smb2::Error;
+use smb2::client::connection::Connection;
+use smb2::crypto::kdf::PreauthHasher;
+use smb2::transport::{ReceiveProgress, TcpTransport, TransportReceive, TransportSend};
+
+use crate::limits::OPEN_TIME;
+
+/// The place of the capabilities in a NEGOTIATE, and their bit for encryption.
+const CAPABILITIES_AT: usize = 72;
+const ENCRYPTION: u8 = 0x40;
+
+/// A connection, with its first request and answer as they passed the line.
+struct Line {
+    tcp: TcpTransport,
+    request: OnceLock<Vec<u8>>,
+    answer: OnceLock<Vec<u8>>,
+}
+
+#[async_trait]
+impl TransportSend for Line {
+    async fn send(&self, data: &[u8]) -> Result<(), Error> {
+        if self.request.get().is_some() {
+            return self.tcp.send(data).await;
+        }
+        let mut request = data.to_vec();
+        *request.get_mut(CAPABILITIES_AT).ok_or(Error::Disconnected)? |= ENCRYPTION;
+        self.tcp.send(self.request.get_or_init(|| request)).await
+    }
+}
+
+#[async_trait]
+impl TransportReceive for Line {
+    async fn receive(&self) -> Result<Vec<u8>, Error> {
+        self.tcp.receive().await.inspect(|frame| _ = self.answer.get_or_init(|| frame.clone()))
+    }
+
+    fn receive_progress(&self) -> Option<Arc<ReceiveProgress>> {
+        self.tcp.receive_progress()
+    }
+}
+
+pub(super) async fn negotiated(host: &str, port: u16) -> Result<Connection, Error> {
+    let tcp = TcpTransport::connect(format!("{host}:{port}"), OPEN_TIME).await?;
+    let line = Arc::new(Line { tcp, request: OnceLock::new(), answer: OnceLock::new() });
+    let name = host.trim_matches(['[', ']']);
+    let mut connection = Connection::from_transport(Box::new(line.clone()), Box::new(line.clone()), name);
+    connection.set_compression_requested(false);
+    connection.negotiate().await?;
+    // The session's keys depend on both messages. The answer must be the one that the library has believed.
+    let (request, answer) = line.request.get().zip(line.answer.get()).ok_or(Error::Disconnected)?;
+    let hash_with = |request: &[u8]| {
+        let mut hasher = PreauthHasher::new();
+        hasher.update(request);
+        hasher.update(answer);
+        hasher
+    };
+    let mut own = request.clone();
+    own[CAPABILITIES_AT] &= !ENCRYPTION;
+    if hash_with(&own).value() != connection.preauth_hasher().value() {
+        return Err(Error::invalid_data("an answer is missing"));
+    }
+    connection.with_preauth_hasher_mut(|hasher| *hasher = hash_with(request));
+    Ok(connection)
+}
