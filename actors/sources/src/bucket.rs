@@ -123,6 +123,12 @@ pub(crate) fn is_down(objects: &Objects) -> bool {
 
 pub(super) struct BucketKind;
 
+const UNFILLED: &str = "the store has made the bucket again, and its objects are not restored yet";
+
+fn awaits_its_objects(zone: &Zone, source: &Source) -> bool {
+    source.name().dfs_name().and_then(|name| zone.state().objects_to_restore(name)).is_some()
+}
+
 impl SourceKind for BucketKind {
     /// It reads nothing of this device, and only with credentials that were given for this URL.
     fn check_allowed(&self, _: Here<'_>, _: &Source) -> Result<(), ZoneError> {
@@ -134,6 +140,10 @@ impl SourceKind for BucketKind {
     }
 
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        // Such a store does not run, and would be waited for.
+        if awaits_its_objects(pass.zone, source) && pass.zone.state().bucket_store().is_some_and(|it| it.lacks() > 0) {
+            return Err(WorkloadError::Empty(UNFILLED).of(&source.path));
+        }
         let (prepared, objects) = (workload::begin(pass, source)?, open(pass.zone, &source.path, pass.stop.clone())?);
         let listing = Listing::of(&objects, source, pass.zone).map_err(|e| e.of(&source.path))?;
         let url = pass.zone.state().bucket_of(&source.path).map_or("", |bucket| bucket.url.as_str());
@@ -153,8 +163,8 @@ impl SourceKind for BucketKind {
 
     fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
         let (state, counts) = (zone.state(), &scan.scanned.counts);
-        let why = if counts.gone > 0 && source.name().dfs_name().and_then(|n| state.objects_to_restore(n)).is_some() {
-            "the store has made the bucket again, and its objects are not restored yet"
+        let why = if counts.gone > 0 && awaits_its_objects(zone, source) {
+            UNFILLED
         } else if counts.files == 0 && files_of(state, source.id) > 0 {
             "the bucket had objects to store, and has none now"
         } else {

@@ -69,7 +69,7 @@ class Day:
 
     def use(self, browser: Browser, words: str, keys: str = ENTER) -> None:
         self.steps += 1
-        wait(f"{words!r}", lambda: browser.find("a, button, input, textarea, select", words, "html"))
+        wait(f"{words!r}", lambda: browser.find("a, button, input, textarea, select, summary", words, "html"))
         browser.tab_to(words)
         browser.keys(keys)
 
@@ -232,6 +232,7 @@ def after_a_fire(day: Day, lost: list[Seat], seat: Seat, second: Seat, disk: str
     assert second.root("base64 -w0 /home/bo/Pictures/lake.png") == base64.b64encode(photo()).decode()
     assert "Bo" in second.root("cat /var/lib/zoneward/secrets/console.json")
     day.use(second.browser, "Do without it")
+    day.use(second.browser, "Take it off the list")
     day.see(second.browser, "Everything is back", "all-back")
     assert not second.browser.texts(".callout"), second.browser.text()
     wait("the same list on the first one", lambda: '"not_back":[]' in seat.root("zoneward --json status"))

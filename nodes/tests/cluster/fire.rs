@@ -4,8 +4,24 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
+use zoneward::daemon::client::Client;
+use zoneward_zone::device_records::DeviceRecords;
 
 use crate::support::{Bench, Terminal, Zone, assert_same, fill_round, target_server, text, words_in};
+
+/// Waits until the records on the first device have the consent to so many sources, as they are now.
+fn await_consent(zone: &Zone, sources: usize) {
+    crate::support::until("the records have all consent", || {
+        let state = Client::connect(&zone.home(0)).unwrap().state(None).unwrap().unwrap();
+        let records = DeviceRecords::read(&zone.home(0));
+        let owner = state.zone.as_ref()?.owner_signer()?;
+        let allowed = state.sources.values().filter(|source| {
+            let permit = zoneward_sources::allowed::permit(&state, source.nodes[0], source);
+            records.settings(source.nodes[0], &owner).is_some_and(|settings| settings.permits.contains(&permit))
+        });
+        (allowed.count() == sources).then_some(())
+    });
+}
 
 #[test]
 fn the_paper_alone_brings_two_computers_back() {
@@ -26,8 +42,7 @@ fn the_paper_alone_brings_two_computers_back() {
         );
         zone.ok(i, &["backup", source.to_str().unwrap()]);
     }
-    let records = |i| fs::read(zone.home(i).join("secrets/devices.json")).unwrap();
-    crate::support::until("each has the record of the other", || (records(0) == records(1)).then_some(()));
+    await_consent(&zone, 2);
     zone.ok(0, &["backup", sources[0].to_str().unwrap()]);
     sources.iter().for_each(|source| fs::remove_file(source.with_extension("ran")).unwrap());
     zone.catch_up(0, 1);
@@ -117,6 +132,7 @@ fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
     fs::create_dir(&letters).unwrap();
     fill_round(&letters, 1);
     zone.ok(1, &["backup", letters.to_str().unwrap()]);
+    await_consent(&zone, 1);
     zone.kill(1);
     fs::rename(&letters, letters.with_extension("before")).unwrap();
     let list = |zone: &Zone, i| zone.json(i, &["status"])["not_back"].clone();
@@ -125,7 +141,7 @@ fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
     assert_eq!(list(&zone, 0), json!(["not-back/laptop#device"]));
 
     let (code, mut invite) = zone.invite(0, "laptop", &["--as", "laptop"]);
-    assert!(zone.ok(2, &["join", "--restore", &code]).contains("nothing is left"));
+    crate::support::ends(&zone.run(2, &["join", "--restore", &code]), 0, "nothing is left");
     assert!(invite.wait().unwrap().success());
     assert_same(&letters.with_extension("before"), &letters);
     zone.start(2);

@@ -40,13 +40,16 @@ impl Terminal {
     /// Waits until the screen shows `from` and then `to`, and returns the text between them.
     #[track_caller]
     pub fn between(&mut self, from: &str, to: &str) -> String {
-        until(&format!("the terminal shows {from}"), || {
+        let screen = self.screen.clone();
+        let shown = || String::from_utf8_lossy(&screen.lock().unwrap()).into_owned();
+        let look = || {
             let text = String::from_utf8_lossy(&self.screen.lock().unwrap()[self.seen..]).into_owned();
             let (before, rest) = text.split_once(from)?;
             let found = rest.split_once(to)?.0;
             self.seen += before.len() + from.len() + found.len();
             Some(found.to_owned())
-        })
+        };
+        super::until_or_tell(&format!("the terminal shows {from}"), look, shown)
     }
 
     /// Runs a command to its end, and returns its exit code and all that it showed.

@@ -80,7 +80,7 @@ fn warnings(v: &Visit, all: &[String]) -> Markup {
 
 fn missing(v: &Visit) -> (String, String, Markup) {
     (
-        say!(v, "Not everything is back yet on @", "@ 上还有内容没有恢复"),
+        say!(v, "Not everything is back yet", "还有内容没有恢复"),
         say!(v, "A computer was lost. A list shows what is still missing.", "有电脑丢失了。清单上列出了还缺少的内容。"),
         button(v, "rest", say!(v, "See what is missing", "查看还缺什么")),
     )

@@ -181,7 +181,7 @@ fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
 #[post("/open")]
 async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     let [place, words] = ["place", "secret"].map(|field| Zeroizing::new(fields.text(field)));
-    let has_slip = zoneward_sectors::keyfile::Words::parse(&words).is_err();
+    let has_slip = words.split_whitespace().count() > 12 && zoneward_sectors::keyfile::Words::parse(&words).is_err();
     let found = async {
         let place = if place.starts_with('/') || place.starts_with("rclone:") {
             Address::parse(&place).map_err(problem)?.access
@@ -193,7 +193,7 @@ async fn look(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
-        // The login code comes back, because it is too long to be typed twice. So do words with a slip, which open nothing.
+        // The login code comes back, because it is too long to be typed twice. So do words with a slip, to be corrected.
         Err(problem) => {
             let typed = if has_slip { fields } else { Fields::default() };
             respond(&v, pages::open(&v, &place, &Retry::of(typed, problem)))

@@ -166,13 +166,11 @@ fn the_kit_and_one_target_bring_the_files_back() {
     let open = |place: &str, words: &str| a.form(&cookie, "/open", &format!("place={place}&secret={words}"));
     let disk = dir.path().to_str().unwrap();
     let wrong = open(disk, &words.replacen(words.split('+').next().unwrap(), "xyzzy", 1));
-    assert!(
-        says(&wrong, "does not open") && !says(&wrong, &words[words.len() - 20..].replace('+', " ")),
-        "{}",
-        body(&wrong)
-    );
+    let last_words = words[words.len() - 20..].replace('+', " ");
+    assert!(says(&wrong, "word 1 is not") && says(&wrong, &format!("{last_words}</textarea>")), "{}", body(&wrong));
+    assert!(!says(&open(disk, "a+wrong+passphrase"), "a wrong passphrase"));
     let cut = open("zwt1-cut", &words);
-    assert!(says(&cut, "no whole login code") && says(&cut, "zwt1-cut</textarea>"));
+    assert!(says(&cut, "no whole login code") && says(&cut, "zwt1-cut</textarea>") && !says(&cut, &last_words));
     assert_eq!(a.takes(&cookie, "/return", ""), "./loss");
     let found = open(disk, &words);
     assert!(says(&found, "Your backups are here") && says(&found, &folder), "{}", body(&found));

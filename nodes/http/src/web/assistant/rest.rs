@@ -19,12 +19,17 @@ pub struct List {
     pub failures: Vec<Failure>,
 }
 
+/// A step that cannot be undone shows its cost before its button.
+fn last_word(offer: String, cost: String, action: Markup) -> Markup {
+    html! { details { summary { (offer) } p { (cost) } (action) } }
+}
+
 fn give_up(v: &Visit, row: &str) -> Markup {
-    html! {
-        form method="post" action=(v.to("rest/give-up")) {
-            button.bare name="name" value=(row) { (say!(v, "Do without it", "不要了")) }
-        }
-    }
+    last_word(
+        say!(v, "Do without it", "不要了"),
+        say!(v, "This list will not offer it again. Its backups stay.", "此清单不会再列出它。它的备份会保留。"),
+        parts::post(v, "rest/give-up", say!(v, "Take it off the list", "从清单上去掉"), true, &[("name", row)]),
+    )
 }
 
 fn wishes(v: &Visit, all: &[Wish]) -> Markup {
@@ -52,12 +57,10 @@ fn row(v: &Visit, me: &str, t: &Trouble) -> Markup {
             &format!("invite?replaces={}", encoded(name)),
             say!(v, "Replace it with a new computer", "用新电脑接替它"),
         ),
-        (Part::Target, _) => parts::post(
-            v,
-            "rest/remove",
-            say!(v, "It was destroyed: remove it", "它已损毁：移除它"),
-            true,
-            &[("name", name)],
+        (Part::Target, _) => last_word(
+            say!(v, "It was destroyed", "它已损毁"),
+            say!(v, "Backups that lay only there are given up for good.", "只存放在那里的备份将被永久放弃。"),
+            parts::post(v, "rest/remove", say!(v, "Remove this target", "移除这个备份目标"), true, &[("name", name)]),
         ),
         _ => to_do::commands(v, t).unwrap_or_default(),
     };

@@ -36,9 +36,11 @@ fn option_of(purpose: &str) -> String {
 pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row) -> Wish {
     let (state, name, mut details) = (zone.state(), one_line(&show_path(&row.name)), Vec::new());
     let private = rest.opened.get(&row.lost);
+    let mut is_allowed = false;
     match &row.item {
         Item::Content(id) | Item::Consent(id) => {
             for source in state.sources.get(id).filter(|source| was_allowed(state, records, row, source)).iter() {
+                is_allowed = true;
                 details.extend(source.reading.access().map(|(option, text)| detail(option, text)));
                 details.extend(source.reading.commands().map(|(purpose, text)| detail(&option_of(purpose), text)));
             }
@@ -58,7 +60,10 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
             details.extend(people.filter_map(|it| Some(detail(&one_line(it["role"].as_str()?), it["name"].as_str()?))));
             format!("let the people and passwords of {name} sign in here")
         }
-        Part::Folder => format!("restore {name} in place, and back it up from now on"),
+        Part::Folder if is_allowed || row.lost == zone.node() => {
+            format!("restore {name} in place, and back it up from now on")
+        }
+        Part::Folder => format!("restore {name} in place"),
         Part::Project => {
             // Its own step reports a backup that cannot be read.
             let places = steps::with_application(zone, row, &Default::default(), |application, _| {
@@ -70,7 +75,7 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
             }
         }
         Part::Database => format!("load {name} into its server"),
-        Part::Machine => format!("define the machine {name} as it was, and start it"),
+        Part::Machine => format!("define the machine {name} with new files for its disks, and start it"),
         Part::StoreDisk => format!("use up to {} in {name} for the store", bytes(steps::size_of_disk(records, row))),
         Part::Bucket => format!("fill the bucket {name}"),
         Part::Program => format!("start and stop the program of the mirrored folder {name}"),

@@ -399,11 +399,11 @@ impl Steps<'_> {
         let bucket =
             self.zone.state().bucket_of(&source.path).and_then(|it| it.in_store()).unwrap_or_default().to_owned();
         if self.zone.state().bucket_store().is_none_or(|store| store.lacks() > 0) {
-            self.heir.say(&format!("{name} waits until enough devices have a disk of the store"));
+            self.heir.warn(&format!("{name} waits until enough devices have a disk of the store"));
             return Ok(false);
         }
         if self.heir.daemon().is_none_or(|status| !status.services.contains_key("garage")) {
-            self.heir.say(&format!("{name} waits for the daemon, which runs the store"));
+            self.heir.warn(&format!("{name} waits for the daemon, which runs the store"));
             return Ok(false);
         }
         loop {
@@ -435,7 +435,7 @@ impl Steps<'_> {
         // A source that has mirrors could not be given to that device's heir.
         if let Some(live) = source.live_device().filter(|id| !state.nodes.contains_key(id) && source.mirrors.is_empty())
         {
-            heir.say(&format!("{name} waits until {} is back", state.label(live)));
+            heir.warn(&format!("{name} waits until {} is back", state.label(live)));
             return Ok(false);
         }
         if DeviceRecords::read(self.zone.home.dir()).settings(row.lost, self.zone.owner().sign_public()).is_none() {
