@@ -250,7 +250,10 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 /// Runs a command; answers the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let changed = settings::may_change(&cli.command).then(|| home(&cli.global).ok()).flatten();
-    let code = dispatch(cli)?;
+    let mender = damage::may_rewrite(&cli.command).then(|| cli.global.clone());
+    let done = dispatch(cli);
+    mender.iter().for_each(damage::rewrite_mended);
+    let code = done?;
     if let Some(dir) = changed.filter(|dir| Client::connect(dir).is_err() && !is_expected(dir)) {
         settings::save(&dir);
     }

@@ -1,6 +1,6 @@
 //! Finds the members of a raw sector without its catalog, index or seek table, and beyond gaps (decision 0341).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use zstd::stream::raw::{Decoder, Operation};
@@ -17,7 +17,16 @@ const LAST_MEMBER: &[u8] = b".zoneward/index.json";
 /// The plaintext of a segment; `None` if no copy has it right.
 pub type Segments<'a> = &'a dyn Fn(u64) -> io::Result<Option<Vec<u8>>>;
 /// Gets a member, and may read its content. That fails if a gap cuts it.
-pub type Take<'a> = &'a mut dyn FnMut(&Member, &mut Reader<&mut Stretch<'_>>) -> io::Result<()>;
+pub type Take<'a> = &'a mut dyn FnMut(&Member, Origin, &mut Reader<&mut Stretch<'_>>) -> io::Result<()>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Sector,
+    /// It lies between two gaps, so it may be a member of a tar file that the sector holds.
+    Uncertain,
+}
+
+type Runs = BTreeMap<u64, Origin>;
 
 /// The tar bytes up to the next gap.
 pub struct Stretch<'a> {
@@ -100,26 +109,27 @@ impl Read for Stretch<'_> {
     }
 }
 
-/// Walks the runs of members, and hands on those that are `wanted`. Returns those that are the sector's own.
-fn walk(segments: Segments<'_>, count: u64, wanted: &BTreeSet<u64>, take: Take<'_>) -> io::Result<BTreeSet<u64>> {
+/// Walks the runs of members, and hands on those that are `wanted`. Returns those that may be the sector's own.
+fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: Take<'_>) -> io::Result<Runs> {
     let (raw, tar, decoder) = (Vec::new(), Vec::new(), Some(Decoder::new()?));
     let mut stretch = Stretch { segments, unread: 0..count, raw, raw_at: 0, decoder, tar, tar_at: 0, failure: None };
-    let mut own = BTreeSet::new();
+    let mut own = Runs::new();
     for run in 0.. {
         let (mut reader, mut is_last) = (Reader::new(&mut stretch), false);
         let has_end = loop {
             match reader.next_member() {
                 Ok(Some(member)) => {
                     is_last = member.name == LAST_MEMBER;
-                    if wanted.contains(&run) {
-                        take(&member, &mut reader)?;
+                    if let Some(origin) = wanted.get(&run) {
+                        take(&member, *origin, &mut reader)?;
                     }
                 }
                 end => break end.is_ok(),
             }
         };
         // A run that ends before the index is a tar inside a stored file. So is one that breaks without a gap.
-        own.extend((is_last || (!has_end && stretch.decoder.is_none())).then_some(run));
+        let origin = if is_last { Origin::Sector } else { Origin::Uncertain };
+        own.extend((is_last || (!has_end && stretch.decoder.is_none())).then_some((run, origin)));
         if !stretch.next_header()? {
             break;
         }
@@ -129,7 +139,7 @@ fn walk(segments: Segments<'_>, count: u64, wanted: &BTreeSet<u64>, take: Take<'
 
 /// Hands on each member whose header is whole. A sector with a gap is read twice.
 pub fn members(segments: Segments<'_>, count: u64, take: Take<'_>) -> io::Result<()> {
-    let mut later = walk(segments, count, &BTreeSet::from([0]), take)?;
+    let mut later = walk(segments, count, &Runs::from([(0, Origin::Sector)]), take)?;
     later.remove(&0);
     if later.is_empty() { Ok(()) } else { walk(segments, count, &later, take).map(drop) }
 }
@@ -153,6 +163,21 @@ mod tests {
     }
 
     #[test]
+    fn members_between_two_gaps_are_uncertain() {
+        let inner = tar(&[("x", &[9; 12_000]), ("a", b"an older a"), ("y", &[9; 12_000])]);
+        let mut raw = Vec::new();
+        tar(&[("a", b"a"), ("old.tar", &inner)]).chunks(1111).for_each(|frame| frames::store(frame, &mut raw));
+        let segments = |i| Ok(raw.chunks(SEGMENT_LEN).nth(i as usize).filter(|_| i != 1).map(<[u8]>::to_vec));
+        let mut origins = Vec::new();
+        members(&segments, 5, &mut |member, origin, _| {
+            origins.extend((member.name == b"a").then_some(origin));
+            Ok(())
+        })
+        .unwrap();
+        assert_eq!(origins, [Origin::Sector, Origin::Uncertain]);
+    }
+
+    #[test]
     fn a_gap_costs_what_it_hits_and_a_stored_tar_gives_no_members() {
         let inner = tar(&[("a", &[9; 9000]), ("b", b"an older b"), ("c", b"an older c")]);
         let files: [(&str, &[u8]); 5] = [
@@ -168,7 +193,7 @@ mod tests {
         let without = |lost: u64| {
             let mut found = String::new();
             let segments = |i| Ok(raw.chunks(SEGMENT_LEN).nth(i as usize).filter(|_| i != lost).map(<[u8]>::to_vec));
-            members(&segments, count, &mut |member, reader| {
+            members(&segments, count, &mut |member, _, reader| {
                 let mut content = vec![0; member.size as usize];
                 if reader.read_content(&mut content).is_ok() {
                     assert!(

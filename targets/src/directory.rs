@@ -38,7 +38,7 @@ pub(crate) use self::closed::ClosedDirectory;
 use self::dir::{DIRECTORY, Dir, Found, LINK, Taken, file_stat};
 use self::incoming::DirectoryIncoming;
 use self::mending::DirectoryReader;
-pub use self::mending::has_files_to_rewrite;
+pub use self::mending::{has_any_file_to_rewrite, has_files_to_rewrite};
 pub(crate) use self::removed::Aside;
 pub(crate) use self::replaced::Replaced;
 use crate::errors::{Op, TargetError};

@@ -37,7 +37,7 @@ mod xml;
 
 pub use client::{ServerTarget, Timing};
 pub use credentials::{Credentials, CredentialsError};
-pub use directory::{DirectoryTarget, FAIL_POINTS, has_files_to_rewrite};
+pub use directory::{DirectoryTarget, FAIL_POINTS, has_any_file_to_rewrite, has_files_to_rewrite};
 pub use errors::{Op, Retry, TargetError};
 pub use marker::{Existing, NAME as MARKER_NAME, render as marker_text};
 pub use net::how_to_certify;

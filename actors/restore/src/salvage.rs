@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, Timespec, Timestamps};
+use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::entry::Kind;
-use zoneward_sectors::ids::{CopyId, Digest, TargetId};
+use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, SourceId, TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pax::{Member, MemberKind, Reader};
-use zoneward_sectors::salvage::members;
+use zoneward_sectors::salvage::{Origin, members};
 use zoneward_sectors::sector_reader::SectorReader;
 use zoneward_targets::Target;
 use zoneward_zone::Zone;
@@ -28,6 +29,8 @@ use crate::recover::system::{Open, any_sector};
 
 /// A file has this name until it is whole.
 const UNFINISHED: &str = ".zoneward-salvage";
+/// The end of the name of a file that may not replace the one that is there.
+const BESIDE: &[u8] = b".uncertain";
 const FAILED_MAX: usize = 1000;
 
 /// A source whose newest backup could not be restored whole.
@@ -50,6 +53,9 @@ pub struct Salvaged {
     /// Some files that are older than the restored backup, because that lacked them.
     pub older: Vec<Vec<u8>>,
     pub older_count: u64,
+    /// Some files that may be members of a stored tar file.
+    pub uncertain: Vec<Vec<u8>>,
+    pub uncertain_count: u64,
     /// Sectors of a backup whose record is destroyed.
     pub newer_sectors: u64,
     /// Segments that no copy has right, and sectors of which no copy can be opened.
@@ -72,6 +78,14 @@ fn folder_of(root: &File, above: &[&[u8]]) -> io::Result<File> {
     })
 }
 
+/// Sets owner and mode. A disk without those takes the file all the same.
+fn give(file: &File, member: &Member, more_rights: u32) {
+    if rustix::process::geteuid().is_root() {
+        let _ = std::os::unix::fs::fchown(file, Some(member.meta.uid), Some(member.meta.gid));
+    }
+    let _ = file.set_permissions(Permissions::from_mode(member.meta.mode & 0o777 | more_rights));
+}
+
 fn write(dir: &File, name: &[u8], member: &Member, reader: &mut Reader<impl io::Read>) -> io::Result<()> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let file = File::from(fs::openat(dir, UNFINISHED, flags, Mode::from(0o600))?);
@@ -85,11 +99,7 @@ fn write(dir: &File, name: &[u8], member: &Member, reader: &mut Reader<impl io::
         }
     }
     file.set_len(member.real_size)?;
-    if rustix::process::geteuid().is_root() {
-        // A disk without owners takes the file all the same, and one without modes too.
-        let _ = std::os::unix::fs::fchown(&file, Some(member.meta.uid), Some(member.meta.gid));
-    }
-    let _ = file.set_permissions(Permissions::from_mode(member.meta.mode & 0o777));
+    give(&file, member, 0);
     let time = Timespec { tv_sec: member.meta.mtime.secs, tv_nsec: member.meta.mtime.nanos.into() };
     fs::futimens(&file, &Timestamps { last_access: time, last_modification: time })?;
     Ok(fs::renameat(dir, UNFINISHED, dir, name)?)
@@ -103,22 +113,6 @@ pub fn unknown(zone: &Zone) -> Vec<(TargetId, CopyId)> {
         Vec::from_iter(listed.into_iter().map(|(copy, _)| (*id, copy)))
     };
     zone.targets().iter().flat_map(of).filter(|(_, copy)| !zone.state().copies.contains_key(copy)).collect()
-}
-
-/// Opens those that are newer than the newest known backup, the newest first, and each sector once.
-fn newer(zone: &Zone, owner: &OwnerKeys) -> Vec<SectorReader> {
-    let open = |(id, copy): (TargetId, CopyId)| {
-        let place = Open::new(String::new(), zone.keys().alias(id), zone.targets().get(&id)?.clone());
-        any_sector(&place, copy, owner, false).map(|(.., reader)| reader)
-    };
-    let since_ms = zone.state().newest().map_or(0, |c| c.started_ms);
-    let is_new = |it: &SectorReader| {
-        it.trailer().created_ms >= since_ms && !zone.state().sectors.contains_key(&it.trailer().sector)
-    };
-    let mut all = Vec::from_iter(unknown(zone).into_iter().filter_map(open).filter(is_new));
-    all.sort_by_key(|it| Reverse((it.trailer().created_ms, it.trailer().sector)));
-    all.dedup_by_key(|it| it.trailer().sector);
-    all
 }
 
 /// The folder that gets the files, and what it has got.
@@ -137,7 +131,75 @@ enum Age {
     FillsIn,
 }
 
-impl Output<'_> {
+fn note<T>(some: &mut Vec<T>, count: &mut u64, one: T) {
+    *count += 1;
+    some.extend((some.len() < FAILED_MAX).then_some(one));
+}
+
+impl<'a> Output<'a> {
+    fn open(to: &'a Path, stop: &'a AtomicBool) -> Result<Self, ZoneError> {
+        let root = File::open(to).map_err(io_at("open", to))?;
+        Ok(Self { to, root, stop, written: HashSet::new(), done: Salvaged::default() })
+    }
+
+    fn close(self) -> Result<Salvaged, ZoneError> {
+        fs::syncfs(&self.root).map_err(|e| io_at("write", self.to)(e.into()))?;
+        Ok(self.done)
+    }
+
+    fn put(&mut self, member: &Member, age: Age, origin: Origin, reader: &mut Reader<impl io::Read>) -> io::Result<()> {
+        let all = parts(&member.name);
+        let (Some((name, above)), MemberKind::Entry(kind)) = (all.split_last(), member.kind) else { return Ok(()) };
+        if age == Age::FillsIn && kind != Kind::File {
+            return Ok(());
+        }
+        let dir = folder_of(&self.root, above)?;
+        let is_there = fs::statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+        let is_contested = is_there && origin == Origin::Uncertain;
+        match kind {
+            // Its files are still to come.
+            Kind::Dir if !is_contested => give(&folder_of(&dir, &[name])?, member, 0o700),
+            Kind::Symlink if !is_there => fs::symlinkat(&member.link[..], &dir, *name)?,
+            Kind::File if !is_there || age == Age::Replaces => {
+                let end = if is_contested { BESIDE } else { b"" };
+                write(&dir, &[name, end].concat(), member, reader)
+                    .inspect_err(|_| _ = fs::unlinkat(&dir, UNFINISHED, AtFlags::empty()))?;
+                let done = &mut self.done;
+                done.files += 1;
+                done.bytes += member.real_size;
+                if origin == Origin::Uncertain {
+                    note(&mut done.uncertain, &mut done.uncertain_count, [&member.name[..], end].concat());
+                } else if age == Age::FillsIn {
+                    note(&mut done.older, &mut done.older_count, member.name.clone());
+                }
+            }
+            _ => return Ok(()),
+        }
+        self.written.insert(sha256(&[&member.name]));
+        Ok(())
+    }
+
+    /// Takes all files of these copies, which only the owner's keys open: the newest sector first, and each once.
+    fn take_unknown(
+        &mut self,
+        copies: &[(Open, CopyId)],
+        owner: &OwnerKeys,
+        is_wanted: &dyn Fn(&SectorReader) -> bool,
+    ) -> Result<(), ZoneError> {
+        let open = |(place, copy): &(Open, CopyId)| any_sector(place, *copy, owner, false).map(|(.., reader)| reader);
+        let order = |reader: SectorReader| Reverse((reader.trailer().created_ms, reader.trailer().sector));
+        let sorted = BTreeMap::from_iter(copies.iter().filter_map(|it| Some((order(open(it).filter(is_wanted)?), it))));
+        for reader in sorted.into_values().filter_map(open) {
+            let segment = |i| {
+                let mut plain = vec![0; reader.layout().segment_len(i)];
+                reader.read_segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
+            };
+            let has_files = self.take((reader.layout().segments(), &segment), &|_| Some(Age::Replaces))?;
+            self.done.newer_sectors += u64::from(has_files);
+        }
+        Ok(())
+    }
+
     /// Takes the files of one sector for which `age_of` has an answer. Returns whether it had any.
     fn take(
         &mut self,
@@ -153,38 +215,21 @@ impl Output<'_> {
             lost.borrow_mut().extend(found.is_none().then_some(i));
             Ok(found)
         };
-        let walked = members(&segments, count, &mut |member, reader| {
-            let (all, key) = (parts(&member.name), sha256(&[&member.name]));
-            let Some((name, above)) = all.split_last() else { return Ok(()) };
-            let is_plain = all.iter().all(|part| ![&b"."[..], b".."].contains(part)) && all[0] != b".zoneward";
-            let is_wanted = member.kind == MemberKind::Entry(Kind::File) && is_plain && !self.written.contains(&key);
+        let walked = members(&segments, count, &mut |member, origin, reader| {
+            let all = parts(&member.name);
+            let is_plain = all.iter().all(|part| ![&b"."[..], b".."].contains(part))
+                && all.first().is_some_and(|top| *top != b".zoneward");
+            let is_wanted = is_plain && !self.written.contains(&sha256(&[&member.name]));
             let Some(age) = age_of(&all.join(&b'/')).filter(|_| is_wanted) else { return Ok(()) };
             has_any = true;
-            let made = folder_of(&self.root, above).and_then(|dir| {
-                if age == Age::FillsIn && fs::statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
-                    return Ok(false);
+            match self.put(member, age, origin, reader) {
+                Err(e) if e.kind() != io::ErrorKind::StorageFull => {
+                    let done = &mut self.done;
+                    note(&mut done.failed, &mut done.failed_count, (member.name.clone(), e.to_string()));
+                    Ok(())
                 }
-                write(&dir, name, member, reader)
-                    .map(|()| true)
-                    .inspect_err(|_| _ = fs::unlinkat(&dir, UNFINISHED, AtFlags::empty()))
-            });
-            let done = &mut self.done;
-            match made {
-                Ok(false) => {}
-                Ok(true) => {
-                    self.written.insert(key);
-                    (done.files, done.bytes) = (done.files + 1, done.bytes + member.real_size);
-                    done.older_count += u64::from(age == Age::FillsIn);
-                    done.older
-                        .extend((age == Age::FillsIn && done.older.len() < FAILED_MAX).then(|| member.name.clone()));
-                }
-                Err(e) if e.kind() == io::ErrorKind::StorageFull => return Err(e),
-                Err(e) => {
-                    done.failed_count += 1;
-                    done.failed.extend((done.failed.len() < FAILED_MAX).then(|| (member.name.clone(), e.to_string())));
-                }
+                put => put,
             }
-            Ok(())
         });
         match walked {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => return Err(ZoneError::Interrupted),
@@ -204,15 +249,16 @@ pub fn salvage(
     to: &Path,
     stop: &AtomicBool,
 ) -> Result<Salvaged, ZoneError> {
-    let (state, opener, root) = (zone.state(), zone.opener(), File::open(to).map_err(io_at("open", to))?);
-    let mut output = Output { to, root, stop, written: HashSet::new(), done: Salvaged::default() };
-    for reader in owner.map(|owner| newer(zone, owner)).unwrap_or_default() {
-        let segment = |i| {
-            let mut plain = vec![0; reader.layout().segment_len(i)];
-            reader.read_segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
-        };
-        let has_files = output.take((reader.layout().segments(), &segment), &|_| Some(Age::Replaces))?;
-        output.done.newer_sectors += u64::from(has_files);
+    let state = zone.state();
+    let opener = zone.opener();
+    let mut output = Output::open(to, stop)?;
+    if let Some(owner) = owner {
+        let place = |id| Some(Open::new(String::new(), zone.keys().alias(id), zone.targets().get(&id)?.clone()));
+        let copies = Vec::from_iter(unknown(zone).into_iter().filter_map(|(id, copy)| Some((place(id)?, copy))));
+        let newest_ms = state.newest().map_or(0, |c| c.started_ms);
+        output.take_unknown(&copies, owner, &|it| {
+            it.trailer().created_ms >= newest_ms && !state.sectors.contains_key(&it.trailer().sector)
+        })?;
     }
     let since_ms = wanted.iter().map(|it| if it.has_gaps { 0 } else { it.restored_ms }).min().unwrap_or(u64::MAX);
     let mut sectors =
@@ -239,6 +285,32 @@ pub fn salvage(
         let count = copies.first().map_or(u64::from(sector.raw_len > 0), |copy| copy.layout().segments());
         output.take((count, &segment), &age_of)?;
     }
-    fs::syncfs(&output.root).map_err(|e| io_at("write", to)(e.into()))?;
-    Ok(output.done)
+    output.close()
+}
+
+/// Like [`salvage`], for a target whose system data is all destroyed.
+pub fn without_state(
+    target: &Arc<dyn Target>,
+    alias: ZoneAlias,
+    owner: &OwnerKeys,
+    to: &Path,
+    stop: &AtomicBool,
+) -> Result<Salvaged, ZoneError> {
+    let listed = target.list(alias)?.sectors.into_iter();
+    let copies = Vec::from_iter(listed.map(|(copy, _)| (Open::new(String::new(), alias, target.clone()), copy)));
+    let mut output = Output::open(to, stop)?;
+    output.take_unknown(&copies, owner, &|_| true)?;
+    output.close()
+}
+
+/// The state as if a source of this backup had only the layers above its last unreadable one. They list its newest changes.
+pub fn with_last_changes(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Option<State> {
+    let opener = zone.opener();
+    let is_readable =
+        |layer| zone.catalogs(&opener).entries(&[layer]).is_ok_and(|mut all| all.all(|entry| entry.is_ok()));
+    let mut state = zone.state().clone();
+    let task = state.checkpoints.get_mut(&checkpoint)?.tasks.iter_mut().find(|task| task.source == source)?;
+    let last_broken = task.layers.iter().rposition(|layer| !is_readable(*layer))?;
+    task.layers.drain(..=last_broken);
+    (!task.layers.is_empty()).then_some(state)
 }

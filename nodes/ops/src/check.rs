@@ -57,6 +57,6 @@ pub fn tell_mended(zone: &Zone, work: ParityWork, voice: &dyn Voice) {
     for (id, files) in mending::tend(zone, work, |id| due.contains(&id)) {
         let name = zone.state().targets.get(&id).map_or("", |t| &t.name);
         let files = plural(files.len() as u64, "file", "files");
-        voice.warn(&format!("target {name} had damage in {files}, which its parity has mended. The disk may be failing: zoneward check --read-data"));
+        voice.warn(&format!("target {name} had damage in {files}, and its parity has mended what it can. The disk may be failing: zoneward check --read-data"));
     }
 }

@@ -152,9 +152,12 @@ pub fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
     ))
 }
 
-/// Finds the newest state with the owner's keys. It writes nothing. For a mere list, a doubtful state is only a warning.
-pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person) -> Result<Seen, Failure> {
-    let known = judge::head_code(search.head)?;
+/// Opens the target, and the owner's keys of the zone on it.
+pub fn unlock(
+    home: &Path,
+    search: &Search<'_>,
+    person: &dyn Person,
+) -> Result<(TargetAccess, Arc<dyn Target>, Chosen), Failure> {
     let place = target::existing(person, person.place()?)?;
     apart(home, std::slice::from_ref(&place.url))?;
     let opened = zoneward_targets::open(&place.url, None, place.credentials.as_ref());
@@ -162,6 +165,13 @@ pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person
     let zones = zones_on(target.as_ref(), &search.zone.unwrap_or_default().to_lowercase()).map_err(ZoneError::from)?;
     let open = |secret: &str| choose(person, &target, &zones, search.key, secret);
     let chosen = person.unlock(takes_passphrase(&zones, search.key), &open)?;
+    Ok((place, target, chosen))
+}
+
+/// Finds the newest state with the owner's keys. It writes nothing. For a mere list, a doubtful state is only a warning.
+pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person) -> Result<Seen, Failure> {
+    let known = judge::head_code(search.head)?;
+    let (place, target, chosen) = unlock(home, search, person)?;
     let mut found = find(&target, chosen.alias, &chosen.keys, search.only_this_target).map_err(failed)?;
     if !search.no_side {
         found.adopt_side_backups(&chosen.keys)?;

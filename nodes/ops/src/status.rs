@@ -49,7 +49,7 @@ pub struct Status {
 /// The oldest time of a copy's last full read; `None` if some copy was never read.
 pub fn all_read(state: &State) -> Option<u64> {
     let read = state.copies.values().filter(|c| c.is_stored()).map(|c| c.read_ms.unwrap_or(0)).min();
-    read.filter(|t| *t > 0)
+    read.filter(|t| *t > 0 && state.waiting_journals().all(|journal| journal.damaged.is_empty()))
 }
 
 /// The newest head, to be kept outside the zone.

@@ -232,6 +232,9 @@ pub struct RecoverArgs {
     /// Bring back only the zone's state. Use this to look around before you restore files
     #[arg(long, conflicts_with_all = ["to", "in_place"])]
     pub state_only: bool,
+    /// Take the files straight from the sectors, and make no home. Use this if the zone's system data is destroyed
+    #[arg(long, requires_all = ["target", "to"], conflicts_with_all = ["in_place", "state_only", "list", "only", "checkpoint", "head"])]
+    pub salvage: bool,
     /// Absolute path to restore in this run, with everything below it (repeatable). Use this for what you need first
     #[arg(long, value_name = "PATH")]
     pub only: Vec<PathBuf>,

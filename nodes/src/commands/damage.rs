@@ -7,7 +7,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Suspects;
 
 use super::{Purpose, majority};
-use crate::cli::Global;
+use crate::cli::{Command, Global};
 
 /// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
 /// files matter more, and the home may be read-only or busy.
@@ -21,6 +21,26 @@ pub(super) fn record(g: &Global, zone: &mut Zone) -> bool {
 pub(super) fn record_later(g: &Global, suspects: &Suspects) {
     if !suspects.is_empty() {
         tell(g, super::open_home(g, Purpose::Read).and_then(|mut zone| mark(g, &mut zone, suspects)));
+    }
+}
+
+/// A dry run writes nothing, and a recovery may be a rehearsal on the disk of a living zone.
+pub(super) fn may_rewrite(command: &Command) -> bool {
+    match command {
+        Command::Backup(a) => !a.dry_run,
+        Command::Restore(a) => !a.dry_run,
+        Command::Recover(_) => false,
+        _ => true,
+    }
+}
+
+/// Tells of the files that parity has mended during any command, and writes them anew.
+pub(super) fn rewrite_mended(g: &Global) {
+    if zoneward_targets::has_any_file_to_rewrite() {
+        match super::open_home(g, Purpose::Read) {
+            Ok(zone) => zoneward_ops::check::tell_mended(&zone, ParityWork::Rewrite, &g.out()),
+            Err(failure) => _ = tell(g, Err(failure)),
+        }
     }
 }
 

@@ -59,6 +59,9 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     if let Some(search) = search.filter(|_| a.list) {
         return list::list(out, &recover::look(dir, &search, true, person)?, &a.checkpoint);
     }
+    if let Some((search, to)) = search.zip(a.to.as_deref()).filter(|_| a.salvage) {
+        return super::salvage::without_state(out, dir, &search, to, person);
+    }
     if a.finish {
         recover::end(dir)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));

@@ -132,6 +132,9 @@ fn restore_from(
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(patterns::HELP));
     }
     let code = tell(out, &total, plan.to(), started.elapsed().as_secs_f64());
+    if total.damage_count > 0 {
+        out.say("more of them may be whole: zoneward sector salvage --to DIR");
+    }
     if total.no_room && a.overwrite != Some(OverwriteWhen::Always) {
         out.say("next: make room, and run it again; --overwrite always removes a file before the new one is written");
     }

@@ -1,6 +1,7 @@
 //! `sector salvage`: each source from its newest backup whose list of files can be read, and the rest from the sectors.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -8,19 +9,24 @@ use std::time::Instant;
 
 use zoneward_consensus::model::Checkpoint;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::recover::{self, Person, Search};
 use zoneward_ops::restore::{Place, Plan, Selection};
+use zoneward_ops::stored_names::Reach;
+use zoneward_ops::targets::place::apart;
 use zoneward_ops::units::{bytes, plural, show_path};
 use zoneward_restore::history::{History, Order};
-use zoneward_restore::salvage::{Salvaged, Wanted};
-use zoneward_restore::{Held, sources_of};
+use zoneward_restore::salvage::{Salvaged, Wanted, with_last_changes};
+use zoneward_restore::{Held, Options, sources_of};
+use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 use super::restore;
-use crate::cli::Global;
+use super::stored_names::Spot;
+use crate::cli::{Global, OverwriteWhen};
 use crate::output::Out;
 
-/// The newest backup whose list of a source is not damaged, and whether it is the newest of all.
+/// The newest backup whose list of a source can be read, and whether it is the newest of all.
 fn readable<'z>(zone: &'z Zone, source: &Held) -> Result<Option<(&'z Checkpoint, bool)>, ZoneError> {
     let (history, mut tried) = (History::new(zone), BTreeSet::new());
     for checkpoint in zone.state().complete().into_iter().rev() {
@@ -30,6 +36,9 @@ fn readable<'z>(zone: &'z Zone, source: &Held) -> Result<Option<(&'z Checkpoint,
                 .try_for_each(|item| item.map(drop))
             {
                 Err(e) if e.is_damage() => {}
+                // A disk that is there, and has bad blocks.
+                Err(e @ (ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)))
+                    if !e.needs_owner_key() && !zone.targets().is_empty() => {}
                 listed => return listed.map(|()| Some((checkpoint, tried.len() == 1))),
             }
         }
@@ -37,20 +46,67 @@ fn readable<'z>(zone: &'z Zone, source: &Held) -> Result<Option<(&'z Checkpoint,
     Ok(None)
 }
 
-pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Failure> {
+fn make_destination(to: &Path) -> Result<(), Failure> {
     if std::fs::read_dir(to).is_ok_and(|mut all| all.next().is_some()) {
         return Err(Failure::new(table::DESTINATION_EXISTS, format!("{} is not empty", to.display()))
             .help("choose a new name. Nothing was changed"));
     }
-    let (latest, mut wanted, mut code) = (zone.state().find_checkpoint("latest")?.id, Vec::new(), exit::OK);
-    // This refuses a place in a target or in the home.
-    Plan::new(zone, latest, Selection::of_paths(zone, latest, &[])?, Place::Below(to), Default::default(), &out)?;
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(to);
     made.and_then(|()| Ok(rustix::fs::access(to, rustix::fs::Access::WRITE_OK)?)).map_err(|e| {
         Failure::new(table::BAD_COMMAND_LINE, format!("cannot write {}", to.display()))
             .why(e.to_string())
             .help("choose a new name. Nothing was changed")
-    })?;
+    })
+}
+
+fn path_of(source: &Held) -> [PathBuf; 1] {
+    [OsStr::from_bytes(&source.name).into()]
+}
+
+fn restore_listed(
+    g: &Global,
+    out: Out,
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    source: &Held,
+    to: &Path,
+) -> Result<i32, Failure> {
+    let selection = Selection::of_paths(zone, checkpoint, &path_of(source))?;
+    let options = Options { overwrite: restore::rule(OverwriteWhen::Always), ..Options::default() };
+    let plan = Plan::new(zone, checkpoint, selection, Place::Below(to), options, &out)?;
+    let started = Instant::now();
+    let report = restore::run(g, zone, &plan)?;
+    Ok(restore::tell(out, &report, plan.to(), started.elapsed().as_secs_f64()))
+}
+
+/// `recover --salvage`.
+pub(super) fn without_state(
+    out: Out,
+    home: &Path,
+    search: &Search<'_>,
+    to: &Path,
+    person: &dyn Person,
+) -> Result<i32, Failure> {
+    let (place, target, chosen) = recover::unlock(home, search, person)?;
+    if apart(to, &[place.url]).is_err() {
+        return Err(Failure::new(table::BAD_COMMAND_LINE, format!("{} overlaps the target", to.display()))
+            .help("choose a new name. Nothing was changed"));
+    }
+    make_destination(to)?;
+    let stop = zoneward_ops::interrupt::stop();
+    let found = zoneward_restore::salvage::without_state(&target, chosen.alias, &chosen.keys, to, &stop)?;
+    tell_files(out, &found, &[]);
+    Ok(tell_sum(out, &found))
+}
+
+pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Failure> {
+    let latest = zone.state().find_checkpoint("latest")?.id;
+    // This refuses a place in a target or in the home.
+    Plan::new(zone, latest, Selection::of_paths(zone, latest, &[])?, Place::Below(to), Default::default(), &out)?;
+    make_destination(to)?;
+    let mut wanted = Vec::new();
+    let mut unlisted = Vec::new();
+    let mut code = exit::OK;
     let has_unknown = !zoneward_restore::salvage::unknown(zone).is_empty();
     let owner = has_unknown.then(|| super::keys::unlock(g, zone)).transpose().unwrap_or_else(|e| {
         out.warn(format!("a target has sectors that the zone does not know, and they may hold newer files. They open only for the owner: {}", e.what));
@@ -69,20 +125,24 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
             None => out.warn(format!("each list of {name} is damaged. Its files come from the sectors")),
         }
         if let Some((checkpoint, is_newest)) = found {
-            let selection =
-                Selection::of_paths(zone, checkpoint.id, &[PathBuf::from(std::ffi::OsStr::from_bytes(&source.name))])?;
-            let (plan, started) = (
-                Plan::new(zone, checkpoint.id, selection, Place::Below(to), Default::default(), &out)?,
-                Instant::now(),
-            );
-            let report = restore::run(g, zone, &plan)?;
-            code = code.max(restore::tell(out, &report, plan.to(), started.elapsed().as_secs_f64()));
-            (want.restored_ms, want.has_gaps) = (checkpoint.started_ms, report.failed_count > 0);
+            let ended = if is_newest {
+                let mut spot = Spot::new(zone, OsStr::new("latest"))?;
+                let then = spot.go_to(out, zone, None, &path_of(&source), Reach::One)?;
+                code = code.max(then.exit(exit::OK));
+                restore_listed(g, out, then.zone(zone), spot.checkpoint, &source, to)?
+            } else {
+                restore_listed(g, out, zone, checkpoint.id, &source, to)?
+            };
+            code = code.max(ended);
+            // Nothing in a sector is newer than what the newest list gave.
+            want.restored_ms = if is_newest { u64::MAX } else { checkpoint.started_ms };
+            want.has_gaps = ended != exit::OK;
             if is_newest && !want.has_gaps {
                 continue;
             }
         }
         wanted.push(want);
+        unlisted.extend(found.is_none_or(|(_, is_newest)| !is_newest).then_some(source));
     }
     let found = zoneward_restore::salvage::salvage(
         zone,
@@ -91,25 +151,43 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
         to,
         &zoneward_ops::interrupt::stop(),
     )?;
-    let Salvaged { files, bytes: len, failed, failed_count, older, older_count, newer_sectors, gaps } = found;
-    out.warn_some(
-        older.iter().map(|path| format!("/{}: this is an older version, or a file that was deleted", show_path(path))),
-        older_count,
-    );
-    out.warn_some(failed.iter().map(|(path, why)| format!("/{}: {why}", show_path(path))), failed_count);
-    out.json(&serde_json::json!({
-        "type": "summary", "schema": "zoneward.salvage/1", "files": files, "bytes": len, "failed": failed_count, "older": older_count, "gaps": gaps,
-        "sources": Vec::from_iter(wanted.iter().map(|it| show_path(&it.path))),
-    }));
-    if newer_sectors > 0 {
+    // The sectors of a newer backup must have the last word.
+    for source in unlisted.iter().filter(|_| found.newer_sectors == 0) {
+        if let Some(changes) = with_last_changes(zone, latest, source.source) {
+            out.say(format!("the last changes of {} are listed, and come on top", show_path(&source.name)));
+            restore_listed(g, out, &zone.with_private(changes, Default::default())?, latest, source, to)?;
+        }
+    }
+    tell_files(out, &found, &wanted);
+    if found.newer_sectors > 0 {
         out.warn("the record of a newer backup is destroyed, or that backup was not finished. Its files come from its sectors");
     } else if wanted.is_empty() {
         return Ok(code);
     }
-    out.say(format!("taken from the sectors: {}, {}", plural(files, "file", "files"), bytes(len)));
+    Ok(tell_sum(out, &found))
+}
+
+fn tell_files(out: Out, found: &Salvaged, wanted: &[Wanted]) {
+    let older =
+        |path: &Vec<u8>| format!("/{}: this may be an older version, or a file that was deleted", show_path(path));
+    out.warn_some(found.older.iter().map(older), found.older_count);
+    let uncertain = |path: &Vec<u8>| {
+        format!("/{}: this lay between two gaps, and may come from inside a tar file", show_path(path))
+    };
+    out.warn_some(found.uncertain.iter().map(uncertain), found.uncertain_count);
+    out.warn_some(found.failed.iter().map(|(path, why)| format!("/{}: {why}", show_path(path))), found.failed_count);
+    out.json(&serde_json::json!({
+        "type": "summary", "schema": "zoneward.salvage/1", "files": found.files, "bytes": found.bytes, "failed": found.failed_count,
+        "older": found.older_count, "uncertain": found.uncertain_count, "gaps": found.gaps,
+        "sources": Vec::from_iter(wanted.iter().map(|it| show_path(&it.path))),
+    }));
+}
+
+fn tell_sum(out: Out, found: &Salvaged) -> i32 {
+    out.say(format!("taken from the sectors: {}, {}", plural(found.files, "file", "files"), bytes(found.bytes)));
     out.warn(
-        "only a list knows links, second copies of a file, and changes in large files. Without it these are missing or \
+        "moments, hard links, second copies of a file, and changes in large files need a list. Without it these are missing or \
          older, like a file whose newest version is destroyed. Deleted files may be back",
     );
-    Ok(exit::DAMAGE)
+    exit::DAMAGE
 }

@@ -193,6 +193,18 @@ fn a_damaged_journal_is_replaced_once_a_check_has_found_it() {
 }
 
 #[test]
+fn a_journal_that_is_gone_from_its_target_is_damage_and_is_replaced() {
+    let zone = with_folder_on(NAS);
+    save(&zone, NAS, "before");
+    until("its record", || state(&zone).waiting_journals().any(|journal| !journal.on.is_empty()).then_some(()));
+    zone.ok(NAS, &["check"]);
+    journals(&zone.path("target")).iter().for_each(|journal| fs::remove_file(journal).unwrap());
+    zone.fails(NAS, &["check"], 5, "is gone from");
+    until("a backup has its moments", || (stored_note(&zone) == "before").then_some(()));
+    zone.ok(NAS, &["check"]);
+}
+
+#[test]
 fn a_first_backup_on_a_trip_begins_the_moments() {
     let mut zone = Zone::two("laptop");
     // The daemon cannot make the first backup at home, because the folder is gone by then.

@@ -226,6 +226,56 @@ fn a_salvage_finds_the_files_of_a_backup_whose_system_data_is_destroyed() {
     assert_eq!(files_below(&b.restored("out")).len(), 9);
 }
 
+#[test]
+fn a_salvage_keeps_folders_and_links_and_puts_the_changes_of_later_lists_on_top() {
+    let b = Bench::with_zone();
+    photos(&b, 25);
+    b.write("src/0/private", "text");
+    crate::support::set_mode(b.path("src/0"), 0o700);
+    std::os::unix::fs::symlink("private", b.path("src/0/link")).unwrap();
+    b.expect(0, &["backup", "src"]);
+    let sector = largest_sector(&b.path("target"));
+    fs::copy(b.path("src/0.jpg"), b.path("src/0/twin.jpg")).unwrap();
+    b.write("src/1.jpg", noise(100_000, 0));
+    b.expect(0, &["backup"]);
+    crate::support::flip_at(&sector, len_of(&sector) - 9000);
+    fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    b.says(5, &["sector", "salvage", "--to", "out"], "come on top");
+    for name in ["0/twin.jpg", "0/link", "1.jpg"] {
+        assert!(
+            fs::read(b.restored("out").join(name)).unwrap() == fs::read(b.path("src").join(name)).unwrap(),
+            "{name}"
+        );
+    }
+    let rights = |top: PathBuf| fs::metadata(top.join("0")).unwrap().permissions();
+    assert_eq!(rights(b.restored("out")), rights(b.path("src")));
+}
+
+#[test]
+fn without_any_system_data_the_words_still_give_the_files() {
+    let (b, sector) = stored(3);
+    sector_files(&b.path("target")).iter().filter(|it| **it != sector).for_each(|it| fs::remove_file(it).unwrap());
+    b.write("words", b.words());
+    crate::support::set_mode(b.path("words"), 0o600);
+    let recover = |more: &[&'static str]| {
+        [&["--home", "new", "--passphrase-file", "words", "recover", "--target", "target"], more].concat()
+    };
+    b.says(5, &recover(&["--to", "out"]), "--salvage");
+    b.says(2, &recover(&["--to", "target/out", "--salvage"]), "overlaps the target");
+    b.says(5, &recover(&["--to", "out", "--salvage"]), "3 files");
+    assert!(fs::read(b.restored("out").join("2.jpg")).unwrap() == noise(100_000, 2));
+}
+
+#[test]
+fn any_command_that_meets_damage_tells_of_it() {
+    let (b, sector) = stored(3);
+    let right = fs::read(&sector).unwrap();
+    rot_at(&sector, 9000);
+    b.expect(0, &["target", "add", "second"]);
+    b.expect(0, &["backup"]);
+    assert!(fs::read(&sector).unwrap() == right && suspects(&b));
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_daemon_and_a_target_server_mend_by_themselves() {

@@ -294,7 +294,7 @@ pub fn reading(bytes: &[u8]) -> impl Fn(&mut [u8], u64) -> io::Result<()> {
 
 /// Whatever a parity file holds, a damaged block comes out right or as it was.
 pub fn fuzz_parity(data: &[u8]) {
-    zoneward_sectors::salvage::members(&|_| Ok(Some(data.to_vec())), 1, &mut |_, _| Ok(())).unwrap();
+    zoneward_sectors::salvage::members(&|_| Ok(Some(data.to_vec())), 1, &mut |_, _, _| Ok(())).unwrap();
     let (copy, right) = (CopyId([7; 16]), sector_with_parity());
     let Some(layout) = zoneward_sectors::parity::Layout::of_file(&reading(data), data.len() as u64, copy) else {
         return;

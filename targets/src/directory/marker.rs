@@ -20,7 +20,7 @@ pub(super) const NAME: &str = crate::marker::NAME;
 const NEW_NAME: &str = ".zoneward-target.json.new";
 
 /// Its spare, in the target's folder `parity`: the id and a checksum.
-const SPARE: &str = "marker";
+pub(super) const SPARE: &str = "marker";
 
 /// The id in the marker; `None` if there is no marker.
 pub(super) fn read(root: &Dir, op: Op, what: &dyn Display) -> Result<Option<TargetId>, TargetError> {

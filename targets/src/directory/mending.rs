@@ -77,6 +77,11 @@ pub fn has_files_to_rewrite(url: &str, alias: ZoneAlias) -> bool {
     met().iter().any(|it| it.is_of(url, alias) && !it.is_tried)
 }
 
+/// The same for any target.
+pub fn has_any_file_to_rewrite() -> bool {
+    met().iter().any(|it| !it.is_tried)
+}
+
 pub(super) struct DirectoryReader {
     file: File,
     pub parity: Option<Parity>,

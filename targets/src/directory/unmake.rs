@@ -5,7 +5,7 @@ use std::io;
 
 use zoneward_base::ids::ZoneAlias;
 
-use super::{DirectoryTarget, INCOMING, Subject, ZONES, marker, room};
+use super::{DirectoryTarget, INCOMING, PARITY, Subject, ZONES, marker, room};
 use crate::errors::{Op, TargetError};
 use crate::target::ObjectName;
 
@@ -33,6 +33,13 @@ impl DirectoryTarget {
                     zones.remove_dir(&alias.to_string())?;
                 }
                 root.remove_dir(ZONES)?;
+            }
+            if let Some(parity) = there(root.open(PARITY))? {
+                parity.remove(marker::SPARE)?;
+                // A person may have switched parity off there.
+                if parity.names()?.is_some_and(|names| names.is_empty()) {
+                    root.remove_dir(PARITY)?;
+                }
             }
             [room::RESERVE, room::LIMITS, marker::NAME].iter().try_for_each(|name| root.remove(name))?;
             root.sync()

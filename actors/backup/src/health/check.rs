@@ -197,10 +197,12 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
     c.catalogs()?;
     c.mended(&before);
     let mut timeline = Timeline::read(zone);
-    for doubt in if depth == Depth::Everything { timeline.check() } else { timeline.doubts.clone() } {
+    let doubts = if depth == Depth::Everything { timeline.check() } else { timeline.doubts.clone() };
+    let missing = timeline.find_missing(zone, &BTreeSet::new());
+    c.report.of_journals = timeline.damage_report(&missing);
+    for doubt in doubts.into_iter().chain(missing) {
         c.find(None, None, None, doubt.why, doubt.damage);
     }
-    c.report.of_journals = timeline.damage_report();
     Ok(c.report)
 }
 

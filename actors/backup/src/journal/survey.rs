@@ -7,6 +7,7 @@ use zoneward_consensus::journals::{Journal as Record, Records, Run as RunRecord,
 use zoneward_sectors::ids::{CopyId, LayerId, NodeId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::restore::NoCopy;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
@@ -46,7 +47,12 @@ fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<BTreeS
     }
     let mut timeline = Timeline::of(zone, &search);
     if reads_all {
-        for failure in timeline.check().into_iter().filter(|failure| failure.damage) {
+        for failure in timeline
+            .check()
+            .into_iter()
+            .chain(timeline.find_missing(zone, &search.passed))
+            .filter(|failure| failure.damage)
+        {
             tracing::warn!(error = failure.why, "a journal is damaged");
         }
     }
@@ -58,9 +64,36 @@ fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<BTreeS
 }
 
 impl Timeline {
-    /// The command that tells the zone of damaged copies, if any were found.
-    pub fn damage_report(&self) -> Option<Command> {
-        let is_damaged = self.journals.iter().any(|journal| !journal.damaged.is_empty());
+    /// Finds the copies that the zone counts on, and that their targets no longer list. `passed` were not looked for.
+    pub fn find_missing(&mut self, zone: &Zone, passed: &BTreeSet<CopyId>) -> Vec<NoCopy> {
+        // A record outlives the fold that lets its journal be deleted, and that fold may have come a moment ago.
+        let now = zone.others_state().unwrap_or_else(|| self.state.clone());
+        let folds = now.checkpoints.values().flat_map(|c| &c.folds);
+        let folded = BTreeSet::from_iter(folds.flat_map(|fold| fold.runs.iter().map(|run| (fold.source, run.base))));
+        let is_needed = |run: &RunRecord| {
+            let is_last = now.bases(run.source).last().is_some_and(|last| last.2.id == run.base);
+            run.waits && is_last && now.sources.contains_key(&run.source) && !folded.contains(&(run.source, run.base))
+        };
+        let mut missing = Vec::new();
+        for (id, known) in
+            self.state.journals().filter(|(id, known)| !passed.contains(id) && known.runs.iter().any(is_needed))
+        {
+            let mut lacking = &(&known.on | &known.damaged) & &self.listed;
+            if let Some(journal) = self.journals.iter_mut().find(|journal| journal.id == id) {
+                lacking.retain(|target| journal.copies.iter().all(|copy| copy.place != *target));
+                journal.damaged.extend(&lacking);
+            }
+            for target in lacking.iter().filter_map(|target| now.targets.get(target)) {
+                let why = format!("journal {id} is gone from {}", target.name);
+                missing.push(NoCopy { why, damage: true, owner_only: false });
+            }
+        }
+        missing
+    }
+
+    /// The command that tells the zone of damaged copies, if any were found or are `missing`.
+    pub fn damage_report(&self, missing: &[NoCopy]) -> Option<Command> {
+        let is_damaged = !missing.is_empty() || self.journals.iter().any(|journal| !journal.damaged.is_empty());
         is_damaged.then(|| findings(&self.state, self.records(), &self.listed)).flatten()
     }
 

@@ -49,11 +49,12 @@ impl Drop for Made {
         let Some(folder) = self.folder.take() else { return };
         if let Ok(target) = DirectoryTarget::open(&folder, Some(self.id)) {
             // A test leaves empty folders for the sectors that it began.
-            let sectors = folder.join(format!("zones/{}/sectors", self.alias));
-            for inner in std::fs::read_dir(&sectors).into_iter().flatten().flatten() {
-                remove_empty(&[inner.path()]);
+            for shards in ["sectors", "parity"].map(|name| folder.join(format!("zones/{}/{name}", self.alias))) {
+                for inner in std::fs::read_dir(&shards).into_iter().flatten().flatten() {
+                    remove_empty(&[inner.path()]);
+                }
+                remove_empty(&[shards]);
             }
-            remove_empty(&[sectors]);
             crate::log::dropped("take back a target that no zone uses", target.unmake(self.alias));
         }
         remove_empty(&self.folders);

@@ -187,7 +187,7 @@ impl From<&ZoneError> for Failure {
             }
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_) => {
                 Failure::new(table::DATA_UNREACHABLE, text)
-                    .help("nothing is known to be damaged: try again when the target, or its disk, can be read")
+                    .help("nothing is known to be damaged: try again when the target, or its disk, can be read. If the disk has bad blocks: zoneward sector salvage --to DIR")
             }
             e => match of_target(e) {
                 Some(t) => from_target(t),

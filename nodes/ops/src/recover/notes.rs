@@ -86,7 +86,7 @@ pub fn failed(e: RecoverError) -> Failure {
         )
         .why(why)
         .help(
-            "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out",
+            "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out. If no other is left, --salvage with --to DIR gives the files that are whole",
         ),
         RecoverError::WrongMarker { right, .. } => {
             Failure::new(table::SYSTEM_DATA_UNREADABLE, "the target's marker is wrong")

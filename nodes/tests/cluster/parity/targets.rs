@@ -215,7 +215,7 @@ fn both_doubt_a_folder_in_a_source_and_miss_any_lost_copy() {
         let data = state.copies.values().filter(|c| c.is_stored() && !state.sectors[&c.sector].system);
         let id = data.min_by_key(|c| c.stored_len).unwrap().id.to_string();
         let mut files = files_below(&side.dir().join("target")).into_iter();
-        fs::remove_file(files.find(|file| file.to_string_lossy().contains(&id)).unwrap()).unwrap();
+        fs::remove_file(files.find(|file| file.ends_with(format!("{id}.zws"))).unwrap()).unwrap();
     }
     let done = p.cli.run("target test first --size 1MiB");
     assert_eq!((done.status.code(), &last_json(&done)["results"][1]["passed"]), (Some(7), &json!(false)));
