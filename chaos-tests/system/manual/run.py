@@ -21,7 +21,23 @@ from house import House, Terminal, disk, run
 from pages import TOP, Block, Failed, blocks, check_same_commands
 
 MAIL_HOST = "smtp.home.example"
-TRANSLATED = ["README", "docs/start", "docs/after-a-fire", "docs/home-server"]
+TRANSLATED = [
+    "README",
+    "docs/start",
+    "docs/after-a-fire",
+    "docs/home-server",
+    "docs/install",
+    "docs/backup",
+    "docs/restore",
+    "docs/devices",
+    "docs/targets",
+    "docs/cloud",
+    "docs/retention",
+    "docs/notices",
+    "docs/other-computers",
+    "docs/drives",
+    "docs/questions",
+]
 
 
 class Reader:
