@@ -211,7 +211,7 @@ pub struct RecoverArgs {
     /// Lost device whose sources this one takes. Needed if several devices had the same path
     #[arg(long = "as", value_name = "DEVICE")]
     pub replaces: Option<String>,
-    /// Newest head code that you noted from `zoneward status --all`. An older state or another history is refused
+    /// Newest head code that you noted from the details of `zoneward status`. An older state or another history is refused
     #[arg(long, value_name = "CODE")]
     pub head: Option<String>,
     /// Take the state that this target shows, whatever other targets show
