@@ -57,6 +57,7 @@ guide() { (set +eEu; trap - ERR; cd "rescued/$SOURCE" && eval "$(grep '^    ' RE
 
 journal_len() { find "$1" -name '*.zwj' -exec cat {} + | wc -c; }
 journal_exceeds() { [ "$(journal_len target)" -gt "$1" ]; }
+has_journal() { [ "$(journal_len "$1")" -gt 0 ]; }
 is_sent() { [ "$(journal_len target)" -ge "$(journal_len zone)" ]; }
 
 # letters DIR WORD: writes enough files for an alarm.

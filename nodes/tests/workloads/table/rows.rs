@@ -134,6 +134,10 @@ fn is_read_only_where_allowed(it: &Fixture<'_>) {
 fn gets_nothing_from_a_removed_device(it: &Fixture<'_>) {
     let pair = it.pair();
     it.types(r#"on_other zoneward source set "$SOURCE" --node other; on_other allow; on_other zoneward backup"#);
+    if it.is_continuous {
+        // Only a device that already follows the source goes on without the zone.
+        it.types("till has_journal other");
+    }
     // After a kill, only the leader could tell it again that its backup counts. Its moments would have no base.
     signal(pair.other.id(), Signal::TERM);
     pair.other.wait_with_output();
