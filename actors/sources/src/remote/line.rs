@@ -15,6 +15,8 @@ use crate::shared::tool::LOOK;
 /// Requests in flight. A drive counts them, and throttles.
 const THREADS: usize = 32;
 const THREADS_FOR_A_DRIVE: usize = 8;
+/// So many long files fill the line. They have their own threads, because the allocator keeps what each thread has freed.
+const LONG_THREADS: usize = 2;
 /// Requests that wait for a thread.
 const QUEUE_MAX: usize = 1024;
 /// The bytes that are fetched ahead of the packer.
@@ -44,6 +46,7 @@ pub(super) struct Observed {
 #[derive(Clone)]
 pub(super) struct Line {
     jobs: Sender<Job>,
+    long_jobs: Sender<Job>,
     /// No further file is begun while so many bytes are under way.
     pub busy_len: u64,
     stop: Arc<AtomicBool>,
@@ -52,19 +55,25 @@ pub(super) struct Line {
     spare: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
+fn threads(remote: &Arc<Remote>, count: usize) -> std::io::Result<Sender<Job>> {
+    let (jobs, queue) = bounded::<Job>(QUEUE_MAX);
+    for _ in 0..count {
+        let remote = remote.clone();
+        let queue = queue.clone();
+        std::thread::Builder::new().name("fetch".into()).spawn(move || queue.iter().for_each(|job| job(&remote)))?;
+    }
+    Ok(jobs)
+}
+
 impl Line {
     pub fn new(address: Address, credentials: Credentials, stop: &Arc<AtomicBool>) -> Result<Self, WorkloadError> {
         let is_drive = matches!(address, Address::Rclone(_));
         let count = if is_drive { THREADS_FOR_A_DRIVE } else { THREADS };
         let busy_len = if is_drive { AHEAD_LEN } else { BUSY_LEN };
-        let (remote, (jobs, queue)) = (Arc::new(Remote::new(address, credentials)), bounded::<Job>(QUEUE_MAX));
-        for _ in 0..count {
-            let (remote, queue) = (remote.clone(), queue.clone());
-            std::thread::Builder::new()
-                .name("fetch".into())
-                .spawn(move || queue.iter().for_each(|job| job(&remote)))?;
-        }
-        Ok(Self { jobs, busy_len, stop: stop.clone(), observed: Arc::default(), spare: Arc::default() })
+        let remote = Arc::new(Remote::new(address, credentials));
+        let jobs = threads(&remote, count)?;
+        let long_jobs = threads(&remote, LONG_THREADS)?;
+        Ok(Self { jobs, long_jobs, busy_len, stop: stop.clone(), observed: Arc::default(), spare: Arc::default() })
     }
 
     pub fn is_stopped(&self) -> bool {
@@ -75,31 +84,31 @@ impl Line {
         self.observed.lock().clone()
     }
 
-    /// Has a thread do some work, which may answer with so many parts before it waits for their reader.
+    /// Has a thread do some work, which answers with about so many bytes.
     fn begin<T: Send + 'static>(
         &self,
-        parts: usize,
+        size: u64,
         work: impl FnOnce(&Remote, &Sender<Result<T, Fault>>) -> Result<T, Fault> + Send + 'static,
     ) -> Answer<T> {
-        let (tell, answer) = bounded(parts);
+        let (tell, answer) = bounded(2 + (2 * size.min(self.busy_len)).min(AHEAD_LEN) as usize / PIECE_LEN);
+        let jobs = if size < self.busy_len / LONG_THREADS as u64 { &self.jobs } else { &self.long_jobs };
         // Nobody may be waiting any more. And without threads, the answer's end tells that.
-        let _ = self.jobs.send(Box::new(move |remote| _ = tell.send(work(remote, &tell))));
+        let _ = jobs.send(Box::new(move |remote| _ = tell.send(work(remote, &tell))));
         answer
     }
 
     pub fn describe(&self) -> Answer<String> {
-        self.begin(1, |remote, _| remote.describe())
+        self.begin(0, |remote, _| remote.describe())
     }
 
     pub fn list(&self, path: Vec<u8>) -> Answer<Vec<Item>> {
-        self.begin(1, move |remote, _| remote.list(&path))
+        self.begin(0, move |remote, _| remote.list(&path))
     }
 
     /// Dropping the answer ends the reading.
     pub fn read(&self, path: Vec<u8>, kind: ItemKind, size: u64) -> Answer<Piece> {
-        let parts = 2 + size.saturating_mul(2).min(AHEAD_LEN) as usize / PIECE_LEN;
         let spare = self.spare.clone();
-        self.begin(parts, move |remote, tell| {
+        self.begin(size, move |remote, tell| {
             let read = remote.read(&path, kind, size, &mut |bytes| {
                 let piece = match size < SMALL_FILE_MAX {
                     true => bytes.into(),
