@@ -56,7 +56,13 @@ fn the_folder_is_one_whole_backup_after_every_fault_and_no_edit_is_lost() {
     }
     let calls: u64 = fs::read_to_string(count).unwrap().lines().last().unwrap().parse().unwrap();
     for (offset, fault) in [(1, "kill"), (2, "enospc")] {
-        let is_hit = |run: &u64| !update("ZONEWARD_FAULT", &format!("{}:{fault}", offset + run * calls / RUNS));
-        assert!((0..RUNS).filter(is_hit).count() > 5, "{fault} hit too rarely");
+        // Many calls may fail without harm, such as the reads of parity. So further rounds take the calls between.
+        let mut hits = 0;
+        let has_enough = (offset..=offset + calls / RUNS).any(|first| {
+            let is_hit = |run: &u64| !update("ZONEWARD_FAULT", &format!("{}:{fault}", first + run * calls / RUNS));
+            hits += (0..RUNS).filter(is_hit).count();
+            hits > 5
+        });
+        assert!(has_enough, "{fault} hit only {hits} of {calls} calls");
     }
 }
