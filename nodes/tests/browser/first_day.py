@@ -195,6 +195,8 @@ def photo_comes_back(day: Day, seat: Seat, phone: Browser) -> None:
 
 
 def after_a_fire(day: Day, lost: list[Seat], seat: Seat, second: Seat, disk: str, words: str) -> None:
+    # The member was added a moment ago, and settings may take five minutes.
+    wait("a target has the member", lambda: "on no target yet" not in lost[1].root("zoneward status"), 300)
     for old in lost:
         old.root("systemctl stop zoneward; umount /media/ann/Elements 2>/dev/null || true")
     seat.root(f"rm -r /home/ann/Pictures; mkdir -p /media/ann/Elements; mount {disk} /media/ann/Elements")

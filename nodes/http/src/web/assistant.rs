@@ -80,7 +80,7 @@ fn warnings(v: &Visit, all: &[String]) -> Markup {
 
 fn missing(v: &Visit) -> (String, String, Markup) {
     (
-        say!(v, "Not everything is back yet", "还有内容没有恢复"),
+        say!(v, "Not everything is back yet on @", "@ 上还有内容没有恢复"),
         say!(v, "A computer was lost. A list shows what is still missing.", "有电脑丢失了。清单上列出了还缺少的内容。"),
         button(v, "rest", say!(v, "See what is missing", "查看还缺什么")),
     )
@@ -173,7 +173,7 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[String]) -> Page {
         @if !c.runs { (command(v, "zoneward doctor")) }
         (warnings(v, warned))
         ul.choices {
-            @if c.misses && !c.runs { @let (first, ..) = missing(v); (choice(&v.to("rest"), say!(v, "See what is missing", "查看还缺什么"), first)) }
+            @if c.misses && !c.runs { @let (first, ..) = missing(v); (choice(&v.to("rest"), say!(v, "See what is missing", "查看还缺什么"), named(first, &[&c.name]))) }
             @if c.runs {
                 @if tone != Tone::Good { (choice(&v.to(console("")), say!(v, "Open Zoneward", "打开 Zoneward"), say!(v, "See how the backups are doing", "查看备份状况"))) }
                 (choice(&v.to("invite"), say!(v, "Add a computer", "添加电脑"), others))

@@ -203,7 +203,7 @@ fn a_computer_in_the_place_of_another_gets_its_files_back() {
 
     let (a, cookie) = assistant(&dir, "heir");
     for page in ["/", "/folders"] {
-        a.comes_to(&cookie, page, "Not everything is back yet");
+        a.comes_to(&cookie, page, "Not everything is back yet on <");
     }
     a.comes_to(&cookie, "/rest", "in place, and back it up");
     a.takes(&cookie, "/rest/agree", "");

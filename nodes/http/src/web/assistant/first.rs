@@ -96,7 +96,7 @@ pub fn folders(v: &Visit, c: &Computer, warned: &[String], retry: &Retry) -> Pag
         (warnings(v, warned))
         @if c.misses {
             @let (first, second, action) = missing(v);
-            (callout(Tone::Warn, html! { p { strong { (first) } } p { (second) } div { (action) } }))
+            (callout(Tone::Warn, html! { p { strong { (named(first, &[&c.name])) } } p { (second) } div { (action) } }))
         }
         (retry.notice(v, &["other"]))
         form.card method="post" action=(v.to("folders")) {
