@@ -18,7 +18,7 @@ fn run(script: &str, needs: &str, call: &str) {
     // `print!` would be shown only after a failure.
     told.lines()
         .filter(|line| line.starts_with("figure: "))
-        .for_each(|line| writeln!(std::io::stderr(), "\n{line}").unwrap());
+        .for_each(|line| writeln!(std::io::stderr().lock(), "\n{line}").unwrap());
 }
 
 macro_rules! scripted {
