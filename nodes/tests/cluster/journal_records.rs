@@ -205,6 +205,21 @@ fn a_journal_that_is_gone_from_its_target_is_damage_and_is_replaced() {
 }
 
 #[test]
+fn an_evacuation_takes_along_a_journal_that_its_home_has_lost() {
+    let mut zone = with_folder_on(LAPTOP);
+    save(&zone, LAPTOP, "before the power cut");
+    shut_down(&mut zone, LAPTOP);
+    journals(&zone.home(LAPTOP)).iter().for_each(|journal| fs::remove_file(journal).unwrap());
+    zone.start(LAPTOP);
+    save(&zone, LAPTOP, "after it");
+    let old = state(&zone).targets.into_values().next().unwrap().name;
+    zone.ok(NAS, &["target", "add", &path(&zone, "new"), "--name", "new"]);
+    zone.ok(NAS, &["target", "evacuate", &old]);
+    until("the fold", || (stored_note(&zone) == "after it").then_some(()));
+    until("the removal", || zone.run(NAS, &["target", "remove", &old]).status.success().then_some(()));
+}
+
+#[test]
 fn a_first_backup_on_a_trip_begins_the_moments() {
     let mut zone = Zone::two("laptop");
     // The daemon cannot make the first backup at home, because the folder is gone by then.

@@ -44,7 +44,7 @@ struct Folding<'a> {
     /// The heads of the targets at the last tidying.
     tidied: Option<BTreeMap<TargetId, Option<u64>>>,
     tidy_again: Option<Instant>,
-    /// The damaged journals that are no longer written, and the sources that wait for a backup because of them.
+    /// The damaged and stranded journals, and the sources that wait for a backup because of them.
     given_up: BTreeSet<CopyId>,
     exposed: BTreeSet<SourceId>,
 }
@@ -56,6 +56,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
         Folding { node, spool, not_before, begun, urgent, waiting, looked, tidied, tidy_again, given_up, exposed };
     while stop.pause(TICK) {
         folding.leave_damaged();
+        folding.fold_stranded();
         dropped("delete spent journals", folding.tidy());
         dropped("begin a fold", folding.fold());
     }
@@ -77,6 +78,18 @@ impl Folding<'_> {
             if self.given_up.insert(id) {
                 self.spool.begin_again();
                 self.exposed.extend(journal.runs.iter().map(|run| run.source));
+            }
+        }
+    }
+
+    /// A power cut can take a journal from the home. Only a backup then moves it off a target that is being evacuated.
+    fn fold_stranded(&mut self) {
+        let state = self.node.view();
+        let is_leaving = |id: &TargetId| state.targets.get(id).is_some_and(|target| target.leaving);
+        let me = self.node.id();
+        for (id, journal) in state.journals().filter(|(_, j)| j.node == me && j.on.iter().any(is_leaving)) {
+            if !self.spool.records(&state, me).contains_key(&id) && self.given_up.insert(id) {
+                self.exposed.extend(state.waiting_in(journal).map(|source| source.id));
             }
         }
     }
