@@ -182,7 +182,7 @@ pub fn proof_lines(state: &State) -> Vec<String> {
     lines
 }
 
-/// What a person can type to have a source proven.
+/// The commands that have a source proven.
 pub fn proof_advice(state: &State, source: &Source) -> Vec<String> {
     let name = show_path(&source.path);
     let mut lines = Vec::new();

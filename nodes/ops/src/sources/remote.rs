@@ -51,7 +51,8 @@ pub(super) fn complete(
         return given.map_or(Ok(()), |_| Err(misfit()));
     };
     if source.reading.from.is_none() {
-        let (name, typed) = (show_path(&source.path), next::path(&source.path));
+        let name = show_path(&source.path);
+        let typed = next::path(&source.path);
         return Err(unfit("/from", format!("{name} has no address"))
             .help(format!("zoneward source add {typed} --from ADDRESS")));
     }

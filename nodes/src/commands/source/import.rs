@@ -19,7 +19,8 @@ pub(super) fn import(g: &Global, out: Out, mut zone: Zone, a: &ImportArgs) -> Re
     };
     let (name, all) = (import::name(zone.state(), &a.name)?, import::dated(&a.folders, dates)?);
     let args = SourceArgs { rules: super::with_pattern_files(&a.rules)?, ..SourceArgs::default() };
-    let (mut code, mut moved) = (exit::OK, 0);
+    let mut code = exit::OK;
+    let mut moved = 0;
     for old in &all {
         let number = |zone: &Zone| import::stored(zone.state(), &name, old).map(|c| c.seq);
         let before = number(&zone);

@@ -12,7 +12,7 @@ const MONTHS: &str = "january february march april may june july august septembe
 const NUMBERS: &str = "one two three four five six seven eight nine ten eleven twelve";
 const LARGER_NUMBERS: [(&str, usize); 5] =
     [("fifteen", 15), ("twenty", 20), ("thirty", 30), ("forty", 40), ("fifty", 50)];
-/// What may stand before 周, and how many weeks ago that is.
+/// The words before 周, each with its number of weeks back.
 const WEEKS: [(&str, i8); 4] = [("上上", 2), ("上", 1), ("本", 0), ("这", 0)];
 
 /// All that a text can mean, in plain forms, and the time zone of those.
@@ -69,7 +69,7 @@ struct Said {
     week: Option<Week>,
     /// Monday is 1.
     weekday: Option<i8>,
-    /// What a date in digits, or a word such as "yesterday", can mean.
+    /// The meanings of a date in digits, or of a word such as "yesterday".
     dates: Option<Vec<Date>>,
     month: Option<i8>,
     day: Option<i8>,
@@ -167,7 +167,7 @@ fn date(year: Option<i16>, month: i8, day: i8, today: Date) -> Option<Date> {
     year.map_or_else(|| last_date(month, day, today), |year| Date::new(year, month, day).ok())
 }
 
-/// What a date of one word can mean. Where people write dots, the day comes before the month. With `/` or `-`, either may.
+/// The meanings of a date of one word. Where people write dots, the day comes before the month. With `/` or `-`, either may.
 fn dates_of(word: &str, today: Date) -> Option<Vec<Date>> {
     if let Some((Some(date), "")) = day(&word.replace('.', "-"), today) {
         return Some(vec![date]);
