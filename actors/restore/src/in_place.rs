@@ -27,7 +27,8 @@ pub fn choose(zone: &Zone, checkpoint: CheckpointId, within: &[Vec<u8>]) -> Choi
     let source = |h: &Held| state.source_ever(h.source);
     // Imported files never lay at their name, so they go there only when it is given.
     all.retain(|h| {
-        source(h).is_none_or(|s| s.taken_ms.is_none()) || within.iter().any(|name| name.starts_with(&h.name))
+        source(h).is_none_or(|s| s.taken_ms.is_none())
+            || within.iter().any(|name| zoneward_zone::paths::is_within(name, &h.name))
     });
     let workloads = all.extract_if(.., |h| source(h).is_some_and(|s| s.workload().is_some())).collect();
     let buckets = all.extract_if(.., |h| state.bucket_of(&h.path).is_some()).collect();
