@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Writes LICENSES.txt beside this script: the notices that the libraries in the program ask for.
 
-usage: licences.py [--check]    With --check it only fails if the file is not what Cargo.lock gives.
+usage: licences.py [--check | --list]
+  --check    only fail if the file is not what Cargo.lock gives
+  --list     only print each library with its version and licence
 """
 
 import json
@@ -20,6 +22,7 @@ PLAIN = ["Apache-2.0", "CC0-1.0", "0BSD", "Unlicense"]
 LICENCE = re.compile(r"(licen[cs]e|copying|copyright)", re.IGNORECASE)
 HEAD = """The program zoneward contains the libraries below, and the standard library of Rust (MIT or Apache-2.0).
 Their sources are on crates.io. Where one offers a choice, Apache-2.0 is taken.
+This software is based in part on the work of the Independent JPEG Group.
 deploy/package/licences.py writes this file.
 """
 
@@ -86,6 +89,9 @@ def content() -> str:
 def main() -> None:
     if sys.argv[1:] == []:
         FILE.write_text(content())
+    elif sys.argv[1:] == ["--list"]:
+        rows = {f"{p['name']}\t{p['version']}\t{p['license']}" for platform in PLATFORMS for p in linked(platform)}
+        print("library\tversion\tlicence", *sorted(rows), sep="\n")
     elif sys.argv[1:] != ["--check"]:
         sys.exit(__doc__)
     elif FILE.read_text() != content():

@@ -1,6 +1,7 @@
 #!/bin/bash
 # arm64.sh PROGRAM: builds Zoneward for arm64 and runs it under QEMU. PROGRAM is a build of the same sources for amd64.
 # Each of the two makes a zone, and the other one checks it, adds to it, restores it and recovers it.
+# Then both are packed as a release, which is tried in containers.
 # Without PROGRAM it only builds. It runs as root on Debian for amd64, and needs micromamba.
 set -euo pipefail
 native=${1:+$(realpath -e "$1")}
@@ -100,10 +101,6 @@ cross amd64 arm64
 
 # Compressing a program that is not optimised takes a minute.
 export DPKG_DEB_COMPRESSOR_TYPE=none
-deb=$("$top/deploy/package/deb.sh" --native "$native" "$program" packages)
-tarball=$("$top/deploy/package/tarball.sh" --native "$native" "$program" packages)
-[[ $deb = *_arm64.deb && $(dpkg-deb --field "$deb" Architecture) = arm64 && $tarball = *-linux-arm64.tar.gz ]]
-dpkg-deb --extract "$deb" unpacked
-program=$work/unpacked/usr/bin/zoneward
-[ "$(arm64 --version)" = "$(amd64 --version)" ]
-echo "the package and the tarball are for arm64"
+"$top/deploy/package/release-tools.sh"
+"$top/deploy/package/release.sh" --built "$native" "$program" release
+"$top/deploy/tests/release.sh" release
