@@ -39,7 +39,7 @@ use zoneward_ops::words::{self, Lang};
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
     no_core::forbid();
-    if let Some(code) = zoneward_zone::mounts::probe::as_child(&args) {
+    if let Some(code) = zoneward_zone::mounts::probe::as_child(&args).or_else(|| zoneward_pictures::as_child(&args)) {
         return code;
     }
     if !commands::trial::end_with_trial() {

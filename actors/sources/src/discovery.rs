@@ -56,9 +56,12 @@ pub fn servers() -> Arc<[Running]> {
     static LAST: Mutex<Option<(Instant, Arc<[Running]>)>> = Mutex::new(None);
     let mut last = LAST.lock();
     last.take_if(|(at, _)| at.elapsed() > FRESH);
-    let look =
-        || fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect();
-    last.get_or_insert_with(|| (Instant::now(), look())).1.clone()
+    last.get_or_insert_with(|| (Instant::now(), servers_now().into())).1.clone()
+}
+
+/// The same without the list of the last minutes.
+pub fn servers_now() -> Vec<Running> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect()
 }
 
 fn server_in(process: &Path) -> Option<Running> {
@@ -160,7 +163,7 @@ impl Running {
         let rivals = all
             .iter()
             .take_while(|other| other.addresses != self.addresses)
-            .filter(|other| base == "main" && other.scheme == self.scheme && !other.is_covered(state, me));
+            .filter(|other| base == "main" && other.scheme == self.scheme && !other.is_source(state, me));
         (1..)
             .map(name)
             .filter(|name| state.sources_at(name.as_bytes()).is_empty())
@@ -170,15 +173,21 @@ impl Running {
 
     /// Whether a source of this device stores it in a form that is sure to start.
     pub fn is_covered(&self, state: &State, me: NodeId) -> bool {
-        let own_kind = SourceName::parse(format!("{}://", self.scheme).as_bytes()).workload();
         state.sources.values().filter(|s| s.is_on(me)).any(|s| match s.workload() {
             None => self.lies_in(state, me, s) && (s.reading.before.is_some() || is_of_one_moment(s.reading.snapshot)),
             Some(Workload::Docker) => self.holders.contains(&name_of(s)) && s.reading.snapshot != SnapshotKind::Off,
-            kind => {
-                kind == own_kind
-                    && address_of(s).is_ok_and(|address| self.addresses.iter().any(|own| leads_to(&address, own)))
-            }
+            Some(_) => self.is_dumped_by(s),
         })
+    }
+
+    /// Whether it is a source of its own.
+    pub fn is_source(&self, state: &State, me: NodeId) -> bool {
+        state.sources.values().any(|source| source.is_on(me) && self.is_dumped_by(source))
+    }
+
+    fn is_dumped_by(&self, source: &Source) -> bool {
+        source.workload() == SourceName::parse(format!("{}://", self.scheme).as_bytes()).workload()
+            && address_of(source).is_ok_and(|address| self.addresses.iter().any(|own| leads_to(&address, own)))
     }
 
     /// Whether a folder source reads its data folder.

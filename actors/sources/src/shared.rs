@@ -6,7 +6,7 @@ pub mod lookout;
 pub(crate) mod names;
 pub(crate) mod on_behalf;
 pub mod run;
-pub(crate) mod sandbox;
+pub mod sandbox;
 pub mod scratch;
 pub mod tool;
 pub mod workload;

@@ -20,6 +20,7 @@ mod events;
 pub(crate) mod file_jobs;
 mod files;
 mod front;
+mod jobs;
 mod keep;
 pub(crate) mod levels;
 mod live;
@@ -28,6 +29,7 @@ mod names;
 mod nodes;
 mod noticed;
 mod page;
+mod pictures;
 mod problem;
 pub mod queries;
 mod rate;
@@ -100,6 +102,8 @@ pub struct Api {
     levels: levels::Kept,
     file_jobs: file_jobs::FileJobs,
     downloads: download::Downloads,
+    pictures: pictures::Pictures,
+    jobs: actions::jobs::Jobs,
     noticed: noticed::Noticed,
     counts: queries::estimate::Counts,
     checks: actions::checks::Checks,
@@ -129,6 +133,8 @@ impl Api {
             file_jobs: file_jobs::FileJobs::default(),
             downloads: download::Downloads::default(),
             noticed: noticed::Noticed::default(),
+            pictures: Default::default(),
+            jobs: Default::default(),
             counts: Default::default(),
             checks: Default::default(),
             drafts: Default::default(),

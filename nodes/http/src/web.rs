@@ -29,6 +29,7 @@ mod form;
 mod frame;
 mod front;
 mod home;
+mod jobs;
 mod language;
 mod live;
 mod login;
@@ -76,7 +77,7 @@ fn configure(config: &mut ServiceConfig) {
     config.service((browsers::lock, browsers::sign_out));
     config.service((account::show, account::change, account::sign_out, audit_log::show)).configure(people::configure);
     setup::configure(config);
-    config.service(moments::show);
+    config.service((moments::show, jobs::begin, jobs::show, jobs::stop));
     config.service((checks::show, checks::act, checks::set_audits, phones::show, phones::let_in, phones::close));
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
     config.service((files::files, files::content, files::versions::versions, recovery::show, recovery::sheet::show));
@@ -84,6 +85,7 @@ fn configure(config: &mut ServiceConfig) {
         files::archive,
         files::content_preview::show,
         files::content_preview::picture,
+        files::content_preview::thumbnail,
         restores::new::put_back,
     ));
     config.service((restores::new::show, restores::new::start, restores::show, restores::stop, restores::retry));
@@ -117,6 +119,7 @@ fn examples() -> Vec<Example> {
         setup::examples(),
         files::examples(),
         moments::examples(),
+        jobs::examples(),
         restores::examples(),
         recovery::examples(),
     ];

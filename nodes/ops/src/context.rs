@@ -16,7 +16,7 @@ use zoneward_zone::home::HomeError;
 use zoneward_zone::home::consent::Consent;
 use zoneward_zone::{Authority, Zone};
 
-use crate::errors::Failure;
+use crate::errors::{Failure, table};
 
 /// Each node's own report.
 pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
@@ -87,6 +87,17 @@ impl<'a> Context<'a> {
     pub fn of_node(node: &'a Arc<Node>, home: &Path, asker: Asker, reports: impl Fn() -> Reports + 'a) -> Self {
         let reports = Box::new(move || Some(reports()));
         Self { asker, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
+    }
+
+    /// Refuses a token that was not made on this device with `--setup` (decision 0101).
+    pub fn require_setup(&self) -> Result<(), Failure> {
+        match self.asker {
+            Asker::Typed | Asker::Browser => Ok(()),
+            Asker::Token(Some(hash)) if zoneward_sources::allowed::is_allowed_for_setup(&self.home, hash)? => Ok(()),
+            Asker::Token(_) => Err(Failure::new(table::SETUP_TOKEN_NEEDED, "the token may not set up this device")
+                .why("no scope alone opens a device's folders, or lets it call a new server")
+                .help("on this device: zoneward token create --setup, with the scope that the request needs")),
+        }
     }
 
     pub fn me(&self) -> NodeId {

@@ -1,6 +1,7 @@
 //! Operations on mirrors: folders on other devices that follow a source, and can take its place (decision 0150).
 //!
-//! Each operation is about this device's own folder, so only the command line and the daemon's [`Keeper`] call them.
+//! Each operation is about this device's own folder, so only those who may set this device up call them, and the
+//! daemon's [`Keeper`].
 
 mod keeper;
 mod last_moment;

@@ -1,5 +1,6 @@
 //! Times in place of checkpoints: which state a request means, and the words for the one that it took.
 
+pub mod changes;
 pub mod coverage;
 pub mod typed_time;
 

@@ -1,6 +1,7 @@
 //! The operations that decide which checkpoints stay, and advice on making room.
 
 mod forget;
+pub mod freed;
 mod halves;
 mod owner;
 pub mod prune;

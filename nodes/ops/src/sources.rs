@@ -1,6 +1,7 @@
 //! Operations on sources, and the paths and patterns of sources as a person gives them.
 
 mod add;
+pub mod applications;
 pub mod bucket;
 mod change;
 pub(crate) mod choice;
@@ -22,6 +23,7 @@ use zoneward_sectors::ids::SourceId;
 pub use self::add::{AddSource, IfKnown, Readers, SharedPath, add};
 pub use self::change::{Change, ChangeSource, Note, change, forget_older_keys, hand_over, remove, undo};
 pub use self::settings::{PatternChange, ReadChange, Settings};
+pub use self::workload::has_parts;
 use crate::errors::{Failure, table};
 
 /// The failure for a path or id that means no source.

@@ -13,13 +13,14 @@ use zoneward_restore::stored_files::CheckpointFiles;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::Progress;
 use zoneward_sources::revival::{Load, Revival, Unrevived, Warned, split};
+use zoneward_sources::shared::scratch::Scratch;
 use zoneward_sources::{Here, allowed, require_allowed};
 use zoneward_zone::Zone;
 
 use crate::errors::{Failure, table};
 use crate::sources::no_source;
 use crate::units::{local_time, show_path};
-use crate::{Context, Outcome};
+use crate::{Asker, Context, Outcome};
 pub use zoneward_sources::database::load::Room;
 pub use zoneward_sources::revival::{ONLY_DISKS, Restored, Running};
 
@@ -85,10 +86,24 @@ pub(crate) fn revive<T>(
     })
 }
 
+/// A backup can hold programs. So one that nobody has typed here must be of a source that this device allows.
+fn require_consent(cx: &Context, checkpoint: CheckpointId, stored: &str, watch: &Watch) -> Result<(), Failure> {
+    cx.require_setup()?;
+    let check = |revival: &Revival<'_>| {
+        let (_, source) = revival.held.ok_or(Unrevived::NotHeld)?;
+        Ok((require_allowed(Here::of(revival.zone), source, allowed::Use::Drill)?, Vec::new()))
+    };
+    match cx.asker {
+        Asker::Typed => Ok(()),
+        _ => cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, check).map(drop)),
+    }
+}
+
 /// Loads databases into the server of a source of this device, volumes into its Docker, a machine into its libvirt, or an
 /// image onto a disk.
 pub fn restore_into(cx: &Context, request: &RestoreInto<'_>, watch: &Watch) -> Result<Outcome<Restored>, Failure> {
     let RestoreInto { checkpoint, stored, into, table, as_stored, overwrite, room } = *request;
+    require_consent(cx, checkpoint, stored, watch)?;
     if !into.contains("://") {
         cx.read_zone(|zone| Ok(destination::check(Here::of(zone), into.as_ref(), Shape::Any)?))?;
     }
@@ -108,8 +123,24 @@ pub fn start(
     dir: &Path,
     watch: &Watch,
 ) -> Result<Outcome<Running>, Failure> {
+    require_consent(cx, checkpoint, stored, watch)?;
     cx.read_zone(|zone| Ok(destination::check(Here::of(zone), dir, Shape::Folder)?))?;
     cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
+}
+
+/// Like [`start`], in a temporary folder whose disk must keep its reserve. Drop the copy before the folder.
+pub fn start_temporary(
+    cx: &Context,
+    checkpoint: CheckpointId,
+    stored: &str,
+    watch: &Watch,
+) -> Result<(Outcome<Running>, Scratch), Failure> {
+    let scratch = Scratch::new(cx.me()).map_err(|e| e.of(stored.as_bytes()))?;
+    let (started, danger) = scratch.watched(&watch.files.stop, |stop| {
+        let watch = Watch { read: watch.read.clone(), ..Watch::new(stop.clone()) };
+        start(cx, checkpoint, stored, &scratch.folder(), &watch)
+    });
+    Ok((started.map_err(|e| danger.map_or(e, |danger| danger.of(stored.as_bytes()).into()))?, scratch))
 }
 
 /// The sources of a drill: those that are named, or else all databases and machines that this device has or allows.

@@ -18,10 +18,10 @@ use zoneward_consensus::secrets::keepers;
 use zoneward_ops::channels::delivery_state::DeliveryFile;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
+use zoneward_ops::sources::applications::{self, Application, ApplicationKind};
 use zoneward_ops::status::Status;
 use zoneward_ops::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView, device_name, of_disk};
 use zoneward_ops::words::{Lang, troubles as words};
-use zoneward_sources::discovery;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::places::Places;
@@ -168,22 +168,22 @@ fn disks(dir: &Path, zone: &Zone, device: &Subject, all: &mut Vec<Trouble>) {
     all.extend(smart::is_unwatched().then(|| Trouble::new(Kind::DisksUnwatched {}, device.clone())));
 }
 
-/// The databases and Compose projects of this device that no source covers.
+/// The applications of this device that no source covers.
 fn uncovered(zone: &Zone, device: &Subject) -> Vec<Trouble> {
-    let (state, me, all) = (zone.state(), zone.node(), discovery::servers());
-    // One whose files lie in a source has a trouble already.
-    let servers = all
-        .iter()
-        .filter(|s| !s.is_covered(state, me) && !state.sources.values().any(|source| s.lies_in(state, me, source)));
-    let servers =
-        servers.map(|s| (s.from(), Kind::DatabaseUncovered { source: s.free_name(state, me, &all), from: s.from() }));
-    let projects = discovery::uncovered_projects(state, me)
+    let trouble = |Application { id, kind, path: source, .. }| {
+        let kind = match kind {
+            ApplicationKind::Database => Kind::DatabaseUncovered { source, from: id.clone() },
+            ApplicationKind::Project => Kind::ProjectUncovered { source },
+            ApplicationKind::Machine => Kind::MachineUncovered { source },
+        };
+        Trouble::new(kind, device.clone()).part(id)
+    };
+    // A server whose files lie in a source is safe, or has a trouble already.
+    applications::find(zone.state(), zone.node())
         .into_iter()
-        .map(|source| (source.clone(), Kind::ProjectUncovered { source }));
-    let machines = discovery::uncovered_machines(state, me)
-        .into_iter()
-        .map(|source| (source.clone(), Kind::MachineUncovered { source }));
-    servers.chain(projects).chain(machines).map(|(part, kind)| Trouble::new(kind, device.clone()).part(part)).collect()
+        .filter(|found| !found.in_other_source)
+        .map(trouble)
+        .collect()
 }
 
 fn nobody_told(dir: &Path, state: &State) -> Option<Trouble> {

@@ -57,7 +57,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     let state = zone.state();
     tell_judged(out, state, &judged);
     let grace = span(u64::from(state.policy.grace_s));
-    let document = |applied: bool, state: &State, room: Option<room::Room>| {
+    let document = |applied: bool, state: &State, room: Option<zoneward_ops::retention::freed::Room>| {
         let kept = judged.iter().filter(|j| !j.reasons.is_empty());
         let seq = |id: &CheckpointId| state.checkpoints.get(id).map(|c| c.seq);
         out.json(&serde_json::json!({

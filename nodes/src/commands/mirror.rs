@@ -185,11 +185,10 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Versi
 fn tell_moved(out: Out, state: &State, moved: &[Moved], to: NodeId, applied: bool) -> i32 {
     let device = state.label(to);
     let mut all = Vec::new();
-    for Moved { source, path, version, moment_ms } in moved {
-        let task = state.checkpoints.get(&version.checkpoint).and_then(|c| c.content_of(*source));
+    for one @ Moved { path, version, moment_ms, .. } in moved {
         let path = show_path(path);
         let seq = version.seq;
-        let as_of_ms = moment_ms.unwrap_or(task.map_or(0, |task| task.as_of_ms));
+        let as_of_ms = one.as_of_ms(state);
         let time = local_time(as_of_ms);
         let is_moment = moment_ms.is_some();
         out.say(match (applied, is_moment) {

@@ -7,6 +7,7 @@ English word stands in a Chinese page.
 """
 
 import argparse
+import itertools
 import mimetypes
 import re
 import sys
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import looks
 from browser import Browser
+from photos import encoded, landscape
 from servers import serve
 
 HEADERS = Path(__file__).resolve().parents[3] / "nodes/http/src/web/assets/headers.txt"
@@ -29,8 +31,11 @@ return boxes.filter(([, a]) => boxes.some(([, b]) => touches(a, b))).map(([e]) =
 
 def serve_examples(stack: ExitStack, folder: Path) -> str:
     headers = dict(line.split(": ", 1) for line in HEADERS.read_text().splitlines())
+    seeds = itertools.count()
 
     def answer(path: str) -> tuple[dict[str, str], bytes] | None:
+        if path == "/files/thumbnail":
+            return {"content-type": "image/jpeg"}, encoded(landscape(next(seeds), 240))
         file = folder / path.lstrip("/")
         if ".." in path or not file.is_file():
             return None
@@ -44,7 +49,7 @@ def serve_examples(stack: ExitStack, folder: Path) -> str:
 def shoot(browser: Browser, name: str, folder: Path) -> None:
     for theme in ("light", "dark"):
         browser.theme(theme)
-        for width in (390, 1280):
+        for width in (360, 1280):
             browser.resize(width)
             browser.screenshot(folder / f"{name}.{width}.{theme}.png")
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Screenshots of every page in every state: both languages, both themes, 390 and 1280 px.
+# Screenshots of every page in every state: both languages, both themes, 360 and 1280 px.
 # usage: nodes/tests/browser/shots.sh FOLDER [NAME...]
 set -euo pipefail
 shots=$(realpath -m "${1:?the folder for the screenshots}")

@@ -1,12 +1,11 @@
 """People with their own sign-in, and getting a file back in one step."""
 
 import io
-import struct
 import zipfile
-import zlib
 from urllib.parse import quote
 
 from browser import ENTER, Browser
+from photos import encoded, landscape
 from waiting import wait
 from zone import Zone
 
@@ -14,14 +13,7 @@ PASSWORD = "cobalt meadow ferry"
 
 
 def photo() -> bytes:
-    """A PNG of 800 by 500 pixels."""
-
-    def chunk(kind: bytes, data: bytes) -> bytes:
-        return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
-
-    rows = b"".join(b"\0" + bytes((40, 90 + y // 5, 200 - y // 4)) * 800 for y in range(500))
-    head = chunk(b"IHDR", struct.pack(">IIBBBBB", 800, 500, 8, 2, 0, 0, 0))
-    return b"\x89PNG\r\n\x1a\n" + head + chunk(b"IDAT", zlib.compress(rows)) + chunk(b"IEND", b"")
+    return encoded(landscape(1, 800), "PNG")
 
 
 def test_a_members_deleted_photo_comes_back_on_her_laptop_from_a_phone(zone: Zone, browser: Browser) -> None:

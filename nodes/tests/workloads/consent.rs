@@ -151,11 +151,15 @@ fn a_button_of_the_console_consents_to_nothing() {
     asked.only_the_allowed_is_read(LAPTOP);
     let sources = asked.zone.json(LAPTOP, &["source", "ls"]);
     let database = sources["sources"].as_array().unwrap().iter().find(|source| source["path"] == DATABASE).unwrap();
-    form(cookie, "/checks", &format!("do=drill&source={}", database["id"].as_str().unwrap()));
-    until("the refusal", || {
-        let (_, page) = http(asked.api(), "GET /checks", &["Accept: text/html", &format!("Cookie: {cookie}")], "");
-        page.to_lowercase().contains("nobody has allowed").then_some(())
-    });
+    for action in ["drill", "start", "load"] {
+        let head =
+            form(cookie, &format!("/sources/{}/jobs", database["id"].as_str().unwrap()), &format!("action={action}"));
+        let job = format!("GET {}", head.split_once("location: ../..").unwrap().1.lines().next().unwrap());
+        until("the refusal", || {
+            let (_, page) = http(asked.api(), &job, &["Accept: text/html", &format!("Cookie: {cookie}")], "");
+            page.to_lowercase().contains("nobody has allowed").then_some(())
+        });
+    }
     assert!(asked.drill(LAPTOP)["proven"].is_null());
 }
 

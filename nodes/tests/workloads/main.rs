@@ -18,6 +18,7 @@ mod docker;
 mod drills;
 mod home_server;
 mod images;
+mod jobs;
 mod kills;
 mod reach;
 mod servers;

@@ -86,6 +86,30 @@ impl History {
         Ok(page)
     }
 
+    /// Like [`Self::folder_ever`], without the entries that the checkpoint holds.
+    pub fn gone_from_folder(
+        &self,
+        checkpoint: CheckpointId,
+        name: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Page, ZoneError> {
+        let mut found = Page { next: after.map(<[u8]>::to_vec), ..Page::default() };
+        while !self.is_stopped() {
+            let page = self.folder_ever(checkpoint, name, found.next.as_deref(), limit.saturating_mul(10))?;
+            found.gone.extend(page.gone);
+            found.next = page.next;
+            if found.gone.len() > limit {
+                found.gone.truncate(limit);
+                return Ok(Page { next: found.gone.last().map(|last| last.name.clone()), ..found });
+            }
+            if found.next.is_none() {
+                return Ok(found);
+            }
+        }
+        Err(ZoneError::Interrupted)
+    }
+
     /// The names that these chains have for a page, and one more if there is a next page.
     fn names(
         &self,

@@ -1,7 +1,6 @@
 //! Loads stored databases into a live server, and starts or drills a private copy.
 
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
@@ -13,7 +12,6 @@ use crate::revival::{
     Drill, Load, NEEDS_DATABASE, NO_DATABASE, NOT_STARTABLE, Restored, Revival, Reviver, Running, Unrevived, Warned,
     unloadable,
 };
-use crate::shared::lookout::with_lookout;
 use crate::shared::scratch::Scratch;
 use crate::shared::tool::Patience;
 use crate::{Here, admit};
@@ -61,16 +59,10 @@ impl Reviver for DatabaseServer {
     }
 }
 
-/// Nothing says how large a copy gets, so the disk is watched while it grows.
 fn test_with_room(drill: &Drill<'_>, stored: &Stored, len_min: u64) -> Result<usize, WorkloadError> {
     let scratch = Scratch::new(drill.zone.node())?;
     scratch.check_room(len_min)?;
-    let outer = &drill.patience.stop;
-    let danger = || match outer.load(Ordering::Relaxed) {
-        true => Some(WorkloadError::Stopped),
-        false => scratch.check_room(0).err(),
-    };
-    let (tested, seen) = with_lookout(danger, |stop| -> Result<usize, WorkloadError> {
+    let (tested, seen) = scratch.watched(&drill.patience.stop, |stop| -> Result<usize, WorkloadError> {
         let patience = Patience { silence: drill.patience.silence, stop: stop.clone() };
         let drill = Drill { read: drill.read.clone(), patience, ..*drill };
         let copy = PrivateCopy::temporary(stored, &scratch, Errors::Fail, stop)?;

@@ -1,7 +1,7 @@
 //! The files of a database server in one checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,11 +14,12 @@ use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
-use super::log_archive::layout::Layout;
+use super::log_archive::layout::{Layout, MARKS};
+use super::log_archive::mark::Mark;
 use super::server::Server;
 use super::{About, Engine, Result, TABLES, Tables, engine_of};
 use crate::shared::dump::Member;
-use crate::shared::tool::ANSWER_LEN_MAX;
+use crate::shared::tool::{ANSWER_LEN_MAX, unexpected};
 use crate::shared::workload::{ABOUT, Content};
 
 /// Bytes that are fetched before a tool asks for them.
@@ -139,6 +140,21 @@ impl Stored {
 
     fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         serde_json::from_str(&self.text(path)?).map_err(|e| WorkloadError::Failed(format!("{path}: {e}")))
+    }
+
+    /// The databases with their tables. A history names those of its last backup.
+    pub fn databases(&self) -> Result<Tables> {
+        let mut tables = self.tables()?;
+        Ok(self.about.databases.keys().map(|name| (name.clone(), tables.remove(name).unwrap_or_default())).collect())
+    }
+
+    /// The marks of a history, in order.
+    pub fn marks(&self) -> Result<Vec<Mark>> {
+        let parse = |line: String| Mark::parse(&line).ok_or_else(|| unexpected(MARKS));
+        let lines = BufReader::new(self.read_all(self.paths_in(MARKS))?).lines();
+        let mut marks = lines.map(|line| parse(line?)).collect::<Result<Vec<_>>>()?;
+        marks.sort();
+        Ok(marks)
     }
 
     pub(super) fn tables(&self) -> Result<Tables> {

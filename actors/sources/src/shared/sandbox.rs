@@ -26,7 +26,7 @@ const SHOW_DISK: &str = r#"exec 3<"$0" && mkdir -p /dev/shm && "$1" -n -t tmpfs 
 
 /// A user id that no account and no other program has, if we are root. Any process could read the memory and the
 /// descriptors of one with the same id.
-pub(crate) fn unused_id() -> Option<u32> {
+pub fn unused_id() -> Option<u32> {
     let uid_map = || std::fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     rustix::process::geteuid().is_root().then(|| unused_id_in(&uid_map()))
 }

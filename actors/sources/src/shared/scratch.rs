@@ -4,6 +4,8 @@ use std::fs::{self, File, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::statvfs;
 use rustix::io::Errno;
@@ -13,6 +15,7 @@ use zoneward_zone::errors::WorkloadError;
 use zoneward_zone::log::dropped;
 
 use super::image::window::unmount;
+use super::lookout::with_lookout;
 
 type Result<T> = std::result::Result<T, WorkloadError>;
 
@@ -97,6 +100,17 @@ impl Scratch {
             Self::parent().display(),
             reserve >> 20
         )))
+    }
+
+    /// Runs work with a flag that ends it at `stop`, or when the disk fills. Nothing says before how large a copy gets.
+    pub fn watched<T>(
+        &self,
+        stop: &AtomicBool,
+        work: impl FnOnce(&Arc<AtomicBool>) -> T,
+    ) -> (T, Option<WorkloadError>) {
+        let danger =
+            || if stop.load(Ordering::Relaxed) { Some(WorkloadError::Stopped) } else { self.check_room(0).err() };
+        with_lookout(danger, work)
     }
 
     /// Makes the folder, for this user alone.

@@ -223,12 +223,17 @@ impl Tool {
     }
 
     /// Gives the program its input, and returns its output. It fails if the input does, whatever the program says.
-    pub fn feed(mut self, input: impl Read + Send) -> Result<String, WorkloadError> {
+    pub fn feed(self, input: impl Read + Send) -> Result<String, WorkloadError> {
+        Ok(String::from_utf8_lossy(&self.filter(input)?).into_owned())
+    }
+
+    /// Like [`Self::feed`], for an output that is no text.
+    pub fn filter(mut self, input: impl Read + Send) -> Result<Vec<u8>, WorkloadError> {
         let pipe = self.child.stdin.take();
         std::thread::scope(|scope| {
             let writer = scope.spawn(move || pipe.map_or(Ok(()), |pipe| pour(input, pipe)));
             // This ends the program, and so frees a writer that waits for it.
-            let answer = self.text();
+            let answer = self.bytes();
             writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
             answer
         })

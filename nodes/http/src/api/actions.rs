@@ -5,6 +5,7 @@ pub mod browsers;
 pub mod checks;
 pub mod drafts;
 pub mod examinations;
+pub mod jobs;
 pub mod keeping;
 pub mod later;
 pub mod nodes;

@@ -9,7 +9,7 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, activity, backups, browsers, files, keep, levels, live, metrics, nodes, reads,
+    PROBLEM, Problem, ProblemBody, activity, backups, browsers, files, jobs, keep, levels, live, metrics, nodes, reads,
     recovery, restores, schedules, sources, steps, store, stream, targets, troubles,
 };
 
@@ -70,6 +70,14 @@ endpoints!(
     sources::allow_source,
     sources::folders,
     sources::estimate,
+    sources::source_changes,
+    sources::source_databases,
+    sources::applications,
+    sources::add_application,
+    jobs::begin_job,
+    jobs::jobs,
+    jobs::job,
+    jobs::stop_job,
     targets::add_target,
     targets::change_target,
     targets::remove_target,
@@ -86,6 +94,7 @@ endpoints!(
     files::search,
     files::versions,
     files::content,
+    files::thumbnail,
     restores::preview_restore,
     restores::make_restore,
     restores::restores,

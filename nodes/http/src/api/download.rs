@@ -17,6 +17,7 @@ use actix_web::web::{Bytes, Data};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
 use zoneward_ops::moments::When;
+use zoneward_pictures::{Format, Size};
 use zoneward_restore::history::{History, content};
 use zoneward_restore::moment::View;
 use zoneward_sectors::entry::Kind;
@@ -30,7 +31,7 @@ use super::file_jobs::unread;
 use super::names::segment;
 use super::queries::files::{chosen, stored_name};
 use super::share::Share;
-use super::{Api, HttpResult, Problem};
+use super::{Api, HttpResult, Problem, pictures};
 
 /// Downloads at once.
 const AT_ONCE: usize = 4;
@@ -49,9 +50,9 @@ impl Default for Downloads {
 type Piece = Result<(Bytes, Option<u64>), Problem>;
 
 /// The device that answers, and what the asker may read.
-type Reader<'a> = (&'a Data<Api>, &'a Share);
+pub type Reader<'a> = (&'a Data<Api>, &'a Share);
 
-fn missing() -> Problem {
+pub(super) fn missing() -> Problem {
     Problem::not_found("the backup does not hold this path")
 }
 
@@ -84,7 +85,7 @@ async fn file((api, share): Reader<'_>, of: &str, on: Option<&str>) -> Result<Bo
     begin(api, move |api, to| read(api, &share, on, &name, to)).await
 }
 
-fn answer(media_type: &str, header: (HeaderName, String), body: Body) -> HttpResponse {
+fn answer(media_type: &str, header: (HeaderName, String), body: impl MessageBody + 'static) -> HttpResponse {
     let mut answer = HttpResponse::Ok();
     answer.content_type(media_type).insert_header(header);
     // A proxy must not put the file on its own disk.
@@ -97,25 +98,23 @@ pub async fn download(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpRes
     Ok(answer("application/octet-stream", saved, file(reader, of, on).await?))
 }
 
-/// The media type of a photo, by its first bytes. No format here can hold a script, so SVG is not among them.
-pub fn picture_type(bytes: &[u8]) -> Option<&'static str> {
-    let has = |at: usize, mark: &[u8]| bytes.get(at..).is_some_and(|rest| rest.starts_with(mark));
-    let all = [
-        ("image/jpeg", has(0, b"\xff\xd8\xff")),
-        ("image/png", has(0, b"\x89PNG\r\n\x1a\n")),
-        ("image/gif", has(0, b"GIF87a") || has(0, b"GIF89a")),
-        ("image/webp", has(0, b"RIFF") && has(8, b"WEBP")),
-        ("image/avif", has(4, b"ftypavif")),
-    ];
-    all.into_iter().find_map(|(media_type, fits)| fits.then_some(media_type))
+/// Opened by itself, a picture gets an origin of its own and no script.
+fn sandbox() -> (HeaderName, String) {
+    (CONTENT_SECURITY_POLICY, "sandbox".into())
 }
 
-/// A photo for a page. Opened by itself, it gets an origin of its own and no script.
+/// A photo for a page: as it is stored if browsers show that, or else as a JPEG.
 pub async fn picture(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
     let body = file(reader, of, on).await?;
-    let media_type = body.first.as_deref().and_then(picture_type);
-    let media_type = media_type.ok_or_else(|| Problem::value("of", "this file is no photo that a browser shows"))?;
-    Ok(answer(media_type, (CONTENT_SECURITY_POLICY, "sandbox".into()), body))
+    if let Some(media_type) = body.first.as_deref().and_then(Format::of_content).and_then(Format::in_browsers) {
+        return Ok(answer(media_type, sandbox(), body));
+    }
+    drop(body);
+    Ok(answer("image/jpeg", sandbox(), pictures::jpeg(reader, of, on, Size::Screen).await?))
+}
+
+pub async fn thumbnail(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
+    Ok(answer("image/jpeg", sandbox(), pictures::jpeg(reader, of, on, Size::Tile).await?))
 }
 
 /// At most the first `len_max` bytes of a file, and the length of all of it.

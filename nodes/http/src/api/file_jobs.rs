@@ -251,7 +251,7 @@ pub async fn run_job_once<Q: Debug + Send + 'static, T: Clone + Send + Sync + 's
     api: &Data<Api>,
     (lane, patience): (Lane, Duration),
     question: Q,
-    work: fn(&Api, &Watch, Q) -> Result<T, ZoneError>,
+    work: fn(&Api, &Arc<Watch>, Q) -> Result<T, ZoneError>,
 ) -> Result<Result<T, Pending>, Problem> {
     let (key, own) = (key_of::<T>(api, lane, &question), api.clone());
     let work = move |watch: Arc<Watch>| work(&own, &watch, question).map_err(|e| unread(&own, e));

@@ -93,6 +93,13 @@ pub fn whole_or_later(reading: Option<Pending>, view: &impl Serialize) -> HttpRe
     Ok(answer)
 }
 
+/// The value of a parameter in RFC 3339.
+pub fn time_ms(name: &str, text: Option<&str>) -> Result<Option<u64>, Problem> {
+    let time = text.map(str::parse::<jiff::Timestamp>).transpose();
+    let time = time.map_err(|_| Problem::value(name, "a time as in 2026-12-18T09:30:00Z"))?;
+    Ok(time.map(|time| time.as_millisecond().max(0).unsigned_abs()))
+}
+
 fn manner(
     on: Option<String>,
     before_ms: Option<u64>,
@@ -104,7 +111,15 @@ fn manner(
         return Err(Problem::value("moments", "it does not go with on or before"));
     }
     let deleted = deleted.unwrap_or(false);
-    Ok(Manner { share: Share::All, on, before_ms, deleted, moments, patience: (PATIENCE, PATIENCE) })
+    Ok(Manner {
+        share: Share::All,
+        on,
+        before_ms,
+        deleted,
+        only_deleted: false,
+        moments,
+        patience: (PATIENCE, PATIENCE),
+    })
 }
 
 /// The entries directly in a folder of a checkpoint. The image of a disk is a folder of its partitions.
@@ -113,9 +128,7 @@ fn manner(
 #[get("/api/v1/files")]
 pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     let Folder { at, on, before, deleted, moments, limit, cursor } = q.into_inner();
-    let before = before.map(|text| text.parse::<jiff::Timestamp>()).transpose();
-    let before = before.map_err(|_| Problem::value("before", "a time as in 2026-12-18T09:30:00Z"))?;
-    let manner = manner(on, before.map(|t| t.as_millisecond().max(0).unsigned_abs()), deleted, moments)?;
+    let manner = manner(on, time_ms("before", before.as_deref())?, deleted, moments)?;
     let page = (cursor.as_deref(), Page { limit, ..Page::default() }.limit()?);
     let view = queries::folder(&api, at.as_deref().unwrap_or("/"), page, &manner).await?;
     whole_or_later(view.reading, &view)
@@ -147,4 +160,12 @@ pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResul
 #[get("/api/v1/files/content")]
 pub async fn content(api: web::Data<Api>, q: web::Query<Content>) -> HttpResult {
     download::download((&api, &Share::All), &q.of, q.on.as_deref()).await
+}
+
+/// A photo, or the first page of a PDF, with at most 400 pixels on its longer side.
+#[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Content),
+    responses((status = 200, description = "A picture", content_type = "image/jpeg", body = String)))]
+#[get("/api/v1/files/thumbnail")]
+pub async fn thumbnail(api: web::Data<Api>, q: web::Query<Content>) -> HttpResult {
+    download::thumbnail((&api, &Share::All), &q.of, q.on.as_deref()).await
 }

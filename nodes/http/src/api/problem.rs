@@ -236,6 +236,7 @@ impl Problem {
             Some(Fault::Missing(why)) => Self::not_found(&why),
             Some(Fault::Owner { why, command }) => Self::owner(&why, &command),
             Some(Fault::Zone(e)) => Self::of_zone(api, &e),
+            None if failure.is(table::SETUP_TOKEN_NEEDED) => Self::new(StatusCode::FORBIDDEN, failure),
             None if failure.is(table::IN_MAINTENANCE) => Self::new(StatusCode::CONFLICT, failure),
             None => {
                 Self::internal(outside(&[failure.what].into_iter().chain(failure.why).collect::<Vec<_>>().join(": ")))

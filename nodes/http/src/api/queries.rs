@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod browsers;
 pub mod covered;
+pub mod databases;
 pub mod estimate;
 pub mod files;
 pub mod folders;

@@ -180,6 +180,7 @@ impl Drop for Server {
         self.api.console_auth.watchers.wake_all();
         self.running.clear();
         self.phones = None;
+        self.api.jobs.end();
         self.services.clear();
         self.api.console_auth.save_or_warn();
     }

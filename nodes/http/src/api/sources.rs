@@ -2,10 +2,12 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, delete, get, patch, post, web};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use zoneward_consensus::continuous::Span;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
+use zoneward_ops::sources::applications::Application;
 use zoneward_sectors::ids::SourceId;
 
 use super::actions::sources::{NewSource, SourcePatch};
@@ -13,6 +15,7 @@ use super::actions::{self, Basis};
 use super::asker::{need_setup, of_token};
 use super::changes::{Before, Once};
 use super::queries::covered::CoveredView;
+use super::queries::databases::DatabasesView;
 use super::queries::estimate::Estimate;
 use super::queries::folders::Folders;
 use super::queries::setup::Allowed;
@@ -74,8 +77,76 @@ pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Pat
     responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
 #[get("/api/v1/sources/{id}/covered")]
 pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    let view = queries::covered::covered((&api, &Share::All), &path, files::PATIENCE).await?;
+    let view = queries::covered::covered((&api, &Share::All), &path, None, files::PATIENCE).await?;
     files::whole_or_later(view.reading, &view)
+}
+
+/// A stretch of time. An end that is not given is open.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Stretch {
+    #[param(format = DateTime)]
+    from: Option<String>,
+    #[param(format = DateTime)]
+    until: Option<String>,
+}
+
+/// Like `covered`, with the times at which the source changed.
+#[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), Stretch),
+    responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
+#[get("/api/v1/sources/{id}/changes")]
+pub async fn source_changes(api: web::Data<Api>, path: web::Path<String>, q: web::Query<Stretch>) -> HttpResult {
+    let from_ms = files::time_ms("from", q.from.as_deref())?.unwrap_or(0);
+    let until_ms = files::time_ms("until", q.until.as_deref())?.unwrap_or(u64::MAX);
+    let view = queries::covered::covered((&api, &Share::All), &path, Some(Span { from_ms, until_ms }), files::PATIENCE)
+        .await?;
+    files::whole_or_later(view.reading, &view)
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct On {
+    /// A checkpoint's number or id, or a time as for `--at`. Without it: the newest state.
+    on: Option<String>,
+}
+
+/// The databases and tables in a backup of a database server.
+#[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), On),
+    responses((status = 200, body = DatabasesView), (status = 202, body = DatabasesView, description = "It is being read: ask again")))]
+#[get("/api/v1/sources/{id}/databases")]
+pub async fn source_databases(api: web::Data<Api>, path: web::Path<String>, q: web::Query<On>) -> HttpResult {
+    let view = queries::databases::databases(&api, &path, q.on.as_deref(), files::PATIENCE).await?;
+    files::whole_or_later(view.reading, &view)
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct Applications {
+    items: Vec<Application>,
+}
+
+/// The database servers, Compose projects and machines that run on the answering device and are no source. The token
+/// must be made there with `--setup`.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), responses((status = 200, body = Applications)))]
+#[get("/api/v1/applications")]
+pub async fn applications(api: web::Data<Api>, req: HttpRequest) -> HttpResult {
+    reply::of_now(&Applications { items: queries::setup::applications(&api, of_token(&api, &req)).await? })
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChosenApplication {
+    id: String,
+}
+
+/// Tries one of those, allows it, and makes it a source. The token must be made on the answering device with `--setup`.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = ChosenApplication,
+    responses((status = 201, body = SourceView, headers(("Location" = String)))))]
+#[post("/api/v1/applications")]
+pub async fn add_application(api: web::Data<Api>, req: HttpRequest, body: web::Json<ChosenApplication>) -> HttpResult {
+    let made = actions::sources::add_application(&api, of_token(&api, &req), body.into_inner().id).await?;
+    show(&api, &req, &api.now(), made, StatusCode::CREATED)
 }
 
 /// Whether the answering node may read a source.

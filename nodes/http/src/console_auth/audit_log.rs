@@ -50,6 +50,8 @@ pub enum Act {
     ChangeChecks,
     LetPhoneIn,
     ShutPhonesOut,
+    BeginJob,
+    StopJob,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -38,11 +38,14 @@ pub static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
     );
     Asset::new("js", "text/javascript; charset=utf-8", text)
 });
+/// Only the page of files loads it.
+pub static PHOTOS: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("js", "text/javascript; charset=utf-8", include_str!("assets/photos.js")));
 pub static MARK: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("assets/mark.svg")));
 
-pub fn all() -> [&'static Asset; 3] {
-    [&STYLE, &SCRIPT, &MARK]
+pub fn all() -> [&'static Asset; 4] {
+    [&STYLE, &SCRIPT, &PHOTOS, &MARK]
 }
 
 #[get("/assets/{name}")]

@@ -26,8 +26,13 @@ pub fn object(api: &Api, address: &str) -> Option<String> {
     let prefix = exact(&query, "in").unwrap_or_default();
     let paths: Vec<_> = query.all("path").map(|path| format!("{prefix}{}", String::from_utf8_lossy(path))).collect();
     match parts.next()? {
+        // All thumbnails of a folder share one line.
+        "files" if path == "files/thumbnail" => {
+            exact(&query, "of").map(|file| super::files::parted(&file).0.to_owned())
+        }
         "files" => exact(&query, "of"),
         "restores" => Some(paths.join(", ")),
+        "jobs" => Some(crate::api::actions::jobs::job(api, parts.next()?).ok()?.name),
         kind => name_of(api, kind, parts.next()?),
     }
 }
@@ -64,6 +69,12 @@ fn act(v: &Visit, act: Act) -> String {
         Act::TestNotices => say!(v, "Sending a test", "发送测试通知"),
         Act::Check => say!(v, "Starting or stopping a check", "开始或停止检查"),
         Act::ChangeChecks => say!(v, "Changing how often backups are checked", "更改检查频率"),
+        Act::BeginJob => say!(
+            v,
+            "A drill, a copy or load of a database, or a change of a mirror",
+            "演练、启动或载入数据库，或更改镜像"
+        ),
+        Act::StopJob => say!(v, "Stopping work on a source", "停止对备份源的操作"),
         Act::LetPhoneIn => say!(v, "Letting a phone in", "允许手机登录"),
         Act::ShutPhonesOut => say!(v, "Closing the console to the network", "停止向网络开放控制台"),
     }

@@ -14,7 +14,7 @@ use super::parts::{self, Icon, Progress, Tone, back, callout, english_sentence, 
 use super::retry::{self, Retry, with_stored};
 use super::{Answer, Entry, Page, Visit};
 use crate::api::actions::Basis;
-use crate::api::actions::examinations::{self, ChecksView, Drillable, Examination, Findings, Subject, Verdict};
+use crate::api::actions::examinations::{self, ChecksView, Drillable, Examination, Findings, Verdict};
 use crate::api::{Api, Problem};
 
 /// The percentage of all bytes that a quick check reads.
@@ -29,9 +29,8 @@ pub async fn show(api: Data<Api>, v: Visit) -> Answer {
 #[post("/checks")]
 pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     match fields.text("do").as_str() {
-        "quick" => examinations::begin(&api, Subject::Check(Depth::Part(SAMPLE)))?,
-        "all" => examinations::begin(&api, Subject::Check(Depth::Everything))?,
-        "drill" => examinations::begin(&api, examinations::drill_of(&api, &fields.text("source"))?)?,
+        "quick" => examinations::begin(&api, Depth::Part(SAMPLE))?,
+        "all" => examinations::begin(&api, Depth::Everything)?,
         "stop" => examinations::stop(&api),
         _ => return Err(Problem::value("/do", "choose one of those that the page offers")),
     }
@@ -76,7 +75,7 @@ fn page(v: &Visit, c: &ChecksView, retry: &Retry) -> Page {
         section #drills data-live { @if !c.drills.is_empty() {
             h2 { (say!(v, "Drills", "演练")) a href=(v.to("schedule?new=drills")) { (say!(v, "Plan drills", "安排演练")) } }
             p.hush { (say!(v, "A drill starts a private copy of a database or a machine from its newest backup, and tests it.", "演练会用最新的备份启动数据库或虚拟机的一个独立副本，并对它进行测试。")) }
-            @for source in &c.drills { (drill(v, source, running.is_none())) }
+            @for source in &c.drills { (drill(v, source)) }
         } }
         section #audits { h2 { (say!(v, "Checks that run by themselves", "自动检查")) } (audits(v, c, retry)) }
     };
@@ -98,20 +97,17 @@ fn top(v: &Visit, last: Option<&Examination>) -> Markup {
             html! {},
         );
     };
-    let (tone, first) = match (&last.verdict, &last.subject) {
-        (None, Subject::Check(_)) => (Tone::Plain, say!(v, "The backups are being checked", "正在检查备份")),
-        (None, Subject::Drill(..)) => (Tone::Plain, say!(v, "@ is being drilled", "正在演练 @")),
-        (Some(Verdict::Checked(found)), _) if found.has_damage => {
+    let (tone, first) = match &last.verdict {
+        None => (Tone::Plain, say!(v, "The backups are being checked", "正在检查备份")),
+        Some(Verdict::Checked(found)) if found.has_damage => {
             (Tone::Bad, say!(v, "The check found damage", "检查发现了损坏"))
         }
-        (Some(Verdict::Checked(found)), _) if found.count > 0 => {
+        Some(Verdict::Checked(found)) if found.count > 0 => {
             (Tone::Warn, say!(v, "The check left something open", "检查留下了未决事项"))
         }
-        (Some(Verdict::Checked(_)), _) => (Tone::Good, say!(v, "The check found no damage", "检查没有发现损坏")),
-        (Some(Verdict::Drilled(Ok(()))), _) => (Tone::Good, say!(v, "@ passed its drill", "@ 通过了演练")),
-        (Some(Verdict::Drilled(Err(_))), _) => (Tone::Bad, say!(v, "@ failed its drill", "@ 未通过演练")),
-        (Some(Verdict::Stopped), _) => (Tone::Plain, say!(v, "It was stopped before its end", "未完成即被停止")),
-        (Some(Verdict::Failed(_)), _) => (Tone::Bad, say!(v, "It could not be carried out", "未能执行")),
+        Some(Verdict::Checked(_)) => (Tone::Good, say!(v, "The check found no damage", "检查没有发现损坏")),
+        Some(Verdict::Stopped) => (Tone::Plain, say!(v, "It was stopped before its end", "未完成即被停止")),
+        Some(Verdict::Failed(_)) => (Tone::Bad, say!(v, "It could not be carried out", "未能执行")),
     };
     let at = v.when(&last.started_ms);
     let second = match &last.verdict {
@@ -121,11 +117,7 @@ fn top(v: &Visit, last: Option<&Examination>) -> Markup {
         }
         Some(_) => say!(v, "It began {at}.", "始于{at}。"),
     };
-    let source = match &last.subject {
-        Subject::Drill(_, source) if first.contains('@') => vec![source.as_str()],
-        _ => Vec::new(),
-    };
-    hero(tone, tone.icon(), named(first, &source), second, html! {})
+    hero(tone, tone.icon(), first, second, html! {})
 }
 
 fn details(v: &Visit, verdict: &Verdict) -> Markup {
@@ -133,7 +125,6 @@ fn details(v: &Visit, verdict: &Verdict) -> Markup {
         |lines: Vec<&String>| callout(Tone::Bad, html! { @for line in lines { p { (english_sentence(v, line)) } } });
     match verdict {
         Verdict::Checked(found) if found.count > 0 || found.unrecorded.is_some() => findings(v, found),
-        Verdict::Drilled(Err(text)) => why(vec![text]),
         Verdict::Failed(failure) => why([&failure.what].into_iter().chain(&failure.why).collect()),
         _ => html! {},
     }
@@ -157,7 +148,7 @@ fn findings(v: &Visit, found: &Findings) -> Markup {
     )
 }
 
-fn drill(v: &Visit, s: &Drillable, is_free: bool) -> Markup {
+fn drill(v: &Visit, s: &Drillable) -> Markup {
     html! {
         div.card.last {
             div {
@@ -170,8 +161,8 @@ fn drill(v: &Visit, s: &Drillable, is_free: bool) -> Markup {
                 } }
             }
             @if !s.is_here { p.hush { (say!(v, "The console of its computer can drill it.", "请在它所在电脑的控制台上演练。")) } }
-            @else if is_free {
-                (parts::post(v, "checks", html! { (say!(v, "Drill now", "立即演练")) span.unseen { " " (name(&s.name)) } }, true, &[("do", "drill"), ("source", &s.id)]))
+            @else if s.is_stored {
+                (parts::post(v, &super::jobs::new_address(&s.id), html! { (say!(v, "Drill now", "立即演练")) span.unseen { " " (name(&s.name)) } }, true, &[("action", "drill")]))
             }
         }
     }
@@ -209,7 +200,7 @@ pub fn examples() -> Vec<super::Example> {
     use super::Example;
     fn draw(v: &Visit, verdict: Option<Option<Verdict>>) -> Page {
         let progress = CheckProgress { done: (3 << 30).into(), total: (8 << 30).into(), ..Default::default() };
-        let (subject, started_ms, progress) = (Subject::Check(Depth::Everything), v.now_ms - 600_000, progress.into());
+        let started_ms = v.now_ms - 600_000;
         let source = |is_here| Drillable {
             id: "1".into(),
             name: "postgres://shop".into(),
@@ -218,7 +209,12 @@ pub fn examples() -> Vec<super::Example> {
             is_stored: is_here,
             is_here,
         };
-        let last = verdict.map(|verdict| Examination { subject, started_ms, progress, verdict });
+        let last = verdict.map(|verdict| Examination {
+            depth: Depth::Everything,
+            started_ms,
+            progress: progress.into(),
+            verdict,
+        });
         let drills = if last.is_none() { vec![source(true), source(false)] } else { Vec::new() };
         page(v, &ChecksView { last, drills, ..Default::default() }, &Retry::default())
     }

@@ -5,6 +5,7 @@
 pub mod content_preview;
 #[cfg(test)]
 mod examples;
+mod grid;
 mod rows;
 pub mod versions;
 
@@ -51,6 +52,9 @@ struct Asked {
     /// A chosen time, in RFC 3339. It comes before `on`.
     time: Option<String>,
     deleted: bool,
+    only_deleted: bool,
+    /// The visitor's choice between the grid and the table.
+    is_grid: Option<bool>,
     /// Continuous folders are shown at their newest moment.
     moments: bool,
     /// It is not the first page of its folder.
@@ -72,11 +76,18 @@ impl Asked {
         let place =
             if self.q.is_empty() { format!("at={}", encoded(&self.at)) } else { format!("q={}", encoded(&self.q)) };
         let on = self.chosen().map(|on| format!("&on={}", encoded(on))).unwrap_or_default();
-        format!("files?{place}{on}{}", if self.deleted { "&deleted" } else { "" })
+        let deleted = match self.deleted {
+            true if self.only_deleted => "&deleted=only",
+            true => "&deleted",
+            false => "",
+        };
+        let view = self.is_grid.map_or("", |is_grid| if is_grid { "&view=grid" } else { "&view=list" });
+        format!("files?{place}{on}{deleted}{view}")
     }
 
     fn folder(&self, at: &str) -> Self {
-        Self { at: at.to_owned(), q: String::new(), deleted: self.deleted && self.q.is_empty(), ..self.clone() }
+        let deleted = self.deleted && self.q.is_empty();
+        Self { at: at.to_owned(), q: String::new(), deleted, only_deleted: false, is_grid: None, ..self.clone() }
     }
 
     fn with_on(&self, on: Option<u64>) -> Self {
@@ -129,6 +140,7 @@ fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<Manner, Problem>
         on: exact(fields, "on").filter(|on| on != "latest"),
         before_ms,
         deleted: fields.has("deleted"),
+        only_deleted: fields.text("deleted") == "only",
         moments: true,
         patience: (PATIENCE, COUNT_PATIENCE),
     })
@@ -155,7 +167,17 @@ pub async fn files(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fie
     }
     let on = view.on.as_ref().filter(|_| manner.on.is_some() || manner.before_ms.is_some()).map(|on| on.seq);
     let time = view.time.clone();
-    let asked = Asked { at, q, on, time, deleted: manner.deleted, moments: view.moments, is_further: cursor.is_some() };
+    let asked = Asked {
+        at,
+        q,
+        on,
+        time,
+        deleted: manner.deleted,
+        only_deleted: manner.only_deleted,
+        is_grid: exact(&fields, "view").map(|view| view == "grid"),
+        moments: view.moments,
+        is_further: cursor.is_some(),
+    };
     v.show(&api, page(&v, &asked, &view)).await
 }
 
@@ -214,7 +236,7 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
         ("", at) => parted(at).1.to_owned(),
         (q, _) => say!(v, "Search: {q}", "搜索：{q}"),
     };
-    let body = html! { (top) section #list data-live[waits] { (list) } };
+    let body = html! { (top) section #list data-live[waits] { (list) } (grid::viewer(v)) };
     Page::new(Entry::Files, title, body).busy(f.reading.is_some() || f.counting || (waits && f.backing_up))
 }
 
@@ -256,6 +278,7 @@ fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                 (say!(v, "At the moment of {time}.", "来自{time} 的时刻。", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
                 @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last backup before it.", "未启用持续保护的备份源显示此前的最后一次备份。")) }
             },
+            _ if a.only_deleted => (say!(v, "Only the files that were deleted from this folder.", "只显示已从此文件夹删除的文件。")),
             (true, _) if a.moments => (say!(v, "As last saved, with deleted files from all backups and from the moments between them.", "最近一次保存的状态，也包括所有备份以及备份之间各时刻中已删除的文件。")),
             _ if a.moments => (say!(v, "As last saved: the newest backup, made {when}, and the changes that were recorded since.", "最近一次保存的状态：最新的备份（{when}），加上此后记录的更改。")),
             _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.", "没有那么早的备份。这是最早的一次（{when}）。")),
@@ -318,7 +341,11 @@ fn moments(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                     input.small type="date" name="day" value=[day] required aria-label=(say!(v, "Day", "日期"));
                     button.quiet.small { (say!(v, "Go to this day", "转到这一天")) }
                 }
-                @if may_toggle && !a.is_in_image() { (link(Asked { deleted: !a.deleted, ..a.clone() }, toggle)) }
+                @if may_toggle && !a.is_in_image() { div.row {
+                    @if a.q.is_empty() && a.at != "/" && !a.only_deleted { (link(Asked { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files", "只看已删除的文件"))) }
+                    @if a.only_deleted { (link(Asked { only_deleted: false, ..a.clone() }, say!(v, "Show the others too", "同时显示其他文件"))) }
+                    @else { (link(Asked { deleted: !a.deleted, ..a.clone() }, toggle)) }
+                } }
             }
         }
     }

@@ -1,5 +1,7 @@
 //! `sources/ID/moments`: the covered times of a continuous source as a line, and the way back to one of them.
 
+mod changes;
+
 use actix_web::get;
 use actix_web::web::{Data, Path, ReqData};
 use maud::{Markup, html};
@@ -34,8 +36,42 @@ const HOUR_MS: u64 = 3_600_000;
 struct Asked {
     /// As it was typed.
     time: String,
-    /// The line shows only the last hours.
-    hours: Option<u32>,
+    range: Range,
+}
+
+/// The times that the line shows.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Range {
+    #[default]
+    All,
+    LastHours(u32),
+    Between(Span),
+}
+
+impl Range {
+    fn of(fields: &Fields) -> Self {
+        let between =
+            || Some(Span { from_ms: fields.text("from").parse().ok()?, until_ms: fields.text("until").parse().ok()? });
+        fields.text("hours").parse().ok().map(Self::LastHours).or(between().map(Self::Between)).unwrap_or_default()
+    }
+
+    fn fields(self) -> Vec<(&'static str, u64)> {
+        match self {
+            Self::All => Vec::new(),
+            Self::LastHours(hours) => vec![("hours", hours.into())],
+            Self::Between(span) => vec![("from", span.from_ms), ("until", span.until_ms)],
+        }
+    }
+
+    /// Its start stays the same for minutes, so that a page which waits finds its answer again.
+    fn span(self, now_ms: u64) -> Span {
+        let from_ms = match self {
+            Self::All => 0,
+            Self::LastHours(hours) => (now_ms - now_ms % (HOUR_MS / 12)).saturating_sub(u64::from(hours) * HOUR_MS),
+            Self::Between(span) => return span,
+        };
+        Span { from_ms, until_ms: u64::MAX }
+    }
 }
 
 pub fn address(source: &str) -> String {
@@ -44,8 +80,8 @@ pub fn address(source: &str) -> String {
 
 #[get("/sources/{id}/moments")]
 pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>, fields: Fields) -> Answer {
-    let asked = Asked { time: fields.text("time"), hours: fields.text("hours").parse().ok() };
-    let view = covered((&api, &own.share()), &id, super::files::PATIENCE).await?;
+    let asked = Asked { time: fields.text("time"), range: Range::of(&fields) };
+    let view = covered((&api, &own.share()), &id, Some(asked.range.span(v.now_ms)), super::files::PATIENCE).await?;
     v.show(&api, page(&v, &asked, &view)).await
 }
 
@@ -78,9 +114,10 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
             (d.line())
             @if let Some(ms) = d.chosen.filter(|_| !waits) { (d.choice(ms)) }
         }
+        section #changes data-live[waits] { @if !d.spans.is_empty() { (d.changes()) } }
         form.card action=(v.to(address(&view.id))) {
             (Field::new("time", say!(v, "Time", "时间")).hint(hint).fault(time.err().map(|why| english_sentence(v, &why))).input("text", &asked.time))
-            @if let Some(hours) = asked.hours { input type="hidden" name="hours" value=(hours); }
+            @for (name, value) in asked.range.fields() { input type="hidden" name=(name) value=(value); }
             div { button.quiet[d.chosen.is_some()] { (say!(v, "Go to this time", "转到这个时间")) } }
         }
         section #spans data-live[waits] { @if !d.spans.is_empty() { (d.table()) } }
@@ -124,54 +161,57 @@ impl Drawing<'_> {
         at.strftime(if is_twice { "%F %T%.f%:z" } else { "%F %T%.f" }).to_string()
     }
 
-    fn to(&self, time: Option<u64>, hours: Option<u32>) -> String {
+    fn to(&self, time: Option<u64>, range: Range) -> String {
         let time = time.map(|ms| encoded(self.text(ms))).unwrap_or_default();
-        let hours = hours.map(|hours| format!("&hours={hours}")).unwrap_or_default();
-        self.v.to(format!("{}?time={time}{hours}", address(&self.view.id)))
+        let range = String::from_iter(range.fields().iter().map(|(name, value)| format!("&{name}={value}")));
+        self.v.to(format!("{}?time={time}{range}", address(&self.view.id)))
     }
 
     fn link(&self, ms: u64) -> Markup {
-        html! { a href=(self.to(Some(ms), self.asked.hours)) { (capital(&self.v.second(&ms))) } }
+        html! { a href=(self.to(Some(ms), self.asked.range)) { (capital(&self.v.second(&ms))) } }
     }
 
     /// The form and the table do the same for those who use no pointer.
     fn line(&self) -> Markup {
         let (v, spans) = (self.v, &self.spans[self.spans.len().saturating_sub(GAPS_MAX)..]);
         let Some((first, last)) = spans.first().zip(spans.last()) else { return html! {} };
-        let end = v.now_ms.max(last.until_ms);
-        let start =
-            self.asked.hours.map_or(0, |hours| end.saturating_sub(u64::from(hours) * HOUR_MS)).max(first.from_ms);
+        let shown = self.asked.range.span(v.now_ms);
+        let end = v.now_ms.max(last.until_ms).min(shown.until_ms);
+        let start = shown.from_ms.max(first.from_ms).min(end);
         let length = end.saturating_sub(start).max(1);
         let x = |ms: u64| ms.saturating_sub(start).min(length) * WIDTH / length;
-        let gaps = spans.windows(2).map(|pair| (pair[0].until_ms, pair[1].from_ms)).filter(|gap| gap.1 > start);
+        let gaps =
+            spans.windows(2).map(|pair| (pair[0].until_ms, pair[1].from_ms)).filter(|gap| gap.1 > start && gap.0 < end);
         let ranges = [
-            (Some(1), say!(v, "Last hour", "最近一小时")),
-            (Some(24), say!(v, "Last day", "最近一天")),
-            (None, say!(v, "All", "全部")),
+            (Range::LastHours(1), say!(v, "Last hour", "最近一小时")),
+            (Range::LastHours(24), say!(v, "Last day", "最近一天")),
+            (Range::All, say!(v, "All", "全部")),
         ];
         html! {
             div.card.days.times {
                 svg viewBox={ "0 0 " (WIDTH) " 40" } preserveAspectRatio="none" aria-hidden="true" {
-                    rect.before y="18" width=(WIDTH) height="4" {}
-                    rect.done y="6" width=(x(last.until_ms)) height="28" {}
+                    rect.before y="35" width=(WIDTH) height="2" {}
+                    rect.done y="32" width=(x(last.until_ms)) height="8" {}
                     @for (from, until) in gaps {
                         // Even the shortest gap can be seen.
                         @let width = (x(until) - x(from)).max(6);
                         rect.gap x=(x(from)) width=(width) height="40" {}
-                        rect.partial x=(x(from)) y="18" width=(width) height="4" {}
+                        rect.partial x=(x(from)) y="35" width=(width) height="2" {}
                     }
-                    @if let Some(ms) = self.chosen.filter(|ms| *ms >= start) { path d={ "M" (x(ms)) " 0v40" } {} }
+                    (self.bars(&x))
+                    @if let Some(ms) = self.chosen.filter(|ms| shown.holds(*ms)) { path d={ "M" (x(ms)) " 0v40" } {} }
                     @for n in 0..LINKS {
-                        @let ms = (start + length * (2 * n + 1) / (2 * LINKS)) / 1000 * 1000;
-                        a href=(self.to(Some(ms), self.asked.hours)) tabindex="-1" {
+                        @let part = Span { from_ms: start + length * n / LINKS, until_ms: start + length * (n + 1) / LINKS };
+                        @let ms = self.before_largest(part).unwrap_or(part.from_ms.midpoint(part.until_ms) / 1000 * 1000);
+                        a href=(self.to(Some(ms), self.asked.range)) tabindex="-1" {
                             title { (capital(&v.second(&ms))) }
                             rect x=(n * WIDTH / LINKS) width=(WIDTH / LINKS) height="40" {}
                         }
                     }
                 }
-                p.hush { (v.moment(&start)) span { (say!(v, "Now", "现在")) } }
-                nav.row aria-label=(say!(v, "Length of the line", "时间线的范围")) { @for (hours, label) in ranges {
-                    a.button.quiet.small href=(self.to(self.chosen, hours)) aria-current=[(hours == self.asked.hours).then_some("true")] { (label) }
+                p.hush { (v.moment(&start)) span { @if end < v.now_ms { (v.moment(&end)) } @else { (say!(v, "Now", "现在")) } } }
+                nav.row aria-label=(say!(v, "Length of the line", "时间线的范围")) { @for (range, label) in ranges {
+                    a.button.quiet.small href=(self.to(self.chosen, range)) aria-current=[(range == self.asked.range).then_some("true")] { (label) }
                 } }
             }
         }
@@ -202,6 +242,8 @@ impl Drawing<'_> {
                         a.button href=(v.to(format!("files?at={}&on={}", encoded(source), encoded(&time)))) { (say!(v, "Choose files", "选择文件")) }
                         a.button.quiet href=(v.to(new_address(&time, source))) { (say!(v, "Restore the whole folder", "恢复整个文件夹")) }
                     }
+                } @else if v.is_owner() {
+                    p { a.button href=(v.to(super::setup::load::address(&self.view.id, &time))) { (say!(v, "Bring back a table or a database", "找回表或数据库")) } }
                 } @else {
                     p { (say!(v, "This command starts a private copy of the server as it was then:", "此命令会按当时的状态启动该服务器的私有副本：")) }
                     (command(v, &format!("zoneward start latest:{} /var/tmp/copy --at {time}", typed(source))))
@@ -259,11 +301,12 @@ pub fn examples() -> Vec<super::Example> {
             name: "/home/ann/Documents".into(),
             kind: "folder".into(),
             covered,
+            changes: if hours.is_empty() { Vec::new() } else { changes::examples(hours.len() > DAYS.len()) },
             ..CoveredView::default()
         }
     }
     fn at(time: &str) -> Asked {
-        Asked { time: time.into(), hours: None }
+        Asked { time: time.into(), range: Range::All }
     }
     const DAYS: [(f64, f64); 3] = [(50.0, 35.0), (26.0, 11.0), (10.9, 0.0)];
     type Draw = fn(&Visit) -> Page;

@@ -1,11 +1,13 @@
 //! Setup: the lists of sources, targets and devices, and when backups run. Each entry has its page below `setup/`.
 
+mod applications;
 mod device;
 #[cfg(test)]
 mod examples;
 mod growth;
 mod lines;
-mod mirrors;
+pub mod load;
+pub mod mirrors;
 mod new_computer;
 mod new_source;
 mod new_target;
@@ -14,11 +16,13 @@ mod providers;
 mod rules;
 mod schedule;
 mod source;
+mod source_settings;
 mod speed;
 mod states;
 mod store;
 mod target;
 mod target_form;
+mod way_back;
 
 use actix_web::get;
 use actix_web::web::{Data, ServiceConfig};
@@ -40,7 +44,8 @@ pub fn configure(config: &mut ServiceConfig) {
     config.service((rules::show, rules::save, providers::show, providers::begin));
     config.service((notices::show, notices::ask, notices::add, notices::test, notices::remove));
     // `new` and `picture` come before the ids, which would match them too.
-    config.service((new_computer::show, new_computer::add));
+    config.service((new_computer::show, new_computer::add, applications::show, applications::add));
+    config.service((load::show, mirrors::show));
     config.service((new_source::show, new_source::add, source::show, source::save, source::allow, source::remove));
     config.service((new_target::show, new_target::begin, new_target::picture, new_target::add));
     config.service((target::show, target::test, target::switch, target::ask_remove, target::remove));

@@ -36,6 +36,14 @@ pub struct Moved {
     pub moment_ms: Option<u64>,
 }
 
+impl Moved {
+    /// The time of its files.
+    pub fn as_of_ms(&self, state: &State) -> u64 {
+        let task = state.checkpoints.get(&self.version.checkpoint).and_then(|c| c.content_of(self.source));
+        self.moment_ms.unwrap_or(task.map_or(0, |task| task.as_of_ms))
+    }
+}
+
 #[derive(Debug)]
 pub struct Takeover {
     pub sources: Vec<SourceId>,

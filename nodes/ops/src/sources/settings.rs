@@ -58,6 +58,8 @@ pub struct ReadChange {
     pub password_file: Option<String>,
     pub credentials: Option<Credentials>,
     pub drill: Option<String>,
+    /// This device has found the workload and its address by itself.
+    pub is_found: bool,
 }
 
 impl Settings {

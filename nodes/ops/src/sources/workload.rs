@@ -46,13 +46,17 @@ pub(super) fn complete_path(cx: &Context, source: &mut Source) {
     }
 }
 
+/// Whether a source has files, databases, volumes or disks that a pattern can leave out.
+pub fn has_parts(source: &Source) -> bool {
+    matches!(
+        source.workload(),
+        None | Some(Workload::Docker | Workload::Vm | Workload::Database(Family::Postgres | Family::Mariadb))
+    ) || source.is_remote()
+}
+
 /// Refuses the settings that a source of any kind would ignore.
 pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let (kind, reading) = (source.workload(), &source.reading);
-    let has_parts = matches!(
-        kind,
-        None | Some(Workload::Docker | Workload::Vm | Workload::Database(Family::Postgres | Family::Mariadb))
-    ) || source.is_remote();
     let is_salvaged = kind == Some(Workload::Disk) && source.excludes == [zoneward_sources::disk::salvage::PATTERN];
     let takes_snapshot = match reading.snapshot {
         SnapshotKind::Auto => true,
@@ -70,7 +74,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         ),
         ("--password-file", "/password_file", reading.password_file.is_some() && !source.is_database()),
         ("--drill", "/path", reading.drill.is_some() && !source.takes_drills()),
-        ("--exclude", "/excludes", !source.excludes.is_empty() && !has_parts && !is_salvaged),
+        ("--exclude", "/excludes", !source.excludes.is_empty() && !has_parts(source) && !is_salvaged),
         ("--snapshot", "/path", !takes_snapshot),
         ("--exclude-caches", "/exclude_caches", source.exclude_caches && source.is_remote()),
         ("--one-file-system", "/one_file_system", source.one_file_system && source.is_remote()),
@@ -102,7 +106,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
 
 /// Tries and allows a workload before the zone learns of it, and returns warnings.
 ///
-/// Only a typed command does that, and only for settings that were typed or allowed here. Otherwise a token or another
+/// That is done only for settings that were typed, found or allowed on this device. Otherwise a token or another
 /// device could have the first line of any file sent to its own server.
 pub(super) fn admit(
     cx: &Context,
@@ -120,7 +124,9 @@ pub(super) fn admit(
         typed.from.is_some() && (typed.password_file.is_some() || source.reading.password_file.is_none());
     let is_allowed = |old| allowed::has_workload(cx.home(), old, allowed::Use::Read);
     let is_known_here = is_all_typed || before.map_or(Ok(true), is_allowed)?;
-    let is_trusted = matches!(cx.asker, Asker::Typed) || remote::is_given_in_console(cx, typed.credentials.as_ref());
+    let is_trusted = matches!(cx.asker, Asker::Typed)
+        || typed.is_found
+        || remote::is_given_in_console(cx, typed.credentials.as_ref());
     if !is_trusted || !is_known_here {
         return Ok(Vec::new());
     }

@@ -93,6 +93,7 @@ pub(super) fn settings(zone: &Zone, a: &SourceArgs) -> Result<Settings, Failure>
                 .map(|path| std::path::absolute(&path).map_or(path, |p| p.display().to_string())),
             credentials: a.reading.credentials_file.as_deref().map(read_credentials).transpose()?,
             drill: a.reading.drill.clone(),
+            is_found: false,
             limit_s: a.reading.hook_limit,
             snapshot: a.reading.snapshot,
             snapshot_command: a.reading.snapshot_command.clone(),

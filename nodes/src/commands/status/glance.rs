@@ -64,3 +64,15 @@ fn computer_of(state: &State, source: &Source) -> String {
         _ => local("shared sources").into_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_command_that_cures_two_troubles_stands_below_the_second() {
+        let all =
+            ["  late", "      zoneward backup", "  full", "      zoneward prune", "  late", "      zoneward backup"];
+        let mut lines = all.map(String::from).to_vec();
+        super::drop_repeated_commands(&mut lines);
+        assert_eq!(lines, [&all[..1], &all[2..]].concat());
+    }
+}

@@ -114,6 +114,14 @@ fn a_member_finds_and_puts_back_what_only_moments_have_and_sees_nothing_of_anoth
         assert_eq!(downloads(&format!("/files?at={ann}&deleted"))[2..], ["second"], "{place}");
         assert_eq!(downloads(&format!("/files/versions?of={speech}")), ["second", "first"], "{place}");
         assert_eq!(whole(&format!("/api/v1/files?at={ann}&deleted=true")).to_string().matches("speech").count(), 0);
+        assert_eq!(downloads(&format!("/files?at={ann}&deleted=only")), ["second"], "{place}");
+        let line = whole(&format!("/api/v1/sources/{}/changes", d.source_id(&ann)));
+        let deletion = line["changes"].as_array().unwrap().iter().find(|change| change["deleted"] == 1).unwrap();
+        let at = deletion["last"].as_str().unwrap();
+        let alone =
+            &whole(&format!("/api/v1/sources/{}/changes?from={at}&until={at}", d.source_id(&ann)))["changes"][0];
+        let before = d.get(&t, &format!("/api/v1/files/content?of={speech}&on={}", alone["before"].as_str().unwrap()));
+        assert_eq!((&alone["names"], &*before.body), (&json!(["speech"]), &b"second"[..]), "{place}");
         d.ok(&["backup"]);
     }
     assert!(says(&settled(&d, &owner, "/files?q=speech"), "hidden-bo"));

@@ -20,12 +20,13 @@ const PASSWORD: &str = "cobalt+meadow+ferry";
 const OF_ANYBODY: [&str; 3] = ["GET /assets/{name}", "GET /login", "POST /login"];
 const OF_SIGNED_IN: [&str; 6] =
     ["GET /account", "POST /account", "POST /account/out", "GET /language", "GET /live", "POST /live"];
-const OF_MEMBERS: [&str; 12] = [
+const OF_MEMBERS: [&str; 13] = [
     "GET /files",
     "GET /files/archive",
     "GET /files/content",
     "GET /files/picture",
     "GET /files/preview",
+    "GET /files/thumbnail",
     "GET /files/versions",
     "GET /restores/new",
     "GET /restores/{id}",
@@ -216,6 +217,7 @@ fn a_member_sees_and_gets_back_only_their_own_files() {
         "files/content?of",
         "files/preview?of",
         "files/picture?of",
+        "files/thumbnail?of",
         "files/archive?of",
         "restores/new?path",
     ] {

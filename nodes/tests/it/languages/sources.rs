@@ -10,6 +10,8 @@ const CODE: &[(&str, &str)] = &[
     ("nodes/http/src/api/queries", "console.txt"),
     ("nodes/http/src/api/changes.rs", "console.txt"),
     ("nodes/http/src/api/download", "console.txt"),
+    ("nodes/http/src/api/pictures.rs", "console.txt"),
+    ("nodes/pictures/src", "console.txt"),
     ("nodes/http/src/api/share.rs", "console.txt"),
     ("nodes/http/src/api/download.rs", "console.txt"),
     ("nodes/http/src/api/file_jobs.rs", "console.txt"),

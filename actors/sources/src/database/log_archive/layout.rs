@@ -19,7 +19,7 @@ use super::{Log, Result, log_of};
 
 pub(super) const BASE: &str = "base";
 pub(super) const LOG: &str = "log";
-pub(super) const MARKS: &str = "marks";
+pub(in crate::database) const MARKS: &str = "marks";
 pub(super) const WHOLE: &str = "whole";
 const LAST: &str = "+end";
 

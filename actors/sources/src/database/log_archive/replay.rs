@@ -3,11 +3,11 @@
 //! The marks around that time bound the stop. Only between those do the server's own times of commits decide.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 
 use zoneward_zone::errors::WorkloadError;
 
-use super::layout::{BASE, BaseName, MARKS, WHOLE};
+use super::layout::{BASE, BaseName, WHOLE};
 use super::mark::{FileName, Mark, Position};
 use super::{Log, Result, Site, no_log, unfit};
 use crate::database::stored::Stored;
@@ -79,10 +79,8 @@ impl<'a> Replay<'a> {
             }
         }
         let Some((base, whole)) = chosen else { return Ok(None) };
-        let lines = BufReader::new(stored.read_all(stored.paths_in(MARKS))?).lines();
-        let mut marks = lines.map(|line| parse(&line?)).collect::<Result<Vec<_>>>()?;
+        let mut marks = stored.marks()?;
         marks.retain(|mark| mark.end >= whole.end);
-        marks.sort();
         let log = stored.engine.log().ok_or_else(no_log)?;
         let stop = Stop::at(at_ms, &whole, &marks);
         let replay = Self { stored, log, base, whole: whole.end, stop, whole_ms: whole.seen_ms, marks };

@@ -1,4 +1,4 @@
-//! Checks and drills that a browser has asked for. One runs at a time, and its result stays until the next.
+//! Checks that a browser has asked for. One runs at a time, and its result stays until the next.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use actix_web::web::Data;
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_backup::health::check::{CheckProgress, CheckReport, Depth, check};
-use zoneward_backup::health::drill::{Chooser, newest_of};
+use zoneward_backup::health::drill::newest_of;
 use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::edit_check::of_audits;
@@ -17,29 +17,19 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::machine::threads;
 use zoneward_ops::schedules::settings;
 use zoneward_ops::units::show_path;
-use zoneward_ops::workloads::{self, DrillView, Watch};
-use zoneward_sectors::ids::SourceId;
+use zoneward_ops::workloads::{self, DrillView};
 use zoneward_zone::clock::now_ms;
 
 use super::Basis;
 use crate::api::changes::{aside, operate};
-use crate::api::queries::setup::known_source;
 use crate::api::{Api, Problem};
 
 /// Findings and files that a result names.
 const NAMED_MAX: usize = 20;
 
-#[derive(Clone, Debug, PartialEq)]
-pub enum Subject {
-    Check(Depth),
-    /// With the source's name.
-    Drill(SourceId, String),
-}
-
 #[derive(Clone, Debug)]
 pub enum Verdict {
     Checked(Findings),
-    Drilled(Result<(), String>),
     Stopped,
     Failed(Box<Failure>),
 }
@@ -60,7 +50,7 @@ pub struct Findings {
 
 #[derive(Clone, Debug)]
 pub struct Examination {
-    pub subject: Subject,
+    pub depth: Depth,
     pub started_ms: u64,
     pub progress: Arc<CheckProgress>,
     /// `None` while it runs.
@@ -115,22 +105,19 @@ pub async fn view(api: &Data<Api>) -> Result<ChecksView, Problem> {
     Ok(ChecksView { last, audits, seen: of_audits(&audits).to_string(), drills: drills.collect() })
 }
 
-pub fn drill_of(api: &Api, source: &str) -> Result<Subject, Problem> {
-    known_source(&api.now(), source).map(|s| Subject::Drill(s.id, show_path(&s.path)))
-}
-
 /// Begins it, unless the same runs already.
-pub fn begin(api: &Data<Api>, subject: Subject) -> Result<(), Problem> {
+pub fn begin(api: &Data<Api>, depth: Depth) -> Result<(), Problem> {
     let mut last = api.examinations.last();
     match last.as_ref().filter(|last| last.verdict.is_none()) {
-        Some(running) if running.subject == subject => return Ok(()),
-        Some(_) => return Err(Problem::conflict("another check or drill is running")),
+        Some(running) if running.depth == depth => return Ok(()),
+        Some(_) => return Err(Problem::conflict("another check is running")),
         None => {}
     }
-    let new = Examination { subject, started_ms: now_ms(), progress: Arc::default(), verdict: None };
-    let (api, Examination { subject, progress, .. }) = (api.clone(), new.clone());
+    let new = Examination { depth, started_ms: now_ms(), progress: Arc::default(), verdict: None };
+    let api = api.clone();
+    let progress = new.progress.clone();
     let work = move || {
-        let verdict = match examine(&api, &subject, &progress) {
+        let verdict = match examine(&api, depth, &progress) {
             Err(_) if progress.stop.load(Ordering::SeqCst) => Verdict::Stopped,
             verdict => verdict.unwrap_or_else(|failure| Verdict::Failed(failure.into())),
         };
@@ -145,22 +132,13 @@ pub fn stop(api: &Api) {
     api.examinations.stop();
 }
 
-fn examine(api: &Api, subject: &Subject, progress: &CheckProgress) -> Result<Verdict, Failure> {
+fn examine(api: &Api, depth: Depth, progress: &CheckProgress) -> Result<Verdict, Failure> {
     let _reader = Reader::in_home(&api.home);
-    match subject {
-        Subject::Drill(id, _) => {
-            let watch = Watch::new(progress.stop.clone());
-            let drilled = workloads::drill(&api.context(Asker::Browser), *id, Chooser::Zone, &watch)?;
-            Ok(Verdict::Drilled(drilled.value.1.map(drop)))
-        }
-        Subject::Check(depth) => {
-            let mut zone = api.node.zone(None)?;
-            let report = check(&zone, *depth, threads(), progress)?;
-            zone.refresh();
-            let unrecorded = zoneward_ops::check::record(&mut zone, &report, *depth).err().map(|failure| failure.what);
-            Ok(Verdict::Checked(Findings { unrecorded, ..findings(zone.state(), &report) }))
-        }
-    }
+    let mut zone = api.node.zone(None)?;
+    let report = check(&zone, depth, threads(), progress)?;
+    zone.refresh();
+    let unrecorded = zoneward_ops::check::record(&mut zone, &report, depth).err().map(|failure| failure.what);
+    Ok(Verdict::Checked(Findings { unrecorded, ..findings(zone.state(), &report) }))
 }
 
 fn findings(state: &State, report: &CheckReport) -> Findings {

@@ -143,6 +143,14 @@ pub async fn add_remote(
     put(api, Asker::Browser, id, (name.into(), Readers::Default), Settings { reading, ..Settings::default() }).await
 }
 
+/// Adds an application that runs on this device.
+pub async fn add_application(api: &web::Data<Api>, by: Asker, application: String) -> Result<SourceId, Problem> {
+    let id = SourceId::random();
+    let warnings = operate(api, by, move |cx| warnings(cx, sources::applications::add(cx, &application, id)?)).await?;
+    api.noticed.put(&api.now(), id, warnings);
+    Ok(id)
+}
+
 async fn put(
     api: &web::Data<Api>,
     by: Asker,

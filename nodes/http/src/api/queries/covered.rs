@@ -1,14 +1,16 @@
 //! The times at which a source can be restored, by the journals on the targets.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_backup::journal::timeline::Timeline;
+use zoneward_consensus::continuous::Span;
+use zoneward_ops::moments::changes::{ChangeView, Tally};
 use zoneward_ops::moments::coverage::SpanView;
 use zoneward_ops::units::show_path;
-use zoneward_restore::history::Watch;
+use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::ids::SourceId;
 
 use crate::api::file_jobs::{Lane, Pending, run_job_once};
@@ -27,21 +29,41 @@ pub struct CoveredView {
     pub reading: Option<Pending>,
     /// The oldest first. There is a gap between any two.
     pub covered: Vec<SpanView>,
+    /// Only `changes` fills it: the oldest first. Those within a 120th of the stretch count as one.
+    pub changes: Vec<ChangeView>,
     /// Why further moments may exist that cannot be read.
     pub doubts: Vec<String>,
 }
 
-pub async fn covered((api, share): (&Data<Api>, &Share), id: &str, patience: Duration) -> Result<CoveredView, Problem> {
+/// With a stretch, the changes in it are read too.
+pub async fn covered(
+    (api, share): (&Data<Api>, &Share),
+    id: &str,
+    stretch: Option<Span>,
+    patience: Duration,
+) -> Result<CoveredView, Problem> {
     let state = api.now();
     let source = state.source_ever(reads::id(id)?).filter(|source| share.covers(&state, source));
     let source = source.ok_or_else(|| Problem::not_found("no source has this id"))?;
-    let read = |api: &Api, _: &Watch, (share, source): (Share, SourceId)| {
-        let timeline = Timeline::read(&share.zone(&api.node)?);
-        let covered = timeline.covered(source).into_iter().map(SpanView::from).collect();
-        let doubts = timeline.doubts.iter().map(|doubt| api.outside(&doubt.why)).collect();
-        Ok(CoveredView { covered, doubts, ..CoveredView::default() })
+    let read = |api: &Api, watch: &Arc<Watch>, (share, id, stretch): (Share, SourceId, Option<Span>)| {
+        let zone = share.zone(&api.node)?;
+        let history = History::watched(&zone, watch.clone()).with_moments(&zone, &[id])?;
+        let spans = history.timeline().map(|timeline| timeline.covered(id)).unwrap_or_default();
+        let mut changes = Vec::new();
+        if let Some((stretch, source)) = stretch.zip(zone.state().source_ever(id)) {
+            let mut tally = Tally::new(&spans, stretch);
+            history.tolerate(tally.read(&zone, &history, source, watch))?;
+            changes = tally.finish();
+        }
+        let doubts = history.doubts().iter().map(|why| api.outside(why)).collect();
+        Ok(CoveredView {
+            covered: spans.into_iter().map(SpanView::from).collect(),
+            changes,
+            doubts,
+            ..CoveredView::default()
+        })
     };
-    let found = run_job_once(api, (Lane::History, patience), (share.clone(), source.id), read).await?;
+    let found = run_job_once(api, (Lane::History, patience), (share.clone(), source.id, stretch), read).await?;
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let (name, kind) = (show_path(&state.name_on(api.node.id(), source)), state.kind_name(source).into());
     Ok(CoveredView { id: source.id.to_string(), name, kind, ..found })

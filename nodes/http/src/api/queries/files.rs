@@ -142,6 +142,9 @@ pub struct FilesView {
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]
     pub continuous: Vec<(String, String)>,
+    /// A program that the thumbnails of `items` need, and that this device lacks.
+    #[serde(skip)]
+    pub lacking: Option<zoneward_pictures::Converter>,
     /// Its neighbours, of those that are not forgotten.
     pub earlier: Option<MomentView>,
     pub later: Option<MomentView>,
@@ -174,6 +177,8 @@ pub struct Manner {
     pub before_ms: Option<u64>,
     /// Entries that only earlier checkpoints hold are listed too.
     pub deleted: bool,
+    /// A folder lists no other entries than those.
+    pub only_deleted: bool,
     /// Without `on` and `before_ms`: the moments of continuous folders count too.
     pub moments: bool,
     /// How long to wait for the entries, and then for their numbers of versions.
@@ -327,7 +332,9 @@ async fn fill(
         .iter_mut()
         .zip(counts.and_then(Result::ok).unwrap_or_default())
         .for_each(|(f, n)| f.versions = Some(n).filter(|n| *n > 0));
-    Ok(FilesView { this, owner_only, items, next, more, taken, doubts, counting, ..view })
+    api.pictures.reopen();
+    let lacking = crate::api::pictures::lacking_converter(items.iter().map(|item| &*item.path));
+    Ok(FilesView { this, owner_only, items, next, more, taken, doubts, counting, lacking, ..view })
 }
 
 #[derive(Debug)]
@@ -337,6 +344,7 @@ struct Folder {
     after: Option<Vec<u8>>,
     limit: usize,
     deleted: bool,
+    only_deleted: bool,
     /// Folders that are never joined with one in them, because their moments may have more.
     stops: Vec<Vec<u8>>,
 }
@@ -371,7 +379,15 @@ pub async fn folder(
     // A folder that only leads to continuous ones asks no target.
     let has_moments = followed.iter().any(|(_, top)| is_within(&at, top));
     let (sources, stops): (Vec<SourceId>, Vec<Vec<u8>>) = followed.into_iter().unzip();
-    let question = Folder { checkpoint: on.checkpoint, at, after, limit, deleted: manner.deleted, stops };
+    let question = Folder {
+        checkpoint: on.checkpoint,
+        at,
+        after,
+        limit,
+        deleted: manner.deleted,
+        only_deleted: manner.only_deleted,
+        stops,
+    };
     if has_moments {
         let found = run_job((api, &manner.share), (Lane::Folder, manner.patience.0), sources, question, list).await?;
         return fill(api, view, found, manner).await;
@@ -402,7 +418,11 @@ fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneErro
     let stored = q.checkpoint;
     let (history, checkpoint) = newest.as_ref().map_or((history, stored), |(history, on)| (history, on.checkpoint));
     let q = Folder { checkpoint, ..q };
-    let read = if q.deleted { History::folder_ever } else { History::folder };
+    let read = match q.deleted {
+        true if q.only_deleted => History::gone_from_folder,
+        true => History::folder_ever,
+        false => History::folder,
+    };
     let Page { items, ways, next, gone } = read(history, q.checkpoint, &q.at, q.after.as_deref(), q.limit)?;
     let mut all = Vec::new();
     let mut shut = Shut::of(zone);

@@ -1,15 +1,22 @@
 //! The rules for old backups, and the backups that they would let go.
 
+use std::time::Duration;
+
 use actix_web::web::Data;
 use zoneward_backup::retention::{due, unkept};
 use zoneward_consensus::edit_check::of_retention;
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::Rules;
 use zoneward_ops::activity_log::devices_of;
+use zoneward_ops::retention::freed::freed_by;
 use zoneward_ops::retention::records;
+use zoneward_ops::units::show_path;
 use zoneward_ops::words::holds::hold_text;
+use zoneward_sectors::ids::CheckpointId;
 
 use crate::api::changes::aside;
+use crate::api::file_jobs::{Lane, run_job};
+use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -30,14 +37,25 @@ pub struct RulesView {
     pub going: Vec<Going>,
     /// How many of them wait for the owner, and why.
     pub waiting: Option<(u64, String)>,
+    /// `None` if nothing goes, and while the catalogs are read.
+    pub freed: Option<Freed>,
     pub seen: String,
 }
 
 #[derive(Debug)]
 pub struct Going {
-    pub id: String,
+    pub id: CheckpointId,
     pub started_ms: u64,
     pub devices: Vec<String>,
+    /// The sources that it has read.
+    pub sources: Vec<String>,
+}
+
+/// The room that a prune frees on all targets together.
+#[derive(Clone, Copy, Debug)]
+pub struct Freed {
+    pub bytes: u64,
+    pub may_be_more: bool,
 }
 
 /// The effect of a choice, or of the zone's own. It changes nothing.
@@ -49,7 +67,8 @@ pub async fn rules(api: &Data<Api>, tried: Option<Choice>) -> Result<RulesView, 
         (then.policy.retention, then.policy.auto_prune) = (tried.rules.clone(), tried.auto_prune);
         let ids = due(&then);
         let going = records(&then, &ids).map(|c| Going {
-            id: c.id.to_string(),
+            id: c.id,
+            sources: c.reads().filter_map(|id| then.source_ever(id)).map(|s| show_path(&s.path)).collect(),
             started_ms: c.date_ms(),
             devices: devices_of(&then, c.reads().filter_map(|id| then.source_ever(id))),
         });
@@ -60,9 +79,23 @@ pub async fn rules(api: &Data<Api>, tried: Option<Choice>) -> Result<RulesView, 
             waiting: unkept(&then).waits.map(|(count, hold)| (count as u64, hold_text(&then, &hold))),
             grace_s: state.policy.grace_s,
             seen: of_retention(&state.policy).to_string(),
+            freed: None,
             set,
             tried,
         }
     })
     .await
+}
+
+/// Adds the room that a choice frees. A witness has no catalogs to tell that.
+pub async fn with_freed(api: &Data<Api>, view: RulesView, patience: Duration) -> Result<RulesView, Problem> {
+    let ids = Vec::from_iter(view.going.iter().map(|going| going.id));
+    if ids.is_empty() || api.node.parts.is_none() {
+        return Ok(RulesView { freed: (!ids.is_empty()).then_some(Freed { bytes: 0, may_be_more: true }), ..view });
+    }
+    let found = run_job((api, &Share::All), (Lane::Size, patience), Vec::new(), ids, |zone, _, ids| {
+        let (room, unknown) = freed_by(zone, &ids);
+        Ok(Freed { bytes: room.freed, may_be_more: unknown.is_some() })
+    });
+    Ok(RulesView { freed: found.await?.ok(), ..view })
 }

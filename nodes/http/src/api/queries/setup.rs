@@ -9,7 +9,9 @@ use zoneward_consensus::levels::{Distance, Place};
 use zoneward_consensus::model::{Node, Source, State, Target};
 use zoneward_consensus::policy::Limit;
 use zoneward_consensus::retention_rules::Rules;
+use zoneward_ops::Asker;
 use zoneward_ops::bucket_store::StoreView;
+use zoneward_ops::sources::applications::{self, Application};
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::disks::{self, Disk};
 use zoneward_ops::troubles::Trouble;
@@ -17,7 +19,8 @@ use zoneward_sources::folder::permitted::is_permitted;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::chain;
 
-use crate::api::changes::aside;
+use crate::api::actions::jobs::{self, JobView};
+use crate::api::changes::{aside, operate};
 use crate::api::reads::id;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::views::{NodeView, SourceView, Stored, TargetView};
@@ -34,6 +37,8 @@ pub struct Setup {
     pub rules: Option<Rules>,
     /// Some source is a database or a machine.
     pub can_drill: bool,
+    /// Those of this device, the newest first.
+    pub jobs: Vec<JobView>,
     pub store: Option<StoreView>,
     /// The targets that friends give in return for room here.
     pub balances: Vec<Balance>,
@@ -75,6 +80,7 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     let may = aside(move || zoneward_sources::allowed::others_may_put_back(&home)).await?;
     Ok(Setup {
         store: crate::api::store::view(api, &state, &reports),
+        jobs: jobs::all(api),
         balances: balances.await?,
         others_put_back: may.unwrap_or(false),
         sources: sources(api, &state),
@@ -96,6 +102,11 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
 /// The disks that are plugged in to this device, or why they cannot be listed.
 pub async fn disks() -> Result<Result<Vec<Disk>, String>, Problem> {
     aside(disks::all).await
+}
+
+/// The applications that run on this device, and are no source.
+pub async fn applications(api: &Data<Api>, by: Asker) -> Result<Vec<Application>, Problem> {
+    operate(api, by, |cx| cx.require_setup().map(|()| applications::find(&cx.state(), cx.me()))).await
 }
 
 /// All sources, by name.

@@ -7,6 +7,8 @@ use utoipa::ToSchema;
 use zoneward_actors::roles::scheduler::calendar;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::workloads::Workload;
 use zoneward_ops::mirrors::{MirrorView, MoveView};
 use zoneward_ops::moments::coverage::CoverageView;
 use zoneward_ops::troubles::device_name;
@@ -34,7 +36,7 @@ pub struct SourceView {
     pub drill: Option<DrillView>,
     /// A database is drilled after its first backup, and then each week, unless it is write-only or a schedule drills it.
     pub auto_drill: bool,
-    /// The live folder and its mirrors; empty without mirrors. They are set on the command line only.
+    /// The live folder and its mirrors; empty without mirrors.
     pub mirrors: Vec<MirrorView>,
     /// Its last moves to a mirror, newest first.
     pub moves: Vec<MoveView>,
@@ -105,6 +107,10 @@ pub struct RefusalView {
 }
 
 impl SourceView {
+    pub fn workload(&self) -> Option<Workload> {
+        SourceName::parse(self.path.as_bytes()).workload()
+    }
+
     /// `all`: by [`Stored::of`].
     pub fn of(api: &Api, state: &State, s: &Source, all: &BTreeMap<SourceId, Stored>) -> Self {
         let stored = all.get(&s.id).cloned().unwrap_or_default();

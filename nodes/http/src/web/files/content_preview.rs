@@ -11,7 +11,7 @@ use crate::api::queries::files::content_preview::{Content, ContentPreview, conte
 use crate::api::{Api, download};
 use crate::web::form::Fields;
 use crate::web::front::SignedIn;
-use crate::web::parts::{back, heading, name};
+use crate::web::parts::{back, english_sentence, heading, name};
 use crate::web::restores::new::{put_back_button, put_back_effect, put_back_form};
 use crate::web::visit::encoded;
 use crate::web::{Answer, Entry, Page, Visit};
@@ -31,6 +31,16 @@ pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fiel
 pub async fn picture(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> Answer {
     download::picture((&api, &own.share()), &exact(&fields, "of").unwrap_or_default(), exact(&fields, "on").as_deref())
         .await
+}
+
+#[get("/files/thumbnail")]
+pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> Answer {
+    download::thumbnail(
+        (&api, &own.share()),
+        &exact(&fields, "of").unwrap_or_default(),
+        exact(&fields, "on").as_deref(),
+    )
+    .await
 }
 
 /// `source` is the address of its picture.
@@ -55,14 +65,18 @@ pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
             @if let Some(device) = &g.put_back_on { p.hush { (put_back_effect(v, device)) } }
         }
         @match &g.content {
-            Content::Picture => { img.content-preview src=(source) alt=(say!(v, "The stored photo", "备份的照片")); },
+            Content::Picture => { img.content-preview src=(source) alt=(say!(v, "The stored photo, or the first page", "备份的照片或文档的第一页")); },
             Content::Text { text, .. } if text.is_empty() => p.card { (say!(v, "This file is empty.", "这个文件是空的。")) },
             Content::Text { text, is_cut } => {
                 // A browser drops the first line break of the element.
                 pre.card.content-preview translate="no" { "\n" (text) }
                 @if *is_cut { p.hush { (say!(v, "This is the beginning. Download the file to read all of it.", "这里只显示开头部分。下载文件即可阅读全文。")) } }
             },
-            Content::Other => p.card { (say!(v, "Only photos and plain text have a preview. Download the file to open it.", "只有照片和纯文本可以预览。请下载后打开。")) },
+            Content::Unshown(why) => div.card {
+                p { (say!(v, "This file has no preview. Download it to open it.", "此文件无法预览。请下载后打开。")) }
+                p.hush { (english_sentence(v, why)) }
+            },
+            Content::Other => p.card { (say!(v, "Only photos, PDF files and plain text have a preview. Download the file to open it.", "只有照片、PDF 和纯文本可以预览。请下载后打开。")) },
         }
     };
     Page { still: true, ..Page::new(Entry::Files, last, body) }

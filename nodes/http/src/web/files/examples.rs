@@ -122,7 +122,26 @@ pub fn examples() -> Vec<Example> {
             let stored = version(1, 40, Some(3_390_000));
             of_thesis(v, vec![saved(0.1, 0, None), saved(0.2, 0, Some(3_412_880)), saved(0.3, 489, Some(9)), stored])
         }),
-        ("files-many", |v| folder(v, &many(100))),
+        ("files-many", |v| page(v, &Asked { at: AT.into(), is_grid: Some(false), ..Asked::default() }, &many(100))),
+        ("photos-many", |v| folder(v, &many(100))),
+        ("photos-member", |v| {
+            let photos = (4101..4115).map(|n| file(&format!("IMG_{n}.JPG"), Some(3 << 20), 3000.0, 1));
+            let others = [
+                gone("IMG_4107 (2).JPG"),
+                file("IMG_4112.MOV", Some(90 << 20), 3000.0, 1),
+                file("Edited", None, 9.0, 0),
+            ];
+            let lacking = zoneward_pictures::Format::Heic.converter(zoneward_pictures::Size::Tile);
+            let view = FilesView { lacking, ..newest(photos.chain(others).collect()) };
+            page(v, &Asked { at: AT.into(), deleted: true, ..Asked::default() }, &view)
+        }),
+        ("preview-bad", |v| {
+            preview(
+                v,
+                "scan.pdf",
+                Content::Unshown("this device lacks pdftoppm, from the package poppler-utils".into()),
+            )
+        }),
         ("files-bad", |v| folder(v, &FilesView { owner_only: vec![AT.into()], ..newest(Vec::new()) })),
         ("search-good", |v| {
             search(

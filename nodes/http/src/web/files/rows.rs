@@ -6,7 +6,7 @@ use zoneward_ops::units::bytes;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sources::shared::image::inside::InnerPath;
 
-use super::{Asked, parted, versions};
+use super::{Asked, grid, parted, versions};
 use crate::api::queries::files::{FileView, FilesView};
 use crate::web::Visit;
 use crate::web::parts::{Icon, command, icon, name, on_devices};
@@ -26,8 +26,10 @@ pub fn fitting(rows: impl Iterator<Item = Markup>, mut taken: usize) -> Vec<Mark
 }
 
 pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Markup {
-    // The links below the table name the folder up to five times.
-    let rows = fitting(f.items.iter().map(|file| row(v, a, f, file, seq)), taken + 5 * encoded(&a.at).len());
+    let is_grid = grid::is_wanted(a, f);
+    let draw = |file| if is_grid { grid::tile(v, a, file, seq) } else { row(v, a, f, file, seq) };
+    // The links around the table name the folder up to six times.
+    let rows = fitting(f.items.iter().map(draw), taken + 6 * encoded(&a.at).len());
     let last_shown = f.items.get(rows.len().wrapping_sub(1)).filter(|_| rows.len() < f.items.len());
     let next = last_shown.map(|file| &file.cursor).or(f.next.as_ref());
     let mut rows: Vec<_> = f.items.iter().zip(rows).collect();
@@ -39,7 +41,8 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
     html! {
         @if rows.is_empty() { (nothing(v, a, f)) } @else {
             form.stack action=(v.to("restores/new")) {
-                table.files {
+                (grid::above(v, a, f, is_grid))
+                @if is_grid { ul.tiles { @for (_, tile) in &rows { (tile) } } } @else { table.files {
                     thead { tr {
                         td {}
                         th scope="col" { (say!(v, "Name", "名称")) }
@@ -49,7 +52,7 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
                         td.wide {}
                     } }
                     tbody { @for (_, row) in &rows { (row) } }
-                }
+                } }
                 input type="hidden" name="on" value=(a.shown(seq));
                 input type="hidden" name="in" value=(a.prefix());
                 @if can_restore && rows.iter().any(|(file, _)| file.last_seen.is_none() && !file.owner_only) {
@@ -74,10 +77,10 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
         @if !a.q.is_empty() && (f.more || next.is_some()) {
             p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", "这里只列出前 {n} 个。输入更完整的名称可以找到其他文件。", n = rows.len())) }
         } @else if next.is_some() || a.is_further {
-            @let here = (Asked { on: (!a.moments).then_some(seq), ..a.clone() }).address();
+            @let here = (Asked { on: (!a.moments).then_some(seq), is_grid: Some(true).filter(|_| is_grid).or(a.is_grid), ..a.clone() }).address();
             nav.row aria-label=(say!(v, "Pages of this folder", "此文件夹的分页")) {
                 @if a.is_further { a href=(v.to(&here)) { (say!(v, "‹ First page", "‹ 第一页")) } }
-                @if let Some(next) = next { a href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›", "下一页 ›")) } }
+                @if let Some(next) = next { a rel="next" href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›", "下一页 ›")) } }
             }
         }
     }
@@ -89,6 +92,8 @@ fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
             p.card { (say!(v, "A pattern must match a whole name. Try a * at each end.", "模式必须匹配整个名称。请试试在两端各加一个 *。")) }
         } @else if !a.q.is_empty() {
             p.card { (say!(v, "Try a shorter part of the name. Case and accents do not matter.", "请试试名称中更短的一部分。不区分大小写和重音符号。")) }
+        } @else if a.only_deleted {
+            p.card { (say!(v, "The backups know of no file that was deleted here. One that was deleted after the last backup is still among the others.", "备份中没有从这里删除的文件。上次备份之后才删除的文件，仍与其他文件列在一起。")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
             p.card { (say!(v, "This folder is empty.", "这个文件夹是空的。")) }
         } @else if f.owner_only.is_empty() {
@@ -97,20 +102,30 @@ fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     }
 }
 
-fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup {
-    let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
-    let then = a.holding(file);
+/// The page that an entry leads to.
+pub fn address(a: &Asked, file: &FileView, seq: u64) -> String {
     // Who has chosen a time wants that version, and not a list of all.
     let is_moment = a.time.is_some() && InnerPath::parse(file.path.as_bytes()).is_none();
-    let address = if is_moment && file.kind == "file" {
+    if is_moment && file.kind == "file" {
         versions::of_version("preview", &file.path, a.shown(seq))
     } else if a.is_in_image() && file.kind == "file" {
         versions::download_address(&file.path, a.shown(seq))
     } else if file.is_folder() || (InnerPath::parse(file.path.as_bytes()).is_some() && !file.owner_only) {
-        then.folder(&file.path).address()
+        a.holding(file).folder(&file.path).address()
     } else {
         versions::address(&file.path)
-    };
+    }
+}
+
+/// The parameter `on` for the content of an entry.
+pub fn version(a: &Asked, file: &FileView, seq: u64) -> String {
+    a.holding(file).shown(file.last_seen.as_ref().map_or(seq, |seen| seen.seq))
+}
+
+fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup {
+    let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
+    let then = a.holding(file);
+    let address = address(a, file, seq);
     let is_open = !file.owner_only;
     let count_id = format!("n{:.8}", sha256(&[file.path.as_bytes()]).to_string());
     html! {
@@ -137,7 +152,7 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
             td { @if let Some(size) = file.size { (bytes(size)) } }
             td.wide { @if let Some(changed) = &file.changed { (v.moment(changed)) } }
             td.wide id=(count_id) data-live[f.counting] { @if let Some(n) = file.versions { (n) } @else if f.counting && !file.is_folder() { "…" } }
-            td.wide { @if is_open && file.kind == "file" { (download(v, &file.path, &then.shown(file.last_seen.as_ref().map_or(seq, |seen| seen.seq)))) } }
+            td.wide { @if is_open && file.kind == "file" { (download(v, &file.path, &version(a, file, seq))) } }
         }
     }
 }

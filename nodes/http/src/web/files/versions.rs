@@ -122,6 +122,7 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     html! {
         tr {
             th scope="row" {
+                @if let Some(picture) = super::grid::thumbnail(v, file, &on(version)).filter(|_| version.hindrance.is_none()) { (picture) }
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) }
                 span.hush.narrow { (say!(v, "In the backups: ", "所在的备份：")) (span) }
@@ -158,8 +159,12 @@ fn kept(v: &Visit, f: &VersionsView, version: &VersionView) -> String {
     }
 }
 
+fn on(version: &VersionView) -> String {
+    version.moment.as_ref().map_or_else(|| version.last.seq.to_string(), |moment| moment.at.clone())
+}
+
 fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) -> Markup {
-    let on = version.moment.as_ref().map_or_else(|| version.last.seq.to_string(), |moment| moment.at.clone());
+    let on = on(version);
     let path = &f.path;
     let buttons = html! {
         div.row {

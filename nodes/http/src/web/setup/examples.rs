@@ -2,6 +2,7 @@
 
 use zoneward_ops::bucket_store::{BucketView, DiskState, DiskView, StoreLevel, StoreView};
 use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
+use zoneward_ops::sources::applications::{Application, ApplicationKind};
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::folder::Doubt;
 use zoneward_ops::targets::probe::Step;
@@ -9,15 +10,17 @@ use zoneward_ops::troubles::{Kind, Subject, Trouble};
 use zoneward_ops::words::Ladder;
 
 use super::{
-    device, new_computer, new_source, new_target, notices, page, providers, rules, schedule, source, speed, target,
+    applications, device, load, mirrors, new_computer, new_source, new_target, notices, page, providers, rules,
+    schedule, source, speed, target,
 };
 use crate::api::Problem;
 use crate::api::actions::checks::{Check, Line, Outcome};
 use crate::api::actions::drafts::DraftView;
 use crate::api::actions::notices::ChannelView;
+use crate::api::queries::databases::DatabasesView;
 use crate::api::queries::estimate::{Counting, Estimate};
 use crate::api::queries::folders::{Folders, Suggestion, Usual};
-use crate::api::queries::rules::{Choice, Going, RulesView};
+use crate::api::queries::rules::{Choice, Freed, Going, RulesView};
 use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::schedules::ScheduleView;
 use crate::api::views::examples::id;
@@ -139,6 +142,34 @@ fn mirrored() -> Setup {
     all
 }
 
+fn mirrors_on(v: &Visit, device: &str) -> Page {
+    let setup = Setup { nodes: vec![NodeView { this: true, ..made::node(device) }], ..mirrored() };
+    mirrors::page(v, &setup, &setup.sources[1])
+}
+
+fn with_workload(path: &str) -> Setup {
+    let mut all = good();
+    all.sources[1] = made::source("nas", path, 1 << 30);
+    all.sources[1].kind = path.split(':').next().unwrap().into();
+    all.sources[1].from = path.starts_with("postgres").then(|| "container:immich_postgres".into());
+    all
+}
+
+fn found() -> Vec<Application> {
+    let one = |kind, path: &str, from: Option<&str>| Application {
+        id: path.into(),
+        kind,
+        path: path.into(),
+        from: from.map(Into::into),
+        in_other_source: false,
+    };
+    vec![
+        one(ApplicationKind::Database, "postgres://immich_postgres", Some("container:immich_postgres")),
+        one(ApplicationKind::Project, "docker://immich", None),
+        one(ApplicationKind::Machine, "vm://web", None),
+    ]
+}
+
 fn bad() -> Setup {
     let mut all = good();
     all.sources[1] = made::refused(all.sources[1].clone(), 1401, "/srv/photos held 221190 entries and is empty now");
@@ -252,10 +283,21 @@ fn tested(v: &Visit, last: Step, state: Outcome) -> Page {
 }
 
 fn tried_rules(v: &Visit) -> RulesView {
-    let going =
-        |days: u64| Going { id: "1".into(), started_ms: v.now_ms - days * 86_400_000, devices: vec!["nas".into()] };
+    let going = |days: u64| Going {
+        id: Default::default(),
+        sources: vec!["/srv/photos".into(), "postgres://main".into()],
+        started_ms: v.now_ms - days * 86_400_000,
+        devices: vec!["nas".into()],
+    };
     let tried = Choice { rules: Some(zoneward_ops::retention::standard()), auto_prune: true };
-    RulesView { tried, grace_s: 604_800, staying: 24, going: [12, 13, 15].map(going).into(), ..Default::default() }
+    RulesView {
+        tried,
+        freed: Some(Freed { bytes: 37 << 30, may_be_more: false }),
+        grace_s: 604_800,
+        staying: 24,
+        going: [12, 13, 15].map(going).into(),
+        ..Default::default()
+    }
 }
 
 fn channels(v: &Visit) -> Vec<ChannelView> {
@@ -346,12 +388,26 @@ pub fn examples() -> Vec<Example> {
         one("source-good", |v| of_source(v, good(), Some(true))),
         one("source-bad", |v| of_source(v, bad(), Some(true))),
         one("source-mirrors-bad", |v| of_source(v, mirrored(), Some(true))),
-        one("source-database-good", |v| {
-            let mut all = good();
-            all.sources[1] = made::source("laptop", "postgres://main", 1 << 30);
-            all.sources[1].from = Some("container:immich_postgres".into());
-            of_source(v, all, Some(true))
+        one("source-database-good", |v| of_source(v, with_workload("postgres://main"), Some(true))),
+        one("source-project-good", |v| of_source(v, with_workload("docker://immich"), Some(true))),
+        one("source-machine-good", |v| of_source(v, with_workload("vm://web"), Some(true))),
+        one("source-disk-good", |v| of_source(v, with_workload("disk://system"), Some(true))),
+        one("applications-empty", |v| applications::page(v, &[], 0, &[])),
+        one("applications-good", |v| applications::page(v, &found(), 0, &[])),
+        one("load-time", |v| {
+            let backups = Vec::from_iter((0..6).map(|n| (84 - n, v.now_ms - 30_600_000 - n * 86_400_000)));
+            load::time_page(v, &with_workload("postgres://main").sources[1], &backups, &Retry::default())
         }),
+        one("load-data", |v| {
+            let setup = with_workload("postgres://main");
+            let databases = [("postgres".into(), [].into()), ("shop".into(), ["public.orders".into()].into())].into();
+            let view = DatabasesView { as_of: Some(hours_ago(32.5)), reading: None, databases };
+            load::data_page(v, &setup, &setup.sources[1], ("83", None), &view)
+        }),
+        one("mirrors-live", |v| mirrors_on(v, "nas")),
+        one("mirrors-follower", |v| mirrors_on(v, "laptop")),
+        one("mirrors-apart", |v| mirrors_on(v, "attic")),
+        one("mirrors-new", |v| mirrors_on(v, "desk")),
         one("source-command-bad", |v| {
             let mut all = good();
             all.sources[1] = made::refused(all.sources[1].clone(), 1410, crate::web::home::examples::COMMAND_FAILED);

@@ -7,7 +7,7 @@ use zoneward_ops::Asker;
 use zoneward_ops::units::bytes;
 use zoneward_sectors::ids::SourceId;
 
-use super::source::Settings;
+use super::source_settings::Settings;
 use super::up;
 use crate::api::actions;
 use crate::api::actions::sources::NewSource;
@@ -114,10 +114,11 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
     };
     let body = html! {
         (up(v))
-        (heading(say!(v, "Which folder do you want to back up?", "要备份哪个文件夹？"), say!(v, "Everything below it is included. The next page shows its size, and lets you leave things out.", "其中的所有内容都会包含在内。下一页会显示它的大小，您也可以排除一些内容。")))
+        (heading(say!(v, "What do you want to back up?", "要备份什么？"), say!(v, "A folder includes everything below it. The next page shows its size, and lets you leave things out.", "文件夹中的所有内容都会包含在内。下一页会显示它的大小，您也可以排除一些内容。")))
         (retry.notice(v, &["at"]))
         @if typed_first { (typed) }
         (suggestions(v, folders))
+        section { h2 { (say!(v, "Applications", "应用")) } (super::applications::choices(v)) }
         section #folders { h2 { span { (on) } } (browser(v, folders)) }
         @if !typed_first { section { h2 { (say!(v, "Or type a path", "或者输入路径")) } (typed) } }
         section {

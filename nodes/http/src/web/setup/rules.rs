@@ -5,18 +5,20 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_consensus::retention_rules::Rules;
 use zoneward_ops::retention::standard;
+use zoneward_ops::units::bytes;
 
 use super::up;
 use crate::api::actions::{Basis, keeping};
-use crate::api::queries::rules::{Choice, RulesView, rules};
+use crate::api::queries::rules::{Choice, Freed, RulesView, rules, with_freed};
 use crate::api::{Api, Problem};
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{self, Tone, callout, command, english_sentence, heading, name, on_devices, state};
 use crate::web::retry::Retry;
 use crate::web::{Answer, Entry, Page, Visit};
 
-/// Backups that the preview names.
+/// Backups that the preview names, and sources of each.
 const ROWS_MAX: usize = 50;
+const SOURCES_MAX: usize = 8;
 const COUNTS: [&str; 6] = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
 
 fn counts(r: &Rules) -> [u32; 6] {
@@ -41,12 +43,12 @@ fn typed(fields: &Fields, old: Option<Rules>) -> Result<Choice, Problem> {
 #[get("/rules")]
 pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let now = rules(&api, None).await?;
-    let page = match fields.has("keep").then(|| typed(&fields, now.set.rules.clone())) {
-        None => page(&v, &now, &Retry::default()),
-        Some(Ok(tried)) => page(&v, &rules(&api, Some(tried)).await?, &Retry::default()),
-        Some(Err(problem)) => page(&v, &now, &Retry::of(fields, problem)),
+    let (view, retry) = match fields.has("keep").then(|| typed(&fields, now.set.rules.clone())) {
+        None => (now, Retry::default()),
+        Some(Ok(tried)) => (rules(&api, Some(tried)).await?, Retry::default()),
+        Some(Err(problem)) => (now, Retry::of(fields, problem)),
     };
-    v.show(&api, page).await
+    v.show(&api, page(&v, &with_freed(&api, view, crate::web::files::PATIENCE).await?, &retry)).await
 }
 
 #[post("/rules")]
@@ -83,7 +85,10 @@ pub fn page(v: &Visit, r: &RulesView, retry: &Retry) -> Page {
         (form(v, &r.tried, retry))
         (effect(v, r))
     };
-    retry.finish(Page { still: true, ..Page::new(Entry::Setup, say!(v, "Old backups", "旧备份"), body) })
+    let waits = !r.going.is_empty() && r.freed.is_none();
+    retry.finish(Page {
+        still: !waits, busy: waits, ..Page::new(Entry::Setup, say!(v, "Old backups", "旧备份"), body)
+    })
 }
 
 fn form(v: &Visit, choice: &Choice, retry: &Retry) -> Markup {
@@ -135,8 +140,10 @@ fn effect(v: &Visit, r: &RulesView) -> Markup {
                 (command(v, "zoneward forget --apply --owner"))
             })) }
             @if !r.going.is_empty() {
+                p #freed data-live[r.freed.is_none()] { (freed(v, r)) }
                 table { tbody { @for b in r.going.iter().take(ROWS_MAX) { tr { th scope="row" {
                     a href=(v.to(format!("activity/{}", b.id))) { (v.moment(&b.started_ms)) } (on_devices(v, &b.devices))
+                    span.hush { (name(b.sources[..b.sources.len().min(SOURCES_MAX)].join(", "))) @if b.sources.len() > SOURCES_MAX { ", …" } }
                 } } } } }
                 @if r.going.len() > ROWS_MAX { p.hush { (say!(v, "and {n} older ones", "另有 {n} 个更早的", n = r.going.len() - ROWS_MAX)) } }
             }
@@ -144,6 +151,23 @@ fn effect(v: &Visit, r: &RulesView) -> Markup {
                 (parts::post(v, "rules", say!(v, "Save these rules", "保存这些规则"), false, &hidden))
                 span.hush { (say!(v, "Nothing is saved yet.", "尚未保存。")) }
             } }
+        }
+    }
+}
+
+fn freed(v: &Visit, r: &RulesView) -> Markup {
+    let grace = v.span(r.grace_s.into());
+    let room = bytes(r.freed.map_or(0, |freed| freed.bytes));
+    html! {
+        @match r.freed {
+            None => (say!(v, "The room that this frees is being counted.", "正在统计可释放的空间。")),
+            Some(Freed { bytes: 0, may_be_more: true }) => (say!(v, "This device cannot tell how much room this frees.", "本设备无法得知可释放多少空间。")),
+            Some(Freed { bytes: 0, .. }) => (say!(v, "This frees hardly any room: the backups that stay need the same data.", "几乎不会释放空间：保留的备份需要同样的数据。")),
+            Some(Freed { may_be_more: true, .. }) => (say!(v, "After {grace}, this frees at least {room} on the targets.", "{grace}后，至少可在备份目标上释放 {room}。")),
+            Some(_) => (say!(v, "After {grace}, this frees about {room} on the targets.", "{grace}后，可在备份目标上释放约 {room}。")),
+        }
+        @if !r.tried.auto_prune && r.freed.is_some_and(|freed| freed.bytes > 0) {
+            (say!(v, " Tick “Free all their room by itself” to get all of it.", "勾选“自动释放它们占用的全部空间”才能全部释放。"))
         }
     }
 }

@@ -3,25 +3,25 @@
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
 use maud::{Markup, html};
-use zoneward_consensus::model::{RefusedSource, Source};
-use zoneward_consensus::names::SourceName;
+use zoneward_consensus::model::RefusedSource;
 use zoneward_consensus::workloads::{Protocol, Workload};
 use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 use zoneward_ops::units::bytes;
 use zoneward_zone::errors::ZoneError;
 
-use super::{states, up};
+use super::source_settings::Settings;
+use super::{mirrors, states, up, way_back};
 use crate::api::actions::sources::SourcePatch;
 use crate::api::actions::{self, Basis};
 use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::views::SourceView;
-use crate::api::{Api, Problem, queries};
-use crate::web::form::{Field, Fields};
+use crate::api::{Api, queries};
+use crate::web::form::Fields;
 use crate::web::parts::{self, Tone, callout, command, english, figure, name, named};
-use crate::web::retry::{self, Retry, untrimmed, with_stored};
+use crate::web::retry::{self, Retry};
 use crate::web::visit::encoded;
-use crate::web::{Answer, Entry, Page, Visit};
+use crate::web::{Answer, Entry, Page, Visit, jobs};
 
 #[get("/sources/{id}")]
 pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
@@ -86,7 +86,9 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
         (states::source(v, setup, s).hero(title, now))
         (retry.notice(v, &["excludes"]))
         div #asks .stack data-live { (consent(v, s, allowed)) (refusal(v, s)) (states::troubles(v, setup, &s.id)) }
-        section #facts data-live { (figures(v, setup, s)) (facts(v, setup, s)) (super::mirrors::folders(v, s)) }
+        section #facts data-live { (figures(v, setup, s)) (facts(v, setup, s)) }
+        section #back data-live { (way_back::section(v, s)) (jobs::list(v, &setup.jobs, &s.id)) }
+        section #mirrors data-live { (mirrors::summary(v, setup, s)) }
         section #settings {
             h2 { (say!(v, "Settings", "选项")) }
             form.card method="post" action=(v.to(&here)) {
@@ -100,7 +102,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
             h2 { (say!(v, "Stop backing it up", "不再备份")) }
             form.card.last method="post" action=(v.to(format!("{here}/remove"))) {
                 input type="hidden" name="seen" value=(s.seen);
-                p { (say!(v, "Its files are not touched, and any backups of it stay. You can add it again.", "其中的文件不受影响，已有的备份也会保留。以后可以重新添加。")) }
+                p { (say!(v, "Its data is not touched, and any backups of it stay. You can add it again.", "其中的数据不受影响，已有的备份也会保留。以后可以重新添加。")) }
                 button.quiet.danger { (say!(v, "Remove this source", "移除此备份源")) }
             }
         }
@@ -161,17 +163,19 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
         _ if present < setup.targets.len() as u64 => say!(v, "The others are still to be made", "其余副本尚待生成"),
         _ => say!(v, "Another target would give one more", "再加一个备份目标即可多一份"),
     };
+    let has_files = matches!(s.workload(), None | Some(Workload::Docker | Workload::Remote(_)));
+    let files = s.files.filter(|_| has_files).map(|n| v.many(n, "file", "files", "个文件"));
     html! {
         dl.figures {
             (figure(say!(v, "Last backup", "上次备份"), v.moment(at), v.ago(at)))
-            (figure(say!(v, "Size", "大小"), bytes(size), v.many(s.files.unwrap_or(0), "file", "files", "个文件")))
+            (figure(say!(v, "Size", "大小"), bytes(size), files.unwrap_or_default()))
             (figure(say!(v, "Copies", "副本"), say!(v, "{present} of {wanted}", "{present} / {wanted} 份"), copies))
         }
     }
 }
 
 fn kind(v: &Visit, s: &SourceView) -> String {
-    match SourceName::parse(s.path.as_bytes()).workload() {
+    match s.workload() {
         None if s.kind == "bucket" => say!(v, "Bucket", "存储桶"),
         None => say!(v, "Folder", "文件夹"),
         Some(Workload::Stream) => say!(v, "Stream", "数据流"),
@@ -191,12 +195,15 @@ fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
             dd { @if s.last_success.is_some() { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (name(&s.path)) } } @else { (name(&s.path)) } }
             dt { (say!(v, "Device", "设备")) } dd { (devices(v, s)) }
             @if let Some(from) = &s.from { dt { (say!(v, "Address", "地址")) } dd { (name(from)) } }
-            @if matches!(SourceName::parse(s.path.as_bytes()).workload(), Some(Workload::Database(_) | Workload::Vm)) {
+            @if matches!(s.workload(), Some(Workload::Database(_) | Workload::Vm)) {
                 dt { (say!(v, "Proven by a drill", "通过演练验证")) }
                 dd { @match s.drill.as_ref().and_then(|last| last.proven.as_ref()) {
                     Some(at) => (v.moment(at)),
                     None if s.last_success.is_none() => (say!(v, "Not yet", "尚未验证")),
-                    None => { (say!(v, "Stored, not yet proven", "已存储，尚未验证")) (command(v, &format!("zoneward check --drill {}", typed(&s.path)))) }
+                    None => {
+                        (say!(v, "Stored, not yet proven", "已存储，尚未验证"))
+                        @if s.write_only { (command(v, &format!("zoneward check --drill {} --with-owner-key", typed(&s.path)))) }
+                    }
                 } }
             }
             @if let Some(coverage) = &s.coverage {
@@ -221,103 +228,5 @@ fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
                 dd { (say!(v, "Some run with each backup. They are set on the command line only.", "每次备份时会运行一些命令。它们只能在命令行中设置。")) }
             }
         } }
-    }
-}
-
-/// The fields that the forms for a new and for a known source share.
-#[derive(Default)]
-pub struct Settings {
-    pub priority: i32,
-    pub copies: Option<u8>,
-    pub excludes: Vec<String>,
-    pub exclude_caches: bool,
-    pub one_file_system: bool,
-    pub continuous: bool,
-    /// Its kind or its other settings rule that out.
-    pub hides_continuous: bool,
-    /// The form shows it only for a database.
-    pub auto_drill: Option<bool>,
-}
-
-impl Settings {
-    fn of(s: &SourceView) -> Self {
-        let SourceView { priority, copies, exclude_caches, one_file_system, continuous, .. } = *s;
-        let source =
-            Source { write_only: s.write_only, ..Source::new(Default::default(), s.path.clone().into(), Vec::new()) };
-        let hides_continuous = !continuous && (!source.can_be_continuous() || s.kind == "bucket");
-        Self {
-            priority,
-            copies,
-            excludes: s.excludes.clone(),
-            exclude_caches,
-            one_file_system,
-            continuous,
-            hides_continuous,
-            auto_drill: source.is_database().then_some(s.auto_drill),
-        }
-    }
-
-    pub fn typed(fields: &Fields) -> Result<Self, Problem> {
-        let copies = Some(fields.text("copies")).filter(|n| !n.is_empty());
-        Ok(Self {
-            priority: fields.text("priority").parse().map_err(|_| Problem::value("/priority", "-50 … 50"))?,
-            copies: copies.map(|n| n.parse().map_err(|_| Problem::value("/copies", "1 … 3"))).transpose()?,
-            excludes: untrimmed(fields, "excludes")
-                .lines()
-                .filter(|l| !l.trim().is_empty())
-                .map(str::to_owned)
-                .collect(),
-            exclude_caches: fields.has("exclude_caches"),
-            one_file_system: fields.has("one_file_system"),
-            continuous: fields.has("continuous"),
-            hides_continuous: false,
-            auto_drill: Some(fields.has("auto_drill")),
-        })
-    }
-
-    pub fn fields(&self, v: &Visit, retry: &Retry) -> Markup {
-        let (priority, stored_copies) = (self.priority, self.copies.map(|n| n.to_string()).unwrap_or_default());
-        let priorities = vec![
-            ("10".into(), say!(v, "High: cannot be replaced (3 copies)", "高：无可替代（3 份副本）")),
-            ("0".into(), say!(v, "Normal (2 copies)", "普通（2 份副本）")),
-            ("-20".into(), say!(v, "Low: can be had again (1 copy)", "低：可以重新获得（1 份副本）")),
-        ];
-        let priorities = with_stored(
-            priorities,
-            &priority.to_string(),
-            say!(v, "As it is set: {priority}", "保持现有设置：{priority}"),
-        );
-        let copies = [
-            (String::new(), say!(v, "As the priority says", "由优先级决定")),
-            ("1".into(), say!(v, "1: lost with its target", "1 份：备份目标损坏即丢失")),
-            ("2".into(), say!(v, "2: one target may fail", "2 份：可承受一个备份目标损坏")),
-            ("3".into(), say!(v, "3: two targets may fail", "3 份：可承受两个备份目标损坏")),
-        ];
-        let tick = |field: &str, stored: bool, label: String| {
-            html! {
-                label.tick { input type="checkbox" name=(field) checked[retry.is_ticked(field, "priority", stored)]; (label) }
-            }
-        };
-        let patterns = html! { (say!(v, "One name or pattern a line, such as ", "每行一个名称或匹配模式，例如 ")) code translate="no" { "*.tmp" } (say!(v, " or ", " 或 ")) code translate="no" { "Downloads/" } };
-        html! {
-            (Field::new("priority", say!(v, "Priority", "优先级"))
-                .hint(say!(v, "Sources of a higher priority are backed up first, and restored first.", "优先级高的备份源先备份，也先恢复。"))
-                .select(&priorities, &retry.value("priority", priority)))
-            (Field::new("copies", say!(v, "Copies", "副本")).select(&copies, &retry.value("copies", stored_copies)))
-            (Field::new("excludes", say!(v, "Leave out", "排除"))
-                .hint(patterns)
-                .fault(retry.fault(v, "excludes", say!(v, "A pattern cannot be used.", "有一个匹配模式无法使用。")))
-                .lines(&retry.value("excludes", self.excludes.join("\n"))))
-            div.stack {
-                (tick("exclude_caches", self.exclude_caches, say!(v, "Leave out folders that are marked as caches", "排除标记为缓存的文件夹")))
-                (tick("one_file_system", self.one_file_system, say!(v, "Leave out other disks that are mounted inside", "排除挂载在其中的其他磁盘")))
-                @if let Some(is_on) = self.auto_drill {
-                    (tick("auto_drill", is_on, say!(v, "Prove its backup with a drill each week", "每周通过演练验证它的备份")))
-                }
-                @if !self.hides_continuous {
-                    (tick("continuous", self.continuous, say!(v, "Continuous: record each change within seconds, while its device is on", "持续保护：设备开机期间，在几秒内记录每次更改")))
-                }
-            }
-        }
     }
 }

@@ -1,12 +1,14 @@
 //! A look at one version of a file: a photo, or the beginning of a text.
 
 use actix_web::web::Data;
+use zoneward_ops::errors::table;
 use zoneward_ops::units::{show_path, utc_time};
+use zoneward_pictures::{Format, Size};
 
 use super::{chosen, put_back_on, stored_name};
-use crate::api::download::{beginning, picture_type};
+use crate::api::download::beginning;
 use crate::api::share::Share;
-use crate::api::{Api, Problem};
+use crate::api::{Api, Problem, pictures};
 
 /// Bytes of a text that are shown.
 const TEXT_LEN_MAX: usize = 32 << 10;
@@ -14,7 +16,12 @@ const TEXT_LEN_MAX: usize = 32 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     Picture,
-    Text { text: String, is_cut: bool },
+    Text {
+        text: String,
+        is_cut: bool,
+    },
+    /// A picture that cannot be made, with the reason.
+    Unshown(String),
     Other,
 }
 
@@ -39,12 +46,19 @@ pub async fn content_preview(
     let (checkpoint, when) = chosen(&state, on)?;
     let on = when.at_ms().and(on).map_or_else(|| checkpoint.seq.to_string(), str::to_owned);
     let (bytes, size) = beginning((api, share), of, Some(&on), TEXT_LEN_MAX).await?;
+    let mut content = content(&bytes, size > bytes.len() as u64);
+    if Format::of_content(&bytes).is_some_and(|format| format.in_browsers().is_none()) {
+        match pictures::jpeg((api, share), of, Some(&on), Size::Screen).await {
+            Err(e) if e.failure.is(table::NO_PREVIEW) => content = Content::Unshown(e.failure.why.unwrap_or_default()),
+            made => drop(made?),
+        }
+    }
     Ok(ContentPreview {
         path: show_path(&name),
         on,
         at: utc_time(when.at_ms().unwrap_or(checkpoint.date_ms())),
         size,
-        content: content(&bytes, size > bytes.len() as u64),
+        content,
         put_back_on: put_back_on(api, share, &[name]),
     })
 }
@@ -52,7 +66,7 @@ pub async fn content_preview(
 /// The content decides, and never the name.
 fn content(bytes: &[u8], is_cut: bool) -> Content {
     let text = match std::str::from_utf8(bytes) {
-        _ if picture_type(bytes).is_some() => return Content::Picture,
+        _ if Format::of_content(bytes).is_some() => return Content::Picture,
         Ok(text) => text.into(),
         // The cut may lie in a character.
         Err(e) if is_cut && e.error_len().is_none() => String::from_utf8_lossy(&bytes[..e.valid_up_to()]),

@@ -58,7 +58,7 @@ pub async fn dry_run(api: &Data<Api>, ask: Ask) -> Result<DryRunView, Problem> {
     run_job_once(api, (Lane::Size, PATIENCE), ask, compare).await?.map_err(later)?
 }
 
-fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<Result<DryRunView, Problem>, ZoneError> {
+fn compare(api: &Api, watch: &std::sync::Arc<Watch>, ask: Ask) -> Result<Result<DryRunView, Problem>, ZoneError> {
     let view = ask.view(&api.node, &watch.stop)?;
     if let Err(lacking) =
         all_held(&view.zone, &History::watched(&view.zone, Default::default()), view.checkpoint, &ask.paths)?

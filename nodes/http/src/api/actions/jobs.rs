@@ -1,0 +1,181 @@
+//! Work on one source that outlasts its request: drills, private copies, loads, and the changes of mirrors (decision 0361).
+
+mod databases;
+mod mirrors;
+mod shapes;
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use actix_web::web::Data;
+use parking_lot::{Condvar, Mutex};
+use zoneward_consensus::model::Source;
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::workloads::Watch;
+use zoneward_ops::{Asker, Context, Outcome};
+use zoneward_sectors::ids::CopyId;
+use zoneward_zone::clock::now_ms;
+
+pub use self::shapes::{Action, JobFailure, JobResult, JobState, JobView};
+use crate::api::changes::operate;
+use crate::api::queries::setup::known_source;
+use crate::api::{Api, Problem};
+
+/// Jobs that run at once, and that are kept.
+const RUNNING_MAX: usize = 4;
+const KEPT_MAX: usize = 32;
+/// Steps and warnings that a job keeps.
+const LINES_MAX: usize = 30;
+/// A daemon that stops waits so long for its jobs to drop what they have half loaded.
+const END_WAIT: Duration = Duration::from_secs(120);
+
+/// The work of a job whose request was found in order.
+type Work = Box<dyn FnOnce(&Context, &Job) -> Result<JobResult, Failure> + Send>;
+
+struct Job {
+    source: Source,
+    view: Mutex<JobView>,
+    ended: Condvar,
+    watch: Watch,
+}
+
+impl Job {
+    fn view(&self) -> JobView {
+        let bytes = self.watch.read.load(Ordering::Relaxed) + self.watch.files.bytes.load(Ordering::Relaxed);
+        JobView { bytes, ..self.view.lock().clone() }
+    }
+
+    fn is_over(&self) -> bool {
+        self.view.lock().state.is_over()
+    }
+
+    fn stop(&self) {
+        self.watch.files.stop.store(true, Ordering::SeqCst);
+    }
+
+    fn note_step(&self, step: String) {
+        let steps = &mut self.view.lock().steps;
+        steps.extend((steps.len() < LINES_MAX).then_some(step));
+    }
+
+    /// Keeps the warnings of an operation.
+    fn value<T>(&self, outcome: Outcome<T>) -> T {
+        let warnings = &mut self.view.lock().warnings;
+        warnings.extend(outcome.warnings);
+        warnings.truncate(LINES_MAX);
+        outcome.value
+    }
+
+    fn end(&self, api: &Api, done: Result<JobResult, Failure>) {
+        let mut view = self.view.lock();
+        view.state = match &done {
+            Ok(_) => JobState::Done,
+            Err(e) if e.exit == exit::INTERRUPTED => JobState::Stopped,
+            Err(_) => JobState::Failed,
+        };
+        view.failure = done.as_ref().err().filter(|_| view.state == JobState::Failed).map(|e| JobFailure {
+            result_code: e.code,
+            what: api.outside(&e.what),
+            why: e.why.as_deref().map(|why| api.outside(why)),
+            help: e.help.clone(),
+        });
+        view.result = done.unwrap_or_default();
+        self.ended.notify_all();
+    }
+}
+
+/// The newest first.
+#[derive(Default)]
+pub struct Jobs(Mutex<VecDeque<Arc<Job>>>);
+
+impl Jobs {
+    /// Stops all jobs, and waits for them.
+    pub fn end(&self) {
+        let all = self.0.lock().clone();
+        all.iter().for_each(|job| job.stop());
+        let until = Instant::now() + END_WAIT;
+        for job in all {
+            job.ended.wait_while_until(&mut job.view.lock(), |view| !view.state.is_over(), until);
+        }
+    }
+
+    fn find(&self, id: &str) -> Result<Arc<Job>, Problem> {
+        let found = self.0.lock().iter().find(|job| job.view.lock().id == id).cloned();
+        found.ok_or_else(|| Problem::not_found("no job has this id; a daemon keeps its last 32, until it stops"))
+    }
+}
+
+pub fn all(api: &Api) -> Vec<JobView> {
+    api.jobs.0.lock().iter().map(|job| job.view()).collect()
+}
+
+pub fn job(api: &Api, id: &str) -> Result<JobView, Problem> {
+    Ok(api.jobs.find(id)?.view())
+}
+
+pub async fn stop(api: &Data<Api>, by: Asker, id: &str) -> Result<JobView, Problem> {
+    operate(api, by, |cx| cx.require_setup()).await?;
+    Ok(api.jobs.find(id).inspect(|job| job.stop())?.view())
+}
+
+/// Begins a job, or returns the same one that runs already.
+pub async fn begin(api: &Data<Api>, by: Asker, source: &str, action: Action) -> Result<JobView, Problem> {
+    operate(api, by, |cx| cx.require_setup()).await?;
+    let state = api.now();
+    let source = known_source(&state, source)?;
+    let work = match action.clone() {
+        Action::Drill {} => databases::drill(source),
+        Action::Start { on } => databases::start(api, source, on),
+        Action::Load { on, database, table, server, new_name } => {
+            databases::load(api, source, on, databases::Load { database, table, server, new_name })
+        }
+        Action::AddMirror { to } => mirrors::add(&to),
+        Action::RemoveMirror {} => Ok(mirrors::remove()),
+        Action::Switch { to, with } => mirrors::switch(&state, mirrors::together(&state, source, &with)?, &to),
+        Action::Takeover { with, apply } => Ok(mirrors::takeover(mirrors::together(&state, source, &with)?, apply)),
+        Action::Rejoin { apply } => Ok(mirrors::rejoin(apply)),
+    }?;
+    let mut all = api.jobs.0.lock();
+    let running: Vec<JobView> = all.iter().map(|job| job.view()).filter(|view| !view.state.is_over()).collect();
+    let of_source = || running.iter().filter(|view| view.source == source.id.to_string());
+    if let Some(same) = of_source().find(|view| view.request == action) {
+        return Ok(same.clone());
+    }
+    if of_source().any(|view| view.state == JobState::Running) {
+        return Err(Problem::conflict("another job works on this source"));
+    }
+    if running.len() >= RUNNING_MAX {
+        return Err(Problem::too_many("other jobs or private copies are running", 5));
+    }
+    let view = JobView {
+        id: CopyId::random().to_string(),
+        source: source.id.to_string(),
+        name: show_path(&source.path),
+        started: utc_time(now_ms()),
+        ..JobView::of(action)
+    };
+    let job = Arc::new(Job {
+        source: source.clone(),
+        view: view.clone().into(),
+        ended: Condvar::new(),
+        watch: Watch::default(),
+    });
+    spawn(api.clone(), by, job.clone(), work)?;
+    all.push_front(job);
+    if let Some(oldest) = all.iter().rposition(|job| job.is_over()).filter(|_| all.len() > KEPT_MAX) {
+        all.remove(oldest);
+    }
+    Ok(view)
+}
+
+fn spawn(api: Data<Api>, by: Asker, job: Arc<Job>, work: Work) -> Result<(), Problem> {
+    let run = move || {
+        let done = catch_unwind(AssertUnwindSafe(|| work(&api.context(by), &job)));
+        job.end(&api, done.unwrap_or_else(|_| Err(*Problem::internal("the job ended without a result").failure)));
+    };
+    std::thread::Builder::new().name("job".into()).spawn(run).map(drop).map_err(|e| Problem::internal(e.to_string()))
+}

@@ -1,0 +1,128 @@
+//! The jobs that bring a stored database to life.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use actix_web::web::Data;
+use zoneward_backup::health::drill::Chooser;
+use zoneward_backup::repack::readers::Reader;
+use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::moments::{When, doubt_text};
+use zoneward_ops::recover::rest::note_restored;
+use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::workloads::{self, RestoreInto, Restored, Room, Running};
+use zoneward_ops::{Context, Outcome};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::shared::lookout::with_lookout;
+use zoneward_zone::errors::WorkloadError;
+
+use super::{Job, JobResult, JobState, Work};
+use crate::api::queries::databases::{no_database, state_of};
+use crate::api::queries::setup::known_source;
+use crate::api::{Api, Problem};
+
+/// A private copy that nobody has ended is removed after this time: it lies on a disk, unencrypted.
+const COPY_LIFE: Duration = Duration::from_secs(24 * 3600);
+
+fn as_of(checkpoint: Option<&Checkpoint>, source: &Source) -> Option<String> {
+    Some(utc_time(checkpoint?.content_of(source.id)?.as_of_ms))
+}
+
+pub fn drill(source: &Source) -> Result<Work, Problem> {
+    if !source.takes_drills() {
+        return Err(Problem::value("/action", "only a database server or a machine has drills"));
+    }
+    Ok(Box::new(|cx, job| {
+        let _reader = Reader::in_home(cx.home());
+        let (seq, finding) = job.value(workloads::drill(cx, job.source.id, Chooser::Zone, &job.watch)?);
+        let name = show_path(&job.source.path);
+        let failed =
+            |why| Failure::new(table::DRILL_FAILED, format!("the drill of {name} in backup {seq} failed")).why(why);
+        let as_of = as_of(cx.state().checkpoints.values().find(|c| c.seq == seq), &job.source);
+        Ok(JobResult { as_of, count: finding.map_err(failed)? as u64, names: Vec::new() })
+    }))
+}
+
+/// Runs an operation on the zone as it was then. Returns the time of that data too.
+fn then<T>(
+    (api, cx, job): (&Api, &Context, &Job),
+    (checkpoint, when): (CheckpointId, When),
+    operation: impl FnOnce(&Context, CheckpointId) -> Result<T, Failure>,
+) -> Result<(T, Option<String>), Failure> {
+    let _reader = Reader::in_home(cx.home());
+    let name = cx.state().name_on(cx.me(), &job.source);
+    let mut view = when.open(api.node.zone(None)?, checkpoint, &[name], &job.watch.files.stop)?;
+    job.value(Outcome::with_warnings((), view.doubts.iter().map(|doubt| doubt_text(&doubt.why)).collect()));
+    let as_of = as_of(view.zone.state().checkpoints.get(&view.checkpoint), &job.source);
+    let mut earlier = Context::of_zone(&mut view.zone, || None);
+    earlier.asker = cx.asker;
+    Ok((operation(&earlier, view.checkpoint)?, as_of))
+}
+
+pub fn start(api: &Data<Api>, source: &Source, on: Option<String>) -> Result<Work, Problem> {
+    let state = state_of(&api.now(), source, on.as_deref())?;
+    let api = api.clone();
+    Ok(Box::new(move |cx, job| {
+        let name = show_path(&job.source.path);
+        let start = |cx: &Context, checkpoint| workloads::start_temporary(cx, checkpoint, &name, &job.watch);
+        let ((started, _folder), as_of) = then((&api, cx, job), state, start)?;
+        let Running::Server(copy) = job.value(started) else { return Err(*no_database().failure) };
+        {
+            let mut view = job.view.lock();
+            view.result = JobResult { as_of: as_of.clone(), names: vec![copy.socket().into()], count: 0 };
+            view.state = JobState::Ready;
+        }
+        let since = Instant::now();
+        let is_over = || job.watch.files.stop.load(Ordering::Relaxed) || since.elapsed() > COPY_LIFE;
+        let (served, _) = with_lookout(|| is_over().then_some(WorkloadError::Stopped), |stop| copy.serve(stop));
+        served.map_err(|e| e.of(&job.source.path))?;
+        Ok(JobResult { as_of, ..JobResult::default() })
+    }))
+}
+
+pub struct Load {
+    pub database: Option<String>,
+    pub table: Option<String>,
+    pub server: Option<String>,
+    pub new_name: Option<String>,
+}
+
+pub fn load(api: &Data<Api>, source: &Source, on: Option<String>, load: Load) -> Result<Work, Problem> {
+    let now = api.now();
+    let state = state_of(&now, source, on.as_deref())?;
+    let server = load.server.map_or(Ok(source), |id| known_source(&now, &id))?;
+    if server.workload() != source.workload() || !server.is_on(api.node.id()) {
+        return Err(Problem::value("/server", "a server of the same kind on this device is needed"));
+    }
+    let inside = |server: &Source, database: Option<String>| {
+        show_path(&server.path) + &database.map(|name| format!("/{name}")).unwrap_or_default()
+    };
+    let is_whole_in_place = load.database.is_none() && server.id == source.id;
+    let stored = inside(source, load.database);
+    let into = inside(server, load.new_name);
+    let api = api.clone();
+    Ok(Box::new(move |cx, job| {
+        let (restored, as_of) = then((&api, cx, job), state, |cx, checkpoint| {
+            let table = load.table.as_deref();
+            let request = RestoreInto {
+                checkpoint,
+                stored: &stored,
+                into: &into,
+                table,
+                as_stored: false,
+                overwrite: false,
+                room: Room::None,
+            };
+            workloads::restore_into(cx, &request, &job.watch)
+        })?;
+        let Restored::Databases(loaded) = job.value(restored) else { return Err(*no_database().failure) };
+        let users = (!loaded.users.is_empty())
+            .then(|| format!("these users were missing, and are back: {}", loaded.users.join(", ")));
+        note_restored(cx.home(), is_whole_in_place.then_some(job.source.id));
+        Ok(job.value(Outcome::with_warnings(
+            JobResult { as_of, names: loaded.made, count: 0 },
+            users.into_iter().collect(),
+        )))
+    }))
+}

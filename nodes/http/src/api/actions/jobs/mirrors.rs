@@ -1,0 +1,77 @@
+//! The jobs on this device's folder of a mirrored source. None sets a command, or takes a folder that holds files.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::mirrors::How;
+use zoneward_consensus::model::{Source, State};
+use zoneward_ops::Outcome;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::mirrors::{self, AddMirror, Moved, SettingsChange, Takeover, Watch};
+use zoneward_ops::units::{show_path, shown, utc_time};
+use zoneward_restore::mirror::Names;
+use zoneward_sectors::ids::SourceId;
+
+use super::{Job, JobResult, LINES_MAX, Work};
+use crate::api::Problem;
+use crate::api::actions::sources::path_of;
+use crate::api::queries::setup::known_source;
+
+fn watched<T>(job: &Job, operation: impl FnOnce(&Watch) -> Result<Outcome<T>, Failure>) -> Result<T, Failure> {
+    Ok(job.value(operation(&Watch { progress: &job.watch.files, say: &|step| job.note_step(step) })?))
+}
+
+/// The sources of one move, sorted.
+pub fn together(state: &State, source: &Source, others: &[String]) -> Result<Vec<SourceId>, Problem> {
+    let all = others.iter().map(|id| Ok(known_source(state, id)?.id)).chain([Ok(source.id)]);
+    Ok(all.collect::<Result<BTreeSet<_>, Problem>>()?.into_iter().collect())
+}
+
+pub fn add(to: &str) -> Result<Work, Problem> {
+    let to = path_of(to.as_bytes(), "/to")?;
+    Ok(Box::new(move |cx, job| {
+        let request = AddMirror { source: job.source.id, to, adopt: false, settings: SettingsChange::default() };
+        let path = watched(job, |watch| mirrors::add(cx, &request, watch))?;
+        Ok(JobResult { names: vec![shown(&path)], ..JobResult::default() })
+    }))
+}
+
+pub fn remove() -> Work {
+    Box::new(|cx, job| {
+        let path = watched(job, |watch| mirrors::remove(cx, job.source.id, cx.me(), watch))?;
+        Ok(JobResult { names: vec![shown(&path)], ..JobResult::default() })
+    })
+}
+
+fn of_move(state: &State, moved: &[Moved]) -> JobResult {
+    let as_of = moved.iter().map(|one| one.as_of_ms(state)).min().map(utc_time);
+    JobResult { as_of, names: moved.iter().map(|one| show_path(&one.path)).collect(), count: 0 }
+}
+
+pub fn switch(state: &State, sources: Vec<SourceId>, to: &str) -> Result<Work, Problem> {
+    let device = state.nodes.keys().copied().find(|id| state.label(*id) == to);
+    let device = device.ok_or_else(|| Problem::value("/to", "no device has this name"))?;
+    Ok(Box::new(move |cx, job| {
+        let moved = watched(job, |watch| mirrors::switch(cx, (&sources, device, How::Switch), watch))?;
+        Ok(of_move(&cx.state(), &moved))
+    }))
+}
+
+pub fn takeover(sources: Vec<SourceId>, apply: bool) -> Work {
+    Box::new(move |cx, job| {
+        let moved = watched(job, |watch| mirrors::takeover(cx, &Takeover { sources, checkpoint: None, apply }, watch))?;
+        Ok(of_move(&cx.state(), &moved))
+    })
+}
+
+pub fn rejoin(apply: bool) -> Work {
+    Box::new(move |cx, job| {
+        let lists: Vec<Names> = if apply {
+            vec![watched(job, |watch| mirrors::rejoin(cx, job.source.id, watch))?.1.put_aside]
+        } else {
+            let found = watched(job, |watch| mirrors::divergence(cx, job.source.id, watch))?;
+            vec![found.both, found.here]
+        };
+        let names = lists.iter().flat_map(|list| &list.first).take(LINES_MAX).map(|path| show_path(path)).collect();
+        Ok(JobResult { as_of: None, names, count: lists.iter().map(|list| list.count).sum() })
+    })
+}

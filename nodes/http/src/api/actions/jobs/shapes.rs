@@ -1,0 +1,124 @@
+//! The request for a job, and a job as clients see it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The work of a job. It is done on the answering device. `on` is a checkpoint's number or id, or a time; without it the
+/// newest state is taken.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
+#[schema(as = NewJob)]
+pub enum Action {
+    /// Starts the newest backup of a database or a machine, tests it, and removes it.
+    Drill {},
+    /// Runs a private copy of a database server until the job is stopped, for a day at most. Then the copy is removed.
+    Start { on: Option<String> },
+    /// Loads one table, one database or all into a server. A database that exists there is refused.
+    Load {
+        on: Option<String>,
+        database: Option<String>,
+        table: Option<String>,
+        /// The id of a source of this device; the job's own source if nothing is said.
+        server: Option<String>,
+        new_name: Option<String>,
+    },
+    /// Makes a new or empty folder follow the source.
+    AddMirror { to: String },
+    /// Ends this device's mirror. Its files stay.
+    RemoveMirror {},
+    /// Hands the live folder to its mirror on the device of this name.
+    Switch {
+        to: String,
+        /// The ids of further sources that move in the same step.
+        #[serde(default)]
+        with: Vec<String>,
+    },
+    /// Makes this device's mirror live. Without `apply`, the result only says which state it would have.
+    Takeover {
+        #[serde(default)]
+        with: Vec<String>,
+        #[serde(default)]
+        apply: bool,
+    },
+    /// Makes a folder that is apart a mirror. Without `apply`, the result only names the files that differ.
+    Rejoin {
+        #[serde(default)]
+        apply: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    Running,
+    /// A private copy answers.
+    Ready,
+    Done,
+    Failed,
+    Stopped,
+}
+
+impl JobState {
+    pub fn is_over(self) -> bool {
+        !matches!(self, Self::Running | Self::Ready)
+    }
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Job)]
+pub struct JobView {
+    pub id: String,
+    /// The source's id, and its path when the job began.
+    pub source: String,
+    pub name: String,
+    pub request: Action,
+    pub state: JobState,
+    #[schema(format = DateTime)]
+    pub started: String,
+    /// Bytes that were loaded or written.
+    pub bytes: u64,
+    /// The long steps that have begun.
+    pub steps: Vec<String>,
+    pub warnings: Vec<String>,
+    pub result: JobResult,
+    pub failure: Option<JobFailure>,
+}
+
+impl JobView {
+    pub fn of(request: Action) -> Self {
+        Self {
+            id: String::new(),
+            source: String::new(),
+            name: String::new(),
+            request,
+            state: JobState::Running,
+            started: String::new(),
+            bytes: 0,
+            steps: Vec::new(),
+            warnings: Vec::new(),
+            result: JobResult::default(),
+            failure: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct JobResult {
+    /// The time of the data that was taken. Of several sources: the oldest.
+    #[schema(format = DateTime)]
+    pub as_of: Option<String>,
+    /// `start`: the copy's socket. `load`: the new databases. `rejoin`: the first files that differ or were put aside. Else
+    /// the mirrors' folders.
+    pub names: Vec<String>,
+    /// `drill`: the tables or disks that were found. `rejoin`: the number of all those files.
+    pub count: u64,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct JobFailure {
+    /// `zoneward explain` explains it.
+    pub result_code: u16,
+    pub what: String,
+    pub why: Option<String>,
+    pub help: Option<String>,
+}

@@ -1,0 +1,204 @@
+//! Thumbnails, and previews of formats that no browser shows. They lie only in memory, and `zoneward_pictures` makes them.
+
+use std::collections::{HashMap, VecDeque};
+use std::io::{self, Cursor, Read};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use actix_web::web::{Bytes, Data};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::moments::When;
+use zoneward_pictures::{Converter, Format, INPUT_LEN_MAX, Size};
+use zoneward_restore::history::History;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_sectors::ids::{CheckpointId, Digest};
+use zoneward_sectors::restore::{InOrder, NoCopy, Piece};
+use zoneward_sources::shared::sandbox::unused_id;
+use zoneward_sources::shared::tool::{Patience, Tool, which};
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::ZoneError;
+
+use super::changes::aside;
+use super::download::{Reader, missing};
+use super::file_jobs::unread;
+use super::queries::files::{chosen, stored_name};
+use super::share::Share;
+use super::{Api, Problem};
+
+/// Pictures that are made at once, and the longest wait for such a place or for a decoder.
+const AT_ONCE: usize = 4;
+const WAIT: Duration = Duration::from_secs(120);
+/// Bytes of finished pictures that are kept.
+const KEPT_LEN_MAX: usize = 16 << 20;
+/// Opened backups that are kept, and for how long. Each holds files of its targets open.
+const OPENED_MAX: usize = 8;
+const OPENED: Duration = Duration::from_secs(10);
+const AHEAD_LEN: u64 = 4 << 20;
+
+/// A backup or a moment, opened once for all tiles of a page.
+struct Opened {
+    history: History,
+    opener: Arc<Opener>,
+    checkpoint: CheckpointId,
+}
+
+type Slot = OnceLock<Result<Opened, Problem>>;
+
+pub struct Pictures {
+    places: Arc<Semaphore>,
+    opened: Mutex<HashMap<String, Weak<Slot>>>,
+    /// By size and content, the oldest first.
+    kept: Mutex<VecDeque<(Digest, Bytes)>>,
+}
+
+impl Default for Pictures {
+    fn default() -> Self {
+        Self { places: Arc::new(Semaphore::new(AT_ONCE)), opened: Mutex::default(), kept: Mutex::default() }
+    }
+}
+
+impl Pictures {
+    fn slot(&self, key: String) -> Arc<Slot> {
+        let mut all = self.opened.lock();
+        all.retain(|_, slot| slot.strong_count() > 0);
+        if let Some(known) = all.get(&key).and_then(Weak::upgrade) {
+            return known;
+        }
+        let slot = Arc::<Slot>::default();
+        if all.len() < OPENED_MAX {
+            all.insert(key, Arc::downgrade(&slot));
+            let held = slot.clone();
+            actix_web::rt::spawn(async move {
+                tokio::time::sleep(OPENED).await;
+                aside(move || drop(held)).await
+            });
+        }
+        slot
+    }
+
+    /// The next picture opens its backup anew. A page that lists the newest moment may have a file that an older look lacks.
+    pub fn reopen(&self) {
+        self.opened.lock().clear();
+    }
+
+    fn keep(&self, key: Digest, picture: Bytes) {
+        let mut all = self.kept.lock();
+        all.push_back((key, picture));
+        let mut len: usize = all.iter().map(|(_, picture)| picture.len()).sum();
+        while len > KEPT_LEN_MAX {
+            len -= all.pop_front().map_or(len, |(_, oldest)| oldest.len());
+        }
+    }
+}
+
+/// A stored file as a JPEG.
+pub async fn jpeg((api, share): Reader<'_>, of: &str, on: Option<&str>, size: Size) -> Result<Bytes, Problem> {
+    let name = stored_name("of", of)?;
+    let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
+    let place = tokio::time::timeout(WAIT, api.pictures.places.clone().acquire_owned()).await;
+    let place = place.map_err(|_| Problem::too_many("other pictures are being made", 5))?;
+    // A moment is opened only for the sources around the name.
+    let state = api.now();
+    let sources = (when != When::Checkpoint).then(|| when.sources(&state, api.node.id(), std::slice::from_ref(&name)));
+    let sources = Vec::from_iter(sources.into_iter().flatten().map(|source| source.id));
+    let slot = api.pictures.slot(format!("{:?}", (share, checkpoint, when, sources)));
+    let api = Data::clone(api);
+    let share = share.clone();
+    aside(move || {
+        let _place = place;
+        let opened = slot.get_or_init(|| open(&api, &share, (checkpoint, when), &name).map_err(|e| unread(&api, e)));
+        of_file(&api, opened.as_ref().map_err(Problem::clone)?, &name, size)
+    })
+    .await?
+}
+
+fn open(api: &Api, share: &Share, (checkpoint, when): (CheckpointId, When), name: &[u8]) -> Result<Opened, ZoneError> {
+    let view = when.open(share.zone(&api.node)?, checkpoint, &[name.to_vec()], &api.node.stop)?;
+    let history = History::watched(&view.zone, Arc::default());
+    Ok(Opened { history, opener: Arc::new(view.zone.opener()), checkpoint: view.checkpoint })
+}
+
+fn unshown(why: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, Failure::new(table::NO_PREVIEW, "this file has no preview").why(why))
+}
+
+fn of_file(api: &Api, opened: &Opened, name: &[u8], size: Size) -> Result<Bytes, Problem> {
+    let file = opened.history.entry(opened.checkpoint, name).map_err(|e| unread(api, e))?;
+    let file = file.filter(|file| file.meta.kind == Kind::File).ok_or_else(missing)?;
+    if file.extents.sums().len > INPUT_LEN_MAX {
+        return Err(unshown(format!("it is larger than {} MiB", INPUT_LEN_MAX >> 20)));
+    }
+    let extents = file.extents.to_vec().map_err(|e| Problem::internal(e.to_string()))?;
+    let marks = extents.iter().flat_map(|extent| match extent {
+        Extent::Data { fingerprint, .. } => fingerprint.to_vec(),
+        Extent::Hole(len) => len.to_le_bytes().to_vec(),
+    });
+    let key = sha256(&[&size.side().to_le_bytes(), &Vec::from_iter(marks)]);
+    if let Some((_, kept)) = api.pictures.kept.lock().iter().find(|(known, _)| *known == key) {
+        return Ok(kept.clone());
+    }
+    // The first extent of a photo mostly has its thumbnail. The others are fetched only if the decoder reads on.
+    let opener = &opened.opener;
+    let read =
+        |part: &[Extent]| InOrder::new(opener.clone(), *opener.fingerprint_key(), part.to_vec().into(), AHEAD_LEN);
+    let (first, rest) = extents.split_at(extents.len().min(1));
+    let mut content = Content { pieces: read(first).chain(read(rest)), piece: None, failure: None };
+    let made = convert(&mut content, size, &Patience { silence: WAIT, stop: api.node.stop.clone() });
+    if let Some(failure) = content.failure {
+        return Err(unread(api, failure.into()));
+    }
+    let picture = Bytes::from(made.map_err(unshown)?.into_boxed_slice());
+    api.pictures.keep(key, picture.clone());
+    Ok(picture)
+}
+
+/// The program that these names need for their thumbnails, if this device lacks it.
+pub fn lacking_converter<'a>(names: impl Iterator<Item = &'a str>) -> Option<Converter> {
+    let mut needed = Vec::from_iter(names.filter_map(|name| Format::of_name(name)?.converter(Size::Tile)));
+    needed.sort_by_key(|converter| converter.program);
+    needed.dedup();
+    needed.into_iter().find(|converter| which(converter.program).is_none())
+}
+
+fn convert(content: &mut (dyn Read + Send), size: Size, patience: &Patience) -> Result<Vec<u8>, String> {
+    let mut head = Vec::new();
+    content.take(16).read_to_end(&mut head).map_err(|e| e.to_string())?;
+    let format = Format::of_content(&head).ok_or("this file is no picture")?;
+    let run = |name, converter, input: &mut (dyn Read + Send)| {
+        let tool = Tool::start(name, &mut zoneward_pictures::child(size, unused_id(), converter), patience);
+        tool.and_then(|tool| tool.filter(input)).map_err(|e| e.to_string())
+    };
+    let content = &mut head.chain(content);
+    let Some(converter) = format.converter(size) else { return run("zoneward", None, content) };
+    let Converter { program, package, .. } = converter;
+    let path = which(program).ok_or_else(|| format!("this device lacks {program}, from the package {package}"))?;
+    let png = run(program, Some((converter, &*path)), content)?;
+    run("zoneward", None, &mut &png[..])
+}
+
+/// The pieces of a file as one stream. It keeps a target's failure apart from that of the decoder.
+struct Content<I> {
+    pieces: I,
+    piece: Option<Cursor<Piece>>,
+    failure: Option<NoCopy>,
+}
+
+impl<I: Iterator<Item = Result<Piece, NoCopy>>> Read for Content<I> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let len = self.piece.as_mut().map_or(Ok(0), |piece| piece.read(buf))?;
+            match (len == 0 && !buf.is_empty()).then(|| self.pieces.next()).flatten() {
+                None => return Ok(len),
+                Some(Ok(piece)) => self.piece = Some(Cursor::new(piece)),
+                Some(Err(failure)) => {
+                    self.failure = Some(failure);
+                    return Err(io::ErrorKind::Other.into());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The backups of a database server, and the databases and tables in one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use actix_web::web::Data;
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_consensus::model::{Source, State};
+use zoneward_ops::moments::When;
+use zoneward_ops::units::{show_path, utc_time};
+use zoneward_restore::history::History;
+use zoneward_restore::moment::View;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sources::database::stored::Stored;
+
+use super::files::chosen;
+use super::setup::known_source;
+use crate::api::file_jobs::{Lane, Pending, run_job_at};
+use crate::api::share::Share;
+use crate::api::{Api, Problem};
+
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Databases)]
+pub struct DatabasesView {
+    /// The time of the data.
+    #[schema(format = DateTime)]
+    pub as_of: Option<String>,
+    /// Set while the backup is read. `databases` is empty then.
+    pub reading: Option<Pending>,
+    /// The tables of each database. A continuous source has no list of tables, and names the databases of its last backup.
+    pub databases: BTreeMap<String, BTreeSet<String>>,
+}
+
+pub fn no_database() -> Problem {
+    Problem::value("/action", "this source is no database server")
+}
+
+/// The state of a database server that `on` means; the newest one without it.
+pub fn state_of(state: &State, source: &Source, on: Option<&str>) -> Result<(CheckpointId, When), Problem> {
+    if !source.is_database() {
+        return Err(no_database());
+    }
+    let (checkpoint, when) = chosen(state, on.or(Some("latest")))?;
+    if when.at_ms().is_none() && checkpoint.content_of(source.id).is_none() {
+        return Err(Problem::value("on", format!("backup {} holds no {}", checkpoint.seq, show_path(&source.path))));
+    }
+    Ok((checkpoint.id, when))
+}
+
+/// The number and the time of each backup that has read a source, the newest first.
+pub fn backups(api: &Api, source: &str) -> Result<Vec<(u64, u64)>, Problem> {
+    let state = api.now();
+    let id = known_source(&state, source)?.id;
+    let kept = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none());
+    let mut all = Vec::from_iter(kept.filter_map(|c| Some((c.seq, c.content_of(id)?.as_of_ms))));
+    all.dedup_by_key(|(_, as_of_ms)| *as_of_ms);
+    Ok(all)
+}
+
+pub async fn databases(
+    api: &Data<Api>,
+    source: &str,
+    on: Option<&str>,
+    patience: Duration,
+) -> Result<DatabasesView, Problem> {
+    let state = api.now();
+    let source = known_source(&state, source)?;
+    let (checkpoint, when) = state_of(&state, source, on)?;
+    let read = |view: &View, _: &History, id| {
+        let state = view.zone.state();
+        let Some((checkpoint, source)) = state.checkpoints.get(&view.checkpoint).zip(state.source_ever(id)) else {
+            return Ok(DatabasesView::default());
+        };
+        let stored = Stored::open(&view.zone, checkpoint, source, Default::default())?;
+        let as_of = checkpoint.content_of(id).map(|task| utc_time(task.as_of_ms));
+        Ok(DatabasesView { as_of, reading: None, databases: stored.databases().map_err(|e| e.of(&source.path))? })
+    };
+    let names = vec![state.name_on(api.node.id(), source)];
+    let found =
+        run_job_at((api, &Share::All), (Lane::Folder, patience), (checkpoint, when, names), source.id, read).await?;
+    Ok(found.unwrap_or_else(|reading| DatabasesView { reading: Some(reading), ..DatabasesView::default() }))
+}

@@ -1,0 +1,150 @@
+//! The times at which a continuous source changed, so that nobody has to guess a moment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_consensus::continuous::Span;
+use zoneward_consensus::model::Source;
+use zoneward_restore::history::{History, Pick, Watch};
+use zoneward_sectors::entry::Kind;
+use zoneward_sources::database::stored::Stored;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use crate::units::{show_path, utc_time};
+
+/// A stretch is cut into so many slots. All changes in one slot are told as one.
+const SLOTS: u64 = 120;
+const NAMES_MAX: usize = 3;
+
+/// One change, or several that lie close together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = SourceChange)]
+pub struct ChangeView {
+    /// The last covered time that lacks it.
+    #[schema(format = DateTime)]
+    pub before: Option<String>,
+    /// When its first and its last part were recorded.
+    #[schema(format = DateTime)]
+    pub first: String,
+    #[schema(format = DateTime)]
+    pub last: String,
+    /// Saves and deletions in a folder.
+    pub written: u64,
+    pub deleted: u64,
+    /// Some of those names, the deleted ones first.
+    pub names: Vec<String>,
+    /// Bytes by which the log of a database has grown at least.
+    pub log_bytes: u64,
+}
+
+struct Slot {
+    before_ms: u64,
+    recorded: Span,
+    change: ChangeView,
+}
+
+/// Sums up the changes of one stretch.
+pub struct Tally<'a> {
+    covered: &'a [Span],
+    stretch: Span,
+    slots: BTreeMap<u64, Slot>,
+}
+
+impl<'a> Tally<'a> {
+    pub fn new(covered: &'a [Span], wanted: Span) -> Self {
+        let from_ms = wanted.from_ms.max(covered.first().map_or(0, |span| span.from_ms));
+        let until_ms = wanted.until_ms.min(covered.last().map_or(0, |span| span.until_ms));
+        Self { covered, stretch: Span { from_ms, until_ms }, slots: BTreeMap::new() }
+    }
+
+    fn slot(&mut self, before_ms: u64, at_ms: u64) -> Option<&mut ChangeView> {
+        let Span { from_ms, until_ms } = Some(self.stretch).filter(|stretch| stretch.holds(at_ms))?;
+        let new = Slot { before_ms, recorded: Span { from_ms: at_ms, until_ms: at_ms }, change: ChangeView::default() };
+        let slot = self.slots.entry((at_ms - from_ms) / ((until_ms - from_ms) / SLOTS + 1)).or_insert(new);
+        slot.before_ms = slot.before_ms.min(before_ms);
+        slot.recorded = Span { from_ms: slot.recorded.from_ms.min(at_ms), until_ms: slot.recorded.until_ms.max(at_ms) };
+        Some(&mut slot.change)
+    }
+
+    fn count_file(&mut self, at_ms: u64, path: &[u8], is_deleted: bool) {
+        let Some(change) = self.slot(at_ms.saturating_sub(1), at_ms) else { return };
+        let place = change.names.len().min(if is_deleted { change.deleted as usize } else { usize::MAX });
+        *(if is_deleted { &mut change.deleted } else { &mut change.written }) += 1;
+        let name = (place < NAMES_MAX).then(|| show_path(path.rsplit(|b| *b == b'/').next().unwrap_or(path)));
+        if let Some(name) = name.filter(|name| !change.names.contains(name)) {
+            change.names.insert(place, name);
+            change.names.truncate(NAMES_MAX);
+        }
+    }
+
+    /// Counts all changes that can be read. The history must have the source's moments.
+    pub fn read(&mut self, zone: &Zone, history: &History, source: &Source, watch: &Watch) -> Result<(), ZoneError> {
+        if source.workload().is_none() {
+            return history.each_save(Pick::Within(&zone.state().name_on(zone.node(), source)), |save| {
+                // A folder changes with each file in it.
+                if save.item.as_ref().is_none_or(|item| item.meta.kind != Kind::Dir) {
+                    self.count_file(save.at_ms, &save.name, save.item.is_none());
+                }
+            });
+        }
+        let Some(view) = zoneward_restore::moment::newest(zone, &[source.id], &watch.stop)? else { return Ok(()) };
+        // Each history has its marks in its last backup.
+        let logs = view.zone.state().bases(source.id).into_iter().filter_map(|(c, _, base)| Some((base.log?, c.id)));
+        let mut histories = BTreeMap::from_iter(logs.map(|(log, id)| (log.from_ms, (log.until_ms, id))));
+        histories.last_entry().into_iter().for_each(|newest| *newest.into_mut() = (u64::MAX, view.checkpoint));
+        histories
+            .retain(|from_ms, (until_ms, _)| *from_ms <= self.stretch.until_ms && *until_ms >= self.stretch.from_ms);
+        let mut counted_ms = 0;
+        for checkpoint in histories.values().filter_map(|(_, id)| view.zone.state().checkpoints.get(id)) {
+            let marks = Stored::open(&view.zone, checkpoint, source, Arc::default())?.marks();
+            let marks = marks.map_err(|e| e.of(&source.path))?;
+            for (before, after) in marks.iter().zip(marks.iter().skip(1)) {
+                let is_new = after.end > before.end && after.seen_ms > counted_ms;
+                if let Some(change) = is_new.then(|| self.slot(before.sure_ms, after.sure_ms)).flatten() {
+                    change.log_bytes +=
+                        after.end.offset - if after.end.file == before.end.file { before.end.offset } else { 0 };
+                }
+            }
+            counted_ms = marks.last().map_or(counted_ms, |last| last.seen_ms);
+        }
+        Ok(())
+    }
+
+    /// The oldest first.
+    pub fn finish(self) -> Vec<ChangeView> {
+        let view = |Slot { before_ms, recorded, change }| {
+            let span = self.covered.iter().rfind(|span| span.from_ms <= before_ms);
+            let before = span.map(|span| utc_time(span.until_ms.min(before_ms)));
+            ChangeView { before, first: utc_time(recorded.from_ms), last: utc_time(recorded.until_ms), ..change }
+        };
+        self.slots.into_values().map(view).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn near_changes_are_one_until_one_looks_closer_and_the_time_before_is_never_in_a_gap() {
+        let covered = [Span { from_ms: 0, until_ms: 500_000 }, Span { from_ms: 900_000, until_ms: 1_200_000 }];
+        let between = |from_ms, until_ms| {
+            let mut tally = Tally::new(&covered, Span { from_ms, until_ms });
+            for (at_ms, name) in [(2000, "a"), (2000, "b"), (3000, "a"), (3000, "c"), (5000, "gone"), (900_000, "late")]
+            {
+                tally.count_file(at_ms, format!("/top/{name}").as_bytes(), name == "gone");
+            }
+            Vec::from_iter(
+                tally.finish().into_iter().map(|c| (c.before.unwrap(), c.written, c.deleted, c.names.join(" "))),
+            )
+        };
+        let change =
+            |before_ms, written, deleted, names: &str| (utc_time(before_ms), written, deleted, names.to_owned());
+        assert_eq!(between(0, u64::MAX), [change(1999, 4, 1, "gone a b"), change(500_000, 1, 0, "late")]);
+        assert_eq!(between(3000, 5000), [change(2999, 2, 0, "a c"), change(4999, 0, 1, "gone")]);
+        assert_eq!(between(7000, 6000), []);
+    }
+}

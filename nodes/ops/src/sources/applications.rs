@@ -1,0 +1,68 @@
+//! The applications that run on this device and are no source yet, and adding them without a typed command.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::discovery;
+
+use super::{AddSource, Change, IfKnown, ReadChange, Readers, Settings, SharedPath};
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// A database server, a Compose project or a machine.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Application {
+    /// Its `from`, or else its `path`.
+    pub id: String,
+    pub kind: ApplicationKind,
+    /// The name that its source would get.
+    pub path: String,
+    /// The way to a database server.
+    pub from: Option<String>,
+    /// A folder or a project that is a source has this server's files.
+    pub in_other_source: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ApplicationKind {
+    Database,
+    Project,
+    Machine,
+}
+
+pub fn find(state: &State, me: NodeId) -> Vec<Application> {
+    let all = discovery::servers_now();
+    let servers = all.iter().filter(|s| !s.is_source(state, me)).map(|s| Application {
+        id: s.from(),
+        kind: ApplicationKind::Database,
+        path: s.free_name(state, me, &all),
+        from: Some(s.from()),
+        in_other_source: s.is_covered(state, me) || state.sources.values().any(|source| s.lies_in(state, me, source)),
+    });
+    let named =
+        |kind| move |path: String| Application { id: path.clone(), kind, path, from: None, in_other_source: false };
+    let projects = discovery::uncovered_projects(state, me).into_iter().map(named(ApplicationKind::Project));
+    let machines = discovery::uncovered_machines(state, me).into_iter().map(named(ApplicationKind::Machine));
+    servers.chain(projects).chain(machines).collect()
+}
+
+/// Tries, allows and adds an application. The asker only picks it: this device supplies its name and its address.
+pub fn add(cx: &Context, application: &str, id: SourceId) -> Result<Outcome<Change>, Failure> {
+    cx.require_setup()?;
+    let gone = "no such application runs on this device, or it is a source already";
+    let found = find(&cx.state(), cx.me()).into_iter().find(|found| found.id == application);
+    let found = found.ok_or_else(|| Failure::new(table::NO_SUCH_SOURCE, gone).missing(gone))?;
+    let reading = ReadChange { from: found.from, is_found: true, ..ReadChange::default() };
+    let request = AddSource {
+        id,
+        path: found.path.into(),
+        readers: Readers::Default,
+        settings: Settings { reading, ..Settings::default() },
+        if_known: IfKnown::ChangeOwn,
+        shared_path: SharedPath::Literal,
+        dry_run: false,
+    };
+    super::add(cx, request).map_err(|e| e.in_field("/id"))
+}

@@ -1,0 +1,103 @@
+//! Decodes a picture to a wanted size.
+
+use std::io::{BufReader, Cursor, Read};
+
+use exif::{Exif, In, Tag};
+use jpeg_decoder::PixelFormat;
+
+use crate::raster::Raster;
+use crate::{Format, Result, Size};
+
+/// Bytes of all decoded pixels. A JPEG is decoded at an eighth of its width, so it may be much larger.
+const PIXELS_LEN_MAX: usize = 160 << 20;
+/// Pixels of the longer side of a camera's own thumbnail that is used.
+const EMBEDDED_SIDE_MIN: usize = 160;
+const TOO_LARGE: &str = "the picture has too many pixels";
+
+type Jpeg<'a> = jpeg_decoder::Decoder<BufReader<&'a mut dyn Read>>;
+
+/// Reads no more of a JPEG than it needs.
+pub fn decode(input: &mut dyn Read, size: Size) -> Result<Raster> {
+    let mut bytes = Vec::new();
+    input.take(16).read_to_end(&mut bytes)?;
+    let of_whole_file = match Format::of_content(&bytes) {
+        Some(Format::Jpeg) => return jpeg(&mut bytes.chain(input), size),
+        Some(Format::Png) => png,
+        Some(Format::Gif) => gif,
+        Some(Format::Webp) => webp,
+        _ => return Err("this file is no picture".into()),
+    };
+    input.read_to_end(&mut bytes)?;
+    of_whole_file(&bytes, size.side())
+}
+
+fn number(exif: &Exif, tag: Tag, of: In) -> Option<u32> {
+    exif.get_field(tag, of)?.value.get_uint(0)
+}
+
+fn jpeg(input: &mut dyn Read, size: Size) -> Result<Raster> {
+    let mut decoder = Jpeg::new(BufReader::new(input));
+    decoder.read_info()?;
+    let exif = decoder.exif_data().and_then(|raw| {
+        // Many cameras write a field that breaks the rules.
+        let read = exif::Reader::new().continue_on_error(true).read_raw(raw.to_vec());
+        read.or_else(|e| e.distill_partial_result(drop)).ok()
+    });
+    let embedded = exif.as_ref().filter(|_| size == Size::Tile).and_then(|exif| embedded(exif, &decoder));
+    let raster = embedded.map_or_else(|| jpeg_pixels(decoder, size.side()), Ok)?;
+    Ok(raster.upright(exif.and_then(|exif| number(&exif, Tag::Orientation, In::PRIMARY)).unwrap_or(1)))
+}
+
+/// The camera's own thumbnail. One of another shape has black bars, or shows the photo before it was cut or turned.
+fn embedded(exif: &Exif, photo: &Jpeg<'_>) -> Option<Raster> {
+    let start = number(exif, Tag::JPEGInterchangeFormat, In::THUMBNAIL)?;
+    let mut bytes = exif.buf().get(start as usize..)?;
+    let small = jpeg_pixels(Jpeg::new(BufReader::new(&mut bytes)), Size::Tile.side()).ok()?;
+    let whole = photo.info()?;
+    let fitting_height = small.width * usize::from(whole.height) / usize::from(whole.width.max(1));
+    Some(small).filter(|s| s.width.max(s.height) >= EMBEDDED_SIDE_MIN && s.height.abs_diff(fitting_height) <= 2)
+}
+
+fn jpeg_pixels(mut decoder: Jpeg<'_>, side: u16) -> Result<Raster> {
+    decoder.set_max_decoding_buffer_size(PIXELS_LEN_MAX);
+    let (width, height) = decoder.scale(side, side)?;
+    let mut bytes = decoder.decode()?;
+    match decoder.info().map(|info| info.pixel_format) {
+        Some(PixelFormat::L8 | PixelFormat::RGB24) => {}
+        Some(PixelFormat::CMYK32) => {
+            let light = |ink: u8, black: u8| (u16::from(!ink) * u16::from(!black) / 255) as u8;
+            bytes = bytes.chunks_exact(4).flat_map(|inks| [0, 1, 2].map(|n| light(inks[n], inks[3]))).collect();
+        }
+        _ => return Err("a lossless JPEG of this depth has no preview".into()),
+    }
+    Raster::shrunk(&bytes, (width.into(), height.into()), side)
+}
+
+fn room(len: Option<usize>) -> Result<Vec<u8>> {
+    Ok(vec![0; len.filter(|len| *len <= PIXELS_LEN_MAX).ok_or(TOO_LARGE)?])
+}
+
+fn png(file: &[u8], side: u16) -> Result<Raster> {
+    let mut decoder = png::Decoder::new(Cursor::new(file));
+    decoder.set_transformations(png::Transformations::normalize_to_color8());
+    let mut reader = decoder.read_info()?;
+    let mut bytes = room(reader.output_buffer_size())?;
+    let frame = reader.next_frame(&mut bytes)?;
+    Raster::shrunk(&bytes[..frame.buffer_size()], (frame.width as usize, frame.height as usize), side)
+}
+
+fn gif(file: &[u8], side: u16) -> Result<Raster> {
+    let mut options = gif::DecodeOptions::new();
+    options.set_color_output(gif::ColorOutput::RGBA);
+    let mut decoder = options.read_info(file)?;
+    let frame = decoder.read_next_frame()?.ok_or("the picture is empty")?;
+    Raster::shrunk(&frame.buffer, (frame.width.into(), frame.height.into()), side)
+}
+
+fn webp(file: &[u8], side: u16) -> Result<Raster> {
+    let mut decoder = image_webp::WebPDecoder::new(Cursor::new(file))?;
+    let mut bytes = room(decoder.output_buffer_size())?;
+    decoder.read_image(&mut bytes)?;
+    let (width, height) = decoder.dimensions();
+    Raster::shrunk(&bytes, (width as usize, height as usize), side)
+}

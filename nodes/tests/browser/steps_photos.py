@@ -1,0 +1,118 @@
+"""Finding photos by eye. These steps compare the pixels on the screen with those of the stored photo."""
+
+import base64
+import io
+import subprocess
+
+import looks
+from browser import Browser
+from photos import encoded, landscape, with_thumbnail
+from PIL import Image, ImageChops, ImageOps, ImageStat
+from waiting import wait
+from zone import Zone
+
+RIGHT_ARROW = "\ue014"
+
+
+def is_shown(browser: Browser, selector: str, photo: Image.Image) -> bool:
+    """Compares the square in the middle of an element, without its upper quarter, where a tile has its label."""
+    box = browser.run(
+        "const e = document.querySelector(arguments[0]); e?.scrollIntoView({block: 'nearest'});"
+        "return e?.naturalWidth && e.getBoundingClientRect()",
+        selector,
+    )
+    if not box:
+        return False
+    screen = Image.open(io.BytesIO(base64.b64decode(browser.call("/screenshot")))).convert("RGB")
+    shown = screen.crop((box["left"], box["top"], box["right"], box["bottom"]))
+    if "#viewer" in selector:
+        shown = ImageOps.fit(shown, photo.size)
+    squares = [ImageOps.fit(one, (32, 32)).crop((1, 8, 31, 31)) for one in (shown, photo)]
+    return max(ImageStat.Stat(ImageChops.difference(*squares)).mean) < 6
+
+
+def see_photo(browser: Browser, selector: str, photo: Image.Image) -> None:
+    wait(f"the photo in {selector}", lambda: is_shown(browser, selector, photo))
+
+
+def swipe(browser: Browser, start: int, end: int) -> None:
+    browser.cdp("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": start, "y": 400}])
+    browser.cdp("Input.dispatchTouchEvent", type="touchMove", touchPoints=[{"x": end, "y": 410}])
+    browser.cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+
+
+def test_a_deleted_photo_is_found_by_its_look_on_a_phone(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    photos = [with_thumbnail(encoded(landscape(n)), encoded(landscape(n, 160))) for n in range(130)]
+    files = [zone.write(f"Photos/IMG_{n:04}.JPG", photo) for n, photo in enumerate(photos)]
+    nas.run("backup", files[0].parent)
+    files[0].write_bytes(encoded(landscape(500)))
+    for n in (2, 120):
+        files[n].unlink()
+    nas.run("backup")
+    browser.resize(360)
+    nas.sign_in(browser, f"files?at={files[0].parent}")
+    see_photo(browser, ".tiles img", landscape(500))
+    assert not is_shown(browser, ".tiles img", landscape(0))
+    browser.press("Earlier")
+    see_photo(browser, ".tiles img", landscape(0))
+    browser.press("Newest")
+    browser.press("Show deleted files")
+    see_photo(browser, ".tiles li:has(strong) img", landscape(2))
+
+    # The next page joins the grid, and the viewer passes its border.
+    browser.press("IMG_0099.JPG")
+    wait("the next page", lambda: len(browser.texts(".tiles li")) == 130)
+    browser.keys(RIGHT_ARROW)
+    see_photo(browser, "#viewer .whole", landscape(100))
+    assert not looks.axe(browser) and not looks.overflow(browser)
+    browser.press("Close")
+
+    browser.press("Only deleted files")
+    browser.see("Only the files that were deleted")
+    assert [name.strip() for name in browser.texts(".tiles a")] == ["IMG_0002.JPG", "IMG_0120.JPG"]
+    browser.press("IMG_0002.JPG")
+    for start, end, number in ((300, 60, 120), (60, 300, 2), (300, 60, 120)):
+        swipe(browser, start, end)
+        see_photo(browser, "#viewer .whole", landscape(number))
+    browser.press("Get it back")
+    browser.press("Put back")
+    wait("the photo", lambda: files[120].exists() and files[120].read_bytes() == photos[120])
+    assert not any(b"JFIF\0" in file.read_bytes() for file in nas.home.rglob("*") if file.is_file())
+
+
+def test_each_format_has_its_picture_and_a_bad_one_its_reason(zone: Zone, browser: Browser) -> None:
+    forms = ["JPEG", "PNG", "GIF", "WEBP", "PDF"]
+    for number, form in enumerate(forms):
+        zone.write(f"Photos/a.{form}", encoded(landscape(number), form, progressive=True))
+    folder = zone.files / "Photos"
+    plain = zone.write("plain.png", encoded(landscape(len(forms)), "PNG"))
+    subprocess.run(["heif-enc", "-t", "320", "-o", folder / "a.HEIC", plain], check=True, capture_output=True)
+    zone.write("Photos/torn.pdf", "%PDF-1.4 and no more")
+    nas = zone.init()
+    nas.run("backup", folder)
+    # As the hardened service, which cannot become another user, and then with all rights.
+    for launcher in (("setpriv", "--bounding-set=-setuid,-setgid"), ()):
+        nas.launcher = launcher
+        nas.up()
+        nas.sign_in(browser, f"files?at={folder}")
+        for number, form in enumerate(forms[:-1] if launcher else [*forms, "HEIC"]):
+            see_photo(browser, f'.tiles img[src*="a.{form}"]', landscape(number))
+        if launcher:
+            nas.stop()
+    for name, number in (("a.PDF", 4), ("a.HEIC", 5)):
+        browser.open(f"{nas.url}files/preview?of={folder}/{name}")
+        see_photo(browser, "main img", landscape(number))
+    browser.open(f"{nas.url}files?at={folder}")
+    browser.press("torn.pdf")
+    browser.see("cannot be shown", "#viewer")
+    browser.press("Get it back")
+    browser.see("it ended with exit code")
+
+    nas.stop()
+    nas.environment["PATH"] = str(zone.logs)
+    nas.up()
+    browser.open(f"{nas.url}files?at={folder}")
+    browser.see("need the package heif-thumbnailer")
+    browser.open(f"{nas.url}files/preview?of={folder}/a.PDF")
+    browser.see("lacks pdftoppm, from the package poppler-utils")
