@@ -4,6 +4,8 @@
 //! mark. A hash covers the extent's fingerprint, the block's position in the extent, and the block's bytes. So a match
 //! proves that the extent holds these bytes there, whatever happened to the cache. Damage only makes blocks look changed.
 
+pub mod grains;
+
 use std::collections::HashSet;
 use std::fs::File;
 use std::io;
@@ -26,9 +28,14 @@ const ROOM_MIN: u64 = 64 << 20;
 
 /// The blocks of `len` bytes that begin at `at` in their file, as ranges of these bytes.
 pub(crate) fn blocks(at: u64, len: u64) -> impl ExactSizeIterator<Item = Range<usize>> {
-    let (before, len, block) = ((at % BLOCK_LEN) as usize, len as usize, BLOCK_LEN as usize);
-    let count = if len == 0 { 0 } else { (before + len).div_ceil(block) };
-    (0..count).map(move |i| (i * block).saturating_sub(before)..len.min((i + 1) * block - before))
+    pieces(at, len, BLOCK_LEN)
+}
+
+fn pieces(at: u64, len: u64, piece_len: u64) -> impl ExactSizeIterator<Item = Range<usize>> {
+    let before = at % piece_len;
+    let count = if len == 0 { 0 } else { (before + len).div_ceil(piece_len) };
+    let border = move |i: usize| (i as u64 * piece_len).saturating_sub(before).min(len) as usize;
+    (0..count as usize).map(move |i| border(i)..border(i + 1))
 }
 
 pub(crate) struct BlockHasher {

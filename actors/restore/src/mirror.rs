@@ -10,6 +10,7 @@ mod build;
 mod compare;
 pub mod moving;
 mod place;
+mod trail;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -28,16 +29,18 @@ use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::kernel::Status;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_sectors::shown::show_path;
+use zoneward_sectors::walk::Scope;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::HomeError;
-use zoneward_zone::home::mirrors::{Content, Exchange, IntentLog, Lock, Older, Records, Stage};
+use zoneward_zone::home::mirrors::{Content, Exchange, IntentLog, Lock, Older, Records, Stage, Subtree};
 use zoneward_zone::log::chain;
 
 pub use self::compare::{Divergence, Names};
 use self::compare::{Sorting, Stored};
 use self::place::{NEXT, Place};
 pub use self::place::{WORK_SUFFIX, work_path};
+pub use self::trail::Trail;
 
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
@@ -50,6 +53,9 @@ pub enum MirrorError {
     Unfit(String),
     #[error("not all files could be fetched: {}", .0.failed.first().map_or_else(String::new, |(at, why)| format!("{}: {why}", show_path(at))))]
     Incomplete(Box<RestoreReport>),
+    /// The update is then repeated without a focus.
+    #[error("somebody has changed an older version of the mirror")]
+    Unexpected,
 }
 
 impl MirrorError {
@@ -105,6 +111,8 @@ pub struct Updated {
     pub put_aside: Names,
     /// Why older trees could not be sorted or deleted. The next update tries again.
     pub untidy: Option<String>,
+    /// Only the paths that backups have changed were looked at.
+    pub is_focused: bool,
 }
 
 /// The trees of one source on this device, locked.
@@ -172,13 +180,13 @@ impl Trees {
     /// Fails unless the folder is a mirror, and its files are there.
     pub fn require_present(&self) -> Result<(), MirrorError> {
         let empty = || MirrorError::Unfit(format!("the mirror {} is empty", self.path().display()));
-        self.followed()?.current()?.things()?.next().map(drop).ok_or_else(empty)
+        self.followed()?.current()?.things(None)?.next().map(drop).ok_or_else(empty)
     }
 
     /// Fails unless the folder still has each file of its backup, by size and time. It needs no target.
     pub fn require_whole(&self, zone: &Zone, stop: &AtomicBool) -> Result<(), MirrorError> {
         let opener = zone.opener();
-        let stored = Stored { zone, opener: &opener, source: self.source, stop };
+        let stored = Stored { zone, opener: &opener, source: self.source, stop, focus: None };
         let tree = self.followed()?.current()?;
         let differs = || MirrorError::Unfit(format!("the mirror {} differs from its backup", self.path().display()));
         let held = self.intent_log.current.ok_or_else(differs)?;
@@ -223,50 +231,91 @@ impl Trees {
         }
     }
 
-    /// Brings the folder to a version. Until the last moment it stays as it is.
+    /// Brings the folder to a version. Until the last moment it stays as it is. With a new trail, all its files are compared.
     pub fn update(
         &mut self,
         zone: &Zone,
         request: &UpdateRequest,
+        trail: &mut Trail,
         progress: &Progress,
     ) -> Result<Updated, MirrorError> {
         let place = self.followed()?;
         self.settle(&place)?;
-        let (opener, version) = (zone.opener(), request.version);
-        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
+        let opener = zone.opener();
+        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
+        let layers = self.layers(&stored);
+        if trail.after.take() != Some((self.intent_log.clone(), request.as_stored)) {
+            trail.apart.clear();
+        }
+        let held = self.intent_log.current.filter(|held| held.is_built && self.intent_log.spare.is_some());
+        let next = place.next()?.inode()?;
+        let focus = held.map(|held| trail.focus(&stored, next, [held.version, request.version], layers.clone()));
+        let mut updated = Updated::default();
+        if let Some(focus) = focus.transpose()?.flatten() {
+            let stored = Stored { focus: Some(&focus), ..stored };
+            match self.advance((&stored, &place), request, trail, progress, &mut updated) {
+                Err(e) if matches!(e, MirrorError::Unexpected) || e.is_no_room() => trail.apart.clear(),
+                done => updated.is_focused = done.map(|()| true)?,
+            }
+        }
+        if !updated.is_focused {
+            // This reads the catalogs several times, and the next version shares most of their layers.
+            zone.catalogs(&opener).keep(stored.layers(request.version).unwrap_or_default())?;
+            self.advance((&stored, &place), request, trail, progress, &mut updated)?;
+        }
+        layers.difference(&self.layers(&stored)).for_each(|layer| zone.catalogs(&opener).release(*layer));
+        // Whoever has changed one file may have changed others.
+        let is_clean = updated.put_aside.count == 0 && updated.untidy.is_none();
+        trail.after = is_clean.then(|| (self.intent_log.clone(), request.as_stored));
+        Ok(updated)
+    }
+
+    /// Builds the next tree, puts it in the folder's place, and tidies the older ones.
+    fn advance(
+        &mut self,
+        (stored, place): (&Stored<'_>, &Place),
+        request: &UpdateRequest,
+        trail: &mut Trail,
+        progress: &Progress,
+        updated: &mut Updated,
+    ) -> Result<(), MirrorError> {
+        self.settle(place)?;
+        let version = request.version;
         let held = self.intent_log.current.unwrap_or(Content { version, is_built: false });
-        // Each update reads the catalogs several times, and the next version shares most of their layers.
-        let (catalogs, layers) = (zone.catalogs(&opener), self.layers(&stored));
-        catalogs.keep(stored.layers(version).unwrap_or_default())?;
-        let mut put_aside = Names::default();
-        self.sort_spare(&stored, &place, &mut put_aside)?;
-        let written = match build::build(&stored, &place, held, request, progress) {
+        let aside = &mut updated.put_aside;
+        self.sort_spare(stored, place, aside)?;
+        let built = match build::build(stored, place, held, request, progress) {
             // The newest files count more than older versions. Those from before a sudden change stay.
-            Err(e) if e.is_no_room() && !self.intent_log.older.is_empty() => {
-                self.tidy(&stored, &place, Keep { newest: 0, ..request.keep }, &mut put_aside)?;
-                self.sort_spare(&stored, &place, &mut put_aside)?;
-                build::build(&stored, &place, held, request, progress)?
+            Err(e) if e.is_no_room() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {
+                self.tidy((stored, place), Keep { newest: 0, ..request.keep }, trail, aside)?;
+                self.sort_spare(stored, place, aside)?;
+                build::build(stored, place, held, request, progress)?
             }
             built => built?,
         };
-        if written.is_some() {
-            let old =
-                Older { name: place.free_name(&held.version.seq.to_string()), content: held, stage: Stage::Unsorted };
-            self.intent_log.exchange = Some(Exchange { new: version, inode: place.next()?.inode()?, old });
+        let inode = place.next()?.inode()?;
+        if let Some((written, step)) = built {
+            trail.exchange(place.current()?.inode()?, inode, step);
+            let name = place.free_name(&held.version.seq.to_string());
+            let old = Older { name, content: held, stage: Stage::Unsorted, is_skimmed: false };
+            self.intent_log.exchange = Some(Exchange { new: version, inode, old });
             self.save()?;
             fsx::point("mirror-before-exchange");
             let exchanged = self.intent_log.exchange.iter().try_for_each(|exchange| place.exchange(&exchange.old.name));
             fsx::point("mirror-after-exchange");
-            self.settle(&place).and(exchanged)?;
+            self.settle(place).and(exchanged)?;
+            updated.written = Some(written);
         } else {
+            // The next tree has not got the modes and times of its folders.
+            trail.apart.retain(|tree, _| *tree != inode || stored.focus.is_some());
             let content = Some(Content { version, is_built: true });
             self.intent_log.current = if held.version == version { self.intent_log.current } else { content };
             self.intent_log.spare = content;
+            self.intent_log.begun.clear();
             self.save()?;
         }
-        let untidy = self.tidy(&stored, &place, request.keep, &mut put_aside).err().map(|e| chain(&e));
-        layers.difference(&self.layers(&stored)).for_each(|layer| catalogs.release(*layer));
-        Ok(Updated { written, put_aside, untidy })
+        updated.untidy = self.tidy((stored, place), request.keep, trail, aside).err().map(|e| chain(&e));
+        Ok(())
     }
 
     /// The layers that the trees are judged by.
@@ -282,10 +331,10 @@ impl Trees {
             return Ok(());
         }
         let (place, opener) = (Place::open(self.path())?, zone.opener());
-        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop };
+        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
         self.sort_spare(&stored, &place, &mut Names::default())?;
         place.remove(NEXT)?;
-        self.tidy(&stored, &place, Keep::default(), &mut Names::default())?;
+        self.tidy((&stored, &place), Keep::default(), &mut Trail::default(), &mut Names::default())?;
         self.intent_log.current = None;
         Ok(self.save()?)
     }
@@ -296,6 +345,8 @@ impl Trees {
         if place.finish_exchange(inode, &old.name)? {
             self.intent_log.current = Some(Content { version: new, is_built: true });
             self.intent_log.older.insert(0, old);
+            self.intent_log.spare = None;
+            self.intent_log.begun.clear();
         }
         self.intent_log.exchange = None;
         Ok(self.save()?)
@@ -305,29 +356,46 @@ impl Trees {
     fn sort_spare(&mut self, stored: &Stored<'_>, place: &Place, aside: &mut Names) -> Result<(), MirrorError> {
         let Some(content) = self.intent_log.spare else { return Ok(()) };
         let mut keeper = place.keeper(aside);
-        compare::sort_out(stored, (&place.next()?, content), &place.current()?, Sorting::Unshared, &mut keeper)?;
+        let older = self.intent_log.older.iter().filter_map(|older| place.older(&older.name).transpose());
+        let older = &older.collect::<Result<Vec<_>, _>>()?;
+        let mut begun = Scope::default();
+        self.intent_log.begun.iter().for_each(|subtree| begun.add_below(&subtree.0));
+        let sorting = Sorting::Spare { older, begun: &begun };
+        compare::sort_out(stored, (&place.next()?, content), &place.current()?, sorting, &mut keeper)?;
         keeper.sync()?;
-        self.intent_log.spare = None;
+        self.intent_log.spare.take_if(|_| stored.focus.is_none());
+        self.intent_log.begun =
+            stored.focus.iter().flat_map(|focus| focus.scope.subtrees()).map(|path| Subtree(path.to_vec())).collect();
         Ok(self.save()?)
     }
 
     /// Puts aside what older trees have of no checkpoint, and deletes the trees that are not kept.
-    fn tidy(&mut self, stored: &Stored<'_>, place: &Place, keep: Keep, aside: &mut Names) -> Result<(), MirrorError> {
+    fn tidy(
+        &mut self,
+        (stored, place): (&Stored<'_>, &Place),
+        keep: Keep,
+        trail: &mut Trail,
+        aside: &mut Names,
+    ) -> Result<(), MirrorError> {
         let (current, mut kept) = (place.current()?, 0);
-        for Older { name, content, stage } in self.intent_log.older.clone() {
+        for Older { name, content, stage, is_skimmed } in self.intent_log.older.clone() {
             let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq;
             let tree = place.older(&name)?;
             let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
             kept += usize::from(stays);
-            if stays && stage == Stage::Kept {
+            if stays && stage == Stage::Kept && (!is_skimmed || stored.focus.is_some()) {
                 continue;
             }
             if !stays {
                 self.set_stage(&name, Some(Stage::Leaving))?;
             }
             if let Some(tree) = tree {
-                let (mut keeper, is_spare) =
-                    (place.keeper(aside), !stays && content.is_built && self.intent_log.follows);
+                let mut keeper = place.keeper(aside);
+                let is_spare = !stays && content.is_built && self.intent_log.follows && !place.has(NEXT);
+                let inode = tree.inode()?;
+                // A tree that is deleted is compared whole.
+                trail.apart.retain(|known, _| *known != inode || stays || is_spare);
+                let stored = &Stored { focus: stored.focus.filter(|_| trail.apart.contains_key(&inode)), ..*stored };
                 let sorting = match (stays, is_spare) {
                     (true, _) => Sorting::Stays,
                     (_, true) => Sorting::Trims,
@@ -336,9 +404,15 @@ impl Trees {
                 compare::sort_out(stored, (&tree, content), &current, sorting, &mut keeper)?;
                 keeper.sync()?;
                 fsx::point("mirror-after-sorting");
+                self.intent_log
+                    .older
+                    .iter_mut()
+                    .filter(|older| older.name == name)
+                    .for_each(|older| older.is_skimmed = stored.focus.is_some());
                 let is_reused = is_spare && place.make_next(&name)?;
                 if is_reused {
                     self.intent_log.spare = Some(content);
+                    self.intent_log.begun.clear();
                 } else if !stays {
                     place.remove(&name)?;
                 }
@@ -367,6 +441,6 @@ pub fn divergence(
     progress: &Progress,
 ) -> Result<Divergence, MirrorError> {
     let opener = zone.opener();
-    let stored = Stored { zone, opener: &opener, source, stop: &progress.stop };
+    let stored = Stored { zone, opener: &opener, source, stop: &progress.stop, focus: None };
     compare::divergence(&stored, &place::look(path)?, last, newest)
 }

@@ -80,7 +80,7 @@ impl From<MirrorError> for Failure {
             MirrorError::Unfit(why) => return refused(why),
             MirrorError::Incomplete(ref report) if report.damage_count > 0 => table::DATA_DAMAGED,
             MirrorError::Incomplete(ref report) if report.unreachable_count > 0 => table::DATA_UNREACHABLE,
-            MirrorError::Incomplete(_) | MirrorError::Io { .. } => table::MIRROR_FAILED,
+            MirrorError::Incomplete(_) | MirrorError::Unexpected | MirrorError::Io { .. } => table::MIRROR_FAILED,
         };
         Failure::new(kind, chain(&e)).help("the folder is as it was; mend the cause, then: zoneward mirror update")
     }

@@ -175,7 +175,10 @@ fn run(
     let addresses = garage::Addresses { listen: options.store.store_listen, api: options.store.store_api };
     // They stop in this order.
     let services = [
-        daemon.supervisor.keep(Keeper(dir.to_owned())),
+        daemon.supervisor.keep(Keeper {
+            home: dir.to_owned(),
+            day_ms: crate::daemon::day::length_ms(crate::daemon::day::OF_HABITS)?,
+        }),
         daemon.supervisor.keep(garage::Garage(addresses)),
         daemon.supervisor.keep(Notifier::new(&daemon.node, day::length_ms(day::OF_NOTICES)?)),
     ];

@@ -3,8 +3,8 @@
 use zoneward_consensus::habit::DAY_MS;
 use zoneward_ops::errors::{Failure, table};
 
-/// The day by which a node judges whether it stays on.
-pub(super) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";
+/// The day by which a node judges whether it stays on, and compares its mirrors.
+pub(crate) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";
 pub(crate) const OF_NOTICES: &str = "ZONEWARD_TEST_NOTICE_DAY_MS";
 /// The day of which the console's lock waits a 96th.
 pub(super) const OF_LOCK: &str = "ZONEWARD_TEST_LOCK_DAY_MS";

@@ -1,6 +1,7 @@
 //! Mirrors on real daemons: `nas` has the source, and `attic` its mirror.
 
 mod faults;
+mod focus;
 mod moves;
 
 use std::fs;

@@ -346,7 +346,7 @@ a_bitmap_is_used_only_while_it_can_be_trusted() {
     reads_all() { says 0 'all of vda.raw was read' backup; holds vm://web/vda.raw vda; }
     for write in 'write -P 1 5M 4k' 'write -z -u 9M 1M' 'write -P 2 50M 64k' 'write -z 50M 64k'; do
         writes vda "$write"
-        below "$(backup_reads $vm)" $((10 << 20))
+        below "$(backup_reads $vm)" $((400 << 10))
         holds vm://web/vda.raw vda
     done
     zoneward backup --dry-run

@@ -2,11 +2,11 @@
 
 use std::mem::take;
 
-use super::PackError;
 use super::tracking::{Hashing, Tracking};
 use super::unit::{Chunk, HERE, MEMBER_HEAD_LEN, News, Unit};
 use super::work::{Large, Mode, Part, Worker};
-use crate::blocks::BlockHash;
+use super::{PackError, Shared};
+use crate::blocks::{BlockHash, grains};
 use crate::entry::Extent;
 use crate::leaves::ChunkHash;
 use crate::limits::CHUNK_MIN;
@@ -39,10 +39,12 @@ impl Worker<'_> {
             let range = used..used + if matches!(part, Part::Hole(_) | Part::Kept(..)) { 0 } else { len as usize };
             let content = &buf[range.clone()];
             used = range.end;
-            let mut track = |fingerprint: &[u8; 32]| {
-                if tracking != Tracking::Never {
-                    hashes.extend(self.shared.hasher.of_extent(fingerprint, start, content));
-                }
+            hashes.extend((start == 0 && tracking == Tracking::Grains).then_some(grains::SIGN));
+            let Shared { hasher, fingerprint_key, .. } = self.shared;
+            let mut track = |fingerprint: &[u8; 32]| match tracking {
+                Tracking::Never => {}
+                Tracking::Grains => hashes.extend(hasher.with_grains(fingerprint_key, fingerprint, start, content)),
+                _ => hashes.extend(hasher.of_extent(fingerprint, start, content)),
             };
             stretches.push(match part {
                 Part::Hole(_) => Stretch::Known(Extent::Hole(len)),

@@ -1,4 +1,4 @@
-//! Reads a disk: only the ranges that hold data, and of those only the extents that may have changed (decision 0175).
+//! Reads a disk: only the ranges that hold data, and of those only the grains that may have changed (decision 0175).
 
 use std::io;
 use std::ops::Range;
@@ -14,7 +14,11 @@ use super::work::{Large, LargeEnd, Mode};
 use crate::blocks::Hashes;
 use crate::crypto::keyed_fingerprint;
 use crate::entry::{Extent, Meta, Xattrs};
+use crate::limits::CHUNK_AVG;
 use crate::walk::Former;
+
+/// With so many extents more than chunks, no further one is split into grains: each backup lists them all.
+const SPLIT_EXTENTS_MAX: usize = 250_000;
 
 /// The content of a disk at one moment.
 pub trait Blocks: Send {
@@ -37,6 +41,8 @@ pub struct Disk {
     pub blocks: Box<dyn Blocks>,
     /// It has no extents in a first backup.
     pub former: Former,
+    /// A bitmap notes its changes from now on.
+    pub has_bitmap: bool,
     /// Ranges that are said to be unchanged are read and compared all the same.
     pub is_audited: bool,
     pub tally: Arc<DiskTally>,
@@ -82,14 +88,18 @@ impl From<io::Error> for Halt {
 }
 
 pub(super) fn feed<'a>(shared: &'a Shared<'a>, out: &mut Outlet<'a>, disk: Disk) -> Result<(), Behind> {
-    let Disk { path, meta, xattrs, blocks, former, is_audited, tally } = disk;
+    let Disk { path, meta, xattrs, blocks, former, has_bitmap, is_audited, tally } = disk;
     shared.progress.current.tell(&path);
     let hashes = shared.blocks.as_deref().and_then(|dir| Hashes::open(dir, former.extents.mark()));
     let (prefix, fallback, sparse, budget) = Default::default();
-    let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking: Tracking::Always });
+    let tracking = if has_bitmap { Tracking::Grains } else { Tracking::Always };
+    let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking });
     let cutter = Cutter { shared, out, input: blocks, large, mode: Mode::Patches, sparse, budget, sent: 0 };
-    let (cut, patcher) = (cutter.begin(), Patcher::new(shared, &former, hashes));
-    let mut reading = Reading { cutter, cut, patcher, is_audited, tally: &tally, data_end: 0 };
+    let cut = cutter.begin();
+    let patcher = Patcher::new(shared, &former, hashes, tracking);
+    let chunks = former.extents.sums().data_len as usize / CHUNK_AVG;
+    let grains_left = if is_audited { 0 } else { (chunks + SPLIT_EXTENTS_MAX).saturating_sub(former.extents.len()) };
+    let mut reading = Reading { cutter, cut, patcher, grains_left, is_audited, tally: &tally, data_end: 0 };
     let error = match reading.all(meta.size) {
         Ok(()) => None,
         Err(Halt::Behind) => return Err(Behind),
@@ -102,6 +112,7 @@ struct Reading<'f, 'a> {
     cutter: Cutter<'f, 'a, Box<dyn Blocks>>,
     cut: Cut,
     patcher: Patcher<'f>,
+    grains_left: usize,
     is_audited: bool,
     tally: &'f DiskTally,
     /// The end of the last data. All that was passed since becomes one hole, as a catalog's reader would make it.
@@ -132,6 +143,9 @@ impl Reading<'_, '_> {
             }
             let mut len = self.patcher.step(at, end) as u64;
             let unchanged = self.unchanged(at, if self.is_audited { at + len } else { end })?;
+            if unchanged.is_none() && self.grains_left > 0 && self.split(at..end)? {
+                continue;
+            }
             len = unchanged.map_or(len, |extent| extent.len());
             match unchanged.filter(|_| !self.is_audited) {
                 Some(Extent::Hole(_)) => {}
@@ -147,6 +161,16 @@ impl Reading<'_, '_> {
             at += len;
         }
         Ok(())
+    }
+
+    /// Splits the former extent at the start of some data, if that saves reading.
+    fn split(&mut self, data: Range<u64>) -> io::Result<bool> {
+        let count = self.patcher.split(|grain| {
+            let is_inside = data.start <= grain.start && grain.end <= data.end;
+            io::Result::Ok(is_inside && self.cutter.input.first_change(grain.clone())? == grain.end)
+        })?;
+        self.grains_left = self.grains_left.saturating_sub(count);
+        Ok(count > 0)
     }
 
     /// The former extent that begins at `at`, or a part of a former hole, if it is said to be unchanged.

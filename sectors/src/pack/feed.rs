@@ -9,6 +9,7 @@ use super::cutter::{Cutter, Input};
 use super::outlet::{Behind, Outlet};
 use super::patch::Patcher;
 use super::spans::{Span, Spans, split};
+use super::stream::Origin;
 use super::tracking::{Hashing, Tracking, is_written_in_place};
 use super::work::{Large, LargeEnd, Mode, PieceBody, is_too_deep};
 use super::{PackError, Shared, Task};
@@ -55,9 +56,9 @@ where
             Change::Put(seen) if is_too_deep(task, &seen) => feed.small(Change::Put(seen)),
             Change::Put(seen) if seen.in_use == Some(InUse::Log) => feed.log(seen),
             Change::Put(seen) if seen.in_use.is_some() => feed.large(seen),
-            Change::Made(Made { path, meta, content: Some(content) }) => feed
-                .flush()
-                .and_then(|()| super::stream::feed(shared, &mut feed.out, &path, meta, Default::default(), content)),
+            Change::Made(Made { path, meta, content: Some(content) }) => feed.flush().and_then(|()| {
+                super::stream::feed(shared, &mut feed.out, &path, meta, Default::default(), Origin::Program, content)
+            }),
             Change::Fetched(fetched) => feed.fetched(fetched),
             Change::Disk(disk) => feed.flush().and_then(|()| super::disk::feed(shared, &mut feed.out, *disk)),
             change => feed.file(change),
@@ -96,6 +97,7 @@ impl Feed<'_> {
                 &entry.path,
                 entry.meta,
                 (entry.xattrs, fallback),
+                Origin::File,
                 content,
             );
         }
@@ -217,7 +219,7 @@ impl Feed<'_> {
             Some(_) => mark.map_or(Tracking::Never, Tracking::IfChanged),
         };
         let former = former.filter(|_| shared.settings.patches || hashing != Hashing::Kept);
-        let patcher = former.map(|former| Patcher::new(shared, former, hashes));
+        let patcher = former.map(|former| Patcher::new(shared, former, hashes, tracking));
         let mode = match &patcher {
             Some(_) => Mode::Patches,
             None if whole => Mode::Whole,

@@ -6,6 +6,8 @@
 use std::ops::Range;
 
 use super::Shared;
+use super::tracking::Tracking;
+use crate::blocks::grains::{self, Grain};
 use crate::blocks::{BlockHash, Hashes, blocks};
 use crate::crypto::keyed_fingerprint;
 use crate::entry::Extent;
@@ -35,11 +37,16 @@ pub(super) struct Patcher<'a> {
     shared: &'a Shared<'a>,
     former: &'a Former,
     hashes: Option<Hashes>,
+    /// Whether the former hashes have records of grains, and whether the new ones get them.
+    had_grains: bool,
+    gets_grains: bool,
     /// The first former extent that is not passed yet, where it begins, and the number of its first hash.
     next: Option<Extent>,
     rest_at: u64,
     rest_hash: u64,
-    /// Those after it. If they cannot be read, the rest of the file looks changed.
+    /// The further grains of an extent that was split.
+    split: std::vec::IntoIter<Extent>,
+    /// The extents after those. If they cannot be read, the rest of the file looks changed.
     later: Iter<&'a Extents>,
     /// Bytes of the change that has not ended yet.
     changed: u64,
@@ -48,19 +55,34 @@ pub(super) struct Patcher<'a> {
 }
 
 impl<'a> Patcher<'a> {
-    pub fn new(shared: &'a Shared<'a>, former: &'a Former, hashes: Option<Hashes>) -> Self {
+    pub fn new(shared: &'a Shared<'a>, former: &'a Former, hashes: Option<Hashes>, tracking: Tracking) -> Self {
         let mut later = former.extents.iter();
         let next = later.next().and_then(Result::ok);
-        Self { shared, former, hashes, next, rest_at: 0, rest_hash: 0, later, changed: 0, held: None }
+        let had_grains = hashes.as_ref().is_some_and(|hashes| hashes.read(0, 1) == [grains::SIGN]);
+        Self {
+            shared,
+            former,
+            hashes,
+            had_grains,
+            gets_grains: tracking == Tracking::Grains,
+            next,
+            rest_at: 0,
+            rest_hash: had_grains.into(),
+            split: Default::default(),
+            later,
+            changed: 0,
+            held: None,
+        }
     }
 
     /// The number of bytes to read at `at`, if the data goes on until `end`.
     pub fn step(&mut self, at: u64, end: u64) -> usize {
         while let Some(passed) = self.next.filter(|next| self.rest_at + next.len() <= at) {
             if let Extent::Data { len, .. } = passed {
-                self.rest_hash += blocks(self.rest_at, len).len() as u64;
+                self.rest_hash += (self.records_len(self.had_grains) + blocks(self.rest_at, len).len()) as u64;
             }
-            (self.next, self.rest_at) = (self.later.next().and_then(Result::ok), self.rest_at + passed.len());
+            self.next = self.split.next().or_else(|| self.later.next()?.ok());
+            self.rest_at += passed.len();
         }
         let end = self.next.map_or(end, |next| end.min(self.rest_at + next.len()));
         (if self.usable().is_some() { end - at } else { STEP.min(end - at) }) as usize
@@ -84,12 +106,54 @@ impl<'a> Patcher<'a> {
         }
     }
 
+    /// The room of the next extent's records, in a file of hashes with or without grains.
+    fn records_len(&self, has_grains: bool) -> usize {
+        self.next.filter(|_| has_grains).map_or(0, |next| grains::records_len(self.rest_at, next.len()))
+    }
+
+    /// Former hashes of the next extent. Its records come first.
+    fn cached(&self, skipped: usize, count: usize) -> Vec<BlockHash> {
+        let read = self.hashes.as_ref().map(|hashes| hashes.read(self.rest_hash + skipped as u64, count));
+        read.unwrap_or_else(|| vec![BlockHash::default(); count])
+    }
+
+    fn grains(&self) -> Vec<Grain> {
+        let Some(Extent::Data { len, fingerprint, .. }) = self.usable() else { return Vec::new() };
+        self.shared.hasher.grains(&self.cached(0, self.records_len(self.had_grains)), &fingerprint, self.rest_at, len)
+    }
+
+    /// After [`Self::step`]: puts the grains of the former extent in its place, if one is unchanged. Returns their number.
+    pub fn split<E>(&mut self, mut is_unchanged: impl FnMut(Range<u64>) -> Result<bool, E>) -> Result<usize, E> {
+        let Some(Extent::Data { sector, offset, .. }) = self.usable() else { return Ok(0) };
+        let mut extents = Vec::new();
+        let mut saves = false;
+        for Grain { range, fingerprint } in self.grains() {
+            saves = saves || is_unchanged(self.rest_at + range.start as u64..self.rest_at + range.end as u64)?;
+            extents.push(Extent::Data {
+                sector,
+                offset: offset + range.start as u64,
+                len: range.len() as u64,
+                fingerprint,
+            });
+        }
+        if !saves {
+            return Ok(0);
+        }
+        self.rest_hash += self.records_len(self.had_grains) as u64;
+        self.split = extents.into_iter();
+        self.next = self.split.next();
+        Ok(1 + self.split.len())
+    }
+
     /// Keeps the extent from [`Self::within`] without its bytes.
     pub fn keep<E>(&mut self, extent: Extent, sink: &mut Sink<'_, E>) -> Result<(), E> {
-        let count = blocks(self.rest_at, extent.len()).len();
-        let hashes = self.hashes.as_ref().map(|hashes| hashes.read(self.rest_hash, count));
+        let records_len = self.records_len(self.had_grains);
+        let mut hashes = self.cached(0, records_len + blocks(self.rest_at, extent.len()).len());
+        if self.had_grains != self.gets_grains {
+            hashes.splice(..records_len, vec![BlockHash::default(); self.records_len(self.gets_grains)]);
+        }
         self.end(sink)?;
-        sink(&[], Some(Same::Whole(extent, hashes.unwrap_or_else(|| vec![BlockHash::default(); count]))))
+        sink(&[], Some(Same::Whole(extent, hashes)))
     }
 
     /// Compares the bytes that [`Self::step`] asked for.
@@ -97,18 +161,31 @@ impl<'a> Patcher<'a> {
         let Some(extent @ Extent::Data { sector, offset, len, fingerprint }) = self.usable() else {
             return self.change(bytes, sink);
         };
-        let (hasher, skipped) = (&self.shared.hasher, at - self.rest_at);
+        let Shared { hasher, fingerprint_key, .. } = self.shared;
+        let skipped = at - self.rest_at;
+        let grains = self.grains();
         let all: Vec<Range<usize>> = blocks(at, bytes.len() as u64).collect();
-        let hash =
-            |block: &Range<usize>| hasher.hash(&fingerprint, skipped as usize + block.start, &bytes[block.clone()]);
+        let hash = |block: &Range<usize>| {
+            let start = skipped as usize + block.start;
+            match grains.get(grains.partition_point(|grain| grain.range.end <= start)) {
+                Some(grain) => hasher.hash(&grain.fingerprint, start - grain.range.start, &bytes[block.clone()]),
+                None => hasher.hash(&fingerprint, start, &bytes[block.clone()]),
+            }
+        };
         let now: Vec<BlockHash> = all.iter().map(hash).collect();
-        let first = self.rest_hash + (blocks(self.rest_at, skipped + 1).len() - 1) as u64;
-        let then = self.hashes.as_ref().map(|hashes| hashes.read(first, now.len())).unwrap_or_default();
+        let records_len = self.records_len(self.had_grains);
+        let then = self.cached(records_len + blocks(self.rest_at, skipped + 1).len() - 1, now.len());
         let same: Vec<bool> = now.iter().enumerate().map(|(i, hash)| then.get(i) == Some(hash)).collect();
         // Where no hash matches, the hashes may be lost.
-        let has_fingerprint = || keyed_fingerprint(&self.shared.fingerprint_key, bytes) == fingerprint;
+        let has_fingerprint = || keyed_fingerprint(fingerprint_key, bytes) == fingerprint;
         if bytes.len() as u64 == len && (now == then || (!same.contains(&true) && has_fingerprint())) {
-            return self.same(bytes, Same::Whole(extent, now), sink);
+            let hashes = match (!grains.is_empty(), self.records_len(self.gets_grains) > 0) {
+                (false, false) => now,
+                (false, true) => hasher.with_grains(fingerprint_key, &fingerprint, at, bytes),
+                (true, false) => hasher.of_extent(&fingerprint, at, bytes).collect(),
+                (true, true) => [self.cached(0, records_len), now].concat(),
+            };
+            return self.same(bytes, Same::Whole(extent, hashes), sink);
         }
         let mut done = 0;
         for run in same.chunk_by(|a, b| a == b) {

@@ -1,4 +1,4 @@
-//! Reads a stream to its end, cuts it into short chunks, and sends them on in pieces.
+//! Reads a stream to its end, cuts it into chunks, and sends them on in pieces.
 
 use std::io::{ErrorKind, Read};
 use std::sync::Arc;
@@ -7,12 +7,27 @@ use std::sync::atomic::Ordering;
 use super::Shared;
 use super::cutter::{BUFFER_LEN, PIECE_LEN, READ_LEN};
 use super::outlet::{Behind, Outlet};
-use super::tracking::Tracking;
+use super::tracking::{Tracking, is_named_in_place};
 use super::work::{Large, LargeEnd, Mode, Part, PieceBody};
 use crate::chunk::Sizes;
 use crate::diff::Unsteady;
 use crate::entry::{Meta, Xattrs};
+use crate::frames::FrameWriter;
 use crate::walk::Fallback;
+
+/// The origin of a stream, which decides the length of its chunks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Program,
+    /// A file that does not compress, such as a film, is replaced whole or never. It is cut like a local one.
+    File,
+}
+
+/// Whether a file's second read does not compress. The first may be a header that does.
+fn is_packed(beginning: &[u8]) -> bool {
+    let is_worth = |sample| FrameWriter::new(1)?.worth_compressing(sample);
+    matches!(beginning.get(READ_LEN..2 * READ_LEN).map(is_worth), Some(Ok(false)))
+}
 
 pub(super) fn feed(
     shared: &Shared<'_>,
@@ -20,12 +35,15 @@ pub(super) fn feed(
     path: &[u8],
     meta: Meta,
     (xattrs, fallback): (Xattrs, Fallback),
+    origin: Origin,
     mut content: impl Read,
 ) -> Result<(), Behind> {
     shared.progress.current.tell(path);
     let (mut buf, mut parts) = (shared.buffers.take_full(BUFFER_LEN), Vec::new());
     // The buffer begins `at` this offset. It has `used` bytes, of which the first `cut` are chunks.
     let (mut at, mut used, mut cut) = (0, 0, 0);
+    let mut is_undecided = origin == Origin::File && !is_named_in_place(path);
+    let mut fixed = None;
     loop {
         let (added, error) = match content.read(&mut buf[used..used + READ_LEN]) {
             Ok(added) => (added, None),
@@ -35,8 +53,15 @@ pub(super) fn feed(
         shared.progress.read.fetch_add(added as u64, Ordering::Relaxed);
         let (mut searched, at_end) = (used - cut, added == 0);
         used += added;
+        if is_undecided && used < 2 * READ_LEN && !at_end {
+            continue;
+        }
+        if std::mem::take(&mut is_undecided) {
+            fixed = is_packed(&buf[..used]).then_some(Sizes::OF_FILES);
+            searched = 0;
+        }
         while let Some(len) =
-            shared.chunker.cut_to(Sizes::of_stream(at + cut as u64), &buf[cut..used], searched, at_end)
+            shared.chunker.cut_to(fixed.unwrap_or(Sizes::of_stream(at + cut as u64)), &buf[cut..used], searched, at_end)
         {
             parts.push(Part::Data(len, None));
             (cut, searched) = (cut + len, 0);

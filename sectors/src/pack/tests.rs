@@ -2,7 +2,9 @@
 
 mod bounds;
 mod cost;
+mod disks;
 mod due;
+mod fetched;
 mod live;
 mod patches;
 mod tar;
@@ -258,6 +260,10 @@ fn pack_as(
     let changes = Differ::new(walk(src, 2), entries, false, whole.is_some());
     let changes: Vec<_> = changes.without(Arc::new(whole.unwrap_or_default().iter().copied().collect())).collect();
     meanwhile();
+    pack_changes(shelf, src, changes)
+}
+
+fn pack_changes(shelf: &mut Shelf, src: &Path, changes: Vec<Result<Change, CatalogError>>) -> (LayerId, PackReport) {
     let layer = shelf.next_layer();
     let task = Task { databases: shelf.writer.clone().map(|w| w as Arc<dyn Databases>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
@@ -281,6 +287,24 @@ fn bring_back(shelf: &Shelf, layers: &[LayerId], to: &Path, fresh: bool) -> Rest
 }
 
 /// Bytes that do not compress.
+/// The record of a file that lies on no disk.
+fn meta_of(content: &[u8]) -> crate::entry::Meta {
+    let any = crate::attrs::meta_of(tempfile::tempfile().unwrap()).unwrap();
+    crate::entry::Meta { size: content.len() as u64, nlink: 1, ..any }
+}
+
+/// Packs one file, and checks that it comes back. Returns its entry and the new bytes.
+#[track_caller]
+fn pack_one(shelf: &mut Shelf, change: Change, content: &[u8]) -> (Entry, usize) {
+    let out = tempfile::tempdir().unwrap();
+    let top = Differ::new(walk(out.path(), 1), std::iter::empty(), false, false).next().unwrap();
+    let (layer, report) = pack_changes(shelf, out.path(), vec![top, Ok(change)]);
+    let entry = shelf.entries(&[layer]).pop().unwrap();
+    assert_eq!(bring_back(shelf, &[layer], out.path(), true).failed_count, 0);
+    assert!(fs::read(out.path().join("src").join(str::from_utf8(&entry.path).unwrap())).unwrap() == content);
+    (entry, report.new_bytes as usize)
+}
+
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut out = vec![0; len];
     blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof().fill(&mut out);

@@ -30,14 +30,18 @@ pub(super) enum Tracking {
     /// If it turns out that a part of it has changed, and not all. The mark is that of its former content.
     IfChanged(u64),
     Always,
+    /// Always, and with the records of grains.
+    Grains,
 }
 
 /// Whether a file is likely to change in place. Others lose one backup's savings, because they must change first.
 pub(super) fn is_written_in_place(path: &[u8], file: &File, has_holes: bool) -> bool {
+    has_holes || is_named_in_place(path) || database::is_one(file).unwrap_or(false)
+}
+
+pub(super) fn is_named_in_place(path: &[u8]) -> bool {
     let end = path.rsplit(|b| *b == b'.').next().filter(|end| end.len() < path.len()).unwrap_or_default();
-    has_holes
-        || IN_PLACE.split(' ').any(|known| end.eq_ignore_ascii_case(known.as_bytes()))
-        || database::is_one(file).unwrap_or(false)
+    IN_PLACE.split(' ').any(|known| end.eq_ignore_ascii_case(known.as_bytes()))
 }
 
 /// Writes the block hashes of one source, file by file. A failure fails no backup.

@@ -62,7 +62,12 @@ impl Scope {
         self.paths.contains_key(path) || self.holds_below(path)
     }
 
-    fn holds_below(&self, path: &[u8]) -> bool {
+    /// The paths that count with all below them.
+    pub fn subtrees(&self) -> impl Iterator<Item = &[u8]> {
+        self.paths.iter().filter(|(_, is_deep)| **is_deep).map(|(path, _)| &path[..])
+    }
+
+    pub fn holds_below(&self, path: &[u8]) -> bool {
         upwards(path).any(|above| self.paths.get(above) == Some(&true))
     }
 

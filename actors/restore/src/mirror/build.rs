@@ -3,12 +3,13 @@
 
 use std::collections::HashSet;
 
+use rustix::fs::FileType;
 use zoneward_sectors::attrs::read_xattrs;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{Progress, RestoreReport, Settings, WithoutRights, restore};
-use zoneward_sectors::walk::Seen;
+use zoneward_sectors::walk::{Scope, Seen};
 use zoneward_zone::catalogs::Entries;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::Content;
@@ -18,14 +19,15 @@ use super::place::Place;
 use super::tree::{Things, Tree, TreeItem};
 use super::{MirrorError, UpdateRequest};
 
-/// Makes the next tree whole and durable. `None`, with a tree that may not be whole, if the folder is right as it is.
+/// Makes the next tree whole and durable, and returns the paths at which it does not share the folder's files. `None`, with a
+/// tree that may not be whole, if the folder is right as it is.
 pub(super) fn build(
     stored: &Stored<'_>,
     place: &Place,
     held: Content,
     request: &UpdateRequest,
     progress: &Progress,
-) -> Result<Option<RestoreReport>, MirrorError> {
+) -> Result<Option<(RestoreReport, Scope)>, MirrorError> {
     let gone = || MirrorError::Unfit(format!("backup {} is gone", request.version.seq));
     let wanted = || stored.entries(request.version)?.ok_or_else(gone);
     let (current, next) = (place.current()?, place.next()?);
@@ -33,13 +35,14 @@ pub(super) fn build(
     let mut linking = Linking {
         stored,
         before: Lookup::new(before),
-        in_current: current.things()?,
-        in_next: next.things()?,
+        in_current: current.things(stored.focus)?,
+        in_next: next.things(stored.focus)?,
         current: &current,
         next: &next,
         as_stored: request.as_stored,
         taken: HashSet::new(),
         differs: false,
+        apart: Scope::default(),
     };
     for entry in without_rights(wanted()?, request.as_stored, &mut WithoutRights::default()) {
         stored.not_stopped()?;
@@ -60,7 +63,11 @@ pub(super) fn build(
     let mut report = restore(entries, b"", &root, stored.opener, &settings, progress).map_err(ZoneError::from)?;
     report.limits.add(&filter.taken);
     report.bad_copies = stored.opener.take_told();
-    if report.failed_count > 0 { Err(MirrorError::Incomplete(report.into())) } else { Ok(Some(report)) }
+    if report.failed_count > 0 {
+        Err(MirrorError::Incomplete(report.into()))
+    } else {
+        Ok(Some((report, linking.apart)))
+    }
 }
 
 fn without_rights<'a>(
@@ -85,6 +92,8 @@ struct Linking<'a> {
     taken: HashSet<(u64, u64)>,
     /// The current tree is not the wanted one.
     differs: bool,
+    /// The paths at which the two trees will not have the same file, or an equal folder.
+    apart: Scope,
 }
 
 /// The thing at a path. `extra` gets those before it, but not their content. Without a path, all that are left are extra.
@@ -111,15 +120,24 @@ fn has_attributes(now: &Meta, wanted: &Meta) -> bool {
     has_stamp(now, wanted) && (now.mode == wanted.mode || now.kind == Kind::Symlink) && has_owner()
 }
 
+/// Deletes a name in the next tree. Of a folder, a focus must have seen all content.
+fn remove(stored: &Stored<'_>, next: &Tree, at: &[u8]) -> Result<(), MirrorError> {
+    if !stored.may_change(at) && next.status(at).is_none_or(|found| found.file_type() == FileType::Directory) {
+        return Err(MirrorError::Unexpected);
+    }
+    next.remove(at)
+}
+
 impl Linking<'_> {
     /// What the current and the next tree have at a path.
     fn seek(&mut self, path: Option<&[u8]>) -> Result<[Option<Box<Seen>>; 2], MirrorError> {
-        let differs = |_: &[u8]| {
+        let differs = |at: &[u8]| {
             self.differs = true;
+            self.apart.add_below(at);
             Ok(())
         };
         let current = seek(&mut self.in_current, path, differs)?;
-        Ok([current, seek(&mut self.in_next, path, |at| self.next.remove(at))?])
+        Ok([current, seek(&mut self.in_next, path, |at| remove(self.stored, self.next, at))?])
     }
 
     fn entry(&mut self, entry: &Entry) -> Result<(), MirrorError> {
@@ -133,6 +151,8 @@ impl Linking<'_> {
             return if kind == Kind::Dir { Ok(()) } else { Err(is_file()) };
         }
         let [current, there] = self.seek(Some(path))?;
+        let stays_folder = kind == Kind::Dir && current.as_ref().is_some_and(|seen| seen.meta.kind == Kind::Dir);
+        let was_folder = before.as_ref().is_some_and(|before| before.meta.kind == Kind::Dir);
         let current = current.filter(|seen| self.is_right(self.current, seen, entry, is_unchanged));
         // Names of one file may have become files of their own, with the same content.
         let was_link = before.is_some_and(|before| before.meta.kind == Kind::HardLink);
@@ -149,17 +169,38 @@ impl Linking<'_> {
             // A cut update may have fetched it.
             _ => there.meta.nlink == 1 && self.is_right(self.next, there, entry, false),
         });
+        match &current {
+            None if stays_folder => self.apart.add(path),
+            None => self.apart.add_below(path),
+            Some(current)
+                if stays
+                    && kind != Kind::Dir
+                    && there.as_ref().is_some_and(|there| there.file_key() != current.file_key()) =>
+            {
+                self.apart.add_below(path);
+            }
+            Some(_) => {}
+        }
         if stays {
             return Ok(());
         }
+        // A focus has all that is in a new folder, but not the unchanged content of an old one.
+        if !self.stored.may_change(path) && (kind != Kind::Dir || was_folder) {
+            return Err(MirrorError::Unexpected);
+        }
         if there.is_some() {
             self.in_next.pass(path);
-            self.next.remove(path)?;
+            remove(self.stored, self.next, path)?;
         }
         match (kind, current) {
             (Kind::Dir, _) => self.next.make_dir(path),
             (Kind::HardLink, _) | (_, None) => Ok(()),
-            (_, Some(current)) => self.next.link(self.current, &current).map(drop),
+            (_, Some(current)) => {
+                if !self.next.link(self.current, &current)? {
+                    self.apart.add_below(path);
+                }
+                Ok(())
+            }
         }
     }
 

@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use zoneward_consensus::mirrors::Version;
 use zoneward_sectors::database;
 use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
+use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::restore::has_content;
-use zoneward_sectors::walk::Seen;
+use zoneward_sectors::walk::{Scope, Seen};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Entries;
 use zoneward_zone::copy_reader::Opener;
@@ -20,6 +21,7 @@ use zoneward_zone::home::mirrors::Content;
 
 use super::MirrorError;
 use super::place::Keeper;
+use super::trail::Focus;
 use super::tree::{Tree, TreeItem};
 
 /// Names that a list keeps. All are counted.
@@ -49,11 +51,14 @@ pub struct Divergence {
 }
 
 /// The checkpoints of one source.
+#[derive(Clone, Copy)]
 pub(super) struct Stored<'a> {
     pub zone: &'a Zone,
     pub opener: &'a Opener,
     pub source: SourceId,
     pub stop: &'a AtomicBool,
+    /// Catalogs and trees are read only at its paths.
+    pub focus: Option<&'a Focus>,
 }
 
 impl Stored<'_> {
@@ -63,8 +68,11 @@ impl Stored<'_> {
     }
 
     pub fn entries(&self, version: Version) -> Result<Option<Entries<'static>>, MirrorError> {
-        let entries = self.layers(version).map(|layers| self.zone.catalogs(self.opener).entries(layers)).transpose();
-        Ok(entries.map_err(ZoneError::from)?.map(|entries| Box::new(entries) as Entries<'static>))
+        let Some(layers) = self.layers(version) else { return Ok(None) };
+        Ok(Some(Box::new(match self.focus {
+            Some(focus) => focus.entries(layers)?,
+            None => self.zone.catalogs(self.opener).entries(layers).map_err(ZoneError::from)?,
+        })))
     }
 
     /// The catalog that a tree is judged by, and whether sizes and times count. In place of one that is gone, the
@@ -75,6 +83,11 @@ impl Stored<'_> {
         }
         let newest = self.zone.state().newest_version(self.source);
         Ok((Lookup::new(newest.map(|version| self.entries(version)).transpose()?.flatten()), false))
+    }
+
+    /// Whether a path is looked at with all below it.
+    pub fn may_change(&self, path: &[u8]) -> bool {
+        self.focus.is_none_or(|focus| focus.only.holds_below(path))
     }
 
     pub fn not_stopped(&self) -> Result<(), MirrorError> {
@@ -142,16 +155,27 @@ impl Lookup {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sorting {
+#[derive(Clone, Copy)]
+pub(super) enum Sorting<'a> {
     /// For a tree that stays.
     Stays,
     /// For a tree that is deleted afterwards.
     Leaves,
-    /// It also deletes the stored files that no other tree shares.
+    /// It also deletes the stored files that the folder does not share.
     Trims,
-    /// For a tree that was trimmed: only files that no other tree shares can be new.
-    Unshared,
+    /// For the tree to build in. A file that one of the `older` trees shares is judged with that one. Where an update has
+    /// `begun`, all is stored content.
+    Spare { older: &'a [Tree], begun: &'a Scope },
+}
+
+impl Sorting<'_> {
+    fn passes(self, seen: &Seen) -> bool {
+        let Self::Spare { older, begun } = self else { return false };
+        let (folder, name) = zoneward_sectors::beneath::split(&seen.path);
+        let is_written =
+            begun.holds_below(&seen.path) || (begun.holds(folder) && name.starts_with(NEW_PREFIX.as_bytes()));
+        seen.meta.kind == Kind::Dir || is_written || (seen.meta.nlink > 1 && older.iter().any(|tree| tree.shares(seen)))
+    }
 }
 
 /// Puts aside all that an older tree has and its checkpoint has not.
@@ -159,10 +183,11 @@ pub(super) fn sort_out(
     stored: &Stored<'_>,
     (tree, content): (&Tree, Content),
     current: &Tree,
-    sorting: Sorting,
+    sorting: Sorting<'_>,
     keeper: &mut Keeper<'_>,
 ) -> Result<(), MirrorError> {
-    let ((mut catalog, by_time), mut things) = (stored.base(content)?, tree.things()?);
+    let (mut catalog, by_time) = stored.base(content)?;
+    let mut things = tree.things(stored.focus)?;
     while let Some((path, item)) = things.next() {
         stored.not_stopped()?;
         let entry = catalog.find(Some(&path), drop)?;
@@ -173,17 +198,16 @@ pub(super) fn sort_out(
         };
         let file = seen.filter(|seen| seen.meta.kind != Kind::Dir);
         // A file that the folder shares is judged when it leaves the folder.
-        let is_old = sorting == Sorting::Unshared && seen.is_some() && file.is_none_or(|file| file.meta.nlink > 1);
-        if is_old || file.is_some_and(|file| current.shares(file)) {
+        if file.is_some_and(|file| current.shares(file)) || seen.is_some_and(|seen| sorting.passes(seen)) {
             continue;
         }
         // An edit can keep size and time, so a file is read before its last name goes.
-        let by_time = by_time && (sorting == Sorting::Stays || file.is_some_and(|file| file.meta.nlink > 1));
+        let by_time = by_time && (matches!(sorting, Sorting::Stays) || file.is_some_and(|file| file.meta.nlink > 1));
         let is_stored = seen.zip(entry).is_some_and(|(seen, entry)| stored.holds(tree, seen, &entry, by_time));
         if !is_stored && !file.is_some_and(|file| keeper.has(file)) {
             things.pass(&path);
             keeper.take(tree, &path)?;
-        } else if sorting == Sorting::Trims && file.is_some_and(|file| file.meta.nlink == 1) {
+        } else if matches!(sorting, Sorting::Trims) && file.is_some_and(|file| stored.may_change(&file.path)) {
             tree.remove(&path)?;
         }
     }
@@ -201,7 +225,7 @@ pub(super) fn divergence(
     let (mut all, mut here) = (Divergence::default(), BTreeSet::new());
     let mut note = |path: Vec<u8>| if here.len() < PAIRED_MAX { here.extend([path]) } else { all.here.add(&path) };
     let mut catalog = base()?;
-    for (path, item) in tree.things()? {
+    for (path, item) in tree.things(None)? {
         stored.not_stopped()?;
         let entry =
             catalog.find(Some(&path), |gone| is_file(&gone).then_some(gone.path).into_iter().for_each(&mut note))?;

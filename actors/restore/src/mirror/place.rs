@@ -125,7 +125,7 @@ impl Place {
         self.work.remove(name.as_bytes())
     }
 
-    fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.work.status(name.as_bytes()).is_some()
     }
 

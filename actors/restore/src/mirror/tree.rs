@@ -18,6 +18,7 @@ use zoneward_sectors::fsx::{Call, gate};
 use zoneward_sectors::kernel::{Status, rename_free, status};
 use zoneward_sectors::walk::{Found, Seen, Walk, WalkOptions, Why};
 
+use super::trail::Focus;
 use super::{MirrorError, failed};
 use crate::rollback::{RollbackError, remove};
 
@@ -151,8 +152,8 @@ impl Tree {
         })
     }
 
-    /// All that lies below the top, in path order.
-    pub fn things(&self) -> Result<Things, MirrorError> {
+    /// All that lies below the top, or only that in a focus, in path order.
+    pub fn things(&self, focus: Option<&Focus>) -> Result<Things, MirrorError> {
         let options = WalkOptions {
             threads: 0,
             one_file_system: false,
@@ -161,8 +162,8 @@ impl Tree {
             silent: Default::default(),
             databases: false,
         };
-        let walk =
-            Walk::start(Path::new(&held(&self.root)), options).map_err(|e| failed("list", &self.path)(e.source))?;
+        let walk = Walk::start_in(Path::new(&held(&self.root)), options, None, focus.map(|focus| focus.only.clone()))
+            .map_err(|e| failed("list", &self.path)(e.source))?;
         let mut things = Things { walk: walk.peekable(), passed: None };
         match things.next() {
             Some((_, TreeItem::Entry(_))) => Ok(things),

@@ -3,7 +3,7 @@
 //! All of this is kept in memory only. Any doubt becomes a scan of the whole source.
 
 mod events;
-mod outline;
+pub mod outline;
 pub(super) mod partial;
 pub mod round;
 mod writers;

@@ -29,7 +29,7 @@ pub(crate) const LOOK: Duration = Duration::from_millis(20);
 const ERRORS_LEN_MAX: usize = 64 << 10;
 /// Bytes of an output that is read into memory.
 pub(crate) const ANSWER_LEN_MAX: u64 = 64 << 20;
-/// Bytes that the pipe of the output holds, if the system allows it.
+/// Bytes that a pipe of content holds, if the system allows it.
 const PIPE_LEN: usize = 1 << 20;
 /// The pause after the pipe was emptied. Dump tools write 4 KiB at a time, and waking a reader for each slows them down.
 const GATHER: Duration = Duration::from_micros(500);
@@ -329,6 +329,8 @@ pub(crate) fn shell(script: &str) -> Command {
 
 /// Copies until either side ends. A program that stops reading says why itself.
 fn pour(mut input: impl Read, mut pipe: ChildStdin) -> io::Result<()> {
+    // A system that refuses has only more switches between the two processes.
+    let _ = rustix::pipe::fcntl_setpipe_size(&pipe, PIPE_LEN);
     let mut buf = vec![0; 64 << 10];
     loop {
         let len = input.read(&mut buf)?;

@@ -150,7 +150,14 @@ pub(super) fn take(backup: &Backup, mut monitor: Monitor, machine: &mut Machine,
         let client = Client::connect(&moment.socket, &id, changes, &backup.patience)?;
         let age = former.as_ref().map_or(0, |(_, age)| age.saturating_add(1) % AUDIT_EVERY);
         let (xattrs, is_audited) = (vec![(MARK.into(), format!("{id} {age}").into())], former.is_some() && age == 0);
-        opened.images.push(Image { name: image, len, blocks: Some(Box::new(client)), xattrs, is_audited });
+        opened.images.push(Image {
+            name: image,
+            len,
+            blocks: Some(Box::new(client)),
+            xattrs,
+            has_bitmap: true,
+            is_audited,
+        });
     }
     opened.hold = Some(Box::new(moment));
     Ok(opened)

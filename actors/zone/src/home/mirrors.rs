@@ -50,9 +50,16 @@ pub struct IntentLog {
     /// The content of the tree to build in, while no update has begun there. A program that stood in the folder when that was
     /// replaced may still write there.
     pub spare: Option<Content>,
+    /// An update has begun in these parts of that tree, and not looked at the rest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub begun: Vec<Subtree>,
     /// Set while the folder changes places with a new tree.
     pub exchange: Option<Exchange>,
 }
+
+/// A path in a tree, with all below it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subtree(#[serde(with = "path_text")] pub Vec<u8>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
@@ -67,6 +74,9 @@ pub struct Older {
     pub name: String,
     pub content: Content,
     pub stage: Stage,
+    /// It was compared with its checkpoint only where backups had changed.
+    #[serde(default)]
+    pub is_skimmed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

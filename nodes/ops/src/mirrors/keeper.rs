@@ -16,7 +16,7 @@ use zoneward_backup::heads::freshness::demand_newest;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Permit, Vigil};
 use zoneward_consensus::model::{Source, State};
-use zoneward_restore::mirror::Trees;
+use zoneward_restore::mirror::{Trail, Trees};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
 use zoneward_sources::folder::require_present;
@@ -41,8 +41,13 @@ const PROBE: Duration = Duration::from_secs(5);
 /// Failures of `--check` in a row that cause a switch.
 const FAILED_CHECKS: u32 = 3;
 
-/// The service of mirrors. It has the path of the home.
-pub struct Keeper(pub PathBuf);
+/// The service of mirrors.
+#[derive(Clone)]
+pub struct Keeper {
+    pub home: PathBuf,
+    /// After this time, all files of a mirror are compared again.
+    pub day_ms: u64,
+}
 
 impl Service for Keeper {
     fn name(&self) -> &'static str {
@@ -50,8 +55,9 @@ impl Service for Keeper {
     }
 
     fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
-        let home = self.0.clone();
-        let mut folders = Threads::new(node, self.name(), "mirror", move |node, id, stop| keep(node, &home, id, stop));
+        let keeper = self.clone();
+        let mut folders =
+            Threads::new(node, self.name(), "mirror", move |node, id, stop| keep(node, &keeper, id, stop));
         loop {
             let has_folder = |source: &&Source| source.mirrors.folders.contains_key(&node.id());
             folders.keep(node.cluster.view().sources.values().filter(has_folder).map(|source| source.id));
@@ -65,8 +71,8 @@ impl Service for Keeper {
 }
 
 /// Runs the three jobs of one folder. When one ends, all do.
-fn keep(node: &Arc<Node>, home: &Path, id: SourceId, stop: &Stop) {
-    let Some(post) = node.cluster.view().sources.get(&id).map(|source| Post::new(node, home, source, stop)) else {
+fn keep(node: &Arc<Node>, keeper: &Keeper, id: SourceId, stop: &Stop) {
+    let Some(post) = node.cluster.view().sources.get(&id).map(|source| Post::new(node, keeper, source, stop)) else {
         return;
     };
     let run = |job: fn(&Post)| {
@@ -117,6 +123,7 @@ impl Backoff {
 struct Post {
     node: Arc<Node>,
     home: PathBuf,
+    day_ms: u64,
     id: SourceId,
     folder: PathBuf,
     records: Records,
@@ -128,12 +135,13 @@ struct Post {
 }
 
 impl Post {
-    fn new(node: &Arc<Node>, home: &Path, source: &Source, stop: &Stop) -> Self {
+    fn new(node: &Arc<Node>, Keeper { home, day_ms }: &Keeper, source: &Source, stop: &Stop) -> Self {
         Self {
             folder: source.mirrors.folders.get(&node.id()).map(path_of).map(Path::to_owned).unwrap_or_default(),
             records: Records::of(home, source.id),
             node: node.clone(),
-            home: home.to_owned(),
+            home: home.clone(),
+            day_ms: *day_ms,
             id: source.id,
             progress: Progress { stop: stop.flag.clone(), ..Progress::default() },
             permit: Mutex::default(),
@@ -173,16 +181,25 @@ impl Post {
     fn keep_files(&self) {
         let (mut backoff, mut wanted, mut is_cleared) = (Backoff::new(), None, false);
         let (mut ready_at, mut checked, mut failed_checks) = (None, Instant::now(), 0);
+        let mut trail: Option<Trail> = None;
+        let mut compared_ms = steady_ms();
         self.each_tick(|state, source| {
             let is_started = source.is_live_on(self.me()) && source.mirrors.is_started;
             (is_cleared, failed_checks) = if is_started { (is_cleared, failed_checks) } else { (false, 0) };
-            if let Some(mirror) = source.mirror_on(self.me()).filter(|_| ready_at != Some(state.revision)) {
-                let newest = state.newest_version(self.id).filter(|_| !state.is_ready(source, mirror));
+            let is_due = steady_ms().saturating_sub(compared_ms) >= self.day_ms;
+            if let Some(mirror) = source.mirror_on(self.me()).filter(|_| is_due || ready_at != Some(state.revision)) {
+                let newest = state.newest_version(self.id).filter(|_| is_due || !state.is_ready(source, mirror));
                 let Some(newest) = newest else { return ready_at = Some(state.revision) };
                 if wanted.replace((newest.layer, source.mirrors.turn)) != wanted {
                     backoff = Backoff::new();
                 }
-                backoff.run(self, "update a mirror", || self.update());
+                backoff.run(self, "update a mirror", || {
+                    trail.take_if(|_| is_due);
+                    let is_new = trail.is_none();
+                    self.update(trail.get_or_insert_default())?;
+                    compared_ms = if is_new { steady_ms() } else { compared_ms };
+                    Ok(())
+                });
             } else if is_started && !is_cleared {
                 backoff.run(self, "delete a mirror's older versions", || self.clear().map(|done| is_cleared = done));
             }
@@ -193,14 +210,14 @@ impl Post {
         });
     }
 
-    fn update(&self) -> Result<(), Failure> {
+    fn update(&self, trail: &mut Trail) -> Result<(), Failure> {
         // A command that holds the trees brings them forward itself.
         let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(()) };
         self.node.need_majority()?;
-        let (version, updated, told) = update::bring(&self.context(), &mut trees, self.id, None, &self.watch())?;
+        let (version, updated, told) = update::bring(&self.context(), &mut trees, self.id, None, trail, &self.watch())?;
         if let Some(written) = &updated.written {
             let (put_aside, warnings) = (updated.put_aside.count, written.warnings_count);
-            info!(source = %self.id, seq = version.seq, put_aside, warnings, "mirror updated");
+            info!(source = %self.id, seq = version.seq, put_aside, warnings, focused = updated.is_focused, "mirror updated");
         }
         if updated.untidy.is_some() && again(("untidy", self.id), ()).is_some() {
             warn!(source = %self.id, "a mirror's older version is not tidied: zoneward mirror update says why");

@@ -2,7 +2,7 @@
 
 use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::mirrors::Version;
-use zoneward_restore::mirror::Trees;
+use zoneward_restore::mirror::{Trail, Trees};
 use zoneward_restore::moment::{self, View};
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
@@ -85,7 +85,7 @@ impl CatchUp<'_, '_> {
     /// files.
     fn update(&self, own: &Zone, view: &View, version: Version, trees: &mut Trees) -> Result<(), Failure> {
         let request = request(self.cx, own, self.source, version)?;
-        let updated = trees.update(&view.zone, &request, self.watch.progress);
+        let updated = trees.update(&view.zone, &request, &mut Trail::default(), self.watch.progress);
         if !own.state().layers.contains_key(&version.layer) {
             view.zone.catalogs(&view.zone.opener()).release(version.layer);
         }

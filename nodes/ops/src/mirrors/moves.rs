@@ -7,8 +7,8 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Version};
 use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, Standing, State, TaskState};
-use zoneward_restore::mirror::Trees;
 use zoneward_restore::mirror::moving::Readiness;
+use zoneward_restore::mirror::{Trail, Trees};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_zone::home::mirrors::{Lock, Records};
 
@@ -338,7 +338,7 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
     for Moved { source, version, .. } in &planned {
         let mut trees = watch.lock(|| Trees::try_lock(cx.home(), *source))?;
         let may_stay = request.checkpoint.is_none() && trees.report().holds.is_some();
-        match bring(cx, &mut trees, *source, Some(*version), watch) {
+        match bring(cx, &mut trees, *source, Some(*version), &mut Trail::default(), watch) {
             Ok(done) => warnings.extend(outcome(done).warnings),
             // The targets may have died with the live device.
             Err(e) if may_stay && [exit::TARGET, exit::DAMAGE].contains(&e.exit) => {

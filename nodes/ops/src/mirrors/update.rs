@@ -6,7 +6,7 @@ use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::mirrors::{Change, Folder, Report, Version};
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::retention_rules::sudden;
-use zoneward_restore::mirror::{self, Divergence, Keep, Trees, UpdateRequest, Updated};
+use zoneward_restore::mirror::{self, Divergence, Keep, Trail, Trees, UpdateRequest, Updated};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::{Lock, Program, Records};
@@ -45,7 +45,7 @@ pub fn update(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<Optio
     if is_live {
         return tell_aside(cx, &trees, id).map(|()| Outcome::new(None));
     }
-    let Outcome { value, warnings } = outcome(bring(cx, &mut trees, id, None, watch)?);
+    let Outcome { value, warnings } = outcome(bring(cx, &mut trees, id, None, &mut Trail::default(), watch)?);
     Ok(Outcome::with_warnings(Some(value), warnings))
 }
 
@@ -80,13 +80,18 @@ pub(super) fn bring(
     trees: &mut Trees,
     id: SourceId,
     version: Option<Version>,
+    trail: &mut Trail,
     watch: &Watch,
 ) -> Result<Brought, Failure> {
     let (_reader, state) = (Reader::in_home(cx.home()), cx.newest_state());
     let source = known(&state, id)?;
     let before = &own_mirror(&state, source, cx.me())?.report;
     let version = version.map_or_else(|| newest(&state, source), Ok)?;
-    let done = cx.read_zone(|zone| Ok(trees.update(zone, &request(cx, zone, id, version)?, watch.progress)?));
+    // Each move begins a turn, and relies on a comparison of all files in it.
+    if before.checked != Some(source.mirrors.turn) {
+        *trail = Trail::default();
+    }
+    let done = cx.read_zone(|zone| Ok(trees.update(zone, &request(cx, zone, id, version)?, trail, watch.progress)?));
     let report = match &done {
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e.clone()),
         // Without its disk, nothing is known of the files that were put aside.
@@ -150,5 +155,5 @@ pub fn rejoin(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<(Vers
     let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
     trees.follow(path, parted_at(&state, source, cx.me()))?;
     change(cx, id, Change::Rejoin {})?;
-    bring(cx, &mut trees, id, None, watch).map(outcome)
+    bring(cx, &mut trees, id, None, &mut Trail::default(), watch).map(outcome)
 }

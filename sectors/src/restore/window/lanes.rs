@@ -15,27 +15,28 @@ const LANES: usize = 4;
 const WINDOW: usize = 6;
 /// Threads that take tasks. More would read far apart in one lane, and all between them would be in memory.
 pub(super) const THREADS_MAX: usize = LANES;
-/// Distant sectors that are opened side by side. Each takes four or five round trips.
+/// Sectors that are opened side by side. A distant one takes four or five round trips.
 const OPENED_AT_ONCE: usize = 8;
 
 type Opened = Result<Arc<SectorReader>, NoCopy>;
 
-/// Opens sectors: one by one, and several at once after a distant one.
+/// Opens sectors. If they are distant or many, several threads do that.
 pub(in crate::restore) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -> Result<Vec<Opened>, RestoreError> {
     let mut all: Vec<Opened> = Vec::with_capacity(numbers.len());
-    while let [first, rest @ ..] = &numbers[all.len()..] {
-        let distant = matches!(all.last(), Some(Ok(reader)) if reader.is_distant());
-        let beside = rest.iter().take(if distant { OPENED_AT_ONCE - 1 } else { 0 });
-        std::thread::scope(|scope| {
-            let start = |&number| std::thread::Builder::new().spawn_scoped(scope, move || sectors.open(number));
-            let threads = beside.map(start).collect::<Result<Vec<_>, _>>().map_err(RestoreError::Resources)?;
-            all.push(sectors.open(*first));
-            threads
-                .into_iter()
-                .try_for_each(|t| t.join().map(|opened| all.push(opened)).map_err(|_| RestoreError::Threads))
-        })?;
+    let is_slow = |reader: &Arc<SectorReader>| reader.is_distant() || numbers.len() > OPENED_AT_ONCE;
+    while all.len() < numbers.len() && !matches!(all.last(), Some(Ok(reader)) if is_slow(reader)) {
+        all.push(sectors.open(numbers[all.len()]));
     }
-    Ok(all)
+    let rest = &numbers[all.len()..];
+    std::thread::scope(|scope| {
+        let threads = rest.chunks(rest.len().div_ceil(OPENED_AT_ONCE).max(1)).map(|some| {
+            std::thread::Builder::new().spawn_scoped(scope, || Vec::from_iter(some.iter().map(|n| sectors.open(*n))))
+        });
+        for thread in threads.collect::<Result<Vec<_>, _>>().map_err(RestoreError::Resources)? {
+            all.extend(thread.join().map_err(|_| RestoreError::Threads)?);
+        }
+        Ok(all)
+    })
 }
 
 pub(super) struct Lanes<'a> {

@@ -140,7 +140,7 @@ impl Outline {
 
 /// The outlines of the last two chains that were asked for. A follower keeps its chain until a backup is complete.
 #[derive(Default)]
-pub(in crate::folder) struct Outlines(Mutex<[Vec<Arc<Outline>>; 2]>);
+pub struct Outlines(Mutex<[Vec<Arc<Outline>>; 2]>);
 
 impl Outlines {
     /// The layers must be finished.
@@ -163,7 +163,7 @@ impl Outlines {
 }
 
 /// A catalog with its outlines.
-pub(in crate::folder) struct Chain<'z> {
+pub struct Chain<'z> {
     zone: &'z Zone,
     opener: Opener,
     layers: Vec<(&'z Layer, Arc<Outline>)>,
@@ -184,7 +184,7 @@ impl Chain<'_> {
     }
 
     /// The lines of each layer: all, or the selected ones.
-    pub(super) fn lines(&self, only: Option<&Arc<Selection>>) -> Vec<LayerLines> {
+    pub fn lines(&self, only: Option<&Arc<Selection>>) -> Vec<LayerLines> {
         self.read(|_, part| only.is_none_or(|only| only.meets(&part.first, &part.last)), only)
     }
 

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use zoneward_consensus::model::Source;
+use zoneward_sectors::blocks::grains::GRAIN_LEN;
 use zoneward_sectors::diff::{Change, Counts};
-use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Xattrs, path_cmp};
-use zoneward_sectors::extents::Extents;
+use zoneward_sectors::entry::{Entry, Kind, Meta, Xattrs, path_cmp};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::{Blocks, Disk, DiskTally, Task};
 use zoneward_sectors::walk::Former;
@@ -35,12 +35,13 @@ pub struct Image {
     /// A dry run has none.
     pub blocks: Option<Box<dyn Blocks>>,
     pub xattrs: Xattrs,
+    pub has_bitmap: bool,
     pub is_audited: bool,
 }
 
 impl Image {
     pub fn new(name: String, len: u64, blocks: Option<Box<dyn Blocks>>) -> Self {
-        Self { name, len, blocks, xattrs: Xattrs::new(), is_audited: false }
+        Self { name, len, blocks, xattrs: Xattrs::new(), has_bitmap: false, is_audited: false }
     }
 }
 
@@ -128,8 +129,7 @@ impl Shape for Images {
         let mut bytes: u64 = self.opened.files.iter().map(|(_, content)| content.len() as u64).sum();
         let mut changed_bytes = bytes;
         for image in &mut self.opened.images {
-            let former = self.before.get(&image.name).filter(|_| !image.is_audited).map(|entry| &entry.extents);
-            changed_bytes += to_read(image, former).map_err(|e| WorkloadError::from(e).of(&self.source.path))?;
+            changed_bytes += to_read(image).map_err(|e| WorkloadError::from(e).of(&self.source.path))?;
             bytes += image.len;
         }
         let (files, new, changed_data) = (all - 1, all - changed, changed_bytes);
@@ -153,7 +153,7 @@ impl Shape for Images {
             all.push(workload::made(&name, Some(Box::new(Cursor::new(content)))));
         }
         all.extend(self.opened.report.take().map(|(name, content)| workload::made(&name, Some(content))));
-        for Image { name, len, blocks, xattrs, is_audited } in self.opened.images.drain(..) {
+        for Image { name, len, blocks, xattrs, has_bitmap, is_audited } in self.opened.images.drain(..) {
             let blocks = blocks.ok_or(ZoneError::State { what: "a backup that is being made" })?;
             let extents = self.before.remove(&name).map(|entry| entry.extents).unwrap_or_default();
             let (former, tally) = (Former { extents, gone: base.gone.clone() }, self.tally.clone());
@@ -164,6 +164,7 @@ impl Shape for Images {
                 xattrs,
                 blocks,
                 former,
+                has_bitmap,
                 is_audited,
                 tally,
             })));
@@ -211,20 +212,19 @@ impl Shape for Images {
 }
 
 /// Estimates the bytes that the packer will read.
-fn to_read(image: &mut Image, former: Option<&Extents>) -> io::Result<u64> {
+fn to_read(image: &mut Image) -> io::Result<u64> {
     let Some(blocks) = &mut image.blocks else { return Ok(image.len) };
-    let (mut at, mut sum) = (0, 0);
-    for extent in former.into_iter().flatten().chain([Ok(Extent::Hole(image.len))]) {
-        let end = image.len.min(at + extent?.len());
-        if former.is_some() && blocks.first_change(at..end)? == end {
-            at = end;
+    let mut at = 0;
+    let mut sum = 0;
+    while at < image.len {
+        let (is_data, end) = blocks.run_at(at)?;
+        let end = end.clamp(at + 1, image.len);
+        while is_data && at < end {
+            let start = if image.is_audited { at } else { blocks.first_change(at..end)? };
+            at = end.min(start + GRAIN_LEN);
+            sum += at - start;
         }
-        while at < end {
-            let (is_data, until) = blocks.run_at(at)?;
-            let until = until.clamp(at + 1, end);
-            sum += if is_data { until - at } else { 0 };
-            at = until;
-        }
+        at = end;
     }
     Ok(sum)
 }

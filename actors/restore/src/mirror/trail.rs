@@ -1,0 +1,129 @@
+//! Lets an update look only at the paths that backups have changed (decision 0370).
+//!
+//! A trail lives in a daemon's memory. Whatever it does not expect ends it, and the update then compares everything.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use zoneward_consensus::mirrors::Version;
+use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::walk::{Scope, Selection};
+use zoneward_sources::folder::watch::outline::Outlines;
+use zoneward_zone::catalogs::LayerLines;
+use zoneward_zone::home::mirrors::IntentLog;
+
+use super::MirrorError;
+use super::compare::{Lookup, Stored, is_same};
+
+/// Lines of catalogs that a focus holds in memory.
+const LINES_MAX: usize = 30_000;
+/// Bytes of its paths. The intent log gets them, and JSON may need six bytes for one.
+const PATHS_LEN_MAX: usize = 150 << 10;
+
+/// The knowledge that the last updates have left.
+#[derive(Default)]
+pub struct Trail {
+    /// The intent log after the last update, and whether that kept special rights. Another log means that a command has worked.
+    pub(super) after: Option<(IntentLog, bool)>,
+    /// For each older tree, by the inode of its top: the paths at which it may differ from the folder.
+    pub(super) apart: HashMap<u64, Scope>,
+    pub(super) outlines: Outlines,
+}
+
+/// The paths that one update looks at, and the lines that each layer has for them.
+pub(super) struct Focus {
+    pub scope: Scope,
+    pub only: Arc<Selection>,
+    lines: HashMap<LayerId, Vec<Line>>,
+}
+
+impl Focus {
+    pub fn entries(&self, layers: &[LayerId]) -> Result<Merge, CatalogError> {
+        let of_layer = |id| -> Result<LayerLines, CatalogError> {
+            Ok(Box::new(self.lines.get(id).ok_or(CatalogError::Other)?.clone().into_iter().map(Ok)))
+        };
+        Merge::new(layers.iter().map(of_layer).collect::<Result<_, _>>()?)
+    }
+}
+
+/// The content of a folder has lines of its own. Anything else may stand in the place of a whole folder.
+fn note(scope: &mut Scope, entry: &Entry) {
+    if entry.meta.kind == Kind::Dir { scope.add(&entry.path) } else { scope.add_below(&entry.path) }
+}
+
+/// The other names of such a file may lie anywhere.
+fn has_several_names(line: &Line) -> bool {
+    matches!(line, Line::Entry(e) if e.meta.kind == Kind::HardLink || (e.meta.kind != Kind::Dir && e.meta.nlink > 1))
+}
+
+impl Trail {
+    /// The focus of an update that builds in the tree with the inode `next`. `None`: it must look at everything.
+    pub(super) fn focus(
+        &self,
+        stored: &Stored<'_>,
+        next: u64,
+        [held, wanted]: [Version; 2],
+        mut layers: BTreeSet<LayerId>,
+    ) -> Result<Option<Focus>, MirrorError> {
+        let chains = stored.layers(held).zip(stored.layers(wanted));
+        let Some((before, after)) = chains.filter(|_| self.apart.contains_key(&next)) else { return Ok(None) };
+        let mut scope = Scope::default();
+        self.apart.values().for_each(|apart| scope.merge(apart.clone()));
+        // A tree whose checkpoint is gone is judged by the newest.
+        let newest = stored.zone.state().newest_version(stored.source).and_then(|version| stored.layers(version));
+        layers.extend(after.iter().chain(newest.unwrap_or_default()));
+        let layers = Vec::from_iter(layers);
+        let all = self.outlines.of(stored.zone, &layers, stored.stop)?;
+        if let Some(added) = after.strip_prefix(before) {
+            for line in
+                layers.iter().zip(all.lines(None)).filter(|(id, _)| added.contains(id)).flat_map(|(_, lines)| lines)
+            {
+                match line? {
+                    Line::Entry(entry) => note(&mut scope, &entry),
+                    Line::Gone(path) => scope.add_below(&path),
+                }
+            }
+        } else {
+            add_difference(stored, [held, wanted], &mut scope)?;
+        }
+        if scope.is_all() || scope.subtrees().map(|path| path.len() + 3).sum::<usize>() > PATHS_LEN_MAX {
+            return Ok(None);
+        }
+        let only = Arc::new(scope.selection());
+        let mut lines = HashMap::new();
+        let mut room = LINES_MAX;
+        for (id, selected) in layers.iter().zip(all.lines(Some(&only))) {
+            let selected: Vec<Line> = selected.take(room).collect::<Result<_, _>>()?;
+            room -= selected.len();
+            if room == 0 || selected.iter().any(has_several_names) {
+                return Ok(None);
+            }
+            lines.insert(*id, selected);
+        }
+        Ok(Some(Focus { scope, only, lines }))
+    }
+
+    /// Notes that the tree `new` has taken the place of `old`, from which it differs at these paths.
+    pub(super) fn exchange(&mut self, old: u64, new: u64, step: Scope) {
+        self.apart.remove(&new);
+        self.apart.values_mut().for_each(|apart| apart.merge(step.clone()));
+        self.apart.insert(old, step);
+        self.apart.retain(|_, apart| !apart.is_all());
+    }
+}
+
+/// A catalog that was written anew does not say what has changed.
+fn add_difference(stored: &Stored<'_>, [held, wanted]: [Version; 2], scope: &mut Scope) -> Result<(), MirrorError> {
+    let mut before = Lookup::new(stored.entries(held)?);
+    for entry in stored.entries(wanted)?.into_iter().flatten() {
+        stored.not_stopped()?;
+        let entry = entry?;
+        let was = before.find(Some(&entry.path), |gone| scope.add_below(&gone.path))?;
+        if !was.is_some_and(|was| is_same(&was, &entry)) {
+            note(scope, &entry);
+        }
+    }
+    before.find(None, |gone| scope.add_below(&gone.path)).map(drop)
+}

@@ -1,0 +1,120 @@
+//! The daemon's updates, which look only at the paths that backups have changed.
+
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Stdio;
+
+use super::{ATTIC, House, NAS};
+use crate::support::{Running, set_mode, tree, until, until_or_tell};
+
+/// After so many updates, the daemon knows all trees of a mirror.
+const LEARNING: usize = 4;
+
+impl House {
+    /// A mirror whose daemon has this variable, and writes a log.
+    fn followed(variable: &str, value: &str) -> Self {
+        let mut house = Self::new(2);
+        ["still/a", "still/b", "turns/a", "turns/b/c", "gone/d/e"].iter().for_each(|name| house.write(NAS, name, name));
+        (0..100).for_each(|n| house.write(NAS, &format!("many/{n}"), ""));
+        house.back_up_alone();
+        house.add(&[]);
+        house.0.kill(ATTIC);
+        let mut up = house.command(ATTIC, &["up", "--listen", "127.0.0.1:0", "--api", "off", "--log-format", "json"]);
+        up.env(variable, value).stdout(Stdio::null()).stderr(File::create(house.path("log")).unwrap());
+        house.0.up[ATTIC] = Some(Running(up.spawn().unwrap()));
+        house
+    }
+
+    /// Backs up, and waits for the daemon's update. Returns whether that had a focus.
+    #[track_caller]
+    fn follows(&self) -> bool {
+        let log = || fs::read_to_string(self.path("log")).unwrap();
+        let before = log().matches("mirror updated").count();
+        self.ok(NAS, &["backup"]);
+        let update = || log().lines().filter(|line| line.contains("mirror updated")).nth(before).map(str::to_owned);
+        until_or_tell("the update", update, log).contains(r#""focused":true"#)
+    }
+
+    fn turn_pages(&self, count: usize) {
+        for _ in 0..count {
+            self.write(NAS, "book", self.read(NAS, "book") + "more\n");
+            self.follows();
+        }
+    }
+}
+
+#[test]
+fn every_kind_of_change_arrives_and_older_versions_stay_as_they_were() {
+    let house = House::followed("RUST_LOG", "info");
+    house.turn_pages(LEARNING);
+    let live = |name: &str| house.folder(NAS).join(name);
+    let changes: [&dyn Fn(); 10] = [
+        &|| ["new/deep/f", "turns/b/g"].iter().for_each(|name| house.write(NAS, name, name)),
+        &|| fs::remove_dir_all(live("turns")).and_then(|()| symlink("still", live("turns"))).unwrap(),
+        &|| fs::remove_dir_all(live("gone")).unwrap(),
+        &|| fs::remove_file(live("turns")).map(|()| house.write(NAS, "turns/b/h", "a folder again")).unwrap(),
+        &|| ["still", "book"].iter().for_each(|name| set_mode(live(name), 0o700)),
+        &|| fs::rename(live("new"), live("gone")).unwrap(),
+        &|| fs::remove_dir_all(live("turns")).map(|()| house.write(NAS, "turns", "a file")).unwrap(),
+        &|| fs::create_dir(live("empty")).unwrap(),
+        &|| fs::hard_link(live("still/a"), live("second")).unwrap(),
+        &|| house.write(NAS, "second", "changed under both names"),
+    ];
+    let mut versions = vec![tree(&live(""))];
+    for (number, change) in changes.iter().enumerate() {
+        change();
+        assert_eq!(house.follows(), number < 8, "change {number}");
+        house.are_equal();
+        for (kept, was) in house.row(ATTIC)["kept"].as_array().unwrap().iter().zip(versions.iter().rev()) {
+            assert!(tree(Path::new(kept["path"].as_str().unwrap())) == *was, "change {number}: {kept}");
+        }
+        versions.push(tree(&live("")));
+    }
+    house.mirror(ATTIC, &["update"]);
+    assert_eq!(house.aside(ATTIC), [""; 0]);
+}
+
+#[test]
+fn no_edit_outside_the_focus_is_lost_and_none_becomes_live() {
+    let house = House::followed("RUST_LOG", "info");
+    house.turn_pages(LEARNING);
+    house.write(ATTIC, "still/a", "edited in place");
+    // Each tree gets a file of its own, and one of them is then built in.
+    for name in ["gone/d/1", "still/2", "turns/3"] {
+        house.write(ATTIC, name, name);
+        house.turn_pages(1);
+    }
+    assert_eq!(house.aside(ATTIC), [""; 0]);
+    fs::remove_dir_all(house.folder(NAS).join("gone")).unwrap();
+    assert!(house.follows());
+    house.mirror(NAS, &["switch", &house.arg(NAS), "--to", "attic"]);
+    assert_eq!(house.read(ATTIC, "still/a"), "still/a");
+    house.are_equal();
+    let mut aside = house.aside(ATTIC);
+    aside.dedup();
+    assert_eq!(aside, ["edited in place", "gone/d/1", "still/2", "turns/3"]);
+}
+
+#[test]
+fn a_killed_update_loses_no_file_that_lay_unseen_in_its_tree() {
+    let mut house = House::followed("ZONEWARD_POINT", &format!("mirror-before-exchange:{}", LEARNING + 4));
+    house.turn_pages(LEARNING);
+    house.write(ATTIC, "still/mine", "in no backup");
+    house.turn_pages(3);
+    house.write(NAS, "new/f", "half there");
+    house.ok(NAS, &["backup"]);
+    until("the kill", || house.0.up[ATTIC].as_mut().unwrap().0.try_wait().unwrap());
+    assert!(["next/still/mine", "next/new/f"].iter().all(|name| house.work(ATTIC).join(name).exists()));
+    house.mirror(ATTIC, &["update"]);
+    house.are_equal();
+    assert_eq!(house.aside(ATTIC), ["in no backup"]);
+}
+
+#[test]
+fn all_files_are_compared_once_a_day_also_without_a_backup() {
+    let house = House::followed("ZONEWARD_TEST_DAY_MS", "3000");
+    house.turn_pages(1);
+    fs::remove_file(house.folder(ATTIC).join("still/a")).unwrap();
+    until("the lost file", || house.folder(ATTIC).join("still/a").exists().then_some(()));
+}
