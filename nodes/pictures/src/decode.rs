@@ -12,6 +12,8 @@ use crate::{Format, Result, Size};
 const PIXELS_LEN_MAX: usize = 160 << 20;
 /// Pixels of the longer side of a camera's own thumbnail that is used.
 const EMBEDDED_SIDE_MIN: usize = 160;
+/// Some cameras leave it out. With it, a file that was cut shows as much as it has, as in a browser.
+const JPEG_END: &[u8] = b"\xff\xd9";
 const TOO_LARGE: &str = "the picture has too many pixels";
 
 type Jpeg<'a> = jpeg_decoder::Decoder<BufReader<&'a mut dyn Read>>;
@@ -21,7 +23,7 @@ pub fn decode(input: &mut dyn Read, size: Size) -> Result<Raster> {
     let mut bytes = Vec::new();
     input.take(16).read_to_end(&mut bytes)?;
     let of_whole_file = match Format::of_content(&bytes) {
-        Some(Format::Jpeg) => return jpeg(&mut bytes.chain(input), size),
+        Some(Format::Jpeg) => return jpeg(&mut bytes.chain(input).chain(JPEG_END), size),
         Some(Format::Png) => png,
         Some(Format::Gif) => gif,
         Some(Format::Webp) => webp,
@@ -35,17 +37,24 @@ fn number(exif: &Exif, tag: Tag, of: In) -> Option<u32> {
     exif.get_field(tag, of)?.value.get_uint(0)
 }
 
+fn exif(raw: &[u8]) -> Option<Exif> {
+    // Many cameras write a field that breaks the rules.
+    let read =
+        exif::Reader::new().continue_on_error(true).read_raw(raw.strip_prefix(b"Exif\0\0").unwrap_or(raw).to_vec());
+    read.or_else(|e| e.distill_partial_result(drop)).ok()
+}
+
+fn upright(raster: Raster, exif: Option<Exif>) -> Raster {
+    raster.upright(exif.and_then(|exif| number(&exif, Tag::Orientation, In::PRIMARY)).unwrap_or(1))
+}
+
 fn jpeg(input: &mut dyn Read, size: Size) -> Result<Raster> {
     let mut decoder = Jpeg::new(BufReader::new(input));
     decoder.read_info()?;
-    let exif = decoder.exif_data().and_then(|raw| {
-        // Many cameras write a field that breaks the rules.
-        let read = exif::Reader::new().continue_on_error(true).read_raw(raw.to_vec());
-        read.or_else(|e| e.distill_partial_result(drop)).ok()
-    });
+    let exif = decoder.exif_data().and_then(exif);
     let embedded = exif.as_ref().filter(|_| size == Size::Tile).and_then(|exif| embedded(exif, &decoder));
     let raster = embedded.map_or_else(|| jpeg_pixels(decoder, size.side()), Ok)?;
-    Ok(raster.upright(exif.and_then(|exif| number(&exif, Tag::Orientation, In::PRIMARY)).unwrap_or(1)))
+    Ok(upright(raster, exif))
 }
 
 /// The camera's own thumbnail. One of another shape has black bars, or shows the photo before it was cut or turned.
@@ -83,12 +92,14 @@ fn png(file: &[u8], side: u16) -> Result<Raster> {
     let mut reader = decoder.read_info()?;
     let mut bytes = room(reader.output_buffer_size())?;
     let frame = reader.next_frame(&mut bytes)?;
-    Raster::shrunk(&bytes[..frame.buffer_size()], (frame.width as usize, frame.height as usize), side)
+    let raster = Raster::shrunk(&bytes[..frame.buffer_size()], (frame.width as usize, frame.height as usize), side)?;
+    Ok(upright(raster, reader.info().exif_metadata.as_deref().and_then(exif)))
 }
 
 fn gif(file: &[u8], side: u16) -> Result<Raster> {
     let mut options = gif::DecodeOptions::new();
     options.set_color_output(gif::ColorOutput::RGBA);
+    options.set_memory_limit(gif::MemoryLimit::Bytes((PIXELS_LEN_MAX as u64).try_into()?));
     let mut decoder = options.read_info(file)?;
     let frame = decoder.read_next_frame()?.ok_or("the picture is empty")?;
     Raster::shrunk(&frame.buffer, (frame.width.into(), frame.height.into()), side)
@@ -99,5 +110,6 @@ fn webp(file: &[u8], side: u16) -> Result<Raster> {
     let mut bytes = room(decoder.output_buffer_size())?;
     decoder.read_image(&mut bytes)?;
     let (width, height) = decoder.dimensions();
-    Raster::shrunk(&bytes, (width as usize, height as usize), side)
+    let raster = Raster::shrunk(&bytes, (width as usize, height as usize), side)?;
+    Ok(upright(raster, decoder.exif_metadata()?.as_deref().and_then(exif)))
 }

@@ -31,9 +31,9 @@ impl Format {
             (Self::Png, has(0, b"\x89PNG\r\n\x1a\n")),
             (Self::Gif, has(0, b"GIF87a") || has(0, b"GIF89a")),
             (Self::Webp, has(0, b"RIFF") && has(8, b"WEBP")),
-            (Self::Avif, has(4, b"ftypavif")),
+            (Self::Avif, has(4, b"ftypavi")),
             (Self::Heic, has(4, b"ftyphei") || has(4, b"ftypmif1")),
-            (Self::Pdf, has(0, b"%PDF-")),
+            (Self::Pdf, bytes.trim_ascii_start().starts_with(b"%PDF-")),
         ];
         all.into_iter().find_map(|(format, fits)| fits.then_some(format))
     }

@@ -67,7 +67,11 @@ fn each_format_gives_its_pixels_and_a_cut_file_an_error() {
     {
         assert_shows(&file, Size::Tile, &quarters(400, 200, QUARTERS));
         assert_shows(&file, Size::Screen, &photo);
-        assert!(decode(&mut &file[..file.len() / 2], Size::Tile).is_err());
+        match file.strip_suffix(b"\xff\xd9") {
+            Some(jpeg) => assert_shows(jpeg, Size::Screen, &photo),
+            None => assert!(decode(&mut &file[..file.len() / 2], Size::Tile).is_err()),
+        }
+        assert!(decode(&mut &file[..30], Size::Tile).is_err());
     }
 }
 

@@ -33,17 +33,19 @@ def test_a_compose_application_is_ticked_and_yesterdays_table_comes_back(zone: Z
     browser.tick(f"docker://{name}")
     browser.tick(f"postgres://{name}-db")
     browser.press("Protect what is ticked")
-    browser.see(f"docker://{name}", "#sources")
+    browser.see("Back up now")
     nas.run("backup")
     sql("shop", "update orders set thing = 'mistake'")
     nas.run("backup", f"postgres://{name}-db")
 
+    browser.press("Setup")
+    browser.see(f"docker://{name}", "#sources")
     browser.press(f"postgres://{name}-db")
     browser.see("One name of a database a line")
     assert "marked as caches" not in browser.text()
     source = browser.url()
     for verdict in ("public.orders is back, in the new database shop_old", "failed"):
-        browser.open(source)
+        browser.open(source if verdict == "failed" else f"{nas.url}files?at=postgres://{name}-db")
         browser.press("Bring back a table")
         browser.click(".choices li:last-child a")
         browser.choose("Table", "public.orders")
@@ -64,6 +66,8 @@ def test_a_compose_application_is_ticked_and_yesterdays_table_comes_back(zone: Z
     browser.open(source)
     browser.press("Drill now")
     browser.see("passed its drill", "h1")
+    browser.press("Activity")
+    browser.see("public.orders is back")
 
 
 def test_a_mirror_is_added_switched_taken_over_and_rejoined(zone: Zone, browser: Browser) -> None:

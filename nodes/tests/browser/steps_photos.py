@@ -58,6 +58,7 @@ def test_a_deleted_photo_is_found_by_its_look_on_a_phone(zone: Zone, browser: Br
     see_photo(browser, ".tiles img", landscape(0))
     browser.press("Newest")
     browser.press("Show deleted files")
+    browser.press("Show the others too")
     see_photo(browser, ".tiles li:has(strong) img", landscape(2))
 
     # The next page joins the grid, and the viewer passes its border.
@@ -78,6 +79,11 @@ def test_a_deleted_photo_is_found_by_its_look_on_a_phone(zone: Zone, browser: Br
     browser.press("Get it back")
     browser.press("Put back")
     wait("the photo", lambda: files[120].exists() and files[120].read_bytes() == photos[120])
+    browser.open(f"{nas.url}files?at={files[0].parent}&deleted=only")
+    browser.click(".tiles input")
+    browser.press("Restore what is ticked")
+    browser.see("IMG_0002.JPG")
+    assert "on=1" in browser.url()
     assert not any(b"JFIF\0" in file.read_bytes() for file in nas.home.rglob("*") if file.is_file())
 
 

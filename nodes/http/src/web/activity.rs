@@ -78,8 +78,10 @@ fn stop_button(v: &Visit, id: &str) -> Markup {
 }
 
 fn page(v: &Visit, a: &ActivityView) -> Page {
-    let busy = !(a.running.is_empty() && a.restoring.is_empty() && a.other_steps.is_empty());
+    let has_job = a.jobs.iter().any(|job| !job.state.is_over());
+    let busy = has_job || !(a.running.is_empty() && a.restoring.is_empty() && a.other_steps.is_empty());
     let first = match (a.running.len(), a.restoring.len()) {
+        (0, 0) if has_job => say!(v, "A job is running", "有任务正在运行"),
         (0, 0) if busy => say!(v, "Copies are being looked after", "正在维护副本"),
         (0, 0) => say!(v, "Nothing is running", "现在没有任务在运行"),
         (0, _) => say!(v, "Files are being restored", "正在恢复文件"),
@@ -95,6 +97,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
                 (work::backup(v, b, Reasons::Whole, html! { div.row { (work::details(v, &format!("activity/{}", b.id))) (stop_button(v, &b.id)) } }))
             }
             @for restore in &a.restoring { (work::restore(v, restore)) }
+            (super::jobs::list(v, &a.jobs, None))
             @for step in a.other_steps.iter().take(STEPS_MAX) { (work::step(v, step)) }
             @if a.running.is_empty() { div.row {
                 (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[]))

@@ -227,7 +227,12 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
         (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview", "回到概览")) } } },
         (_, Some(reading)) => being_read(v, reading),
         (Some(on), None) => {
-            let above = html! { (moments(v, a, f)) (continuous(v, a, f)) (closed(v, a, f, on.seq)) };
+            let above = html! {
+                @if let Some(id) = f.database.as_ref().filter(|_| v.is_owner()) {
+                    p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Bring back a table or a database", "找回表或数据库")) } }
+                }
+                (moments(v, a, f)) (continuous(v, a, f)) (closed(v, a, f, on.seq))
+            };
             html! { (above) (rows::list(v, a, f, on.seq, top.0.len() + above.0.len())) }
         }
     };
@@ -342,9 +347,11 @@ fn moments(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                     button.quiet.small { (say!(v, "Go to this day", "转到这一天")) }
                 }
                 @if may_toggle && !a.is_in_image() { div.row {
-                    @if a.q.is_empty() && a.at != "/" && !a.only_deleted { (link(Asked { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files", "只看已删除的文件"))) }
+                    @let is_folder = a.q.is_empty() && a.at != "/";
+                    @if is_folder && a.deleted && !a.only_deleted { (link(Asked { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files", "只看已删除的文件"))) }
                     @if a.only_deleted { (link(Asked { only_deleted: false, ..a.clone() }, say!(v, "Show the others too", "同时显示其他文件"))) }
-                    @else { (link(Asked { deleted: !a.deleted, ..a.clone() }, toggle)) }
+                    // Among hundreds of tiles, nobody finds the deleted ones.
+                    @else { (link(Asked { deleted: !a.deleted, only_deleted: is_folder && !f.items.is_empty() && grid::is_wanted(a, f), ..a.clone() }, toggle)) }
                 } }
             }
         }

@@ -208,7 +208,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
 
 fn sources(v: &Visit, all: &[SourceView]) -> Markup {
     html! {
-        h2 { (say!(v, "Folders to back up", "要备份的文件夹")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
+        h2 { (say!(v, "Things to back up", "要备份的内容")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
         (table(v, all))
         @if all.len() > SOURCES_MAX {
             p.hush { a href=(v.to("setup")) { (say!(v, "All {n} sources", "全部 {n} 个备份源", n = all.len())) } }

@@ -112,7 +112,7 @@ fn verdict(v: &Visit, job: &JobView) -> (Tone, Markup, String) {
             },
             say!(
                 v,
-                "It is as it was {time}. No other database was changed, so copy from there what you need.",
+                "It has the rows of {time}. No other database was changed, so copy from there what you need.",
                 "内容是{time} 的状态。其他数据库没有任何改动，请从这里复制所需的数据。"
             ),
         ),
@@ -219,6 +219,10 @@ fn page(v: &Visit, job: &JobView) -> Page {
             @match job.state {
                 JobState::Running => {
                     @for step in &job.steps { p { (english_sentence(v, step)) } }
+                    @if let Action::Load { .. } = job.request {
+                        p.hush { (say!(v, "If this device crashes meanwhile, the new database stays half loaded. Use it only after Activity says that it is back.",
+                            "如果本设备在此期间崩溃，新数据库会只载入一部分。请等“动态”页显示已找回之后再使用它。")) }
+                    }
                     @let progress = Progress { done: job.bytes, total: None, bytes_per_second: 0, seconds_left: None };
                     (parts::running(v, "running", name(&job.name), &progress, end(say!(v, "Stop", "停止"))))
                 },
@@ -234,10 +238,10 @@ fn page(v: &Visit, job: &JobView) -> Page {
     Page::new(Entry::Setup, title(v, &job.request), body).busy(!job.state.is_over())
 }
 
-/// The jobs of a source that run, and its last one, for its page.
-pub fn list(v: &Visit, all: &[JobView], source: &str) -> Markup {
-    let own = all.iter().filter(|job| job.source == source).enumerate();
-    html! { @for (_, job) in own.filter(|(n, job)| *n == 0 || !job.state.is_over()) {
+/// The jobs that run, and the last few: of one source, or of all.
+pub fn list(v: &Visit, all: &[JobView], source: Option<&str>) -> Markup {
+    let own = all.iter().filter(|job| source.is_none_or(|id| job.source == id)).enumerate();
+    html! { @for (_, job) in own.filter(|(n, job)| *n < if source.is_some() { 1 } else { 5 } || !job.state.is_over()) {
         @let (tone, first, _) = verdict(v, job);
         p { (state(tone, html! { a href=(v.to(format!("jobs/{}", job.id))) { (first) } " · " (v.moment(&job.started)) })) }
     } }

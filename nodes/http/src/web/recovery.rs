@@ -159,6 +159,8 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
         div.card { dl.facts {
             dt { (say!(v, "A file is gone", "丢了文件")) }
             dd { a href=(v.to("files")) { (say!(v, "Find it under Files", "在“文件”中找回")) } }
+            dt { (say!(v, "A table or a database is damaged", "表或数据库损坏了")) }
+            dd { a href=(v.to("files")) { (say!(v, "Open its server under Files", "在“文件”中打开它的服务器")) } }
             dt { (say!(v, "A disk with your files is gone", "坏了一块存放文件的磁盘")) }
             dd { a href=(v.to("files")) { (say!(v, "Restore its folders to another disk", "把其中的文件夹恢复到另一块磁盘")) } }
             dt { (say!(v, "A device is gone", "丢了一台设备")) }

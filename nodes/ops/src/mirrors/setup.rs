@@ -150,7 +150,8 @@ pub fn add(cx: &Context, request: &AddMirror, watch: &Watch) -> Result<Outcome<P
     demand_level(cx, &state, &put, "the zone cannot have mirrors yet")?;
 
     let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
-    Trees::prepare(&path)?;
+    Trees::prepare(&path)
+        .map_err(|e| Failure::from(e).help("no mirror was added; mend the cause, or choose another folder"))?;
     trees.follow(&path, None)?;
     records.set_settings(&settings)?;
     records.set_program(&Program::Stopped)?;

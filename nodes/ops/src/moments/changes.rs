@@ -1,6 +1,7 @@
 //! The times at which a continuous source changed, so that nobody has to guess a moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -18,6 +19,8 @@ use crate::units::{show_path, utc_time};
 /// A stretch is cut into so many slots. All changes in one slot are told as one.
 const SLOTS: u64 = 120;
 const NAMES_MAX: usize = 3;
+/// Names whose last save is remembered.
+const REMEMBERED_MAX: usize = 400_000;
 
 /// One change, or several that lie close together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -83,9 +86,17 @@ impl<'a> Tally<'a> {
     /// Counts all changes that can be read. The history must have the source's moments.
     pub fn read(&mut self, zone: &Zone, history: &History, source: &Source, watch: &Watch) -> Result<(), ZoneError> {
         if source.workload().is_none() {
+            let mut last = HashMap::new();
             return history.each_save(Pick::Within(&zone.state().name_on(zone.node(), source)), |save| {
+                if last.len() >= REMEMBERED_MAX {
+                    last.clear();
+                }
+                // A daemon that starts records all differences to the last backup again.
+                let state =
+                    last.hasher().hash_one(save.item.as_ref().map(|item| (item.content, &item.link, item.meta.mode)));
+                let is_new = last.insert(last.hasher().hash_one((save.base.seq, &save.name)), state) != Some(state);
                 // A folder changes with each file in it.
-                if save.item.as_ref().is_none_or(|item| item.meta.kind != Kind::Dir) {
+                if is_new && save.item.as_ref().is_none_or(|item| item.meta.kind != Kind::Dir) {
                     self.count_file(save.at_ms, &save.name, save.item.is_none());
                 }
             });

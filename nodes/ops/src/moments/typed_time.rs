@@ -13,13 +13,14 @@ use zoneward_zone::clock::now_ms;
 
 use crate::units::parse_time;
 
-const FORMS: &str = "write a time as in '2026-12-17 21:04:30', 2026-12-17, 'yesterday 18:00' or '2h ago'";
+/// The refusal of a text that looks like no time at all.
+pub const FORMS: &str = "write a time as in '2026-12-17 21:04:30', 2026-12-17, 'yesterday 18:00' or '2h ago'";
 const LEN_MAX: usize = 100;
 /// Names of days, and how many days ago they were.
 const DAYS: [(&str, i32); 5] = [("today", 0), ("yesterday", 1), ("今天", 0), ("昨天", 1), ("前天", 2)];
-/// Parts of the day, each with the first of its twelve hours. An evening ends at midnight.
+/// Parts of the day, each with the first of its twelve hours. An evening goes on past midnight.
 const PARTS: [(&str, u32); 8] =
-    [("am", 0), ("pm", 12), ("凌晨", 0), ("早上", 1), ("上午", 1), ("中午", 10), ("下午", 12), ("晚上", 13)];
+    [("am", 0), ("pm", 12), ("凌晨", 0), ("早上", 1), ("上午", 1), ("中午", 10), ("下午", 12), ("晚上", 17)];
 
 fn zoned(ms: u64, zone: &TimeZone) -> Zoned {
     let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
@@ -47,6 +48,7 @@ pub fn parse_at(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String>
         Err(refusal) if refusal != FORMS && !text.ends_with(" ago") => return Err(refusal),
         Err(refusal) => refusal,
     };
+    let text = text.replace("a.m.", "am").replace("p.m.", "pm");
     let (readings, their_zone) = spoken::readings(&text, &zoned(now_ms, zone))?;
     let results = Vec::from_iter(readings.iter().map(|reading| plain(reading, now_ms, &their_zone)));
     let times = BTreeSet::from_iter(results.iter().flatten().copied());

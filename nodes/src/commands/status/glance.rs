@@ -21,8 +21,13 @@ pub(super) fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lan
     let state = zone.state();
     let mut out = Vec::new();
     brief_lines(&mut out, look, &device_name(state, zone.node()), lang, false);
-    drop_repeated_commands(&mut out);
-    out.extend(state.sources.values().filter(|s| s.is_database()).flat_map(|s| proof_advice(state, s)));
+    drop_repetitions(&mut out);
+    let databases = state.sources.values().filter(|s| s.is_database());
+    let mut advice = databases.map(|s| proof_advice(state, s)).filter(|lines| !lines.is_empty());
+    out.extend(advice.next().unwrap_or_default());
+    out.extend(
+        Some(advice.count()).filter(|more| *more > 0).map(|more| format!("further databases that lack drills: {more}")),
+    );
     out.extend(backup_lines(state, served));
     let mut out = Vec::from_iter(out.iter().map(|line| local(line).into_owned()));
     out.extend(last_backups(state));
@@ -30,8 +35,14 @@ pub(super) fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lan
     out
 }
 
-/// Several troubles may have one cure. It stays below the last of them.
-fn drop_repeated_commands(lines: &mut Vec<String>) {
+/// Several troubles may have one cure. It stays below the last of them. The verdict's reason goes if a trouble repeats it.
+fn drop_repetitions(lines: &mut Vec<String>) {
+    if let [_, reason, rest @ ..] = &lines[..]
+        && reason.starts_with("  ")
+        && rest.iter().any(|line| line.len() > reason.len() && line.contains(reason.trim()))
+    {
+        lines.remove(1);
+    }
     let mut seen = BTreeSet::new();
     lines.reverse();
     lines.retain(|line| !line.starts_with("      ") || seen.insert(line.clone()));
@@ -68,11 +79,18 @@ fn computer_of(state: &State, source: &Source) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
+    fn the_reason_stands_once() {
+        let mut lines = ["Not safe", "  one disk", "To do:", "  ! one disk: add one"].map(String::from).to_vec();
+        super::drop_repetitions(&mut lines);
+        assert_eq!(lines, ["Not safe", "To do:", "  ! one disk: add one"]);
+    }
+
+    #[test]
     fn a_command_that_cures_two_troubles_stands_below_the_second() {
         let all =
             ["  late", "      zoneward backup", "  full", "      zoneward prune", "  late", "      zoneward backup"];
         let mut lines = all.map(String::from).to_vec();
-        super::drop_repeated_commands(&mut lines);
+        super::drop_repetitions(&mut lines);
         assert_eq!(lines, [&all[..1], &all[2..]].concat());
     }
 }

@@ -134,3 +134,25 @@ fn a_member_finds_and_puts_back_what_only_moments_have_and_sees_nothing_of_anoth
     assert_eq!(d.form(&hers, &format!("/restores/back?path={speech}"), &format!("on={time}")).status, 303);
     until("the file is back", || fs::read(&speech).ok().filter(|bytes| bytes == b"second"));
 }
+
+#[test]
+fn a_restart_adds_no_change_to_the_line_of_time() {
+    let mut d = Daemon::new();
+    let t = d.token(&["admin"]);
+    let path = d.source("documents");
+    d.ok(&["source", "add", &path, "--continuous"]);
+    d.ok(&["backup"]);
+    for name in ["first", "second"] {
+        fs::write(format!("{path}/{name}"), name).unwrap();
+        let newest = format!("/api/v1/files/content?of={path}/{name}&on=latest");
+        until("the change is recorded", || (d.get(&t, &newest).body == name.as_bytes()).then_some(()));
+        let dir = d.dir.clone();
+        let home = d.home;
+        drop(d);
+        d = Daemon::start(dir, home);
+    }
+    let route = format!("/api/v1/sources/{}/changes", d.source_id(&path));
+    let line = until(&route, || Some(d.get(&t, &route)).filter(|a| a.status != 202)).ok(200);
+    assert_eq!(line["changes"].as_array().unwrap().last().unwrap()["names"], json!(["second"]), "{line}");
+    assert!(d.get(&t, "/api/v1/files?on=3/4/2020").ok(422).to_string().contains("two times"));
+}

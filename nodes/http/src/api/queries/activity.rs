@@ -16,6 +16,7 @@ use zoneward_ops::activity_log::{Event, Line, Outcome, devices_of};
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_zone::clock::now_ms;
 
+use crate::api::actions::jobs::{self, JobView};
 use crate::api::queries::restores::RestoreView;
 use crate::api::queries::run_log::{self, Happening};
 use crate::api::schedules::{self, ScheduleView};
@@ -35,6 +36,9 @@ pub struct ActivityView {
     pub running: Vec<RunningView>,
     /// Restores of this node that have not ended.
     pub restoring: Vec<RestoreView>,
+    /// REST has them at `/jobs`, under another scope.
+    #[serde(skip)]
+    pub jobs: Vec<JobView>,
     /// Steps outside running backups and restores: further copies, audits, repairs.
     pub other_steps: Vec<StepView>,
     pub schedules: Vec<ScheduleView>,
@@ -284,6 +288,7 @@ pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<Activi
     Ok(ActivityView {
         running,
         restoring: restoring(api),
+        jobs: jobs::all(api),
         other_steps,
         schedules: schedules::all(&state, &reports),
         days: days(api, &state, count).await?,

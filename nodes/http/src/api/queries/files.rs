@@ -142,6 +142,9 @@ pub struct FilesView {
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]
     pub continuous: Vec<(String, String)>,
+    /// The id of the database server whose dumps these are.
+    #[serde(skip)]
+    pub database: Option<String>,
     /// A program that the thumbnails of `items` need, and that this device lacks.
     #[serde(skip)]
     pub lacking: Option<zoneward_pictures::Converter>,
@@ -239,7 +242,7 @@ pub fn chosen<'a>(state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint,
     let Some(text) = on else { return Ok((checkpoint(state, on)?, When::Checkpoint)) };
     match typed_time::parse(text) {
         Ok(ms) => Ok((checkpoint_before(state, ms)?, When::At(ms))),
-        Err(why) if text.contains([':', ' ']) => Err(Problem::value("on", why)),
+        Err(why) if text.contains([':', ' ']) || why != typed_time::FORMS => Err(Problem::value("on", why)),
         Err(_) => Ok((checkpoint(state, on)?, moments::when(state, text, None).unwrap_or_default())),
     }
 }
@@ -368,7 +371,9 @@ pub async fn folder(
         near.extend(When::Newest.sources(&state, me, &names).into_iter().filter(|s| manner.share.covers(&state, s)));
     }
     let continuous = near.iter().filter(|s| s.continuous).map(|s| (s.id.to_string(), show_path(&state.name_on(me, s))));
-    let view = FilesView { continuous: continuous.collect(), ..view };
+    let database =
+        state.sources.values().find(|s| s.is_database() && !s.write_only && is_within(&at, &state.name_on(me, s)));
+    let view = FilesView { continuous: continuous.collect(), database: database.map(|s| s.id.to_string()), ..view };
     let is_image = InnerPath::parse(&at).is_some();
     // An opened image is kept for all who ask.
     if is_image && !manner.share.holds(&state, me, &at) {

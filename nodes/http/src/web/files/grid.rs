@@ -40,7 +40,8 @@ pub fn thumbnail(v: &Visit, file: &FileView, on: &str) -> Option<Markup> {
     format(file).map(|_| html! { img loading="lazy" alt="" src=(v.to(of_version("thumbnail", &file.path, on))); })
 }
 
-pub fn tile(v: &Visit, a: &Asked, file: &FileView, seq: u64) -> Markup {
+/// `is_one_loss`: the page has only deleted files, and one state holds them all.
+pub fn tile(v: &Visit, a: &Asked, file: &FileView, seq: u64, is_one_loss: bool) -> Markup {
     let inside = file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path);
     let on = rows::version(a, file, seq);
     let picture = thumbnail(v, file, &on);
@@ -51,7 +52,7 @@ pub fn tile(v: &Visit, a: &Asked, file: &FileView, seq: u64) -> Markup {
                 (picture.unwrap_or_else(|| icon(if file.is_folder() { Icon::Folder } else { Icon::File })))
                 (if a.q.is_empty() { inside } else { parted(&file.path).1 })
             }
-            @match file.last_seen {
+            @match file.last_seen.as_ref().filter(|_| !is_one_loss || file.left_out) {
                 Some(_) if file.left_out => strong { (say!(v, "Left out", "已排除")) },
                 Some(_) => strong { (say!(v, "Deleted", "已删除")) },
                 None if file.owner_only => {},

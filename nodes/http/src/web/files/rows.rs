@@ -27,7 +27,11 @@ pub fn fitting(rows: impl Iterator<Item = Markup>, mut taken: usize) -> Vec<Mark
 
 pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Markup {
     let is_grid = grid::is_wanted(a, f);
-    let draw = |file| if is_grid { grid::tile(v, a, file, seq) } else { row(v, a, f, file, seq) };
+    let is_shared = |on: &String| f.items.iter().all(|file| version(a, file, seq) == *on);
+    let is_whole_loss = is_grid && a.only_deleted && !a.is_further;
+    let before_loss = f.items.first().filter(|_| is_whole_loss).map(|file| version(a, file, seq)).filter(is_shared);
+    let draw =
+        |file| if is_grid { grid::tile(v, a, file, seq, before_loss.is_some()) } else { row(v, a, f, file, seq) };
     // The links around the table name the folder up to six times.
     let rows = fitting(f.items.iter().map(draw), taken + 6 * encoded(&a.at).len());
     let last_shown = f.items.get(rows.len().wrapping_sub(1)).filter(|_| rows.len() < f.items.len());
@@ -38,6 +42,7 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
         rows.sort_by_cached_key(|(file, _)| (!file.is_folder(), file.path.to_lowercase()));
     }
     let can_restore = (f.owner_only.is_empty() || !a.q.is_empty()) && !a.is_in_image();
+    let on = before_loss.clone().unwrap_or_else(|| a.shown(seq));
     html! {
         @if rows.is_empty() { (nothing(v, a, f)) } @else {
             form.stack action=(v.to("restores/new")) {
@@ -53,12 +58,12 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
                     } }
                     tbody { @for (_, row) in &rows { (row) } }
                 } }
-                input type="hidden" name="on" value=(a.shown(seq));
+                input type="hidden" name="on" value=(on);
                 input type="hidden" name="in" value=(a.prefix());
-                @if can_restore && rows.iter().any(|(file, _)| file.last_seen.is_none() && !file.owner_only) {
+                @if can_restore && rows.iter().any(|(file, _)| (file.last_seen.is_none() || before_loss.is_some()) && !file.owner_only) {
                     div.row.ticked {
                         button { (say!(v, "Restore what is ticked", "恢复勾选的内容")) }
-                        @if a.q.is_empty() && a.at != "/" {
+                        @if a.q.is_empty() && a.at != "/" && before_loss.is_none() {
                             a.button.quiet href=(v.to(new_address(a.shown(seq), &a.at))) { (say!(v, "Restore the whole folder", "恢复整个文件夹")) }
                             a.button.quiet href=(v.to(versions::of_version("archive", &a.at, a.shown(seq)))) { (say!(v, "Save the folder as ZIP", "将文件夹存为 ZIP")) }
                         }

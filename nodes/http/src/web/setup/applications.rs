@@ -41,7 +41,8 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     }
     match (&added[..], &refused[..]) {
         ([one], []) => Ok(v.redirect(format!("sources/{one}"))),
-        ([_, ..], []) => Ok(v.redirect("setup")),
+        // Both pages name the next backup, and have the button for one now.
+        ([_, ..], []) => Ok(v.redirect("activity")),
         _ => {
             let page = page(&v, &queries::setup::applications(&api, Asker::Browser).await?, added.len(), &refused);
             // The list of who did what has a line only after a success.
@@ -68,8 +69,8 @@ fn effect(v: &Visit, found: &Application) -> String {
         ),
         ApplicationKind::Project => say!(
             v,
-            "A Compose application, with its volumes and settings. Its containers stop briefly for each backup.",
-            "Compose 应用，包括它的卷和设置。每次备份时，它的容器会短暂停止。"
+            "A Compose application, with its volumes and settings. Its containers stop briefly for each backup. Tick its database too, to get single tables back.",
+            "Compose 应用，包括它的卷和设置。每次备份时，它的容器会短暂停止。同时勾选它的数据库，就能找回单个表。"
         ),
         ApplicationKind::Machine => say!(
             v,
@@ -87,8 +88,8 @@ pub fn page(v: &Visit, all: &[Application], added: usize, refused: &[(String, Pr
     };
     let second = say!(
         v,
-        "This page lists those that run on this device and are no source yet. For another device, open its own console.",
-        "此页列出本设备上正在运行、且还不是备份源的应用。其他设备上的应用，请打开那台设备的控制台。"
+        "This page lists those that run on this device and are not backed up yet. For another device, open its own console.",
+        "此页列出本设备上正在运行、且还没有备份的应用。其他设备上的应用，请打开那台设备的控制台。"
     );
     let body = html! {
         (back(v, "sources/new", say!(v, "Add a source", "添加备份源")))

@@ -137,7 +137,10 @@ fn form(
     let new_name = match is_redis {
         true => (0..16).rev().map(|n| n.to_string()).find(|n| !view.databases.contains_key(n)).unwrap_or_default(),
         false => {
-            format!("{database:.40}_{}", v.zoned(view.as_of.as_ref().map_or(v.now_ms, Moment::ms)).strftime("%Y%m%d"))
+            // The time of the click makes a second load's name differ. A server takes 63 bytes.
+            let stem = &database[..database.floor_char_boundary(40)];
+            let day = v.zoned(view.as_of.as_ref().map_or(v.now_ms, Moment::ms));
+            format!("{stem}_{}_{:03x}", day.strftime("%Y%m%d"), v.now_ms / 1000 % 4096)
         }
     };
     html! {

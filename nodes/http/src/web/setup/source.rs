@@ -87,7 +87,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
         (retry.notice(v, &["excludes"]))
         div #asks .stack data-live { (consent(v, s, allowed)) (refusal(v, s)) (states::troubles(v, setup, &s.id)) }
         section #facts data-live { (figures(v, setup, s)) (facts(v, setup, s)) }
-        section #back data-live { (way_back::section(v, s)) (jobs::list(v, &setup.jobs, &s.id)) }
+        section #back data-live { (way_back::section(v, s)) (jobs::list(v, &setup.jobs, Some(&s.id))) }
         section #mirrors data-live { (mirrors::summary(v, setup, s)) }
         section #settings {
             h2 { (say!(v, "Settings", "选项")) }

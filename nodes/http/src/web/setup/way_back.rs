@@ -40,5 +40,8 @@ pub fn section(v: &Visit, s: &SourceView) -> Markup {
             Some(Workload::Stream) => (command(v, &format!("zoneward cat latest {path}"))),
             Some(Workload::Remote(_)) | None => p { (files(say!(v, "Open its files", "打开它的文件"))) },
         }
+        @if let Some(Workload::Database(_) | Workload::Vm) = s.workload() {
+            p.hush { (say!(v, "A drill starts the newest backup apart from the live one, to prove that it works.", "演练会单独启动最新的备份，以证明它可用。")) }
+        }
     } }
 }

@@ -18,8 +18,13 @@ const WEEKS: [(&str, i8); 4] = [("上上", 2), ("上", 1), ("本", 0), ("这", 0
 /// All that a text can mean, in plain forms, and the time zone of those.
 pub(super) fn readings(text: &str, now: &Zoned) -> Result<(Vec<String>, TimeZone), String> {
     let here = now.time_zone();
-    if let Some(span) = text.strip_suffix(" ago") {
-        return Ok((vec![format!("{} ago", span_in_digits(span))], here.clone()));
+    if let Some((span, clock)) = text.split_once(" ago") {
+        let span = span_in_digits(span);
+        let Some(date) = days_back(&span, now.date()).filter(|_| !clock.is_empty() || !span.contains(['d', 'w']))
+        else {
+            return Ok((vec![format!("{span} ago{clock}")], here.clone()));
+        };
+        return readings(&format!("{date}{clock}"), now);
     }
     let said = Said::of(text, now.date()).ok_or(FORMS)?;
     let mut dates = said.dates(now.date())?;
@@ -37,6 +42,13 @@ pub(super) fn readings(text: &str, now: &Zoned) -> Result<(Vec<String>, TimeZone
         _ => here.clone(),
     };
     Ok((dates.iter().map(|date| format!("{date} {clock}")).collect(), zone))
+}
+
+/// The day that lies whole days, weeks, months or years back.
+fn days_back(span: &str, today: Date) -> Option<Date> {
+    let (_, unit) = span.split_once(' ')?;
+    ["day", "week", "month", "year"].contains(&unit.trim_end_matches('s')).then_some(())?;
+    today.checked_sub(span.parse::<jiff::Span>().ok()?).ok()
 }
 
 fn span_in_digits(span: &str) -> String {
@@ -121,6 +133,7 @@ impl Said {
         let is_zone = word.starts_with(['+', '-']) || (word.len() > 2 && word.bytes().all(|b| b.is_ascii_lowercase()));
         match (word, place_in(WEEKDAYS, word), place_in(MONTHS, word)) {
             ("last", ..) => set_once(&mut self.week, Week::Last),
+            ("week", ..) => self.week.map(|week| self.week = Some(Week::Back(matches!(week, Week::Last).into()))),
             ("this", ..) => set_once(&mut self.week, Week::Back(0)),
             (_, Some(weekday), _) => set_once(&mut self.weekday, weekday),
             (_, _, Some(month)) => set_once(&mut self.month, month),
@@ -178,6 +191,7 @@ fn dates_of(word: &str, today: Date) -> Option<Vec<Date>> {
         [first, second] if !has_dots => (first, second, None),
         [first, second, ""] => (first, second, None),
         [first, second, year] if year.len() == 4 => (first, second, Some(year.parse().ok()?)),
+        [first, second, year] if has_dots && year.len() == 2 => (first, second, Some(2000 + year.parse::<i16>().ok()?)),
         _ => return None,
     };
     let orders = [(second, first), (first, second)].into_iter().take(if has_dots { 1 } else { 2 });
