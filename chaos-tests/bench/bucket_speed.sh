@@ -59,6 +59,7 @@ for round in first second; do
   # Without these options rclone asks for each object's time, and fetches only four at once.
   timed "$round, rclone" rclone sync -q s3:photos copy --use-server-modtime --transfers 32
 done
-"$program" -q restore latest:dfs://photos --to restored
 diff -r made copy
+rm -r copy data
+"$program" -q restore latest:dfs://photos --to restored
 diff -r made restored

@@ -3,7 +3,7 @@
 # usage: guests.sh ZONEWARD IMAGE [PART…]
 # IMAGE is the Debian guest, and is made if it is missing. Without a PART the tests run: debian, filling, volumes and firmware.
 # The parts changes, answer, login and sparse print figures, and want a release build. changes needs virtnbdbackup.
-# ROUNDS is the number of boots of each kind in login (3).
+# ROUNDS is the number of boots of each kind in login (3), and GIB the size of the disk in changes (8).
 # shellcheck disable=SC2154 # common.sh sets $loop and $copy.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
@@ -257,14 +257,15 @@ repeated() {
 changes() {
     own_libvirt
     piece
-    repeated 8
-    # Zoneward reads all of it once. virtnbdbackup gets its checkpoint while the disk is still empty, to save 8 GiB of room.
-    qemu-img create -q -f qcow2 web.qcow2 8G
+    export GIB=${GIB:-8}
+    repeated "$GIB"
+    # Zoneward reads all of it once. virtnbdbackup gets its checkpoint while the disk is still empty, to save room.
+    qemu-img create -q -f qcow2 web.qcow2 "${GIB}G"
     define web 32 ''
     virsh -q start web --paused
     virtnbdbackup -d web -l full -o peer >peer.log 2>&1
     virsh -q destroy web
-    qemu-img rebase -u -b "$PWD/m/8" -F raw web.qcow2
+    qemu-img rebase -u -b "$PWD/m/$GIB" -F raw web.qcow2
     virsh -q start web --paused
     zoneward -q source add vm://web
     zoneward -q backup
@@ -275,7 +276,7 @@ random.seed(1)
 blocks = set()
 while len(blocks) < (2 << 20) // 100:
     count = random.randint(1, 16)
-    at = random.randrange((2 << 20) - count)
+    at = random.randrange((int(os.environ["GIB"]) << 18) - count)
     blocks.update(range(at, at + count))
     name = f"{os.getcwd()}/noise/{at}"
     open(name, "wb").write(os.urandom(count * 4096))

@@ -106,6 +106,8 @@ fn a_killed_update_loses_no_file_that_lay_unseen_in_its_tree() {
     house.ok(NAS, &["backup"]);
     until("the kill", || house.0.up[ATTIC].as_mut().unwrap().0.try_wait().unwrap());
     assert!(["next/still/mine", "next/new/f"].iter().all(|name| house.work(ATTIC).join(name).exists()));
+    house.0.start(ATTIC);
+    house.catch_up(ATTIC, NAS);
     house.mirror(ATTIC, &["update"]);
     house.are_equal();
     assert_eq!(house.aside(ATTIC), ["in no backup"]);

@@ -1,0 +1,72 @@
+"""The cost of a mirror's update."""
+
+import os
+import random
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+from many_files import create_files, name_of
+from measuring import run, until
+
+from .bench import Bench, Device, Row
+
+#: Updates after a daemon's start that compare all files.
+LEARNING = 4
+
+
+def cpu_s(pid: int) -> float:
+    return sum(map(int, Path(f"/proc/{pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
+def follow(bench: Bench, count: int, stack: ExitStack) -> None:
+    work = bench.ram / str(count)
+    source = work / "source"
+    create_files(source, count, 1000, distinct=False)
+    run("cp", "-a", source, work / "theirs")
+    nas = Device(bench.program, work / "nas")
+    attic = Device(bench.program, work / "attic")
+    nas.run("init", "--target", work / "target")
+    nas.run("backup", source)
+    live = nas.up(stack)
+    attic.join(nas)
+    follower = attic.up(stack)
+    attic.run("mirror", "add", source, "--to", work / "ours")
+
+    def wait_for_update(number: int) -> None:
+        until("the update", lambda: attic.log.read_text().count("mirror updated") > number, 0.02)
+
+    wait_for_update(0)
+    for number in range(1, LEARNING + 2 * bench.rounds):
+        for i in random.Random(number).sample(range(count), 10):
+            (source / f"folder-{i - i % 1000:08}" / name_of(i)).write_text(f"change {number} of {i}")
+        before = {pid: cpu_s(pid) for pid in (live, follower)}
+        nas.run("backup")
+        begun = time.monotonic()
+        wait_for_update(number)
+        name = f"{count} full" if number <= LEARNING else str(count)
+        bench.times[f"{name} wall"].append(time.monotonic() - begun)
+        bench.times[name].append(cpu_s(follower) - before[follower])
+        bench.times[f"{name} both"].append(sum(cpu_s(pid) - then for pid, then in before.items()))
+        if number > LEARNING:
+            bench.time(f"{count} rsync", "rsync", "-a", "--delete", f"{source}/", work / "theirs")
+    run("diff", "-rq", source, work / "ours")
+
+
+def mirror(bench: Bench) -> Iterator[Row]:
+    """A mirror's update
+
+    Ten files of 200,000 change, and a daemon follows the backup. CPU time is that of the mirror's daemon, and of all processes of a
+    local `rsync -a --delete`. The backup is typed, so it scans all files; one by a schedule does not.
+    [Some updates](decisions/restore.md#0370) compare all files.
+    """
+    for count in 20_000, 200_000:
+        with ExitStack() as stack:
+            follow(bench, count, stack)
+    rsync = bench.median("200000 rsync, CPU")
+    yield Row("CPU time", bench.median("200000"), "s", "rsync", rsync, 0.5)
+    yield Row("the same, with the backup's", bench.median("200000 both"), "s", "rsync", rsync)
+    yield Row("the same, when it compares all", bench.median("200000 full"), "s", "rsync", rsync)
+    yield Row("CPU time", bench.median("200000"), "s", "20,000 files", bench.median("20000"), 2)
+    yield Row("time after the backup", bench.median("200000 wall"), "s", "20,000 files", bench.median("20000 wall"), 2)

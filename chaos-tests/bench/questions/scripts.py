@@ -1,0 +1,78 @@
+"""The questions that a script of its own answers."""
+
+import re
+import sys
+from collections.abc import Iterator
+
+from measuring import run
+
+from .bench import TOP, Bench, Row
+
+
+def numbers(pattern: str, text: str) -> list[float]:
+    """The numbers at each # of the pattern."""
+    found = re.search(pattern.replace("#", r"([\d.]+)"), text)
+    assert found, f"{pattern} is not in {text}"
+    return [float(number) for number in found.groups()]
+
+
+def machine(bench: Bench) -> Iterator[Row]:
+    """A machine's disk
+
+    86 MB of a disk of 8 GiB change, which is 1 %, in writes of 4 to 64 KiB. QEMU counts the bytes that are read. The same number of
+    bytes changes in disks of 2 and 20 GiB. Each runs once, and the stored disk is compared. [Grains](decisions/sources.md#0371) has the costs.
+    """
+    script = (TOP / "chaos-tests/system/guests.sh", bench.program, "/dev/null", "changes")
+    said = {gib: run("env", f"TMPDIR={bench.ram}", f"GIB={gib}", *script) for gib in (8, 2, 20)}
+    seconds = {gib: numbers("zoneward: # ms", text)[0] / 1000 for gib, text in said.items()}
+    read, stored = numbers("# bytes read, # stored", said[8])
+    their_ms, they_stored = numbers("virtnbdbackup: # ms.* # bytes stored", said[8])
+    yield Row("read", read / 1e6, "MB", "marked by the bitmap", numbers("marks as #", said[8])[0] / 1e6, 1.5)
+    yield Row("stored", stored / 1e6, "MB", "virtnbdbackup", they_stored / 1e6)
+    yield Row("time", seconds[8], "s", "virtnbdbackup", their_ms / 1000, 1)
+    yield Row("time with 20 GiB", seconds[20], "s", "2 GiB", seconds[2], 2)
+
+
+def bucket(bench: Bench) -> Iterator[Row]:
+    """A bucket as a source
+
+    Garage serves 16 objects of 256 MiB of noise, on the same cores. rclone has 32 transfers. One run.
+    [Buckets](decisions/sources.md#0153) has the costs.
+    """
+    said = run("env", f"TMPDIR={bench.ram}", TOP / "chaos-tests/bench/bucket_speed.sh", bench.program, "16", str(256 << 20))
+    ours, theirs = (numbers(f"first, {tool}: # s.* # KiB", said) for tool in ("zoneward", "rclone"))
+    yield Row("first backup", ours[0], "s", "`rclone sync`", theirs[0], 1.1)
+    yield Row("its memory", ours[1] / 1024, "MiB", goal=200)
+
+
+def days(bench: Bench) -> Iterator[Row]:
+    """Small changes in large files
+
+    Each day, an image of 128 MiB gets 1 % of new bytes in writes of 4 to 64 KiB. The bucket is `rclone serve s3` behind a line of 30 ms
+    and 500 Mbit/s, and is read once. The prune keeps three backups. Misses: [patches](decisions/format.md#0140).
+    """
+    script = (sys.executable, "-B", TOP / "chaos-tests/bench/days.py", bench.program, bench.ram, "image", "--days", "200")
+    local = run(*script, "--rounds", str(bench.rounds))
+    for day, goal in (30, 2), (200, 3):
+        yield Row(f"stored for each changed byte, over {day} days", numbers(f"day {day}: # stored", local)[0], "bytes", goal=goal)
+    for place, said in ("a folder", local), ("the bucket", run(*script, "--rounds", "1", "--bucket")):
+        first, old, pruned = (numbers(f"{when}: restore # s", said)[0] for when in ("day 0", "day 200", "the prune"))
+        yield Row(f"restore from {place} on day 200", old, "s", "day 0", first, 2)
+        yield Row("the same after a prune", pruned, "s", "day 0", first, 1.5)
+
+
+def photos(bench: Bench) -> Iterator[Row]:
+    """A folder of photos
+
+    Chromium opens a folder of 5,000 photos of 3 MiB from a `camera`, until all tiles on the screen are there. The 100 `edited` ones have no
+    Exif thumbnail, so [each is fetched and decoded whole](decisions/interfaces.md#0360). The daemon is new, and the target is on a real disk
+    and not in the page cache. The browser shares the cores.
+    """
+    script = (sys.executable, "-B", TOP / "nodes/tests/browser/photos_bench.py", bench.program)
+    said = run("env", f"TMPDIR={bench.disk}", *script, "--rounds", str(bench.rounds)).splitlines()
+    for line in said:
+        tiles, seconds, fetched = numbers("# tiles in # s, # MiB fetched", line)
+        work = f"{line.split(':')[0]}: {tiles:.0f} tiles, {fetched:.0f} MiB fetched"
+        yield Row(work, seconds, "s", goal=1 if line.startswith("local") else 3)
+    before, peak = max((numbers("from # to # MiB", line) for line in said), key=lambda pair: pair[1])
+    yield Row("the daemon's memory, at most", peak, "MiB", "before the page", before)

@@ -1,0 +1,77 @@
+"""A device with little memory and one core."""
+
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+from many_files import create_files
+from measuring import until
+
+from .bench import MIB, Bench, Device, Row, Words, compare_and_remove, films, succeeds
+from .postgres import Server
+
+MEMORY_MIB = 512
+
+
+def confined(stack: ExitStack) -> Words:
+    """The words that run a command on one core, in a new control group of either version."""
+    top = Path("/sys/fs/cgroup")
+    limit = "memory.max"
+    if (top / "memory").is_dir():
+        top = top / f"memory{re.findall(':memory:(.*)', Path('/proc/self/cgroup').read_text())[0]}"
+        limit = "memory.limit_in_bytes"
+    group = top / f"zoneward-bench-{os.getpid()}"
+    group.mkdir()
+    stack.callback(until, "an empty control group", lambda: succeeds("rmdir", group))
+    (group / limit).write_text(str(MEMORY_MIB * MIB))
+    return ["taskset", "-c", "0", "sh", "-ec", 'echo $$ >"$0"; exec "$@"', group / "cgroup.procs"]
+
+
+def small_nas(bench: Bench) -> Iterator[Row]:
+    """A small NAS
+
+    One of three devices has a million files, a continuous folder and PostgreSQL with 130 MiB. Its daemon, commands and page cache share
+    one core and a control group of 512 MiB; the database's server is outside. Home and target lie on a real disk. It backs up twice,
+    prunes, and restores all three sources, which are compared. The figures are peaks of resident memory.
+    """
+    source = bench.ram / "files"
+    create_files(source, 1_000_000, 1000, distinct=True)
+    films(source / "films", 1024)
+    notes = films(bench.ram / "notes", 8)
+    with ExitStack() as stack:
+        server = Server(bench.ram / "shop")
+        server.create(stack, 500_000)
+        nas = Device(bench.program, bench.disk / "nas", *confined(stack))
+        nas.run("init", "--target", bench.disk / "target")
+        daemon = nas.up(stack)
+        for name in "desktop", "laptop":
+            other = Device(bench.program, bench.disk / name)
+            other.join(nas)
+            other.up(stack)
+
+        def peak(*args: str | Path) -> Row:
+            bench.time("command", "time", "-o", bench.ram / "peak", "-f", "%M", *nas.words, *args)
+            return Row(f"the command `{args[0]}`", int((bench.ram / "peak").read_text()) / 1024, "MiB")
+
+        nas.run("source", "add", source)
+        nas.run("source", "add", notes, "--continuous")
+        nas.run("source", "add", "postgres://shop", "--from", server.address)
+        yield peak("backup")
+        shutil.rmtree(source / "films")
+        nas.run("backup", "--allow-empty")
+        nas.run("forget", "--keep-last", "1", "--now", "--apply", "--owner")
+        yield peak("prune", "--apply", "--owner")
+        assert sum(file.stat().st_size for file in (bench.disk / "target").rglob("*")) < 1024 * MIB, "nothing was pruned"
+        (notes / "late").write_text("in no backup")
+        until("the moment", lambda: succeeds(*nas.words, "cat", "latest", notes / "late"))
+        yield peak("restore", f"latest:{source}", "--to", bench.disk / "out")
+        compare_and_remove(source, bench.disk / "out")
+        nas.run("restore", f"latest:{notes}", "--to", bench.disk / "out")
+        compare_and_remove(notes, bench.disk / "out")
+        nas.run("restore", "latest:postgres://shop/shop", "--into", "postgres://shop/back")
+        assert server.digest("back") == server.digest()
+        kib = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{daemon}/status").read_text())[0]
+        yield Row("the daemon", int(kib) / 1024, "MiB", goal=MEMORY_MIB)
