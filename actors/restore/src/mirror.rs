@@ -244,15 +244,17 @@ impl Trees {
         let opener = zone.opener();
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
         let layers = self.layers(&stored);
-        if trail.after.take() != Some((self.intent_log.clone(), request.as_stored)) {
+        let is_own_log = trail.after.take() == Some((self.intent_log.clone(), request.as_stored));
+        if !is_own_log || !self.all(&place).is_ok_and(|all| trail.is_untouched(&all)) {
             trail.apart.clear();
         }
         let held = self.intent_log.current.filter(|held| held.is_built && self.intent_log.spare.is_some());
         let next = place.next()?.inode()?;
         let focus = held.map(|held| trail.focus(&stored, next, [held.version, request.version], layers.clone()));
+        let focus = focus.transpose()?.flatten();
         let mut updated = Updated::default();
-        if let Some(focus) = focus.transpose()?.flatten() {
-            let stored = Stored { focus: Some(&focus), ..stored };
+        if let Some(focus) = &focus {
+            let stored = Stored { focus: Some(focus), ..stored };
             match self.advance((&stored, &place), request, trail, progress, &mut updated) {
                 Err(e) if matches!(e, MirrorError::Unexpected) || e.is_no_room() => trail.apart.clear(),
                 done => updated.is_focused = done.map(|()| true)?,
@@ -266,8 +268,17 @@ impl Trees {
         layers.difference(&self.layers(&stored)).for_each(|layer| zone.catalogs(&opener).release(*layer));
         // Whoever has changed one file may have changed others.
         let is_clean = updated.put_aside.count == 0 && updated.untidy.is_none();
-        trail.after = is_clean.then(|| (self.intent_log.clone(), request.as_stored));
+        let seen = Stored { focus: focus.as_ref().filter(|_| updated.is_focused), ..stored };
+        // The update is done. Without stamps, the next one compares everything.
+        let is_stamped = self.all(&place).and_then(|all| trail.stamp(&seen, request.version, &all)).unwrap_or(false);
+        trail.after = (is_clean && is_stamped).then(|| (self.intent_log.clone(), request.as_stored));
         Ok(updated)
+    }
+
+    /// The folder and the trees beside it.
+    fn all(&self, place: &Place) -> Result<Vec<tree::Tree>, MirrorError> {
+        let names = self.intent_log.older.iter().map(|older| &*older.name).chain([NEXT]);
+        names.filter_map(|name| place.older(name).transpose()).chain([place.current()]).collect()
     }
 
     /// Builds the next tree, puts it in the folder's place, and tidies the older ones.
@@ -297,7 +308,7 @@ impl Trees {
         if let Some((written, step)) = built {
             trail.exchange(place.current()?.inode()?, inode, step);
             let name = place.free_name(&held.version.seq.to_string());
-            let old = Older { name, content: held, stage: Stage::Unsorted, is_skimmed: false };
+            let old = Older { name, content: held, stage: Stage::Unsorted };
             self.intent_log.exchange = Some(Exchange { new: version, inode, old });
             self.save()?;
             fsx::point("mirror-before-exchange");
@@ -378,12 +389,12 @@ impl Trees {
         aside: &mut Names,
     ) -> Result<(), MirrorError> {
         let (current, mut kept) = (place.current()?, 0);
-        for Older { name, content, stage, is_skimmed } in self.intent_log.older.clone() {
+        for Older { name, content, stage } in self.intent_log.older.clone() {
             let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq;
             let tree = place.older(&name)?;
             let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
             kept += usize::from(stays);
-            if stays && stage == Stage::Kept && (!is_skimmed || stored.focus.is_some()) {
+            if stays && stage == Stage::Kept {
                 continue;
             }
             if !stays {
@@ -404,11 +415,6 @@ impl Trees {
                 compare::sort_out(stored, (&tree, content), &current, sorting, &mut keeper)?;
                 keeper.sync()?;
                 fsx::point("mirror-after-sorting");
-                self.intent_log
-                    .older
-                    .iter_mut()
-                    .filter(|older| older.name == name)
-                    .for_each(|older| older.is_skimmed = stored.focus.is_some());
                 let is_reused = is_spare && place.make_next(&name)?;
                 if is_reused {
                     self.intent_log.spare = Some(content);

@@ -23,7 +23,7 @@ def cpu_s(pid: int) -> float:
 def follow(bench: Bench, count: int, stack: ExitStack) -> None:
     work = bench.ram / str(count)
     source = work / "source"
-    create_files(source, count, 1000, distinct=False)
+    create_files(source, count, 100, distinct=False)
     run("cp", "-a", source, work / "theirs")
     nas = Device(bench.program, work / "nas")
     attic = Device(bench.program, work / "attic")
@@ -40,7 +40,7 @@ def follow(bench: Bench, count: int, stack: ExitStack) -> None:
     wait_for_update(0)
     for number in range(1, LEARNING + 2 * bench.rounds):
         for i in random.Random(number).sample(range(count), 10):
-            (source / f"folder-{i - i % 1000:08}" / name_of(i)).write_text(f"change {number} of {i}")
+            (source / f"folder-{i - i % 100:08}" / name_of(i)).write_text(f"change {number} of {i}")
         before = {pid: cpu_s(pid) for pid in (live, follower)}
         nas.run("backup")
         begun = time.monotonic()
@@ -57,7 +57,7 @@ def follow(bench: Bench, count: int, stack: ExitStack) -> None:
 def mirror(bench: Bench) -> Iterator[Row]:
     """A mirror's update
 
-    Ten files of 200,000 change, and a daemon follows the backup. CPU time is that of the mirror's daemon, and of all processes of a
+    Ten of 200,000 files in 2,000 folders change, and a daemon follows the backup. CPU time is that of the mirror's daemon, and of all processes of a
     local `rsync -a --delete`. The backup is typed, so it scans all files; one by a schedule does not.
     [Some updates](decisions/restore.md#0370) compare all files.
     """

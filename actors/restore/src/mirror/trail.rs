@@ -2,9 +2,11 @@
 //!
 //! A trail lives in a daemon's memory. Whatever it does not expect ends it, and the update then compares everything.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
+use rustix::fs::FileType;
 use zoneward_consensus::mirrors::Version;
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::{Entry, Kind};
@@ -16,10 +18,13 @@ use zoneward_zone::home::mirrors::IntentLog;
 
 use super::MirrorError;
 use super::compare::{Lookup, Stored, is_same};
+use super::tree::Tree;
 
 /// Lines of catalogs that a focus holds in memory.
 const LINES_MAX: usize = 30_000;
-/// Bytes of its paths. The intent log gets them, and JSON may need six bytes for one.
+/// Folders whose stamps a trail holds in memory.
+const FOLDERS_MAX: usize = 200_000;
+/// Bytes of the paths of a focus. The intent log gets them, and JSON may need six bytes for one.
 const PATHS_LEN_MAX: usize = 150 << 10;
 
 /// The knowledge that the last updates have left.
@@ -29,7 +34,9 @@ pub struct Trail {
     pub(super) after: Option<(IntentLog, bool)>,
     /// For each older tree, by the inode of its top: the paths at which it may differ from the folder.
     pub(super) apart: HashMap<u64, Scope>,
-    pub(super) outlines: Outlines,
+    /// The stamp of each folder after the last update.
+    stamps: BTreeMap<Vec<u8>, u64>,
+    outlines: Outlines,
 }
 
 /// The paths that one update looks at, and the lines that each layer has for them.
@@ -58,7 +65,38 @@ fn has_several_names(line: &Line) -> bool {
     matches!(line, Line::Entry(e) if e.meta.kind == Kind::HardLink || (e.meta.kind != Kind::Dir && e.meta.nlink > 1))
 }
 
+/// A number that changes when a name is made, removed or replaced in this folder of any tree.
+fn stamp_of(trees: &[Tree], path: &[u8]) -> u64 {
+    let found = trees.iter().filter_map(|tree| tree.status(if path.is_empty() { b"." } else { path }));
+    let folders = found.filter(|status| status.file_type() == FileType::Directory);
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    folders.fold(0, |sum, folder| sum ^ hasher.hash_one((folder.ino, folder.ctime)))
+}
+
 impl Trail {
+    /// Whether all trees still have the names that the last update left. An older one becomes the folder again, and must
+    /// bring nobody's edits along.
+    pub(super) fn is_untouched(&self, trees: &[Tree]) -> bool {
+        self.stamps.iter().all(|(path, stamp)| stamp_of(trees, path) == *stamp)
+    }
+
+    /// Notes the stamps of the folders that an update has looked at. `false`: they are too many.
+    pub(super) fn stamp(&mut self, stored: &Stored<'_>, version: Version, trees: &[Tree]) -> Result<bool, MirrorError> {
+        self.stamps.retain(|path, _| stored.focus.is_some_and(|focus| !focus.only.holds(path)));
+        for entry in stored.entries(version)?.into_iter().flatten() {
+            let Entry { path, meta, .. } = entry?;
+            if self.stamps.len() >= FOLDERS_MAX {
+                self.stamps.clear();
+                return Ok(false);
+            }
+            if meta.kind == Kind::Dir {
+                let stamp = stamp_of(trees, &path);
+                self.stamps.insert(path, stamp);
+            }
+        }
+        Ok(true)
+    }
+
     /// The focus of an update that builds in the tree with the inode `next`. `None`: it must look at everything.
     pub(super) fn focus(
         &self,

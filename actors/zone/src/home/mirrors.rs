@@ -74,9 +74,6 @@ pub struct Older {
     pub name: String,
     pub content: Content,
     pub stage: Stage,
-    /// It was compared with its checkpoint only where backups had changed.
-    #[serde(default)]
-    pub is_skimmed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

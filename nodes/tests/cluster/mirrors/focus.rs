@@ -36,11 +36,15 @@ impl House {
         until_or_tell("the update", update, log).contains(r#""focused":true"#)
     }
 
-    fn turn_pages(&self, count: usize) {
+    /// Changes one file so many times. Returns whether the last update had a focus.
+    fn turn_pages(&self, count: usize) -> bool {
+        let mut is_focused = false;
         for _ in 0..count {
             self.write(NAS, "book", self.read(NAS, "book") + "more\n");
-            self.follows();
+            is_focused = self.follows();
+            self.are_equal();
         }
+        is_focused
     }
 }
 
@@ -76,36 +80,33 @@ fn every_kind_of_change_arrives_and_older_versions_stay_as_they_were() {
 }
 
 #[test]
-fn no_edit_outside_the_focus_is_lost_and_none_becomes_live() {
+fn an_edit_in_any_tree_ends_the_focus_and_never_comes_into_the_folder() {
     let house = House::followed("RUST_LOG", "info");
-    house.turn_pages(LEARNING);
-    house.write(ATTIC, "still/a", "edited in place");
-    // Each tree gets a file of its own, and one of them is then built in.
-    for name in ["gone/d/1", "still/2", "turns/3"] {
-        house.write(ATTIC, name, name);
-        house.turn_pages(1);
+    let older = || Path::new(house.row(ATTIC)["kept"][1]["path"].as_str().unwrap()).to_owned();
+    let edits: [&dyn Fn(); 2] =
+        [&|| fs::remove_dir_all(older().join("turns/b")).unwrap(), &|| house.write(ATTIC, "mine", "mine")];
+    assert!(house.turn_pages(LEARNING + 1));
+    for edit in edits {
+        edit();
+        assert!(!house.turn_pages(1));
+        assert!(house.turn_pages(LEARNING + 1));
     }
-    assert_eq!(house.aside(ATTIC), [""; 0]);
-    fs::remove_dir_all(house.folder(NAS).join("gone")).unwrap();
-    assert!(house.follows());
+    // No folder notices this one.
+    house.write(ATTIC, "still/a", "edited in place");
     house.mirror(NAS, &["switch", &house.arg(NAS), "--to", "attic"]);
     assert_eq!(house.read(ATTIC, "still/a"), "still/a");
-    house.are_equal();
-    let mut aside = house.aside(ATTIC);
-    aside.dedup();
-    assert_eq!(aside, ["edited in place", "gone/d/1", "still/2", "turns/3"]);
+    assert_eq!(house.aside(ATTIC), ["edited in place", "mine"]);
 }
 
 #[test]
-fn a_killed_update_loses_no_file_that_lay_unseen_in_its_tree() {
-    let mut house = House::followed("ZONEWARD_POINT", &format!("mirror-before-exchange:{}", LEARNING + 4));
+fn the_files_of_a_killed_update_are_told_from_those_of_a_person() {
+    let mut house = House::followed("ZONEWARD_POINT", &format!("mirror-before-exchange:{}", LEARNING + 1));
     house.turn_pages(LEARNING);
-    house.write(ATTIC, "still/mine", "in no backup");
-    house.turn_pages(3);
     house.write(NAS, "new/f", "half there");
     house.ok(NAS, &["backup"]);
     until("the kill", || house.0.up[ATTIC].as_mut().unwrap().0.try_wait().unwrap());
-    assert!(["next/still/mine", "next/new/f"].iter().all(|name| house.work(ATTIC).join(name).exists()));
+    assert!(house.work(ATTIC).join("next/new/f").exists());
+    fs::write(house.work(ATTIC).join("next/still/mine"), "in no backup").unwrap();
     house.0.start(ATTIC);
     house.catch_up(ATTIC, NAS);
     house.mirror(ATTIC, &["update"]);
