@@ -119,6 +119,7 @@ def test_a_large_folder_comes_in_small_pages_with_each_name_once(zone: Zone, bro
         zone.write(f"Photos/{name}", "")
     nas.run("backup", zone.files / "Photos")
     nas.sign_in(browser, folder_page(zone.files / "Photos"))
+    browser.press("Show as a list")
     seen: list[str] = []
     while len(seen) < len(names):
         browser.see(names[len(seen)], "tbody tr:first-child")
