@@ -72,7 +72,7 @@ for architecture in amd64 arm64; do
   base=$(base_image $architecture)
   docker build --quiet --network host --platform linux/$architecture --build-arg "BASE=$base" --tag "$image" \
     --file deploy/docker/Dockerfile "$work/image" >/dev/null
-  [ "$(docker run --rm --network none --platform linux/$architecture "$image" --version)" = "$("${programs[amd64]}" --version)" ] ||
+  [ "$(docker run --pull never --rm --network none --platform linux/$architecture "$image" --version)" = "$("${programs[amd64]}" --version)" ] ||
     die "the image for $architecture does not run this version"
   docker save "$image" | gzip -n >"$out/zoneward-$version-image-$architecture.tar.gz"
   key='' finish "zoneward-$version-image-$architecture.tar.gz" >/dev/null

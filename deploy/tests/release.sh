@@ -18,7 +18,7 @@ passes() { # TITLE COMMAND…
 
 # The file comes by standard input: Docker may run on another machine. apt fetches what it lacks as this machine does.
 installs() { # FILE COMMANDS
-  docker run --rm --interactive --network host --platform "linux/$architecture" "$base" sh -ec \
+  docker run --pull never --rm --interactive --network host --platform "linux/$architecture" "$base" sh -ec \
     "[ \$(dpkg --print-architecture) = $architecture ]; cd /tmp; cat >$1; $2; zoneward try" <"$1"
 }
 
@@ -29,5 +29,5 @@ for architecture in amd64 arm64; do
   passes "the tarball for $architecture" installs zoneward-*-linux-$architecture.tar.gz 'tar -xf ./*.tar.gz; ./zoneward-*/install.sh'
   image=$(docker load --quiet --input zoneward-*-image-$architecture.tar.gz | sed -n 's/^Loaded image: //p')
   [ "$(docker image inspect --format '{{.Architecture}}' "$image")" = $architecture ]
-  passes "the image for $architecture" docker run --rm --network none --platform linux/$architecture "$image" try
+  passes "the image for $architecture" docker run --pull never --rm --network none --platform linux/$architecture "$image" try
 done
