@@ -4,6 +4,7 @@ set -euo pipefail
 # shellcheck source=deploy/package/base-image.sh
 source "$(dirname "$(realpath "$0")")/../package/base-image.sh"
 cd "${1:?name the folder of a release}"
+sample=/usr/share/common-licenses
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 
@@ -13,13 +14,13 @@ grep -qP '^openraft\t0\.9\.' LIBRARIES.tsv
 
 passes() { # TITLE COMMAND…
   "${@:2}" >"$log" 2>&1 || { cat "$log" && echo "FAILED: $1" && exit 1; }
-  echo "$1: $(tail -n 1 "$log")"
+  echo "$1: passed"
 }
 
 # The file comes by standard input: Docker may run on another machine. apt fetches what it lacks as this machine does.
 installs() { # FILE COMMANDS
   docker run --pull never --rm --interactive --network host --platform "linux/$architecture" "$base" sh -ec \
-    "[ \$(dpkg --print-architecture) = $architecture ]; cd /tmp; cat >$1; $2; zoneward try" <"$1"
+    "[ \$(dpkg --print-architecture) = $architecture ]; cd /tmp; cat >$1; $2; zoneward try $sample" <"$1"
 }
 
 for architecture in amd64 arm64; do
@@ -29,5 +30,5 @@ for architecture in amd64 arm64; do
   passes "the tarball for $architecture" installs zoneward-*-linux-$architecture.tar.gz 'tar -xf ./*.tar.gz; ./zoneward-*/install.sh'
   image=$(docker load --quiet --input zoneward-*-image-$architecture.tar.gz | sed -n 's/^Loaded image: //p')
   [ "$(docker image inspect --format '{{.Architecture}}' "$image")" = $architecture ]
-  passes "the image for $architecture" docker run --pull never --rm --network none --platform linux/$architecture "$image" try
+  passes "the image for $architecture" docker run --pull never --rm --network none --platform linux/$architecture "$image" try $sample
 done
