@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from many_files import create_files
-from measuring import until
+from measuring import run, until
 
 from .bench import MIB, Bench, Device, Row, Words, compare_and_remove, films, succeeds
 from .postgres import Server
@@ -56,15 +56,15 @@ def small_nas(bench: Bench) -> Iterator[Row]:
             bench.time("command", "time", "-o", bench.ram / "peak", "-f", "%M", *nas.words, *args)
             return Row(f"the command `{args[0]}`", int((bench.ram / "peak").read_text()) / 1024, "MiB")
 
-        nas.run("source", "add", source)
+        # A backup with the continuous folder would stay for its moments.
+        yield peak("backup", source)
         nas.run("source", "add", notes, "--continuous")
         nas.run("source", "add", "postgres://shop", "--from", server.address)
-        yield peak("backup")
         shutil.rmtree(source / "films")
         nas.run("backup", "--allow-empty")
         nas.run("forget", "--keep-last", "1", "--now", "--apply", "--owner")
         yield peak("prune", "--apply", "--owner")
-        assert sum(file.stat().st_size for file in (bench.disk / "target").rglob("*")) < 1024 * MIB, "nothing was pruned"
+        until("the freed room", lambda: int(run("du", "-sm", bench.disk / "target").split()[0]) < 1024, 2)
         (notes / "late").write_text("in no backup")
         until("the moment", lambda: succeeds(*nas.words, "cat", "latest", notes / "late"))
         yield peak("restore", f"latest:{source}", "--to", bench.disk / "out")

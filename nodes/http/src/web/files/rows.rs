@@ -128,7 +128,8 @@ pub fn version(a: &Asked, file: &FileView, seq: u64) -> String {
 }
 
 fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup {
-    let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
+    let inside = file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path);
+    let (above, last) = parted(&file.path);
     let then = a.holding(file);
     let address = address(a, file, seq);
     let is_open = !file.owner_only;

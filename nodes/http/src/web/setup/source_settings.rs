@@ -70,7 +70,8 @@ impl Settings {
     }
 
     pub fn fields(&self, v: &Visit, retry: &Retry) -> Markup {
-        let (priority, stored_copies) = (self.priority, self.copies.map(|n| n.to_string()).unwrap_or_default());
+        let priority = self.priority;
+        let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![
             ("10".into(), say!(v, "High: cannot be replaced (3 copies)", "高：无可替代（3 份副本）")),
             ("0".into(), say!(v, "Normal (2 copies)", "普通（2 份副本）")),
