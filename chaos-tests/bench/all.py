@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures all, and writes docs/dev/benchmarks.md. It takes about 40 minutes, as root on an idle machine.
+"""Measures all, and writes docs/dev/benchmarks.md. It takes about an hour, as root on an idle machine.
 
     chaos-tests/bench/all.py target/release/zoneward
 
