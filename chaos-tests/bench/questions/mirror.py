@@ -2,7 +2,6 @@
 
 import os
 import random
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -43,10 +42,8 @@ def follow(bench: Bench, count: int, stack: ExitStack) -> None:
             (source / f"folder-{i - i % 100:08}" / name_of(i)).write_text(f"change {number} of {i}")
         before = {pid: cpu_s(pid) for pid in (live, follower)}
         nas.run("backup")
-        begun = time.monotonic()
         wait_for_update(number)
         name = f"{count} full" if number <= LEARNING else str(count)
-        bench.times[f"{name} wall"].append(time.monotonic() - begun)
         bench.times[name].append(cpu_s(follower) - before[follower])
         bench.times[f"{name} both"].append(sum(cpu_s(pid) - then for pid, then in before.items()))
         if number > LEARNING:
@@ -69,4 +66,3 @@ def mirror(bench: Bench) -> Iterator[Row]:
     yield Row("the same, with the backup's", bench.median("200000 both"), "s", "rsync", rsync)
     yield Row("the same, when it compares all", bench.median("200000 full"), "s", "rsync", rsync)
     yield Row("CPU time", bench.median("200000"), "s", "20,000 files", bench.median("20000"), 2)
-    yield Row("time after the backup", bench.median("200000 wall"), "s", "20,000 files", bench.median("20000 wall"), 2)
