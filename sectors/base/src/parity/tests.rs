@@ -110,7 +110,7 @@ fn wrong_parity_changes_no_byte_and_is_seen() {
     assert_eq!(Layout::of_file(&reading(&right), len, CopyId([8; 16])), None);
 }
 
-/// The figures of `docs/dev/benchmarks.md`. The test above shows that only a shared group matters.
+/// The figures of decision 0340. The test above shows that only a shared group matters.
 #[test]
 fn most_sectors_of_2_gib_survive_a_hundred_scattered_bad_blocks() {
     let layout = Layout::new(2 << 30).unwrap();
