@@ -8,7 +8,7 @@ mod tests;
 pub(crate) mod wire;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +20,8 @@ use crate::journal;
 use crate::limits::NAMES_MAX;
 use crate::protocol::Challenge;
 use crate::target::{
-    Capabilities, Guarded, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, Protection, SectorReader,
-    Target, in_range, object_fits,
+    Access, Capabilities, Guarded, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, Protection,
+    SectorReader, Target, in_range, object_fits,
 };
 
 pub use lender::Lender;
@@ -31,6 +31,8 @@ pub use wire::{Ask, Call, Failed};
 pub const CALL_TIME: Duration = Duration::from_secs(45);
 /// Bytes of one read, or of one append to a journal: a segment with its tag fits.
 const READ_LEN_MAX: usize = (1 << 20) + 4096;
+/// Reads under way: enough for 200 MB/s at 20 ms. They arrive in time at 100 kB/s, however far a caller reads ahead.
+const READS_MAX: usize = 4;
 /// Sectors in one page of a listing.
 const PAGE_LEN: usize = if cfg!(test) { 7 } else { crate::limits::PAGE_LEN };
 
@@ -48,12 +50,30 @@ pub struct LentTarget {
     device: String,
     can: Capabilities,
     line: Arc<dyn Line>,
+    reads: Arc<Reads>,
+}
+
+#[derive(Default)]
+struct Reads {
+    under_way: Mutex<usize>,
+    ended: Condvar,
+}
+
+impl Reads {
+    fn in_turn<T>(&self, read: impl FnOnce() -> T) -> T {
+        let count = || self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.ended.wait_while(count(), |count| *count == READS_MAX).unwrap_or_else(PoisonError::into_inner) += 1;
+        let result = read();
+        *count() -= 1;
+        self.ended.notify_one();
+        result
+    }
 }
 
 impl LentTarget {
     /// Sends nothing yet. `can` is what the target could do when `device` last looked at it.
     pub fn new(id: TargetId, url: &str, device: &str, can: Capabilities, line: Arc<dyn Line>) -> Self {
-        Self { id, url: url.to_owned(), device: device.to_owned(), can, line }
+        Self { id, url: url.to_owned(), device: device.to_owned(), can, line, reads: Arc::default() }
     }
 
     fn error(&self, op: Op, failed: Failed) -> TargetError {
@@ -90,7 +110,7 @@ impl LentTarget {
         ask: impl Fn(u64, usize) -> Ask,
     ) -> Result<(), TargetError> {
         for part in buf.chunks_mut(READ_LEN_MAX) {
-            let bytes = self.fetch(Op::Read, alias, ask(offset, part.len()))?;
+            let bytes = self.reads.in_turn(|| self.fetch(Op::Read, alias, ask(offset, part.len())))?;
             if bytes.len() != part.len() {
                 let reason = format!("{} bytes came instead of {}", bytes.len(), part.len());
                 return Err(TargetError::Protocol { op: Op::Read, what: what.to_owned(), reason });
@@ -253,6 +273,10 @@ struct Reader {
 impl SectorReader for Reader {
     fn len(&self) -> u64 {
         self.len
+    }
+
+    fn access(&self) -> Access {
+        Access::Ranges
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
+use hyper::body::{Body, Bytes, Incoming};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -63,6 +63,17 @@ fn is_full(e: &std::io::Error) -> bool {
 
 fn block<T>(work: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ClientError::Broken)?.block_on(work)
+}
+
+/// Each frame is dropped before the next is read, so that the connection can use its buffer again.
+async fn whole(body: Incoming) -> Result<Bytes, ClientError> {
+    let mut body = Limited::new(body, EXPORT_LEN_MAX as usize);
+    let mut bytes = Vec::with_capacity(body.size_hint().lower() as usize);
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|e| ClientError::Broken(std::io::Error::other(e)))?;
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    Ok(bytes.into())
 }
 
 /// Why the daemon gave no answer that can be used.
@@ -311,8 +322,7 @@ impl Client {
                 .map_err(|_| ClientError::Answer)?;
             let answer = sender.send_request(request).await.map_err(broken)?;
             let status = answer.status();
-            let limited = Limited::new(answer.into_body(), EXPORT_LEN_MAX as usize);
-            let bytes = limited.collect().await.map_err(|e| ClientError::Broken(std::io::Error::other(e)))?.to_bytes();
+            let bytes = whole(answer.into_body()).await?;
             match status {
                 StatusCode::OK | StatusCode::CREATED => Ok(Some(bytes)),
                 StatusCode::NO_CONTENT => Ok(None),

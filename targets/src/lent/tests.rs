@@ -102,6 +102,34 @@ fn small_writes_share_calls_and_batches_do_not_wait_for_answers() {
     assert!(get(&device.disk).unwrap() == data);
 }
 
+#[test]
+fn announced_reads_overlap_but_only_so_many_share_the_line() {
+    let arrived = Mutex::new(0);
+    let more = Condvar::new();
+    let under_way = AtomicUsize::new(0);
+    let most = Arc::new(AtomicUsize::new(0));
+    let seen = most.clone();
+    let (device, target) = lent(move |device, i, call| {
+        seen.fetch_max(under_way.fetch_add(1, SeqCst) + 1, SeqCst);
+        if let Ask::Read { .. } = Call::parse(call)?.ask {
+            let mut count = arrived.lock().unwrap();
+            *count += 1;
+            more.notify_all();
+            let held = |count: &mut usize| *count < READS_MAX;
+            assert!(!more.wait_timeout_while(count, Duration::from_secs(300), held).unwrap().1.timed_out());
+        }
+        serve(device, i, call).inspect(|_| _ = under_way.fetch_sub(1, SeqCst))
+    });
+    let data = content(400 << 16);
+    put(&device.disk, &data).unwrap();
+    let reader = crate::ReadAhead::new(target.reader(ALIAS, COPY).unwrap());
+    let _ahead = reader.announce(&mut (0..400).map(|i| i << 16..(i + 1) << 16), 64).unwrap();
+    let mut read = vec![0; data.len()];
+    read.chunks_mut(1 << 16).zip(0..).for_each(|(piece, i)| reader.read_at(piece, i << 16).unwrap());
+    assert!(read == data);
+    assert_eq!(most.load(SeqCst), READS_MAX);
+}
+
 /// Calls that write two batches and read them back.
 const CALLS: usize = 6;
 
