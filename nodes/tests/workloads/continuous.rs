@@ -401,6 +401,19 @@ fn a_base_beside_a_dead_archive_comes_back_and_a_changed_locale_is_named() {
 }
 
 #[test]
+fn after_a_switch_only_an_unwritten_record_makes_a_backup_wait() {
+    let Some(shell) = POSTGRES.shell() else { return };
+    let server = Server::filled(&shell, POSTGRES, "live");
+    let status = include_str!("../../../actors/sources/src/database/postgres/status.sql").replace(":'slot'", "''");
+    for (record, lag_ms) in [("", 0), ("select pg_logical_emit_message(false, '', '');", 600)] {
+        std::fs::write(shell.arg("status.sql"), format!("select pg_switch_wal(); {record}\n{status}")).unwrap();
+        // The server may add a record of its own in between, or write this one.
+        let ask = || server.types(r#"sql postgres "$(cat status.sql)""#);
+        until_or_tell("the lag", || ask().contains(&format!(r#""lag_ms" : {lag_ms},"#)).then_some(()), ask);
+    }
+}
+
+#[test]
 fn a_slot_goes_with_its_limit_and_no_replay_writes_into_a_tablespace() {
     let Some(shell) = POSTGRES.shell() else { return };
     let mut db = Followed::new(&shell, POSTGRES);

@@ -14,6 +14,9 @@ select json_build_object(
   'clock_ms', floor(extract(epoch from clock_timestamp()) * 1000)::bigint,
   -- A commit that does not wait for the disk is there after three rounds of the log's writer.
   'lag_ms', case when pg_is_in_recovery() then 0 when pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() then 0
+    -- After a switch, which ends each base, only the 40 bytes of the next file's header lie between the two.
+    when pg_current_wal_insert_lsn() - pg_current_wal_flush_lsn() = 40
+      and (pg_current_wal_flush_lsn() - '0/0') % pg_size_bytes(current_setting('wal_segment_size')) = 0 then 0
     else (extract(epoch from current_setting('wal_writer_delay')::interval) * 3000)::bigint end,
   'end', case when not pg_is_in_recovery() then json_build_array(pg_walfile_name(pg_current_wal_flush_lsn()),
     pg_size_bytes(current_setting('wal_segment_size')), pg_current_wal_flush_lsn() - '0/0') end)
