@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use zoneward_sectors::entry::{Extent, Kind, Stamp, Xattrs};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
@@ -421,7 +422,7 @@ impl View {
     }
 
     /// Bytes of a file, checked: fewer than asked for only at its end.
-    pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Vec<u8>, Trouble> {
+    pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Bytes, Trouble> {
         let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
         let read = table.record(at).and_then(|r| self.content.read(ino, &table::Listed(&table, &r), offset, len));
         read.map_err(|e| self.unreadable(tree, &table, at, &e))

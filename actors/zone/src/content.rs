@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::entry::Extent;
@@ -138,7 +139,7 @@ impl Content {
     }
 
     /// Bytes of a file from `offset` on, as many as asked for or up to its end.
-    pub fn read(&self, ino: u64, file: &dyn Indexed, offset: u64, len: u64) -> io::Result<Vec<u8>> {
+    pub fn read(&self, ino: u64, file: &dyn Indexed, offset: u64, len: u64) -> io::Result<Bytes> {
         let end = offset.saturating_add(len).min(file.size());
         // Reading ahead would wait for a target that has just failed.
         let is_calm = self.away.lock().values().all(|(failed, _)| failed.elapsed() >= AWAY);
@@ -161,7 +162,7 @@ impl Content {
                 }
             }
         }
-        Ok(out)
+        Ok(out.into())
     }
 
     /// A part of a stretch, from the first copy of its sector that has it right.

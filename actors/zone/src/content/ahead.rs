@@ -6,9 +6,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::restore::{InOrder, Piece};
+use zoneward_sectors::restore::InOrder;
 
 use super::Indexed;
 use crate::frozen_zone::Still;
@@ -36,14 +37,14 @@ struct Reading {
 
 struct Stream {
     rest: InOrder,
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<Bytes>,
     /// The part of the file that the pieces hold.
     held: Range<u64>,
 }
 
 impl Ahead {
     /// The bytes of a range of a file, if they were read ahead.
-    pub fn read(&self, still: &Still, ino: u64, file: &dyn Indexed, range: Range<u64>) -> Option<Vec<u8>> {
+    pub fn read(&self, still: &Still, ino: u64, file: &dyn Indexed, range: Range<u64>) -> Option<Bytes> {
         if file.size() < 8 * STREAK_LEN || range.is_empty() {
             return None;
         }
@@ -93,21 +94,22 @@ impl Stream {
     }
 
     /// `None` at the stream's end, and after a failure.
-    fn read(&mut self, range: Range<u64>) -> Option<Vec<u8>> {
+    fn read(&mut self, range: Range<u64>) -> Option<Bytes> {
         while self.held.end < range.end {
             let piece = self.rest.next()?.ok()?;
             self.held.end += piece.len() as u64;
-            self.pieces.push_back(piece);
+            self.pieces.push_back(Bytes::from_owner(piece));
         }
         while self.held.start + self.pieces.front()?.len() as u64 + NEAR <= range.start {
             self.held.start += self.pieces.pop_front()?.len() as u64;
         }
-        let (mut out, mut at) = (Vec::with_capacity((range.end - range.start) as usize), self.held.start);
+        let mut parts = Vec::new();
+        let mut at = self.held.start;
         for piece in &self.pieces {
             let inside = |offset: u64| offset.saturating_sub(at).min(piece.len() as u64) as usize;
-            out.extend_from_slice(&piece[inside(range.start)..inside(range.end)]);
+            parts.extend(Some(piece.slice(inside(range.start)..inside(range.end))).filter(|part| !part.is_empty()));
             at += piece.len() as u64;
         }
-        Some(out)
+        if parts.len() == 1 { parts.pop() } else { Some(parts.concat().into()) }
     }
 }

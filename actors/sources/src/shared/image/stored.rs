@@ -146,10 +146,12 @@ pub(crate) struct StoredImage {
 
 impl StoredImage {
     pub fn read(&self, at: u64, len: u64) -> io::Result<Vec<u8>> {
-        self.reading.content.read(self.mark ^ u64::from(len > BULK_LEN), self, at, len).inspect_err(|e| {
-            let damage = e.kind() == io::ErrorKind::InvalidData;
-            *self.reading.failure.lock() = Some(NoCopy { why: e.to_string(), damage, owner_only: false });
-        })
+        self.reading.content.read(self.mark ^ u64::from(len > BULK_LEN), self, at, len).map(Vec::from).inspect_err(
+            |e| {
+                let damage = e.kind() == io::ErrorKind::InvalidData;
+                *self.reading.failure.lock() = Some(NoCopy { why: e.to_string(), damage, owner_only: false });
+            },
+        )
     }
 
     /// The holes of at least so many bytes.
