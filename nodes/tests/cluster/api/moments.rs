@@ -143,7 +143,9 @@ fn a_restart_adds_no_change_to_the_line_of_time() {
     d.ok(&["source", "add", &path, "--continuous"]);
     d.ok(&["backup"]);
     for name in ["first", "second"] {
-        fs::write(format!("{path}/{name}"), name).unwrap();
+        // A file that is made and then filled may count as two saves.
+        fs::write(format!("{path}.new"), name).unwrap();
+        fs::rename(format!("{path}.new"), format!("{path}/{name}")).unwrap();
         let newest = format!("/api/v1/files/content?of={path}/{name}&on=latest");
         until("the change is recorded", || (d.get(&t, &newest).body == name.as_bytes()).then_some(()));
         let dir = d.dir.clone();
@@ -153,6 +155,7 @@ fn a_restart_adds_no_change_to_the_line_of_time() {
     }
     let route = format!("/api/v1/sources/{}/changes", d.source_id(&path));
     let line = until(&route, || Some(d.get(&t, &route)).filter(|a| a.status != 202)).ok(200);
-    assert_eq!(line["changes"].as_array().unwrap().last().unwrap()["names"], json!(["second"]), "{line}");
+    let saves = line["changes"].as_array().unwrap().iter().map(|change| change["written"].as_u64().unwrap());
+    assert_eq!(saves.sum::<u64>(), 2, "{line}");
     assert!(d.get(&t, "/api/v1/files?on=3/4/2020").ok(422).to_string().contains("two times"));
 }

@@ -99,6 +99,23 @@ fn an_edit_in_any_tree_ends_the_focus_and_never_comes_into_the_folder() {
 }
 
 #[test]
+fn no_tree_loses_a_name_when_backups_are_forgotten_or_a_change_outgrows_the_focus() {
+    let house = House::followed("RUST_LOG", "info");
+    fs::create_dir(house.folder(NAS).join("still/empty")).unwrap();
+    assert!(house.turn_pages(LEARNING + 1));
+    for _ in 0..LEARNING {
+        let before = tree(&house.folder(NAS));
+        house.ok(NAS, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
+        house.turn_pages(1);
+        assert!(tree(Path::new(house.row(ATTIC)["kept"][0]["path"].as_str().unwrap())) == before);
+    }
+    assert!(house.turn_pages(LEARNING + 1));
+    (0..700).for_each(|n| house.write(NAS, &format!("many/{n:0240}"), ""));
+    assert!(!house.turn_pages(1));
+    assert!(house.turn_pages(LEARNING + 1));
+}
+
+#[test]
 fn the_files_of_a_killed_update_are_told_from_those_of_a_person() {
     let mut house = House::followed("ZONEWARD_POINT", &format!("mirror-before-exchange:{}", LEARNING + 1));
     house.turn_pages(LEARNING);
