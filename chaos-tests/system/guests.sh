@@ -3,7 +3,7 @@
 # usage: guests.sh ZONEWARD IMAGE [PART…]
 # IMAGE is the Debian guest, and is made if it is missing. Without a PART the tests run: debian, filling, volumes and firmware.
 # The parts changes, answer, login and sparse print figures, and want a release build. changes needs virtnbdbackup.
-# ROUNDS is the number of boots of each kind in login (3), and GIB the size of the disk in changes (8).
+# ROUNDS is the number of boots of each kind in login, and of days in changes (3). GIB is the size of the disk in changes (8).
 # shellcheck disable=SC2154 # common.sh sets $loop and $copy.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
@@ -253,7 +253,37 @@ repeated() {
     seq -f 'reflink -q m/piece 0 %.0fm 256m' 0 256 $(($1 * 1024 - 1)) | xfs_io -f -m 0644 "m/$1" >/dev/null
 }
 
-# 1 % of 8 GiB changes, in writes of 4 to 64 KiB of noise at random places.
+# day_of_changes SEED: 1 % of 8 GiB changes, in writes of 4 to 64 KiB of noise at random places. Both tools back that up.
+day_of_changes() {
+    mkdir noise
+    python3 - "$1" >commands <<'END'
+import os, random, sys
+random.seed(int(sys.argv[1]))
+blocks = set()
+while len(blocks) < (2 << 20) // 100:
+    count = random.randint(1, 16)
+    at = random.randrange((int(os.environ["GIB"]) << 18) - count)
+    blocks.update(range(at, at + count))
+    name = f"{os.getcwd()}/noise/{at}"
+    open(name, "wb").write(os.urandom(count * 4096))
+    print(f"""qemu-monitor-command web --hmp 'qemu-io -d virtio-disk0/virtio-backend "write -q -s {name} {at * 4096} {count * 4096}"'""")
+open("sums", "w").write(f"{len(blocks) * 4096} {len({block // 16 for block in blocks}) << 16}\n")
+END
+    virsh -q <commands >writes.log
+    rm -r noise
+    read -r changed marked <sums
+    qemu=$(cat /run/libvirt/qemu/web.pid)
+    before=$(stored) begun=$(ms) cpu=$(cpu_ms "$qemu")
+    read=$(backup_reads "$qemu")
+    echo "changed: $changed bytes, which the bitmap marks as $marked"
+    echo "zoneward: $(($(ms) - begun)) ms, $(($(cpu_ms "$qemu") - cpu)) ms of CPU, $read bytes read, $(($(stored) - before)) stored"
+    below "$changed" $(($(stored) - before))
+    below $(($(stored) - before)) $((3 * changed))
+    before=$(cat peer/*.data | wc -c) begun=$(ms) cpu=$(cpu_ms "$qemu")
+    virtnbdbackup -d web -l inc -o peer >peer.log 2>&1
+    echo "virtnbdbackup: $(($(ms) - begun)) ms, $(($(cpu_ms "$qemu") - cpu)) ms of CPU, $(($(cat peer/*.data | wc -c) - before)) bytes stored"
+}
+
 changes() {
     own_libvirt
     piece
@@ -269,32 +299,7 @@ changes() {
     virsh -q start web --paused
     zoneward -q source add vm://web
     zoneward -q backup
-    mkdir noise
-    python3 - >commands <<'END'
-import os, random
-random.seed(1)
-blocks = set()
-while len(blocks) < (2 << 20) // 100:
-    count = random.randint(1, 16)
-    at = random.randrange((int(os.environ["GIB"]) << 18) - count)
-    blocks.update(range(at, at + count))
-    name = f"{os.getcwd()}/noise/{at}"
-    open(name, "wb").write(os.urandom(count * 4096))
-    print(f"""qemu-monitor-command web --hmp 'qemu-io -d virtio-disk0/virtio-backend "write -q -s {name} {at * 4096} {count * 4096}"'""")
-open("sums", "w").write(f"{len(blocks) * 4096} {len({block // 16 for block in blocks}) << 16}\n")
-END
-    virsh -q <commands >writes.log
-    read -r changed marked <sums
-    qemu=$(cat /run/libvirt/qemu/web.pid)
-    before=$(stored) begun=$(ms) cpu=$(cpu_ms "$qemu")
-    read=$(backup_reads "$qemu")
-    echo "changed: $changed bytes, which the bitmap marks as $marked"
-    echo "zoneward: $(($(ms) - begun)) ms, $(($(cpu_ms "$qemu") - cpu)) ms of CPU, $read bytes read, $(($(stored) - before)) stored"
-    below "$changed" $(($(stored) - before))
-    below $(($(stored) - before)) $((3 * changed))
-    begun=$(ms) cpu=$(cpu_ms "$qemu")
-    virtnbdbackup -d web -l inc -o peer >peer.log 2>&1
-    echo "virtnbdbackup: $(($(ms) - begun)) ms, $(($(cpu_ms "$qemu") - cpu)) ms of CPU, $(cat peer/*.inc.*.data | wc -c) bytes stored"
+    for day in $(seq "${ROUNDS:-3}"); do day_of_changes "$day"; done
     virsh -q destroy web
     serve latest:vm://web/vda.raw copy
     qemu-img compare -q -F raw web.qcow2 "nbd+unix:///?socket=$PWD/copy/nbd.sock"

@@ -1,6 +1,7 @@
 """The questions that a script of its own answers."""
 
 import re
+import statistics
 import sys
 from collections.abc import Iterator
 
@@ -10,20 +11,21 @@ from .bench import TOP, Bench, Row
 
 
 def numbers(pattern: str, text: str) -> list[float]:
-    """The numbers at each # of the pattern."""
-    found = re.search(pattern.replace("#", r"([\d.]+)"), text)
+    """The number at each # of the pattern. Of several matches, it is the median."""
+    found = [match.groups() for match in re.finditer(pattern.replace("#", r"([\d.]+)"), text)]
     assert found, f"{pattern} is not in {text}"
-    return [float(number) for number in found.groups()]
+    return [statistics.median(map(float, column)) for column in zip(*found, strict=True)]
 
 
 def machine(bench: Bench) -> Iterator[Row]:
     """A machine's disk
 
     86 MB of a disk of 8 GiB change, which is 1 %, in writes of 4 to 64 KiB. QEMU counts the bytes that are read. The same number of
-    bytes changes in disks of 2 and 20 GiB. Each runs once, and the stored disk is compared. [Grains](decisions/sources.md#0371) has the costs.
+    bytes changes in disks of 2 and 20 GiB. Each round is a further day, and the last stored disk is compared.
+    [Grains](decisions/sources.md#0371) has the costs.
     """
     script = (TOP / "chaos-tests/system/guests.sh", bench.program, "/dev/null", "changes")
-    said = {gib: run("env", f"TMPDIR={bench.ram}", f"GIB={gib}", *script) for gib in (8, 2, 20)}
+    said = {gib: run("env", f"TMPDIR={bench.ram}", f"GIB={gib}", f"ROUNDS={bench.rounds}", *script) for gib in (8, 2, 20)}
     seconds = {gib: numbers("zoneward: # ms", text)[0] / 1000 for gib, text in said.items()}
     read, stored = numbers("# bytes read, # stored", said[8])
     their_ms, they_stored = numbers("virtnbdbackup: # ms.* # bytes stored", said[8])
