@@ -26,8 +26,9 @@ impl Program {
         let path = path.canonicalize().with_context(|| format!("the program {}", path.display()))?;
         let version = output(Command::new(&path).arg("--version"))?.trim().to_owned();
         ensure!(version.starts_with("zoneward "), "{} is no zoneward", path.display());
-        let has = |command: &str| u8::from(output(Command::new(&path).args([command, "--help"])).is_ok());
-        Ok(Self { name: name.into(), level: 1 + has("doctor") + has("mirror"), rank: 0, version, path })
+        let has = |command: &str| u8::from(output(Command::new(&path).args(command.split(' ')).arg("--help")).is_ok());
+        let level = 1 + has("doctor") + has("mirror") + has("source import");
+        Ok(Self { name: name.into(), level, rank: 0, version, path })
     }
 
     /// Where the hosts see it.
