@@ -150,10 +150,10 @@ fn without_empty(value: &mut Value) -> bool {
     ![json!(null), json!(false), json!(0), json!([]), json!({})].contains(value)
 }
 
-/// Records the whole state, as the command line gets it. REST would not show a field that an old node drops.
+/// Records the whole state. REST would not show a field that an old node drops.
 fn state(host: &Host) -> Answer {
     host.world.history.call(&host.name, Op::State, || {
-        let mut state = host.get("/local/state?level=4")?;
+        let mut state = host.zone_state()?;
         without_empty(&mut state);
         let revision = state["revision"].as_u64().context("the state has no revision")?;
         let parts = state.as_object().into_iter().flatten();

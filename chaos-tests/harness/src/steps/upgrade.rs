@@ -83,7 +83,8 @@ fn upgrade(act: &Act, by_cut: bool) -> Result<String> {
 
 /// The number of a device's last start, by its own state.
 fn starts(host: &Host) -> Result<u64> {
-    let (state, greeting) = (host.get("/local/state?level=3")?, host.start()?);
+    let state = host.zone_state()?;
+    let greeting = host.start()?;
     state["nodes"][text(&greeting["node"])]["incarnation"].as_u64().context("its state does not have it")
 }
 

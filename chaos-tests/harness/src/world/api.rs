@@ -124,6 +124,11 @@ impl Host {
         self.request("GET", path, "", "")?.json()
     }
 
+    /// The replicated state, as the command line gets it. Plain JSON can be read at every feature level.
+    pub fn zone_state(&self) -> Result<Value> {
+        self.get(&format!("/local/state?level={}", u32::MAX))
+    }
+
     pub fn list(&self, of: &str) -> Result<Vec<Value>> {
         let (mut all, mut cursor) = (Vec::new(), String::new());
         loop {
