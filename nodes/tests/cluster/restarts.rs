@@ -1,10 +1,10 @@
-//! Commands outlast a restart of their daemon, and `up` works with a service manager.
+//! Commands outlast a restart or a stall of their daemon, and `up` works with a service manager.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener, UnixStream};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::devices::background;
@@ -216,4 +216,29 @@ fn a_stopping_daemon_asks_for_the_time_that_its_commands_may_take() {
     rustix::process::kill_process(rustix::process::Pid::from_child(&up), rustix::process::Signal::TERM).unwrap();
     let len = manager.recv(&mut message).unwrap();
     assert_eq!(String::from_utf8_lossy(&message[..len]), "STOPPING=1\nEXTEND_TIMEOUT_USEC=7500000000\n");
+}
+
+#[test]
+fn a_backup_outlasts_a_slow_disk_under_the_home() {
+    let zone = Zone::new();
+    let source = zone.path("src");
+    write_file(&source.join("file"), "content");
+    let mark = format!("touch {}", zone.path("claimed").display());
+    zone.ok(0, &["source", "add", source.to_str().unwrap(), "--before", &mark]);
+
+    // Each write of the log takes longer than `backup` waits for work that stands still.
+    let daemon = zone.up[0].as_ref().unwrap().id().to_string();
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-p", &daemon, "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=10s"]);
+    strace.stderr(File::create(zone.path("trace")).unwrap());
+    let slow = rustix::process::geteuid().is_root().then(|| strace.spawn().ok()).flatten().map(Running);
+    let Some(slow) = slow else { return zoneward_support::skip("it needs root and strace") };
+    let is_traced = |text| fs::read_to_string(zone.path("trace")).unwrap().contains(text);
+    until("strace is attached", || is_traced("attached").then_some(()));
+
+    let backup = background(&zone, 0, &["backup"]);
+    until("the work is claimed", || zone.path("claimed").exists().then_some(()));
+    assert!(is_traced("DELAYED"));
+    drop(slow);
+    ends_with(0, backup);
 }

@@ -88,18 +88,12 @@ impl BackupWatch {
     /// How the zone does now, once the outage of a needed target is over or has lasted too long. Fails if the zone has
     /// lost its majority.
     pub(super) fn look(&mut self, cx: &Context) -> Result<Status, Failure> {
-        let (mut has_waited, mut told) = (false, false);
+        let mut told = false;
+        self.await_log(cx);
         loop {
             let status = self.run_job_once(cx)?;
             let state = &*cx.state();
-            let Some(target) = self.awaited(state, &status) else {
-                if has_waited {
-                    // The daemon may be between two steps, and that is no standstill yet.
-                    self.still_since = Instant::now();
-                }
-                return Ok(status);
-            };
-            has_waited = true;
+            let Some(target) = self.awaited(state, &status) else { return Ok(status) };
             self.watched.iter().rev().for_each(|id| self.show(state, *id, &status));
             // The work may go on with another target.
             let scope = Scope::of(state, &self.watched);
@@ -111,6 +105,17 @@ impl BackupWatch {
                 self.observer.warn(&format!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
             }
             self.pause()?;
+            // After the outage the daemon may be between two steps, and that is no standstill yet.
+            self.still_since = Instant::now();
+        }
+    }
+
+    /// Work has no lease while a slow disk writes its claim, or during an election. A confirmed read queues behind both,
+    /// so its time is no standstill. If the read fails, the standstill goes on.
+    fn await_log(&mut self, cx: &Context) {
+        let begun = Instant::now();
+        if self.seen.is_some() && self.still_since.elapsed() > PATIENCE / 2 && cx.confirmed_state().is_ok() {
+            self.still_since += begun.elapsed();
         }
     }
 
