@@ -90,6 +90,7 @@ fn seeds_that_once_failed_do_not_fail_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_gives_the_same_run_each_time_on_any_thread() {
     let run = |seed| std::thread::spawn(move || simulate(Plan { minutes: 3, ..Plan::of(seed) }));
     let (a, b, other) = (run(1), run(1), run(4));

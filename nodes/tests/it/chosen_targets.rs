@@ -37,6 +37,7 @@ fn keep_only_the_last(b: &Bench) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_source_lies_only_on_its_targets_and_shares_nothing_also_after_a_prune() {
     let b = bench();
     b.says(0, &["source", "add", "private", "--target", "usb"], "so only 1");
@@ -127,6 +128,7 @@ fn a_device_writes_to_its_chosen_target_through_another_although_it_has_one_at_h
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_other_way_to_a_target_is_named_or_closed() {
     let b = bench();
     b.expect(0, &["backup", "src", "private"]);

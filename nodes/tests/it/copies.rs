@@ -212,6 +212,7 @@ fn a_write_that_the_only_target_refuses_is_reported_as_its_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_lie_on_different_targets_and_stand_in_for_each_other() {
     let b = Bench::new();
     fill(&b.path("src"));

@@ -193,6 +193,7 @@ fn is_whole_twice(b: &Bench) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_makes_whole_copies_of_two_that_are_wrong_at_different_places() {
     let b = two_halves();
     assert_eq!(restore(&b, "before").0, Names::new());

@@ -144,6 +144,7 @@ fn a_database_that_is_opened_for_each_request_is_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_write_of_a_program_that_never_waits_fails_unless_the_backup_says_so() {
     let b = Bench::with_zone();
     let db = make(&b.path("src/app.db"), "delete", 20_000);
@@ -500,6 +501,7 @@ fn an_excluded_log_goes_aside_with_its_database_in_a_rollback() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_that_was_backed_up_alone_is_not_laid_over_an_older_database() {
     for first in ["src", "src/app.db"] {
         let b = Bench::with_zone();

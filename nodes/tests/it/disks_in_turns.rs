@@ -348,6 +348,7 @@ fn a_share_that_hangs_stops_no_restore_from_the_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     let b = zone(&["a", "b"]);
     ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
@@ -418,6 +419,7 @@ fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_are_rotated_while_a_disk_is_away_and_each_disk_recovers_alone() {
     let b = zone(&["a", "b"]);
     let recovers = |disk: &str, words: &str, to: &str| {

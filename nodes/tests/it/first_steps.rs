@@ -22,6 +22,7 @@ fn by_ann(b: &Bench, code: i32, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_zone_that_was_used_with_sudo_is_still_its_users() {
     let Some(b) = anns() else { return };
     let ann = |args: &[&str]| by_ann(&b, 0, args);

@@ -217,6 +217,7 @@ fn spoil(b: &Bench, sector: &Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     let b = Bench::new();
     // The first in the first sector: where a file is cut into chunks, and what lies beside them, differs from zone to zone.

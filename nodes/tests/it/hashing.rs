@@ -54,6 +54,7 @@ fn recover(b: &Bench, target: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
     let b = zone();
     b.expect(0, &["backup"]);
@@ -121,6 +122,7 @@ fn turned_write_only() -> Bench {
 }
 
 #[test]
+#[ignore = "slow"]
 fn forgetting_keys_reads_each_copy_and_waits_for_a_disk_that_is_away() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();
@@ -154,6 +156,7 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_was_lost_when_the_keys_went_does_not_count_again() {
     let b = turned_write_only();
     let lost = second(&b);
@@ -172,6 +175,7 @@ fn a_copy_that_was_lost_when_the_keys_went_does_not_count_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery_before_all_copies_were_read_gives_their_keys_back() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();

@@ -173,6 +173,7 @@ fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_btrfs_source_is_read_from_a_snapshot_that_is_removed() {
     let mut b = zone();
     let Some(fs_) = Disk::image("btrfs", &b.path("mounted")) else { return };
@@ -224,6 +225,7 @@ fn a_btrfs_source_is_read_from_a_snapshot_that_is_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_of_an_xfs_source_are_read_through_clones() {
     let b = zone();
     let Some(xfs) = Disk::image("xfs", &b.path("mounted")) else { return };

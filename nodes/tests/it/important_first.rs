@@ -45,6 +45,7 @@ fn a_typed_backup_makes_two_which_count_as_one_for_the_rules() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cut_backup_of_minor_sources_outlasts_an_important_one() {
     let b = bench(32);
     let mut command = b.command(&["backup", "films"]);

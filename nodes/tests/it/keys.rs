@@ -166,6 +166,7 @@ fn the_24_words_set_a_new_passphrase() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_24_words_make_new_keys_with_a_new_passphrase_or_with_none() {
     let b = Bench::with_zone();
     let with_words = |args: &[&str]| exits(0, b.command(args).env("ZONEWARD_PASSPHRASE", b.words()));

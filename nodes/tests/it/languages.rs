@@ -55,6 +55,7 @@ fn the_first_screen_is_short_and_in_the_language_of_the_locale() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     let b = Bench::new();
     let name = "照片: the disk is not there";

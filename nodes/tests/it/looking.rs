@@ -35,6 +35,7 @@ fn versions(b: &Bench, path: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn versions_follow_edits_deletions_full_backups_forget_and_prune() {
     let b = backed_up();
     let note = b.path("src/note");

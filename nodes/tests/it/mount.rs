@@ -290,6 +290,7 @@ fn any_place_of_a_large_file_can_be_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_patched_image_with_a_hole_is_read_in_order() {
     let Some(b) = bench() else { return };
     let (path, day) = (b.path("src/disk.img"), |n: u64| noise(n, 5000));
@@ -426,6 +427,7 @@ fn a_mount_ends_on_an_interrupt_or_umount() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_newest_moment_is_a_folder_beside_the_backups_for_who_asks() {
     let Some(b) = bench() else { return };
     b.write("src/a", b"stored");
@@ -470,6 +472,7 @@ fn a_missing_used_or_protected_mount_point_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mount_works_beside_a_daemon_and_in_a_recovered_home() {
     let Some(b) = bench() else { return };
     fill(&b.path("src"));

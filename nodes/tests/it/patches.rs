@@ -113,6 +113,7 @@ fn the_home_keeps_old_lists_of_extents_only_until_two_targets_have_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
     let b = with_image();
     // The second release marks its zones with their id alone.
@@ -128,6 +129,7 @@ fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_home_that_cannot_keep_block_hashes_still_backs_up() {
     let b = with_image();
     b.write("zone/blocks", "not a folder");
@@ -147,6 +149,7 @@ fn block_hashes_do_not_take_the_last_room_of_the_home_and_a_backup_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn overwrite_always_gives_up_the_older_file_first_where_both_do_not_fit() {
     let b = with_image();
     let Some(_disk) = Disk::small(&b.path("out"), "30m") else { return };

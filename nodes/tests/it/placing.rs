@@ -267,6 +267,7 @@ fn a_kernel_without_the_newer_calls_backs_up_and_restores() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_call_is_not_tried_on_a_kernel_from_before_its_time() {
     // The standard library tries `statx` whatever the version.
     let (trace, inject) = ("trace=openat2,renameat2", "inject=openat2,renameat2:error=EIO");

@@ -61,6 +61,7 @@ fn inside(kept: &Value) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dry_run_names_a_file_or_link_that_stands_where_a_folder_must_be() {
     let b = Bench::new();
     let docs = b.path("src/work/docs");

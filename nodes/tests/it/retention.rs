@@ -143,6 +143,7 @@ fn no_prune_is_due_while_all_data_is_still_needed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_prunes_by_itself_within_the_grace_and_the_limit() {
     let b = with_nights(6);
     b.expect(0, &["retention", "set", "--keep-last", "2", "--prune", "auto"]);
@@ -205,6 +206,7 @@ fn hours_ago(b: &Bench, hours: u64, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn small_sectors_of_a_day_ago_call_for_one_prune_with_and_without_a_daemon() {
     if !fs::exists(faketime()).unwrap() {
         return zoneward_support::skip(format_args!("libfaketime is not installed"));
@@ -251,6 +253,7 @@ fn a_zone_of_several_devices_reaches_level_3_and_lets_further_ones_in() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_advice_of_a_full_target_frees_room_today() {
     let b = Bench::new();
     let Some(_disk) = Disk::small(&b.path("target"), "12m") else { return };

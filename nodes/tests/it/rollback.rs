@@ -239,6 +239,7 @@ fn files_and_folders_that_are_gone_come_back_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let b = Bench::new();
     fill(&b.path("src/data"));

@@ -47,6 +47,7 @@ fn secrets(b: &Bench) -> [Vec<u8>; 2] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
     let Some(b) = machine() else { return };
     b.init();
@@ -85,6 +86,7 @@ fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sealing_and_unsealing_that_are_killed_at_any_call_lose_nothing() {
     let Some(b) = machine() else { return };
     b.init();

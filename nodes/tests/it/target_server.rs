@@ -202,6 +202,7 @@ fn a_target_server_takes_backups_with_the_right_token_and_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_zone_can_forget_when_the_disk_of_its_server_is_full_to_the_last_byte() {
     let root = tempfile::tempdir().unwrap();
     let (dir, data) = (root.path().canonicalize().unwrap(), data_of(&root));

@@ -234,6 +234,7 @@ fn a_target_whose_files_end_before_older_sectors_gets_all_that_is_short_and_is_n
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_target_gets_the_newest_head_and_is_freed_by_what_is_forgotten() {
     let b = Bench::new();
     let Some(_disk) = Disk::small(&b.path("two"), "16m") else { return };

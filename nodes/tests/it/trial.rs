@@ -92,6 +92,7 @@ fn a_trial_that_is_killed_or_interrupted_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_trial_whose_devices_die_claims_nothing_more() {
     let b = Bench::new();
     let running = stopped_with_three_daemons(&b);

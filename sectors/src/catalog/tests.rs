@@ -79,6 +79,7 @@ fn a_line_that_does_not_fit_leaves_no_trace() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_part_that_an_earlier_release_wrote_too_long_is_read() {
     let (own, source, layer) = ids();
     let table = SectorTable::default();

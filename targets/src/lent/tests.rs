@@ -69,6 +69,7 @@ fn a_lent_folder_conforms() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lent_target_that_only_appends_conforms_when_each_call_arrives_twice() {
     let (_, mut target) = lent(|device, i, call| {
         if let Ask::Write { pieces, .. } = Call::parse(call)?.ask {

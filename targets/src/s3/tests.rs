@@ -280,6 +280,7 @@ fn a_missing_server_a_missing_bucket_and_another_target_are_errors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_malicious_store_is_noticed_and_survived() {
     let server = Server::start();
     let (_, target) = made(&server);

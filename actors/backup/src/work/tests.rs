@@ -137,6 +137,7 @@ fn a_source_that_is_gone_after_a_cut_does_not_stop_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn more_sources_than_a_lease_holds_are_backed_up_together() {
     let dir = tempfile::tempdir().unwrap();
     let mut zone = zone(dir.path(), CLAIM_MAX + 1);

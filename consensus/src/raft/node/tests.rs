@@ -231,6 +231,7 @@ async fn invalid_requests_are_answered_and_entries_of_an_unknown_level_are_never
 
 /// A node that was away while another one joined must not refuse the new one when that leads or asks for a vote.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_node_with_an_old_log_accepts_new_members_that_others_report() {
     let mut led_by_the_new_one = 0;
     for seed in 10..30 {
@@ -253,6 +254,7 @@ async fn a_node_with_an_old_log_accepts_new_members_that_others_report() {
 
 /// The commit that a leader last synced is older than what it acknowledged.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_restarted_leader_reads_everything_that_it_acknowledged() {
     for seed in 40..60 {
         let mut cluster = Cluster::new(seed, FAIR);

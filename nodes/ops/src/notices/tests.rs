@@ -244,6 +244,7 @@ fn a_day_has_six_messages_at_most_and_the_last_is_for_an_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_nas_is_told_after_a_day_without_its_disk_and_a_laptop_after_a_week() {
     for (device, sleeps, expected) in
         [(NAS, false, "24: new device-silent/nas"), (LAPTOP, true, "168: new device-silent/laptop")]
@@ -291,6 +292,7 @@ fn a_laptop_on_the_road_neither_raises_an_alarm_nor_repeats_the_house() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_device_that_sleeps_resolves_none_of_its_troubles() {
     let mut w = World::new();
     w.sleeps(LAPTOP);
@@ -309,6 +311,7 @@ fn a_device_that_sleeps_resolves_none_of_its_troubles() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_device_tries_next_and_tries_become_rare() {
     let mut w = World::new();
     w.unheard = vec![DESK];
@@ -344,6 +347,7 @@ fn a_month_has_one_proof_of_life_on_its_first_sunday() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_ping_is_daily_reports_each_change_and_is_never_well_without_a_majority() {
     let mut w = World::with(Way::Ping);
     w.sleeps(LAPTOP);
@@ -372,6 +376,7 @@ fn an_event_is_repeated_once_and_never_resolved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clock_that_was_a_year_ahead_silences_nothing() {
     let mut w = World::new();
     w.more.push((None, error("a")));

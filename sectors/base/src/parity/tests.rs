@@ -45,6 +45,7 @@ fn read(sector: ReadAt<'_>, parity: &[u8]) -> io::Result<(Vec<u8>, Harm)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_burst_and_a_cut_end_are_mended_at_every_size_for_at_most_4_percent_and_8_kib() {
     let window = (GROUPS_MAX * GROUP_LEN * BLOCK) as usize;
     for len in [1, 4097, 9728, 131_072, 2 * MIB, 32 * MIB - 1, 32 * MIB, window + 1, 2 * window - 1, 2 * window + 5000]

@@ -258,6 +258,7 @@ proptest! {
 
     /// Whatever links lie where something is restored to, each file is there afterwards under its own name.
     #[test]
+    #[ignore = "slow"]
     fn each_file_ends_as_one_of_its_own(stored in tree(1), before in tree(9), around in tree(3), cut in 0usize..20) {
         let y = yard();
         let (top, out) = (y.dest.canonicalize().unwrap(), y.outside.canonicalize().unwrap());

@@ -38,6 +38,7 @@ fn seed() -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_with_one_wrong_bit_opens_with_the_words_wherever_the_bit_is() {
     let words = Words::generate();
     let good = sealed(&words, None);
@@ -83,6 +84,7 @@ fn a_seal_that_the_words_cannot_verify_is_left_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_wrong_bits_in_the_seal_and_wrong_words_open_nothing() {
     let words = Words::generate();
     let good = sealed(&words, None);

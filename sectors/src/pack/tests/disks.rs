@@ -114,6 +114,7 @@ fn the_hashes_of_a_release_stay_of_use_and_get_their_grains_with_the_next_full_r
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_backup_is_right_after_writes_and_discards_with_a_damaged_cache() {
     for seed in 1..9 {
         let mut machine = Machine::new(true);

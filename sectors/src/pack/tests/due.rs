@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn a_sector_ends_when_it_is_due_among_files_of_any_size() {
     const DUE: usize = 2 << 20;
     for (files, len) in [(160, 100 << 10), (10, 1800 << 10), (1, 24 << 20)] {

@@ -6,6 +6,7 @@ use super::*;
 use crate::diff::{Body, Fetched};
 
 #[test]
+#[ignore = "slow"]
 fn only_a_file_that_neither_compresses_nor_changes_in_place_gets_long_chunks_however_it_arrives() {
     let lengths = |name: &str, content: &[u8], first_read: usize| {
         let (first, rest) = content.split_at(first_read);

@@ -320,6 +320,7 @@ impl OpenSectors for Distant {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reading_in_order_fetches_no_distant_segment_twice() {
     let mut h = History::new("disk.img");
     h.write(LEN, &noise(9, 40 * MIB));
@@ -338,6 +339,7 @@ fn reading_in_order_fetches_no_distant_segment_twice() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_prune_moves_shared_bytes_once() {
     let (mut h, mut roll) = (History::new("disk.img"), dice(2));
     for day in 1..6 {

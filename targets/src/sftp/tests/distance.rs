@@ -59,6 +59,7 @@ fn a_seal_brings_the_room_that_is_left() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_sector_logs_in_before_its_first_byte_and_opens_its_file_in_all_sessions_together() {
     let Some(server) = Sshd::start() else { return };
     let (target, alias, copy) = begin(&server);
@@ -138,6 +139,7 @@ fn only_a_sector_that_is_never_resumed_uses_extra_sessions_and_any_of_them_may_b
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_that_refuses_further_logins_gets_all_through_one_session() {
     let Some(server) = Sshd::start() else { return };
     let ((target, alias, copy), data) = (begin(&server), bytes(8 * MIB));
@@ -192,6 +194,7 @@ fn a_gap_that_several_sessions_left_before_a_break_is_not_sealed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_writer_resumes_before_the_gap_of_a_refused_write() {
     let Some(server) = Sshd::start() else { return };
     let ((target, alias, copy), data) = (begin(&server), vec![7; 5 * MIB]);

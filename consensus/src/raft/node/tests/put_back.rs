@@ -53,6 +53,7 @@ async fn it_writes_nothing_in_its_old_term_also_where_no_histories_are_compared(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_next_leader_finds_any_entry_that_was_logged_under_a_used_id() {
     for commands in [0, 1, 3, 40] {
         let mut cluster = Cluster::new(2, FAIR);

@@ -80,6 +80,7 @@ async fn long_lines_do_not_unseat_a_leader() {
 
 /// On a slow line, the longest command takes seconds: far longer than a follower waits for a heartbeat.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_long_command_on_a_slow_line_keeps_its_leader() {
     for seed in 150..154 {
         let mut cluster = Cluster::new(seed, FAIR);

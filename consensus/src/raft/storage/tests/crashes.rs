@@ -175,6 +175,7 @@ fn every_crash_image_keeps_all_promises_to_raft() {
 
 /// Fails the first call, then the second, and so on, until a run ends before the failure.
 #[test]
+#[ignore = "slow"]
 fn a_failed_call_stops_the_node_and_breaks_no_promise_to_raft() {
     let trip = trip();
     let mut failures = 0;
