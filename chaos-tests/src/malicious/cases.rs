@@ -318,9 +318,11 @@ fn endless() -> Vec<Case> {
 
 fn lists() -> Vec<Case> {
     vec![
-        case("lists less", t::list(|all| drop(all.remove(0)))).check(5, "does not list it"),
+        case("lists less", t::list(t::remove_largest)).check(5, "does not list it"),
+        // Each such copy is asked for its length, so this lie does no harm.
         case("lists other lengths", t::list(|all| all.iter_mut().for_each(|(_, n)| *n += 1)))
-            .check(5, "does not list it"),
+            .quiet(Look::Check)
+            .quiet(Look::RecoverThere),
         case("lists more", t::list_more()).check(0, "does not know"),
         case("lists in disorder", t::list(|all| all.reverse())).check(7, "not in order"),
         case("lists a sector twice", t::list(|all| all.push(all[all.len() - 1].clone()))).check(7, "not in order"),

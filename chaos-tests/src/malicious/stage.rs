@@ -85,6 +85,8 @@ impl Template {
         for name in ["home", "disk", "server"] {
             copy_tree(&dir.join(name), &twin.join(name))?;
         }
+        // A changed setting gets a head, as the twin's moved targets will. Only heads of one number show a fork.
+        site.expect(0, &["source", "set", &from, "--exclude", "*.tmp"])?;
         put("sub/third", 4, 1_200_000)?;
         site.expect(0, &["backup"])?;
         let (words, want) = (words(&dir.join("home"))?, Tree::read(&source)?);

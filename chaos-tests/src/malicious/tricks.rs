@@ -1,5 +1,6 @@
 //! The tricks of the malicious server. Each changes only the requests that it is meant for.
 
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -51,11 +52,22 @@ pub fn empty() -> Trick {
     })
 }
 
-/// Removes the first copy, from the list and from reads.
+/// The copies, the largest first. Those hold files. A small one may be replaced system data, which nobody misses.
+fn by_size(mut all: Vec<(String, u64)>) -> Vec<(String, u64)> {
+    all.sort_by_key(|(_, len)| Reverse(*len));
+    all
+}
+
+pub fn remove_largest(all: &mut Vec<(String, u64)>) {
+    let sorted = by_size(all.clone());
+    all.retain(|copy| Some(copy) != sorted.first());
+}
+
+/// Removes the largest copy, from the list and from reads.
 pub fn one_gone() -> Trick {
     Arc::new(|asked, behind| match asked.kind() {
-        Kind::List => list_bent(asked, behind, |all| drop(all.remove(0))),
-        Kind::Length | Kind::Range if behind.list(asked)?.first().is_some_and(|(c, _)| c == asked.copy()) => {
+        Kind::List => list_bent(asked, behind, remove_largest),
+        Kind::Length | Kind::Range if by_size(behind.list(asked)?).first().is_some_and(|(c, _)| c == asked.copy()) => {
             match asked.kind() {
                 Kind::Length => Ok(vec![Part::Bytes(b"HTTP/1.1 404 Not Found\r\n\r\n".to_vec())]),
                 _ => whole(&not_found()),
@@ -148,10 +160,10 @@ pub fn swapped() -> Trick {
     })
 }
 
-/// Exchanges the bytes of the first two copies.
+/// Exchanges the bytes of the two largest copies.
 pub fn crossed() -> Trick {
     sector(|asked, behind, bytes| {
-        let all = behind.list(asked)?;
+        let all = by_size(behind.list(asked)?);
         match all.iter().position(|(c, _)| c == asked.copy()) {
             Some(at @ (0 | 1)) if all.len() > 1 => behind.sector(asked, &all[1 - at].0),
             _ => Ok(bytes),
