@@ -58,13 +58,14 @@ impl Service for Keeper {
         let keeper = self.clone();
         let mut folders =
             Threads::new(node, self.name(), "mirror", move |node, id, stop| keep(node, &keeper, id, stop));
-        loop {
-            let has_folder = |source: &&Source| source.mirrors.folders.contains_key(&node.id());
-            folders.keep(node.cluster.view().sources.values().filter(has_folder).map(|source| source.id));
-            if !stop.pause(LOOK_FOR_FOLDERS) {
-                break;
-            }
+        let has_folder = |source: &&Source| source.mirrors.folders.contains_key(&node.id());
+        let mut look = || folders.keep(node.cluster.view().sources.values().filter(has_folder).map(|source| source.id));
+        look();
+        while stop.pause(LOOK_FOR_FOLDERS) {
+            look();
         }
+        // A folder that came during the last pause may have a program to stop.
+        look();
         folders.end(|_| true);
         Ok(())
     }
