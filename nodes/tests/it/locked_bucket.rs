@@ -23,7 +23,6 @@ fn with_bucket(server: &Locking) -> Bench {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     let Some(server) = Locking::start() else { return };
     let b = with_bucket(&server);

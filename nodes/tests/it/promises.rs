@@ -51,7 +51,7 @@ fn each_promise_names_a_test_that_exists() {
     assert!(promises.len() > 40, "only {} promises were found", promises.len());
     let is_proven = |names: &[String]| !names.is_empty() && names.iter().all(|name| tests.contains(name));
     let unproven: Vec<_> = promises.iter().filter(|(_, names)| !is_proven(names)).collect();
-    assert!(unproven.is_empty(), "{unproven:#?}");
+    assert!(unproven.is_empty(), "a test is missing, or is marked as slow: {unproven:#?}");
 }
 
 #[test]
