@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 
 pub use crc_fast::crc32_iso_hdlc as crc;
-use crc_fast::{CrcAlgorithm, checksum_combine};
+use crc32fast::Hasher;
 use rustix::io::Errno;
 
 pub use self::builder::Builder;
@@ -68,7 +68,9 @@ fn xor(into: &mut [u8], bytes: &[u8]) {
 
 /// The checksum of two runs of bytes in a row.
 pub fn crc_of_both(first: u32, second: u32, second_len: u64) -> u32 {
-    checksum_combine(CrcAlgorithm::Crc32IsoHdlc, first.into(), second.into(), second_len) as u32
+    let mut both = Hasher::new_with_initial(first);
+    both.combine(&Hasher::new_with_initial_len(second, second_len));
+    both.finalize()
 }
 
 /// Whether a read failed for the place that it asked for, and not for the whole disk.

@@ -128,3 +128,12 @@ fn most_sectors_of_2_gib_survive_a_hundred_scattered_bad_blocks() {
         assert!(survived >= least);
     }
 }
+
+#[test]
+fn the_checksums_of_two_runs_give_that_of_both() {
+    let bytes = noise(MIB + 5000, "both");
+    for second_len in [0, 1, BLOCK_LEN, MIB + 16, bytes.len()] {
+        let (first, second) = bytes.split_at(bytes.len() - second_len);
+        assert_eq!(crc_of_both(crc(first), crc(second), second_len as u64), crc(&bytes), "{second_len}");
+    }
+}
