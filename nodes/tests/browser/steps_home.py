@@ -58,11 +58,18 @@ def test_home_top_and_status_begin_with_the_same_sentences(zone: Zone, browser: 
         # On a bad day the first thing to do is the reason, with its button beside it.
         home = [plain(text) for text in browser.texts("h1, #reason, #to-do .callout > div > p")]
         screens = [screen for screen in top.text().split("\x1b[H") if "details:" in screen]
-        shown = [*screens[-1:], OnTerminal(nas, "status").end()]
+        shown = [*screens[-1:], OnTerminal(nas, "status", "--all").end()]
         told = [headline, reason, *others]
         if len(home) != len(told) or not all(map(str.startswith, home, told)) or cure != reason:
             raise NotYet(f"Home has {home}, status has {pipe()}")
-        return [first_lines(text) for text in shown] == [[headline, reason, cure, *others]] * 2 and len(others) == 2
+        if [first_lines(text) for text in shown] != [[headline, reason, cure, *others]] * 2:
+            raise NotYet(f"a terminal has {shown}, a pipe has {pipe()}")
+        # The short form does not say the reason twice, so its second line is a heading.
+        short = OnTerminal(nas, "status").end()
+        verdict, _, *to_do = first_lines(short)
+        if [verdict, *to_do] != told:
+            raise NotYet(f"the short status is {short}, a pipe has {pipe()}")
+        return len(others) == 2
 
     wait("the same sentences", agree)
     assert pipe().index("more below") < pipe().index("\ndetails:\n") < pipe().index("to look at:")
