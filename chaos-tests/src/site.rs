@@ -113,9 +113,12 @@ impl Site {
         Ok(ended.said)
     }
 
-    /// Creates the zone and its target.
+    /// Creates the zone and its target. Its key is cheap to open, because each of many runs opens it.
     pub fn init(&self) -> Result<()> {
-        self.expect(0, &["init", "--target", "target", "--sector-min", "4MiB"]).map(drop)
+        let args = ["init", "--target", "target", "--sector-min", "4MiB"];
+        let ended = self.run(&args, &[("ZONEWARD_TEST_CHEAP_KEYS", "1")])?;
+        ensure!(ended.code == Some(0), "{args:?} ended with {:?}: {}", ended.code, ended.said);
+        Ok(())
     }
 
     pub fn source_text(&self) -> Result<&str> {
