@@ -59,10 +59,13 @@ pub fn run(only: Option<&str>) -> Result<bool> {
         let row = play(&case, &template, &dir.0.join(format!("case-{i}")));
         rows.lock().unwrap_or_else(PoisonError::into_inner).push((i, row));
     };
+    // The slow cases mostly wait, but some flood the program meanwhile. Beside them, a quick case would starve.
     std::thread::scope(|scope| {
         for case in slow {
             scope.spawn(|| play(case));
         }
+    });
+    std::thread::scope(|scope| {
         for _ in 0..AT_ONCE {
             scope.spawn(|| {
                 loop {
@@ -176,12 +179,12 @@ fn judge(ran: &Ran, e: &Expect, two_named: bool) -> Result<String> {
 /// Runs a daemon until a copy on the malicious target is in this state. If nothing should be noticed, until it has
 /// audited all copies there.
 fn audit(stage: &mut Stage<'_>, state: &str, quiet: bool) -> Result<Ran> {
-    let begun = Instant::now();
     let daemon = stage.up()?;
     let often =
         ["schedule", "audits", "--every", "2s", "--read-all", "never", "--read-all-s3", "never", "--silence", "4s"];
     let ran = stage.run(&often, FAST)?;
     ensure!(ran.code == 0, "{}", ran.said);
+    let begun = Instant::now();
     loop {
         let copies = stage.copies()?;
         let accused = copies.iter().find(|c| c.target == "honest" && (c.state != "stored" || !c.trouble.is_empty()));
@@ -208,13 +211,13 @@ fn audit(stage: &mut Stage<'_>, state: &str, quiet: bool) -> Result<Ran> {
 /// Runs a daemon until its challenges about a large copy on the malicious target give this trouble. If nothing should
 /// be noticed, until it has sent its challenges.
 fn challenge(stage: &mut Stage<'_>, says: Option<&str>, limit: Duration) -> Result<Ran> {
-    let begun = Instant::now();
     let ran = stage.backup_much(FAST)?;
     ensure!(ran.code == 0, "the backup of much ended with {}: {}", ran.code, ran.said);
     let daemon = stage.up()?;
     let ran =
         stage.run(&["schedule", "audits", "--every", "2s", "--read-all", "never", "--read-all-s3", "never"], FAST)?;
     ensure!(ran.code == 0, "{}", ran.said);
+    let begun = Instant::now();
     loop {
         let copies = stage.copies()?;
         let bad = copies.iter().find(|c| c.state != "stored" || (c.target == "honest" && !c.trouble.is_empty()));
@@ -234,7 +237,8 @@ fn challenge(stage: &mut Stage<'_>, says: Option<&str>, limit: Duration) -> Resu
             return Ok(Ran { code: 0, said, peak_mib: daemon.peak_mib()? });
         }
         ensure!(begun.elapsed() < limit, "nothing comes of the challenges: {copies:?}");
-        std::thread::sleep(Duration::from_millis(100));
+        // Each look starts the program. A trouble may pass quickly, but the quiet end lasts, and may take minutes.
+        std::thread::sleep(Duration::from_millis(if says.is_some() { 100 } else { 1000 }));
     }
 }
 

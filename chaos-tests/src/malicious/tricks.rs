@@ -1,6 +1,7 @@
 //! The tricks of the malicious server. Each changes only the requests that it is meant for.
 
 use std::cmp::Reverse;
+use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -24,7 +25,7 @@ fn not_found() -> Answer {
     Answer::new("404 Not Found", body.to_string())
 }
 
-fn ok_json(value: &Value) -> Answer {
+fn ok_json(value: impl Display) -> Answer {
     Answer::new("200 OK", value.to_string()).field("content-type", "application/json")
 }
 
@@ -44,8 +45,8 @@ fn answers(kinds: &'static [Kind], bend: impl Fn(&Asked, Answer) -> Answer + Sen
 /// Removes everything except the marker.
 pub fn empty() -> Trick {
     Arc::new(|asked, behind| match asked.kind() {
-        Kind::List => whole(&ok_json(&json!({"sectors": [], "foreign": 0, "more": false}))),
-        Kind::Zones => whole(&ok_json(&json!({"zones": []}))),
+        Kind::List => whole(&ok_json(json!({"sectors": [], "foreign": 0, "more": false}))),
+        Kind::Zones => whole(&ok_json(json!({"zones": []}))),
         Kind::Length if asked.method == "HEAD" => Ok(vec![Part::Bytes(b"HTTP/1.1 404 Not Found\r\n\r\n".to_vec())]),
         Kind::Length | Kind::Range | Kind::Pointer | Kind::OwnerKey => whole(&not_found()),
         _ => whole(&behind.ask(asked)?),
@@ -86,7 +87,7 @@ fn list_bent(asked: &Asked, behind: &Behind, bend: impl Fn(&mut Vec<(String, u64
     if !all.is_empty() {
         bend(&mut all);
     }
-    whole(&ok_json(&json!({"sectors": all, "foreign": 0, "more": false})))
+    whole(&ok_json(json!({"sectors": all, "foreign": 0, "more": false})))
 }
 
 pub fn list(bend: fn(&mut Vec<(String, u64)>)) -> Trick {
@@ -107,9 +108,13 @@ pub fn list_more() -> Trick {
 pub fn list_pages(pages: u64, len: u64) -> Trick {
     on(&[Kind::List], move |asked, behind| {
         let next = asked.path.split_once("after=ff").and_then(|(_, t)| u64::from_str_radix(t, 16).ok());
-        let (from, mut all) = next.map_or((0, behind.list(asked).unwrap_or_default()), |n| (n + 1, Vec::new()));
-        all.extend((from..from + len).map(|n| (id(n), 12_345)));
-        whole(&ok_json(&json!({"sectors": all, "foreign": 0, "more": from / len + 1 < pages})))
+        let from = next.map_or(0, |n| n + 1);
+        let real = if next.is_none() { behind.list(asked).unwrap_or_default() } else { Vec::new() };
+        // As JSON values, a million sectors would cost the server as much time as the program that it tries.
+        let all = real.into_iter().chain((from..from + len).map(|n| (id(n), 12_345)));
+        let sectors = Vec::from_iter(all.map(|(id, len)| format!(r#"["{id}",{len}]"#))).join(",");
+        let more = from / len + 1 < pages;
+        whole(&ok_json(format_args!(r#"{{"sectors":[{sectors}],"foreign":0,"more":{more}}}"#)))
     })
 }
 
@@ -120,7 +125,7 @@ pub fn zones(n: u64) -> Trick {
         if let Some(zones) = all["zones"].as_array_mut() {
             zones.extend((0..n).map(|i| json!(id(i))));
         }
-        ok_json(&all)
+        ok_json(all)
     })
 }
 
@@ -306,7 +311,7 @@ pub fn document(bend: fn(&mut Value)) -> Trick {
     answers(&[Kind::Document], move |_, right| {
         let mut value: Value = serde_json::from_slice(&right.body).unwrap_or_default();
         bend(&mut value);
-        ok_json(&value)
+        ok_json(value)
     })
 }
 
@@ -317,7 +322,7 @@ pub fn costly_key(m_kib: u32, t: u32, p: u32) -> Trick {
         let zeros = |n: usize| "A".repeat(n);
         value["passphrase"] = json!({"kdf": "argon2id", "m_kib": m_kib, "t": t, "p": p,
             "salt": format!("{}==", zeros(22)), "nonce": zeros(16), "sealed": value["words"]["sealed"]});
-        ok_json(&value)
+        ok_json(value)
     })
 }
 
@@ -329,7 +334,7 @@ pub fn object_is(kinds: &'static [Kind], text: &'static str) -> Trick {
 pub fn proof_random() -> Trick {
     let n = AtomicU64::new(1);
     on(&[Kind::Prove], move |_, _| {
-        whole(&ok_json(&json!({"digest": format!("{:064x}", n.fetch_add(1, Ordering::Relaxed))})))
+        whole(&ok_json(json!({"digest": format!("{:064x}", n.fetch_add(1, Ordering::Relaxed))})))
     })
 }
 
