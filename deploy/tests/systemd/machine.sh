@@ -29,6 +29,8 @@ mkdir "$work/programs"
 mount -t tmpfs programs "$work/programs"
 mkdir -p "$work"/programs/{new/lib/modules,work}
 echo module >"$work/programs/new/lib/modules/module"
+# Each case backs this folder up, restores it and compares it. So it hides this machine's own modules, which may be large.
+setfattr -n trusted.overlay.opaque -v y "$work/programs/new/lib/modules"
 mount -t overlay -o "lowerdir=/usr,upperdir=$work/programs/new,workdir=$work/programs/work" usr "$root/usr"
 # None of the services that are enabled here, and no keys.
 for name in alternatives dbus-1 default group gshadow ld.so.cache ld.so.conf ld.so.conf.d localtime login.defs nsswitch.conf \

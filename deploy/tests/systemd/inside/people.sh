@@ -48,8 +48,6 @@ for name in ann bob; do
 done
 cp "$test"/{s3,webdav,sftp}.json /home/ann
 chown ann:ann /home/ann/*.json
-install -D -o ann /root/.cargo/bin/zoneward /home/ann/.cargo/bin/zoneward
-chown ann /home/ann/.cargo{,/bin}
 
 # While all else happens, this node makes backups by itself. Other nodes of this machine have the usual port.
 units=/srv/bob/.config/systemd/user

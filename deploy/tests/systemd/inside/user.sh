@@ -5,6 +5,9 @@ source "$(dirname "$0")/common.sh"
 
 user() { as ann "$@"; }
 cd "$test"
+# Only now, or each case of system.sh would back the program up with /home, restore it and compare it.
+install -D -o ann /root/.cargo/bin/zoneward /home/ann/.cargo/bin/zoneward
+chown ann /home/ann/.cargo{,/bin}
 expect "init" user zoneward init --target /home/ann/backup --sector-min 1MiB
 # They stay already; to allow that to themselves they would need polkit.
 expect "up" user bash -ec "loginctl() { :; }; $(block 2)"
