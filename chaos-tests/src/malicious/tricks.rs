@@ -120,12 +120,17 @@ pub fn list_pages(pages: u64, len: u64) -> Trick {
 
 /// Lists zones that never existed.
 pub fn zones(n: u64) -> Trick {
-    answers(&[Kind::Zones], move |_, right| {
+    let longer = answers(&[Kind::Zones], move |_, right| {
         let mut all: Value = serde_json::from_slice(&right.body).unwrap_or_default();
         if let Some(zones) = all["zones"].as_array_mut() {
             zones.extend((0..n).map(|i| json!(id(i))));
         }
         ok_json(all)
+    });
+    // The program asks for two keys of each. Passing all that on would cost more than the program's own work.
+    Arc::new(move |asked, behind| match asked.path.starts_with("/v1/zones/ff00000000000000") {
+        true => whole(&not_found()),
+        false => longer(asked, behind),
     })
 }
 
