@@ -50,7 +50,17 @@ fn quoted(path: &Path) -> String {
 }
 
 /// The folder that holds all that a trial writes.
-struct WorkFolder(PathBuf);
+struct WorkFolder {
+    dir: PathBuf,
+    out: Out,
+}
+
+impl Drop for WorkFolder {
+    /// The folder stays, also after a failure or Ctrl-C.
+    fn drop(&mut self) {
+        self.out.say(format!("clean up:             rm -r {}", quoted(&self.dir)));
+    }
+}
 
 impl WorkFolder {
     /// Takes the named folder if it is empty, or else a new one. It must lie outside of `source`.
@@ -73,14 +83,16 @@ impl WorkFolder {
             return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, format!("{} is not empty", dir.display()))
                 .help("give another --work DIR"));
         }
-        fsx::create_dir_all(&dir, 0o700).map_err(|e| failed("the work folder cannot be made", e))?;
+        fsx::create_dir_all(&dir, 0o700).map_err(|e| {
+            failed(&format!("the work folder {} cannot be made", dir.display()), e).help("give another --work DIR")
+        })?;
         let dir = std::fs::canonicalize(&dir).map_err(|e| failed("the work folder cannot be used", e))?;
         out.say(format!("working in {}", dir.display()));
-        Ok(Self(dir))
+        Ok(Self { dir, out })
     }
 
     fn join(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.dir.join(name)
     }
 
     fn passphrase_file(&self) -> PathBuf {
@@ -112,12 +124,12 @@ impl WorkFolder {
     }
 
     /// Tells what to do next.
-    fn conclude(&self, out: Out, home: &Path, target: &Path, is_same: bool) {
+    fn conclude(&self, home: &Path, target: &Path, is_same: bool) {
+        let out = self.out;
         out.say(format!("what the target sees: ls -lR {}", quoted(target)));
         out.say("make your own:        zoneward init --target file:///where/backups/go");
-        out.say(format!("clean up:             rm -r {}", quoted(&self.0)));
         out.json(&serde_json::json!({
-            "type": "summary", "schema": "zoneward.try/1", "work": shown(&self.0), "home": shown(home),
+            "type": "summary", "schema": "zoneward.try/1", "work": shown(&self.dir), "home": shown(home),
             "restored": shown(&self.restored()), "same": is_same,
         }));
     }

@@ -82,11 +82,13 @@ fn a_zone_survives_its_packer_and_a_copy_in_front_of_a_new_user() {
 fn a_trial_that_is_killed_or_interrupted_leaves_no_process() {
     for (signal, code) in [(Signal::KILL, None), (Signal::INT, Some(130))] {
         let b = Bench::new();
-        let mut running = stopped_with_three_daemons(&b);
+        let running = stopped_with_three_daemons(&b);
         for signal in [signal, Signal::CONT] {
             kill_process(Pid::from_child(&running), signal).unwrap();
         }
-        assert_eq!(running.wait().unwrap().code(), code);
+        let done = running.wait_with_output();
+        assert_eq!(done.status.code(), code);
+        assert_eq!(text(&done).contains("rm -r"), signal == Signal::INT, "{}", text(&done));
         until("its processes are gone", || processes_in(&b.path("work")).is_empty().then_some(()));
     }
 }
@@ -104,6 +106,7 @@ fn a_trial_whose_devices_die_claims_nothing_more() {
     let done = running.wait_with_output();
     let said = text(&done);
     assert!(done.status.code() == Some(1) && said.contains("ZW-1801") && !said.contains("7. "), "{said}");
+    assert!(said.contains(&format!("rm -r {}", b.path("work").display())), "{said}");
     assert_eq!(processes_in(&b.path("work")), []);
 }
 
@@ -114,6 +117,14 @@ fn the_zone_of_a_trial_takes_no_folder_of_the_user() {
     b.write("src/mine", "mine");
     b.says(4, &["try", "--zone", "--work", "src"], "ZW-1802");
     assert_eq!(fs::read_dir(b.path("src")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_work_folder_that_cannot_be_made_is_named() {
+    let b = Bench::new();
+    b.write("src/mine", "mine");
+    let said = b.says_all(1, &["try", "--zone", "--work", "src/mine/work"], &["src/mine/work", "another --work"]);
+    assert!(!said.contains("rm -r"), "{said}");
 }
 
 #[test]

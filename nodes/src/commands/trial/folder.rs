@@ -31,7 +31,7 @@ pub(super) fn trial(g: &Global, out: Out, path: &Path, work: Option<&Path>) -> R
     out.say("");
     out.say(format!("the zone is in {}; its passphrase in {}", home.display(), work.passphrase_file().display()));
     out.say(format!("look around:          zoneward --home {} status", quoted(&home)));
-    work.conclude(out, &home, &target, code == 0);
+    work.conclude(&home, &target, code == 0);
     Ok(code)
 }
 

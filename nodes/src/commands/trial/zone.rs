@@ -35,19 +35,19 @@ pub(super) fn trial(out: Out, work: Option<&Path>) -> Result<i32, Failure> {
     let sample = Sample::write(&work.join("files")).map_err(|e| failed("the work folder cannot be used", e))?;
     let mut trial = Trial { out, work: &work, sample, daemons: Vec::new() };
     let home = trial.run().map_err(|failure| match failure.is(table::TRIAL_FAILED) {
-        true => failure.help(format!("the log of each device is in {}", work.0.display())),
+        true => failure.help(format!("the log of each device is in {}", work.dir.display())),
         false => failure,
     })?;
     out.say(format!("8. stopped the devices. All of this took {}", duration(begun.elapsed().as_secs_f64())));
     out.say("");
-    out.say(format!("the log of each device is in {}", work.0.display()));
-    work.conclude(out, &home, &work.join(TARGETS[0]), true);
+    out.say(format!("the log of each device is in {}", work.dir.display()));
+    work.conclude(&home, &work.join(TARGETS[0]), true);
     Ok(0)
 }
 
 /// A full disk would look like a zone that fails.
 fn need_room(work: &WorkFolder) -> Result<(), Failure> {
-    match crate::disk_full::room(&work.0) {
+    match crate::disk_full::room(&work.dir) {
         Some(free) if free < ROOM => {
             let why = format!("the trial needs {}, and its disk has {} free", bytes(ROOM), bytes(free));
             Err(failed("the work folder cannot be used", why).help("give another --work DIR"))
@@ -109,7 +109,7 @@ impl Trial<'_> {
         for daemon in &self.daemons {
             wait_for("the devices did not all get a vote", || Ok((daemon.voters()? == DEVICES.len()).then_some(())))?;
         }
-        self.out.say(format!("1. three daemons form a zone with two targets: {}", DEVICES.join(", ")));
+        self.out.say(format!("1. three daemons ({}) form a zone with two targets", DEVICES.join(", ")));
         Ok(())
     }
 
