@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
@@ -88,14 +88,11 @@ fn folder(home: &Path) -> PathBuf {
     files::DATABASES.path(home)
 }
 
-/// Read while a copy is made. A follower makes its copies beside a backup, whose sweep must spare them.
-static COPYING: RwLock<()> = RwLock::new(());
-
 /// Removes the copies that a killed run left. Only the one who may write to the home's state makes any.
 pub fn sweep(home: &Path) {
-    // A leftover only takes room, and the next run tries again.
-    let Some(_alone) = COPYING.try_write() else { return };
     let dir = folder(home);
+    // A leftover only takes room, and the next run tries again.
+    let Ok(Some(_alone)) = File::open(&dir).and_then(fsx::Locked::take) else { return };
     for name in fsx::list(&dir).unwrap_or_default() {
         zoneward_zone::log::dropped("remove an old copy of a database", fsx::remove_file(&dir.join(name)));
     }
@@ -117,9 +114,16 @@ impl Copies {
         all.iter().map(|path| told(path, LOCKED)).collect()
     }
 
+    /// Makes the folder, and keeps sweeps out of it. A follower makes its copies beside a backup, which sweeps.
+    fn hold_folder(&self) -> io::Result<File> {
+        fsx::create_dir_all(&self.dir, 0o700)?;
+        let folder = File::open(&self.dir)?;
+        folder.lock_shared().map(|()| folder)
+    }
+
     fn make(&self, seen: &Seen, file: &File, stop: &AtomicBool) -> Result<File, Unfit> {
-        let (_claim, _copying) = (claim(seen.file_key(), stop)?, COPYING.read());
-        fsx::create_dir_all(&self.dir, 0o700).map_err(io_at("make a folder for its copy"))?;
+        let _claim = claim(seen.file_key(), stop)?;
+        let _copying = self.hold_folder().map_err(io_at("make a folder for its copy"))?;
         self.refuse_if_full(seen, file)?;
         // No index: its program died, or keeps the database for itself. SQLite would need to make one.
         if has(seen, WAL)? && !has(seen, SHARED)? {

@@ -78,6 +78,19 @@ fn database_copies_of_a_killed_run_are_deleted() {
 }
 
 #[test]
+fn a_copy_that_is_being_made_holds_off_only_the_sweep_of_its_own_home() {
+    let [busy, idle] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let _copying = Copies::new(busy.path()).hold_folder().unwrap();
+    std::fs::create_dir(folder(idle.path())).unwrap();
+    for (home, stays) in [(busy.path(), true), (idle.path(), false)] {
+        let copy = folder(home).join("copy");
+        std::fs::write(&copy, "x").unwrap();
+        sweep(home);
+        assert_eq!(copy.exists(), stays);
+    }
+}
+
+#[test]
 fn a_database_is_in_use_only_if_its_log_has_content() {
     let src = tempfile::tempdir().unwrap();
     let paths = |what: &dyn Fn(&Found) -> Option<Vec<u8>>| scan(src.path()).iter().filter_map(what).collect::<Vec<_>>();
