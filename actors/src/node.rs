@@ -54,6 +54,9 @@ use crate::services::awake::Awake;
 use crate::services::chores::ChoreBoard;
 use crate::services::{garage, journaler};
 
+/// How long a start or a wipe waits for a command, or a node that ended, to let go of the home.
+pub const LET_GO: Duration = Duration::from_secs(20);
+
 /// A node at work.
 pub struct Node {
     pub cluster: Arc<Cluster>,

@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
@@ -22,9 +23,12 @@ use zoneward_zone::home::files::{self, Wipe, wiped};
 use zoneward_zone::home::{Home, HomeError, io_at};
 use zoneward_zone::log::dropped;
 
+use super::LET_GO;
+
 /// How deep folders of a home lie in each other at most.
 const DEPTH_MAX: usize = 8;
 const PIECE: usize = 64 << 10;
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// From here on it is never a node's home again.
 pub fn begin(home: &Home) -> Result<(), HomeError> {
@@ -49,7 +53,7 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
 
 /// Deletes the rest, with nobody working here; returns the foreign files that are left.
 pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
-    let lock = Home::lock_for_wiping(dir)?;
+    let lock = lock_when_free(dir)?;
     secrets(dir)?;
     fsx::point("wipe-rest");
     erase_all(dir, &wiped(Wipe::Last))?;
@@ -60,6 +64,17 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     drop(lock);
     let left = fsx::list(dir).map_err(io_at("list", dir))?;
     Ok(left.into_iter().map(|name| dir.join(name)).collect())
+}
+
+/// Some threads of a daemon hold its home for a moment after it has stopped.
+fn lock_when_free(dir: &Path) -> Result<Home, HomeError> {
+    let begun = Instant::now();
+    loop {
+        match Home::lock_for_wiping(dir) {
+            Err(HomeError::Busy { .. }) if begun.elapsed() < LET_GO => std::thread::sleep(PAUSE),
+            taken => return taken,
+        }
+    }
 }
 
 /// Erases all names, also after a failure. Returns the first failure.
@@ -167,6 +182,19 @@ mod tests {
         for name in ["source", "twice"] {
             assert_eq!(fs::read(outside.path().join(name)).unwrap(), b"stays");
         }
+    }
+
+    #[test]
+    fn a_wipe_waits_for_the_last_thread_of_its_daemon() {
+        let dir = home();
+        let held = Home::lock_for_wiping(dir.path()).unwrap();
+        begin(&held).unwrap();
+        let (end, ended) = std::sync::mpsc::channel();
+        let path = dir.path().to_owned();
+        std::thread::spawn(move || end.send(finish(&path)));
+        assert!(ended.recv_timeout(4 * PAUSE).is_err() && dir.path().join("zone.redb").exists());
+        drop(held);
+        assert_eq!(ended.recv().unwrap().unwrap(), [dir.path().join("mine")]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tracing::{error, info};
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
-use zoneward_actors::node::{refetch, wipe};
+use zoneward_actors::node::{LET_GO, refetch, wipe};
 use zoneward_actors::services::garage;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
@@ -31,8 +31,6 @@ use crate::disk_full;
 use crate::output::Out;
 use crate::version::COMMIT;
 
-/// How long a start waits for a command, or a node that ended, to let go of the home.
-const LET_GO: Duration = Duration::from_secs(20);
 /// Time for a stop without commands of sources. Snapshots are removed in it.
 const STOP_TIME: Duration = Duration::from_secs(300);
 /// Help for an invalid invite.
