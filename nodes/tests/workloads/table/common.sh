@@ -58,6 +58,9 @@ guide() { (set +eEu; trap - ERR; cd "rescued/$SOURCE" && eval "$(grep '^    ' RE
 journal_len() { find "$1" -name '*.zwj' -exec cat {} + | wc -c; }
 journal_exceeds() { [ "$(journal_len target)" -gt "$1" ]; }
 has_journal() { [ "$(journal_len "$1")" -gt 0 ]; }
+# The target's journals that have more than a header.
+journals() { find target -name '*.zwj' -size +4096c; }
+has_new_journal() { [ "$(journals | grep -vxFf "$1")" ]; }
 is_sent() { [ "$(journal_len target)" -ge "$(journal_len zone)" ]; }
 
 # letters DIR WORD: writes enough files for an alarm.

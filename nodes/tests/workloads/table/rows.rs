@@ -144,11 +144,12 @@ fn gets_nothing_from_a_removed_device(it: &Fixture<'_>) {
     it.types("zoneward node remove other --yes");
     drop(pair.first);
     let stored = it.latest();
-    let journal_len = it.types("change >&2; journal_len target");
+    it.types("change; journals >journals-before");
     // It hears nothing of the zone, and still reaches the target.
     let other = it.other_daemon();
     if it.is_continuous {
-        it.types(&format!("till journal_exceeds {journal_len}"));
+        // Their length says nothing: it may delete its earlier journal, which the new one replaces.
+        it.types("till has_new_journal journals-before");
     }
     it.types(r#"had=$(find target | sort); on_other zoneward backup || true; [ "$(find target | sort)" != "$had" ]"#);
     drop(other);
