@@ -60,7 +60,7 @@ journal_exceeds() { [ "$(journal_len target)" -gt "$1" ]; }
 has_journal() { [ "$(journal_len "$1")" -gt 0 ]; }
 # The target's journals that have more than a header.
 journals() { find target -name '*.zwj' -size +4096c; }
-has_new_journal() { [ "$(journals | grep -vxFf "$1")" ]; }
+has_new_journal() { grep -qvxFf "$1" <(journals); }
 is_sent() { [ "$(journal_len target)" -ge "$(journal_len zone)" ]; }
 
 # letters DIR WORD: writes enough files for an alarm.
