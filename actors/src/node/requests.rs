@@ -22,11 +22,26 @@ pub const RESTART: Duration = Duration::from_secs(30);
 const REFUSAL: Duration = Duration::from_millis(200);
 /// The time that voters get to replace a leader that was put back to an earlier state.
 const OUTVOTED: Duration = Duration::from_secs(8);
+/// How long a confirmed state waits for a leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 impl Node {
     /// Fails unless a majority of the voters answers.
     pub fn need_majority(&self) -> Result<(), ZoneError> {
         self.call_voters(false)
+    }
+
+    /// Waits until this node has applied all that is committed. After a restart, that may need an election.
+    pub fn catch_up(&self) -> Result<(), ZoneError> {
+        let begun = Instant::now();
+        loop {
+            match self.cluster.linearizable() {
+                Err(_) if !self.stopping() && begun.elapsed() < ELECTION_WAIT => {
+                    std::thread::sleep(Duration::from_millis(50))
+                }
+                done => return Ok(done.map(drop)?),
+            }
+        }
     }
 
     /// Brings a command through for somebody who waits.

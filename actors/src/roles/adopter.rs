@@ -15,7 +15,7 @@ use zoneward_consensus::model::{CheckpointKind, CheckpointState, Standing, State
 use zoneward_consensus::side::depart;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
 use zoneward_zone::clock::now_ms;
-use zoneward_zone::errors::ZoneError;
+use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::{Authority, side_state};
 
 use super::Role;
@@ -73,14 +73,17 @@ impl Node {
     }
 
     /// Searches all targets now if a device is silent, for a person who is about to need its backups. Returns the names
-    /// of the targets that could not be searched, because they are away.
+    /// of the targets that could not be searched, because they are away. Fails with `NoLeader` if the zone cannot decide.
     pub fn adopt_now(self: &Arc<Self>) -> Result<Vec<String>, ZoneError> {
         let (state, cluster) = (self.view(), &self.cluster);
         // After a sleep, links outlast their devices for a moment, and the leader is still being chosen.
         let misses = || !self.silent(&state).is_empty() || self.owners(&state).iter().any(|id| !self.answers(&[*id]));
-        let decides = || cluster.takes_part() || (!cluster.is_forked() && cluster.roll_call().is_ok());
-        if !(may_adopt(self, &state) && misses() && decides()) {
+        if !(may_adopt(self, &state) && misses()) {
             return Ok(Vec::new());
+        }
+        let has_majority = cluster.takes_part() || (!cluster.is_forked() && cluster.roll_call().is_ok());
+        if !has_majority || self.catch_up().is_err() {
+            return Err(CommandError::NoLeader.into());
         }
         let reached: Vec<TargetId> = self.reached().into_keys().collect();
         let away = state.usable_targets().filter(|t| !reached.contains(&t.id)).map(|t| t.name.clone()).collect();

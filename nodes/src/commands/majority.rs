@@ -12,7 +12,9 @@ use crate::cli::{
     BucketCommand, Command, DfsCommand, Global, KeyCommand, MirrorCommand, NodeCommand, RetentionCommand,
     ScheduleCommand, SourceCommand, StoreCommand, TargetCommand, TokenCommand, UserCommand,
 };
+use crate::daemon::client::{Client, ClientError};
 use crate::daemon::refetch;
+use crate::output::Out;
 
 /// Fails if the command changes the zone, and the zone has no majority, or this home takes no part in it.
 pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
@@ -32,28 +34,48 @@ pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
     if refusers.is_empty() { Ok(()) } else { Err(ZoneError::from(removal::refusal(&refusers)).into()) }
 }
 
-/// Has the zone adopt the side backups of silent devices, before a command that needs them or would shut them out.
-pub(super) fn adopt_for(g: &Global, command: &Command) {
-    use NodeCommand as N;
-    let shuts_out = matches!(command, Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. }));
+/// Has the zone adopt the side backups of silent devices, before a command that needs them.
+pub(super) fn adopt_for(g: &Global, command: &Command) -> Result<(), Failure> {
     let needs = match command {
-        Command::Find(_) | Command::Restore(_) => true,
+        Command::Find(_) | Command::Restore(_) | Command::Node(NodeCommand::Replace { .. }) => true,
         Command::Mirror(c) => matches!(c, MirrorCommand::Takeover { .. }),
         Command::Prune(a) => a.apply,
         Command::Source(SourceCommand::Set { settings: a, .. }) => a.shared || !a.node.is_empty(),
         Command::Target(c) => matches!(c, TargetCommand::Evacuate { undo: false, .. } | TargetCommand::Remove { .. }),
-        _ => shuts_out,
+        _ => false,
     };
-    match needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
-        Some(Err(e)) => {
-            g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+    let Some(daemon) = needs.then(|| serving(g)).flatten() else { return Ok(()) };
+    // Any other replacement ends with a removal, which searches by itself.
+    if matches!(command, Command::Node(NodeCommand::Replace { keep: true, .. })) {
+        return adopt_before_removal(g.out(), &daemon);
+    }
+    match adopt(g.out(), &daemon) {
+        Err(undecided) if changes_the_zone(command) => Err(undecided),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the targets that are away. Fails only while the zone cannot decide: a broken target stops no command.
+fn adopt(out: Out, daemon: &Client) -> Result<Vec<String>, Failure> {
+    daemon.adopt_now().or_else(|e| {
+        if matches!(&e, ClientError::Refused(refused) if refused.lacks_majority()) {
+            return Err(client_failed(e));
         }
-        Some(Ok(away)) if shuts_out && !away.is_empty() => g.out().warn(format!(
+        out.warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+        Ok(Vec::new())
+    })
+}
+
+/// The last chance for a device's side backups. Fails only while the zone cannot decide.
+pub(super) fn adopt_before_removal(out: Out, daemon: &Client) -> Result<(), Failure> {
+    let away = adopt(out, daemon)?;
+    if !away.is_empty() {
+        out.warn(format!(
             "a silent device may have backed up to a target that is not at hand here: {}. The zone takes over no backups of a removed device",
             away.join(", ")
-        )),
-        _ => {}
+        ));
     }
+    Ok(())
 }
 
 /// Fails if a daemon serves the home and hears no majority.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -32,9 +32,6 @@ use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::log::{chain, millis};
 
 use super::outdated::Outdated;
-
-/// How long a confirmed state waits for a leader.
-const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 /// State shared by the handlers.
 pub struct Shared {
@@ -175,23 +172,10 @@ pub(super) async fn on_node<T: Send + 'static>(
     away(move || work(&node).map_err(|e| if node.stopping() { ZoneError::Interrupted } else { e })).await
 }
 
-/// Waits until this node has applied all that is committed. After a restart, that may need an election.
-fn catch_up(node: &Arc<Node>) -> Result<(), ZoneError> {
-    let begun = Instant::now();
-    loop {
-        match node.confirmed_view() {
-            Err(_) if !node.stopping() && begun.elapsed() < ELECTION_WAIT => {
-                std::thread::sleep(Duration::from_millis(50))
-            }
-            done => return done.map(drop),
-        }
-    }
-}
-
 /// The state as this node last applied it; 204 if it is no newer than `after`.
 async fn state(request: HttpRequest, shared: web::Data<Shared>, after: web::Query<After>) -> HttpResponse {
     if after.confirmed
-        && let Err(e) = on_node(&shared, |node| node.with_majority(catch_up)).await
+        && let Err(e) = on_node(&shared, |node| node.with_majority(|node| node.catch_up())).await
     {
         return e;
     }

@@ -15,7 +15,7 @@ use zoneward_consensus::policy::Policy;
 use zoneward_restore::recover::pending;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 use zoneward_zone::clock::{minute_of_day, now_ms};
-use zoneward_zone::errors::ZoneError;
+use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::{Authority, failure_log};
 
 use crate::node::Node;
@@ -124,8 +124,12 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
         return Ok(false);
     }
     // A side backup may build on a chain that is no longer the newest. The prune spares it once the zone knows that backup.
-    if let Err(e) = node.adopt_now() {
-        tracing::warn!(error = %zoneward_zone::log::chain(&e), "a silent device may have made backups that the zone does not know");
+    match node.adopt_now() {
+        Ok(_) => {}
+        Err(e @ ZoneError::Command(CommandError::NoLeader)) => return Err(e),
+        Err(e) => {
+            tracing::warn!(error = %zoneward_zone::log::chain(&e), "a silent device may have made backups that the zone does not know");
+        }
     }
     let state = node.view();
     for c in waiting(&state, node.no_room()).into_iter().filter(|_| !state.is_parallel()) {

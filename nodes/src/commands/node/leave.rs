@@ -29,6 +29,7 @@ use super::confirm::{complete, owner_if_there};
 use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
 use crate::commands::keys::Unlocked;
+use crate::commands::majority::adopt_before_removal;
 use crate::commands::store::free_device;
 use crate::commands::{context, node_by_name, open, operate, serving};
 use crate::daemon::client::Client;
@@ -114,6 +115,8 @@ pub(super) fn take_out<U: Borrow<Unlocked>>(
     owner: impl FnOnce(&Zone) -> Result<Option<U>, Failure>,
 ) -> Result<Zone, Failure> {
     let client = need_daemon(g)?;
+    // If the zone cannot decide now, the checks below say better why.
+    let is_searched = adopt_before_removal(out, &client).is_ok();
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
     not_this(&zone, id)?;
@@ -136,6 +139,10 @@ pub(super) fn take_out<U: Borrow<Unlocked>>(
     let votes = ask_votes(zone.state(), &client)?;
     let way = votes.way_out(id, MemberChange::Remove { node: id }).ok_or_else(|| stuck(node))?;
     client.need_majority().map_err(client_failed)?;
+    if !is_searched {
+        adopt_before_removal(out, &client)?;
+        zone.refresh();
+    }
     // The removal looks again. This spares a refusal after its vote has gone.
     roster::measure_journals(&mut zone, id, moments)?;
     let owner = owner(&zone)?;
