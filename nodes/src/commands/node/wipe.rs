@@ -22,6 +22,7 @@ use super::confirm::owner_if_there;
 use super::leave::{ask_votes, change, ended, mandate, not_this, stuck, take_out, tell_secrets, walk};
 use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
+use crate::commands::majority::adopt_before_removal;
 use crate::commands::{context, node_by_name, open};
 use crate::daemon::client::Client;
 use crate::output::Out;
@@ -54,6 +55,9 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         // Without its vote nothing waits for it when it is gone.
         let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
         client.need_majority().map_err(client_failed)?;
+        // One that went off a moment ago is still heard. Its side backups have to come before its mark.
+        adopt_before_removal(out, &client)?;
+        zone.refresh();
         let staged = |s: &State| s.sectors.values().any(|x| x.staged.contains_key(&id));
         let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
         ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
