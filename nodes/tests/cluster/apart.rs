@@ -2,22 +2,21 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::leaving_nodes::epochs;
 use crate::support::{
-    Running, Zone, copy_all, ended_with, exits, first_line, last_json, noise, rescue_script, sector_files, settled,
-    text, until, until_or_tell, words_in, write_file,
+    Running, Zone, copy_all, ended_with, exits, first_line, freeze, last_json, noise, rescue_script, sector_files,
+    settled, text, thaw, until, until_or_tell, words_in, write_file,
 };
 
 const LAPTOP: usize = 2;
 const DAYS: u64 = 5;
 
-fn signal(zone: &Zone, nodes: &[usize], signal: Signal) {
-    nodes.iter().for_each(|i| kill_process(Pid::from_child(zone.up[*i].as_ref().unwrap()), signal).unwrap());
+fn signal(zone: &Zone, nodes: &[usize], send: fn(&Child)) {
+    nodes.iter().for_each(|i| send(zone.up[*i].as_ref().unwrap()));
 }
 
 /// Adds a file to the source and deletes an older one. Keeps a copy of the source as `day-N`.
@@ -92,8 +91,8 @@ fn trip() -> (Zone, Vec<String>) {
     let first: Vec<_> = sector_files(&zone.path("target"));
     let mut made = Vec::new();
     for day in 105..105 + DAYS {
-        signal(&zone, &[LAPTOP], Signal::STOP);
-        signal(&zone, &[0, 1], Signal::CONT);
+        signal(&zone, &[LAPTOP], freeze);
+        signal(&zone, &[0, 1], thaw);
         write_file(&zone.path("other/file"), noise(day + 100, 200_000));
         until("the zone backs up", || zone.run(0, &["backup", &path(&zone, "other")]).status.success().then_some(()));
         zone.run(0, &["find", "stays"]);
@@ -101,8 +100,8 @@ fn trip() -> (Zone, Vec<String>) {
         let spare = if made.is_empty() { &[][..] } else { &["--keep-tag", "trip"] };
         zone.ok(0, &[&["forget", "--keep-last", "1", "--now", "--apply", "--owner"], spare].concat());
         zone.ok(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-        signal(&zone, &[0, 1], Signal::STOP);
-        signal(&zone, &[LAPTOP], Signal::CONT);
+        signal(&zone, &[0, 1], freeze);
+        signal(&zone, &[LAPTOP], thaw);
         let before = sector_files(&zone.path("target"));
         made.push(backs_up_aside(&zone, LAPTOP, day));
         let after = sector_files(&zone.path("target"));
@@ -118,7 +117,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_back() {
     let (zone, made) = trip();
     restores(&zone, LAPTOP, "latest", 104 + DAYS);
     trouble(&zone, LAPTOP, "side-backups", true);
-    signal(&zone, &[0, 1], Signal::CONT);
+    signal(&zone, &[0, 1], thaw);
     trouble(&zone, LAPTOP, "side-backups", false);
     for i in [0, LAPTOP] {
         knows(&zone, i, &made);
@@ -152,7 +151,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
         is_day(&zone, day, Path::new(&to));
     }
     made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 7, id, day));
-    signal(&zone, &[0, 1], Signal::CONT);
+    signal(&zone, &[0, 1], thaw);
     until("it is removed", || zone.run(0, &["node", "remove", "third", "--yes"]).status.success().then_some(()));
     made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 0, id, day));
 }
@@ -407,9 +406,9 @@ fn a_fork_is_seen_on_both_sides_and_a_reunion_keeps_all_backups() {
     for chooser in [0, 1] {
         let mut zone = Zone::two("laptop");
         let mut made = vec![backs_up(&zone, 1, 1)];
-        signal(&zone, &[0], Signal::STOP);
+        signal(&zone, &[0], freeze);
         copy_all(&zone.home(0), &zone.home(9));
-        signal(&zone, &[0], Signal::CONT);
+        signal(&zone, &[0], thaw);
         made.extend([2, 3].map(|day| backs_up(&zone, 1, day)));
         zone.kill(0);
         fs::remove_dir_all(zone.home(0)).unwrap();

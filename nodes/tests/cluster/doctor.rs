@@ -4,13 +4,13 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::log::holds_no;
 use crate::support::{
-    Bench, Disk, PASSPHRASE, Running, Zone, daemon, last_json, set_mode, target_server, text, until, write_credentials,
+    Bench, Disk, PASSPHRASE, Running, Zone, daemon, freeze, last_json, set_mode, target_server, text, thaw, until,
+    write_credentials,
 };
 use zoneward_support::s3_server::{Break, KEY_ID, SECRET, Server};
 
@@ -93,7 +93,7 @@ fn a_home_that_does_not_open_is_still_examined() {
 fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
     let b = Bench::with_zone();
     let up = daemon(&b);
-    kill_process(Pid::from_child(&up), Signal::STOP).unwrap();
+    freeze(&up);
     let mut other = Running(b.command(&["checkpoints"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let done = b.run(&["--json", "doctor", "--bundle", "bundle.json"]);
     let checks = last_json(&done)["checks"].as_array().unwrap().clone();
@@ -108,7 +108,7 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
     while Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).unwrap().connect(&address).is_ok() {}
     b.says(3, &["doctor"], "the daemon does not answer");
     b.says(0, &["up", "--check"], "can read this zone");
-    kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
+    thaw(&up);
     let rest: Vec<String> = told.map(Result::unwrap).collect();
     assert!(other.wait().unwrap().success(), "{rest:?}");
 }

@@ -7,8 +7,8 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::support::{
-    Bench, Disk, Running, copy_all, daemon, files_below, largest_sector, noise, pointer, sector_files, settled,
-    stop_when, target_server, text, tree, until,
+    Bench, Disk, Running, copy_all, daemon, files_below, freeze, largest_sector, noise, pointer, sector_files, settled,
+    target_server, text, tree, until,
 };
 
 const MIB: usize = 1 << 20;
@@ -295,7 +295,7 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
 #[test]
 fn a_server_that_hangs_holds_up_no_disk() {
     let b = zone(&["a", "b"]);
-    let (mut server, url, _) = target_server(&b);
+    let (server, url, _) = target_server(&b);
     b.expect(0, &["target", "add", &url, "--name", "server", "--credentials-file", "credentials"]);
     write(&b, "src/old", b"old");
     b.expect(0, &["backup", "src", "--copies", "3"]);
@@ -308,7 +308,7 @@ fn a_server_that_hangs_holds_up_no_disk() {
     let (before, _daemon) = (heads(), daemon(&b));
     until("the first check", || (b.status()["daemon"]["actors"]["health-checker"]["done"].as_u64()? > 0).then_some(()));
     write(&b, "src/new", &noise(1, 4 * MIB));
-    stop_when(&mut server, || true);
+    freeze(&server);
     let _backup = Running(b.command(&["--quiet", "backup"]).spawn().unwrap());
     until("both disks to have the new head", || heads().iter().zip(&before).all(|(now, old)| now != old).then_some(()));
     drop(server);
@@ -320,14 +320,14 @@ fn a_server_that_hangs_holds_up_no_disk() {
 fn a_share_that_hangs_stops_no_restore_from_the_disk() {
     let b = zone(&["a"]);
     fs::create_dir_all(b.path("server/docs")).unwrap();
-    let Some(mut share) = Disk::share(&b.path("server"), &b.path("share")) else { return };
+    let Some(share) = Disk::share(&b.path("server"), &b.path("share")) else { return };
     write(&b, "src/letter", b"local");
     write(&b, "share/docs/plan", b"shared");
     std::os::unix::fs::symlink("share", b.path("link")).unwrap();
     b.expect(0, &["target", "add", "link/z", "--name", "share"]);
     b.expect(0, &["backup", "src", "share/docs"]);
     fs::remove_file(b.path("src/letter")).unwrap();
-    stop_when(&mut share.0, || true);
+    freeze(&share.0);
 
     // Each waits for the share for a while, so they run together.
     let recover = |home, place: &[&'static str]| [&["--home", home, "recover", "--target", "a"], place].concat();

@@ -5,10 +5,8 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use crate::support::{
-    ANN, Bench, Disk, Running, copy_all, daemon, files_below, furnish, give, json_lines, stop_when, text, until,
+    ANN, Bench, Disk, Running, copy_all, daemon, files_below, furnish, give, json_lines, stop_when, text, thaw, until,
 };
 
 fn indexes(b: &Bench) -> Vec<PathBuf> {
@@ -124,7 +122,7 @@ fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
     stop_when(&mut backup, || !indexes(&b).is_empty());
     b.expect(0, &["tag", "latest", "--add", "second"]);
     b.says(0, &["checkpoints"], "kept");
-    kill_process(Pid::from_child(&backup), Signal::CONT).unwrap();
+    thaw(&backup);
     assert!(backup.wait().unwrap().success());
     let first = all_indexed().unwrap();
     indexes(&b).iter().for_each(|index| fs::remove_file(index).unwrap());

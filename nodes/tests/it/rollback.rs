@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::{
     ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, furnished, give, noise,
-    replace_by_link, set_mode, stop_when, text, tree, until, write_file,
+    replace_by_link, set_mode, stop_when, text, thaw, tree, until, write_file,
 };
 
 const FOLDER: &str = ".zoneward-rollback-1";
@@ -169,7 +168,7 @@ fn a_rollback_killed_at_any_moment_can_be_resumed_or_undone() {
         // It is met when something begins to be brought: the first is killed there, each other one later.
         stop_when(&mut child, || src.join(FOLDER).exists());
         if i > 0 {
-            kill_process(Pid::from_child(&child), Signal::CONT).unwrap();
+            thaw(&child);
             std::thread::sleep(Duration::from_millis(i * i * 4));
         }
         child.kill().unwrap();

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use crate::support::{
-    ANN, Bench, Running, admit_ann, as_ann, assert_same, give, last_json, names, take_seat, text, until,
+    ANN, Bench, Running, admit_ann, as_ann, assert_same, freeze, give, last_json, names, take_seat, text, thaw, until,
 };
 
 /// The trial as a user who is not root. It works in the folder `work`.
@@ -46,7 +46,7 @@ fn stopped_with_three_daemons(b: &Bench) -> Running {
     let mut running = Running(trial(b).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(running.stdout.as_mut().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().starts_with("1. ")), "{}", text(&running.wait_with_output()));
-    kill_process(Pid::from_child(&running), Signal::STOP).unwrap();
+    freeze(&running);
     // On a busy machine it may have killed one already.
     assert!(processes_in(&b.path("work")).len() >= 2);
     running
@@ -102,7 +102,7 @@ fn a_trial_whose_devices_die_claims_nothing_more() {
         // A short command may have ended meanwhile.
         let _ = kill_process(pid, Signal::KILL);
     }
-    kill_process(Pid::from_child(&running), Signal::CONT).unwrap();
+    thaw(&running);
     let done = running.wait_with_output();
     let said = text(&done);
     assert!(done.status.code() == Some(1) && said.contains("ZW-1801") && !said.contains("7. "), "{said}");

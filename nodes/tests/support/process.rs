@@ -7,7 +7,7 @@ use std::sync::{Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// Tests that may have daemons at once. With more, nodes miss each other's heartbeats.
 const SEATS: usize = 4;
@@ -80,19 +80,32 @@ impl Drop for Running {
     }
 }
 
+/// Stops a process, and waits until it stands or has ended. After the signal alone, its other threads work on until
+/// the one that takes the signal gets a core.
+pub fn freeze(child: &Child) {
+    let pid = Pid::from_child(child);
+    kill_process(pid, Signal::STOP).unwrap();
+    let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).unwrap();
+}
+
+/// Lets a frozen process go on.
+pub fn thaw(child: &Child) {
+    kill_process(Pid::from_child(child), Signal::CONT).unwrap();
+}
+
 /// Lets a process run until `ready`, and leaves it stopped there: it is met in its work, however fast it is.
 #[track_caller]
 pub fn stop_when(running: &mut Running, ready: impl Fn() -> bool) {
-    let pid = Pid::from_child(running);
     loop {
         // On a busy machine who sleeps is woken, and who spins waits for a turn.
         std::thread::sleep(Duration::from_millis(1));
-        kill_process(pid, Signal::STOP).unwrap();
+        freeze(running);
         if ready() {
             return;
         }
         assert!(running.try_wait().unwrap().is_none(), "it ended before there was anything to interrupt");
-        kill_process(pid, Signal::CONT).unwrap();
+        thaw(running);
     }
 }
 

@@ -3,10 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use super::{MISSED, silent_file};
-use crate::support::{Bench, Disk, daemon, furnish, settled, start, stop_when, text, until, until_or_tell};
+use crate::support::{Bench, Disk, daemon, freeze, furnish, settled, start, text, thaw, until, until_or_tell};
 
 fn stored(b: &Bench, name: &str) -> String {
     String::from_utf8(b.run(&["cat", "latest", &b.arg(name)]).stdout).unwrap()
@@ -58,13 +56,13 @@ fn a_follower_survives_an_overflow_and_lets_its_disk_go() {
     let busy = ["src/inner/db", "src/inner/db-shm"].map(|name| b.path(name));
     busy.iter().for_each(|file| fs::write(file, "").unwrap());
     add_continuous(&b);
-    let mut up = daemon(&b);
+    let up = daemon(&b);
     save(&b, "src/inner/db", "followed");
-    stop_when(&mut up, || true);
+    freeze(&up);
     let queue: usize = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap().trim().parse().unwrap();
     busy.iter().cycle().take(queue).for_each(|file| fs::write(file, "").unwrap());
     fs::create_dir(b.path("src/unheard")).unwrap();
-    kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
+    thaw(&up);
     save(&b, "src/unheard/note", "after the overflow");
     save(&b, "src/unheard/note", "watched again");
     until("the disk is free", || {
