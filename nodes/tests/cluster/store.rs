@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::json::schema::Schemas;
 use crate::support::{
-    Disk, S3, Zone, files_below, first_line, flip, free_address, has_garage, json_lines, noise, rest, text, until,
-    until_or_tell, words_in,
+    Disk, S3, Zone, files_below, first_line, flip, free_address, has_garage, json_lines, noise, rest, take_all_seats,
+    text, until, until_or_tell, words_in,
 };
 
 struct Store {
@@ -31,6 +31,10 @@ impl Store {
     /// So many devices `n0`, `n1`, … with a disk each, and the bucket `photos`.
     fn new(copies: usize) -> Option<Self> {
         has_garage().then_some(())?;
+        // An engine hashes the token of each call with Argon2, on the threads that also answer the other engines.
+        if copies > 1 {
+            take_all_seats();
+        }
         let addresses = (0..5).map(|_| [free_address(), free_address()]).collect();
         let mut store = Self { zone: Zone::new(), addresses, api: String::new() };
         store.ok(0, &["node", "rename", store.nodes(0)[0]["id"].as_str().unwrap(), "n0"]);

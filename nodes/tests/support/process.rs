@@ -1,5 +1,6 @@
 //! Processes that end with their test, and the limit on how many tests have daemons at once.
 
+use std::cell::OnceCell;
 use std::io::{BufRead, BufReader, Read};
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command, Output, Stdio};
@@ -16,24 +17,26 @@ static TAKEN: Mutex<usize> = Mutex::new(0);
 static FREED: Condvar = Condvar::new();
 
 /// The right of one test to run any number of daemons. A test that has it never waits for it again, so none can deadlock.
-struct Seat;
+struct Seat {
+    width: usize,
+}
 
 thread_local! {
     /// Taken at its first use, and freed when the test's thread ends.
-    static SEAT: Seat = Seat::take();
+    static SEAT: OnceCell<Seat> = const { OnceCell::new() };
 }
 
 impl Seat {
-    fn take() -> Self {
-        *FREED.wait_while(TAKEN.lock().unwrap(), |taken| *taken >= SEATS).unwrap() += 1;
-        Self
+    fn take(width: usize) -> Self {
+        *FREED.wait_while(TAKEN.lock().unwrap(), |taken| *taken + width > SEATS).unwrap() += width;
+        Self { width }
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        *TAKEN.lock().unwrap() -= 1;
-        FREED.notify_one();
+        *TAKEN.lock().unwrap() -= self.width;
+        FREED.notify_all();
     }
 }
 
@@ -111,7 +114,15 @@ pub fn stop_when(running: &mut Running, ready: impl Fn() -> bool) {
 
 /// Waits until this test may run daemons. Call it on the test's own thread.
 pub fn take_seat() {
-    SEAT.with(|_| ());
+    SEAT.with(|seat| _ = seat.get_or_init(|| Seat::take(1)));
+}
+
+/// Waits until no other test has daemons, and keeps it so. For a test whose processes keep a core busy by themselves.
+pub fn take_all_seats() {
+    SEAT.with(|seat| {
+        assert!(seat.get().is_none(), "this test has started a daemon already");
+        seat.get_or_init(|| Seat::take(SEATS));
+    });
 }
 
 /// Starts a process that stays, and reads its first line. Call it on the test's own thread, which holds the [`Seat`].
