@@ -1,7 +1,7 @@
 //! The promises that every kind of source keeps. Each is written once, in `table/rows.rs`. Each kind is a column, with
 //! a real server and a script in `table/`.
 //!
-//! `ZONEWARD_TEST_ROWS=2,3` picks rows. `ZONEWARD_TEST_PROGRAM` names another program, which must be called `zoneward`.
+//! `ZONEWARD_TEST_ROWS=2,3` picks rows.
 
 mod fixture;
 mod rows;
@@ -14,8 +14,9 @@ use zoneward_consensus::workloads::{Family, Protocol, SCHEMES, Workload};
 use zoneward_sectors::ids::SourceId;
 
 use self::fixture::Fixture;
-use self::rows::ROWS;
+use self::rows::{ROWS, Row};
 use crate::servers::{self, MARIADB, MONGODB, POSTGRES, REDIS};
+use crate::support::rescue_script;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -64,12 +65,23 @@ impl Column {
                 Limit::Part("a log shows lost rows, but not rewritten ones")
             }
             (4, "redis") => Limit::Part("each restart shuffles its dump, which shows only lost keys"),
+            (6, "folder" | "stream" | "docker" | "disk" | "bucket" | "smb" | "sftp" | "rclone") => {
+                Limit::Part("it has no drill")
+            }
             (7, "bucket") => Limit::Whole("it reads nothing of a device"),
+            (7, "stream" | "smb" | "sftp" | "rclone") => Limit::Part("it has no path here that a link could redirect"),
+            (7, "postgres" | "mariadb" | "mongodb" | "redis" | "vm") => {
+                Limit::Part("a link in the place of its socket is not tried")
+            }
             (9, "stream") => Limit::Whole("it is one file, which is stored whole or not at all"),
             (9, "mongodb") => Limit::Whole("its archive has all databases, and it takes no patterns"),
             (9, "disk") => Limit::Whole("all used blocks are stored; images.sh has a disk with unreadable ones"),
+            (10 | 11, script) if script != "folder" && !self.is_continuous => {
+                Limit::Whole("the same code keeps its sectors and those of a folder")
+            }
             (13, "stream") => Limit::Whole("it has no names inside"),
             (13, "vm") => Limit::Whole("a machine whose disks have no plain names is refused"),
+            (14, _) if rescue_script().is_none() => Limit::Whole("there is no Python for the rescue script"),
             _ => return None,
         })
     }
@@ -78,34 +90,50 @@ impl Column {
     fn run(self, title: &str) {
         let Some(shell) = Fixture::shell(self) else { return };
         let Some(fixture) = Fixture::new(&shell, self) else { return };
-        let picked = std::env::var("ZONEWARD_TEST_ROWS").ok();
         let mut printed = format!("\n{title}\n");
         let mut failed = Vec::new();
-        for (number, (promise, row)) in (1..).zip(ROWS) {
-            if picked.as_ref().is_some_and(|list| list.split(',').all(|word| word.parse::<usize>() != Ok(number))) {
-                continue;
-            }
-            let passes = || {
-                catch_unwind(AssertUnwindSafe(|| {
-                    fixture.reset();
-                    row(&fixture);
-                }))
-                .is_ok()
-            };
-            let cell = match self.limit(number) {
-                Some(Limit::Whole(why)) => format!("not tried: {why}"),
-                _ if !passes() => {
+        for number in picked_rows() {
+            let (promise, row) = ROWS[number - 1];
+            let cell = match try_cell(&fixture, row, self.limit(number)) {
+                Ok(cell) => cell,
+                Err(cell) => {
                     failed.push(number);
-                    "FAILS".into()
+                    cell
                 }
-                Some(Limit::Part(why)) => format!("passes; {why}"),
-                None => "passes".into(),
             };
             printed += &format!("{number:>4}  {promise:<46}{cell}\n");
         }
         // `print!` would be shown only after a failure.
         std::io::stderr().write_all(printed.as_bytes()).unwrap();
         assert!(failed.is_empty(), "{title} fails in the rows {failed:?}");
+    }
+}
+
+fn picked_rows() -> Vec<usize> {
+    let all = 1..=ROWS.len();
+    let Ok(list) = std::env::var("ZONEWARD_TEST_ROWS") else { return all.collect() };
+    let number = |word: &str| match word.parse() {
+        Ok(number) if all.contains(&number) => number,
+        _ => panic!("ZONEWARD_TEST_ROWS: there is no row {word:?}"),
+    };
+    list.split(',').map(number).collect()
+}
+
+/// The text of a cell, as an error if it fails.
+fn try_cell(fixture: &Fixture<'_>, row: Row, limit: Option<Limit>) -> Result<String, String> {
+    if let Some(Limit::Whole(why)) = limit {
+        return Ok(format!("not tried: {why}"));
+    }
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        fixture.reset();
+        row(fixture);
+    }));
+    let missed = fixture.missed.take();
+    match limit {
+        _ if outcome.is_err() => Err("FAILS".into()),
+        Some(Limit::Part(why)) => Ok(format!("passes; {why}")),
+        _ if missed.is_empty() => Ok("passes".into()),
+        _ => Err(format!("FAILS: its script lacks {missed:?}, and `limit` gives no reason")),
     }
 }
 
@@ -152,4 +180,19 @@ fn every_kind_has_its_columns() {
             assert!(COLUMNS.contains(&Column { kind: Kind::Workload(workload), is_continuous }), "{scheme}");
         }
     }
+}
+
+#[test]
+fn no_script_has_an_empty_function() {
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/workloads/table");
+    let mut functions = 0;
+    for path in crate::support::files_below(&folder) {
+        let mut script = std::fs::read_to_string(&path).unwrap();
+        script.retain(|c| !c.is_whitespace() && c != ';');
+        functions += script.matches("(){").count();
+        for empty in ["(){:}", "(){true}", "(){return}", "(){return0}"] {
+            assert!(!script.contains(empty), "{} has a function {empty}", path.display());
+        }
+    }
+    assert!(functions > 100, "the scripts have moved");
 }

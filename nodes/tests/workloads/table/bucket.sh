@@ -1,9 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
 SOURCE=dfs://photos
 OMITTED=locked
-# shellcheck disable=SC2016 # It must stay text.
-ODD='a'\''b"c $(touch ran)'
-ODD_KEY=a%27b%22c%20%24%28touch%20ran%29
+ODD_KEY=-a%27%60ran%60%27b%22c%60ran%60%20%24%28ran%29%22%3B
 key() { grep -oP "\"$1\":\"\\K[^\"]+" keys.json; }
 
 # s3 KEY OPTION...: the key may have the ranges of curl.
@@ -15,8 +13,12 @@ s3() {
 put() { for keys in '[1-24]' $ODD_KEY; do s3 "$1/$keys" -X PUT --data-binary "$2 $PLAIN"; done; }
 map() { zoneward dfs map photos "s3+http://$ADDRESS/photos/$1" --credentials-file keys.json; }
 
-is_shared() { :; }
-allow() { :; }
+# It belongs to no device.
+unset -f allow half
+needs() { type curl rclone ss; }
+is_well() { has_no_client "${ADDRESS#*:}" && s3 live/1; }
+# Objects, and uploads that were begun.
+inventory() { { s3 '?list-type=2&prefix=live'; s3 '?uploads='; } | grep -oP '<Key>\K[^<]+'; }
 empty() { for keys in '[1-24]' $ODD_KEY '{locked,version}'; do s3 "live/$keys" -X DELETE || true; done; }
 fill() { empty; put live first; }
 add() { map live; zoneward source add $SOURCE; }
@@ -25,7 +27,6 @@ change() { s3 live/1 -X PUT --data-binary "$PLAIN $RANDOM"; }
 ravage() { put live encrypted; }
 exchange() { put other/inside other; map other; }
 fresh() { empty; s3 live/version -X PUT --data-binary 3; }
-# It lies on a server of its own, which a fire of the zone would spare.
 burn() { empty; }
 finish_by_hand() { zoneward restore latest $SOURCE --in-place; }
 back() { empty; zoneward restore latest $SOURCE --in-place; }

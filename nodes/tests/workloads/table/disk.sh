@@ -2,7 +2,7 @@
 SOURCE=disk://main
 OWN_ID=11111111-1111-4111-8111-111111111111
 
-needs() { is_root; [ -e /dev/fuse ]; type qemu-storage-daemon sfdisk debugfs; }
+needs() { is_root; [ -e /dev/fuse ]; type qemu-storage-daemon sfdisk debugfs getfattr; }
 # format FILE ID: a file system with a new photo.
 format() {
     mkdir -p files
@@ -30,3 +30,5 @@ beside() {
 finds_odd() { same "$(zoneward cat latest "$SOURCE/disk.raw/0/$ODD")" "$PLAIN"; }
 by_hand() { empty; DISK=$PWD/live/disk guide; look; }
 redirect() { chmod 777 live; ln -sf ../private/secret live/disk; }
+is_well() { is_closed "$PWD/live/disk" && e2fsck -fn live/disk; }
+inventory() { files_in live; losetup -j live/disk; }

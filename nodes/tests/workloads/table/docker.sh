@@ -21,7 +21,7 @@ volumes: {data: {}}
 END
 }
 tear_down() { remove; docker rmi "$NAME"; }
-is_well() { [ "$(running)" ]; }
+is_well() { [ "$(docker ps -q --filter "ancestor=$NAME" --filter status=running)" ]; }
 empty() { local files; files=$(at _data); find "${files:?}" -mindepth 1 -delete; }
 fill() {
     chmod 755 "$NAME"
@@ -43,8 +43,14 @@ beside() {
     says 4 'exists already' restore "latest:$SOURCE" --into "$SOURCE"
     zoneward restore "latest:$SOURCE" --into "${SOURCE}2"
     look_at "$(at 2_data)"
+    docker volume rm "${NAME}2_data" >&2
 }
 by_hand() { remove; guide; look; }
-omit() { :; }
+omit() { echo "$PLAIN" >outside/letter; }
 redirect() { chmod 777 "$NAME"; ln -sf ../private/secret "$NAME/.env"; }
-traces() { docker ps -aq --filter "ancestor=$NAME" --filter status=exited --filter status=paused; }
+inventory() {
+    docker ps -a --filter "ancestor=$NAME" --format '{{.Names}} {{.State}}'
+    docker volume ls -q --filter "name=$NAME"
+    files_in "$NAME"
+    files_in "$(at _data)"
+}

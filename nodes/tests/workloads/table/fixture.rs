@@ -1,5 +1,6 @@
 //! The live thing of a column, and a zone with its first backup. `common.sh` lists the functions that a column supplies.
 
+use std::cell::RefCell;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -18,6 +19,12 @@ pub struct Fixture<'a> {
     prelude: String,
     /// The answer of `look` at the first backup.
     pub first_look: String,
+    /// The answer of `inventory` before the live thing became a source.
+    pub first_inventory: String,
+    /// Whether the live thing holds something of ours from one backup to the next.
+    pub keeps_traces: bool,
+    /// The functions that the current row has asked for in vain.
+    pub missed: RefCell<Vec<&'static str>>,
     _server: Option<Server<'a>>,
     _garage: Option<Garage>,
 }
@@ -56,11 +63,23 @@ impl<'a> Fixture<'a> {
             server.end(Signal::TERM);
             server.start("--log-bin=bin --binlog-format=ROW");
         }
-        let is_continuous = column.is_continuous;
-        let mut it = Self { sh, is_continuous, prelude, first_look: String::new(), _server: server, _garage: garage };
+        let mut it = Self {
+            sh,
+            is_continuous: column.is_continuous,
+            prelude,
+            first_look: String::new(),
+            first_inventory: String::new(),
+            keeps_traces: script == "vm" || (script == "postgres" && column.is_continuous),
+            missed: RefCell::default(),
+            _server: server,
+            _garage: garage,
+        };
         sh.write("words", sh.words());
-        it.types("set_up; fill; add; no_drills; zoneward backup; mkdir pristine; cp -a zone target pristine");
+        it.types("set_trap; if_needed set_up; fill");
+        it.first_inventory = it.types("inventory");
+        it.types("add; no_drills; zoneward backup; mkdir pristine; cp -a zone target pristine");
         it.first_look = it.types("look");
+        assert!(!it.first_look.is_empty() && !it.first_inventory.is_empty(), "rows would compare empty texts");
         Some(it)
     }
 
@@ -70,19 +89,33 @@ impl<'a> Fixture<'a> {
         self.sh.types(&format!("{}\n{lines}", self.prelude))
     }
 
-    pub fn has(&self, function: &str) -> bool {
-        self.sh.succeeds(&format!("{}\ndeclare -F {function}", self.prelude))
+    pub fn succeeds(&self, lines: &str) -> bool {
+        self.sh.succeeds(&format!("{}\n{lines}", self.prelude))
+    }
+
+    /// Whether the column has a function. If not, the cell has to say what it leaves out.
+    pub fn has(&self, function: &'static str) -> bool {
+        let is_defined = self.succeeds(&format!("declare -F {function}"));
+        if !is_defined {
+            self.missed.borrow_mut().push(function);
+        }
+        is_defined
     }
 
     /// Puts the zone and the live thing back to the first backup.
     pub fn reset(&self) {
-        self.types("rm -rf zone target second away other notes out rescued go waiting; cp -a pristine/* .; fill");
+        self.types("rm -rf zone target second away other notes out rescued go fail waiting; cp -a pristine/* .; fill");
     }
 
     /// Checks that the last line of some output is the content of the first backup.
     #[track_caller]
     pub fn shows_first(&self, lines: &str) {
-        assert_eq!(self.types(lines).lines().last(), Some(self.first_look.as_str()), "{lines}");
+        self.shows(&self.first_look, lines);
+    }
+
+    #[track_caller]
+    pub fn shows(&self, look: &str, lines: &str) {
+        assert_eq!(self.types(lines).lines().last(), Some(look), "{lines}");
     }
 
     /// The checksums of all files that `restore latest` gives.
@@ -100,7 +133,7 @@ impl<'a> Fixture<'a> {
     pub fn burn(&self) {
         self.types(
             "rm -r zone; zoneward --passphrase-file words recover --target target --state-only --api off
-            zoneward recover --finish; allow",
+            zoneward recover --finish; if_needed allow",
         );
     }
 
@@ -137,6 +170,6 @@ impl<'a> Fixture<'a> {
 
 impl Drop for Fixture<'_> {
     fn drop(&mut self) {
-        self.sh.succeeds(&format!("{}\nset +e; tear_down", self.prelude));
+        self.succeeds("set +e; if_needed tear_down");
     }
 }

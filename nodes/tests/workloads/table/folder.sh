@@ -2,7 +2,7 @@
 SOURCE=$PWD/live/files
 OMITTED='(7): a pattern'
 
-needs() { is_root; mount -t tmpfs other m; umount m; }
+needs() { is_root; type getfattr; mount -t tmpfs other m; umount m; }
 tear_down() { if mountpoint -q "$SOURCE"; then umount "$SOURCE"; fi; }
 fill() { tear_down; rm -rf live; letters "$SOURCE" first; }
 add() { zoneward source add "$SOURCE" $CONTINUOUS; }
@@ -19,3 +19,5 @@ beside() { latest >&2; look_at out; }
 by_hand() { look_at "rescued$SOURCE"; }
 omit() { zoneward source set "$SOURCE" --exclude 7; }
 redirect() { chmod 777 live; rm -r "$SOURCE"; ln -s ../private "$SOURCE"; }
+is_well() { is_closed "$SOURCE"; }
+inventory() { files_in live; }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154,SC2034,SC2120 # See common.sh.
-SCHEME=postgres SOCKET=$PWD/live/.s.PGSQL.5432
+SCHEME=postgres CLIENT=psql SOCKET=$PWD/live/.s.PGSQL.5432
 # shellcheck source=/dev/null
 . "$TESTS/table/database.sh"
 odd=\"${ODD//\"/\"\"}\"
@@ -16,10 +16,14 @@ fill() {
 }
 look() { sql "${1:-shop}" "select md5(string_agg(s, '' order by id, s)), (select sum(n) from $odd) from orders"; }
 change() { sql shop "insert into orders values (0, '$PLAIN')"; }
-traces() { sql postgres 'select slot_name from pg_replication_slots'; }
+finds_odd() { same "$(sql shop "select sum(n) from $odd")" 6; }
+is_well() { sql shop "begin; set local lock_timeout = '5s'; lock orders; commit"; }
+inventory() {
+    sql shop "select slot_name from pg_replication_slots union select datname from pg_database union select rolname from pg_roles
+        union select tablename from pg_tables where schemaname = 'public' union select name from pg_file_settings order by 1"
+}
 
 if [ "$CONTINUOUS" ]; then
-    HAS_TRACES=yes
     OMITTED='come back empty: shop/scratch'
     omit() { sql shop 'create unlogged table scratch(n int)'; }
     ravage() { sql shop 'delete from orders where id > 100'; }

@@ -4,6 +4,6 @@ KIND=rclone
 . "$TESTS/table/remote.sh"
 LOGIN=()
 
-needs() { is_root; type jq rclone apache2 setpriv; }
+needs() { is_root; type jq ss getfattr rclone apache2 setpriv; }
 address() { echo "drive:$1"; }
 serve() { serve_webdav "$1"; }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154,SC2034,SC2120 # See common.sh.
-SCHEME=redis SOCKET=$PWD/live/redis.sock
+SCHEME=redis CLIENT=redis-cli SOCKET=$PWD/live/redis.sock
 # shellcheck source=/dev/null
 . "$TESTS/table/database.sh"
 SHOP=0
@@ -19,6 +19,9 @@ fill() {
 look() { cli -n "${1:-0}" eval 'return redis.call("dbsize") .. redis.call("get", 77) .. redis.call("get", ARGV[1])' 0 "$ODD"; }
 change() { cli set "new$RANDOM" "$PLAIN"; }
 ravage() { cli eval 'for i = 100, 2000 do redis.call("del", i) end' 0; }
+finds_odd() { same "$(cli eval 'return redis.call("get", ARGV[1])' 0 "$ODD")" 7; }
+is_well() { is_unlocked; }
+inventory() { cli acl users; cli function list; cli config get '*' | paste - - | sort; }
 omit() { cli acl setuser default -config; }
 by_hand() {
     guide

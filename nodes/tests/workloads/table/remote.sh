@@ -15,10 +15,12 @@ ravage() { letters live/Ann encrypted; }
 empty() { find live/Ann -mindepth 1 -delete; }
 exchange() { letters live/Bo/inside other; zoneward source set "$SOURCE" --from "$(address Bo)" "${LOGIN[@]}"; }
 fresh() { empty; echo new >live/Ann/desktop.ini; }
-# It lies elsewhere, and a fire of the zone spares it.
-burn() { :; }
+burn() { empty; }
 # Zoneward never writes to it. A person copies the files back.
 back() { latest >&2; empty; cp -a out/. live/Ann; chmod -R a+rX live; }
+finish_by_hand() { back; }
 beside() { latest >&2; look_at out; }
 by_hand() { look_at "rescued/$SOURCE"; }
 omit() { echo secret >live/Ann/locked; chmod 0 live/Ann/locked; }
+is_well() { has_no_client "$(<port)" && is_closed "$PWD/live/Ann"; }
+inventory() { files_in live/Ann; }

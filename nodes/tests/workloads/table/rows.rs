@@ -3,10 +3,10 @@
 use rustix::process::Signal;
 
 use super::fixture::Fixture;
-use crate::shell::{descendants, signal};
+use crate::shell::{descendants, parent, signal};
 use crate::support::{daemon, flip, flip_at, until};
 
-type Row = fn(&Fixture<'_>);
+pub type Row = fn(&Fixture<'_>);
 
 pub const ROWS: [(&str, Row); 14] = [
     ("comes back from the kit and one target", comes_back_after_a_fire),
@@ -26,11 +26,15 @@ pub const ROWS: [(&str, Row); 14] = [
 ];
 
 const REFUSED: &str = "says 4 ZW-1401 backup";
+/// No row removes this file before row 13, so that row judges all earlier ones too.
+const NOTHING_RAN: &str = "not rm trap/sprung/ran";
 const SECOND_TARGET: &str = r#"zoneward target add "$PWD/second" --name second"#;
 
 fn comes_back_after_a_fire(it: &Fixture<'_>) {
-    it.types("burn; rm -r zone; zoneward --passphrase-file words recover --target target --in-place --yes --api off");
-    it.shows_first("finish_by_hand; till is_well; zoneward backup; look");
+    it.types("burn");
+    assert_ne!(it.types("look || true"), it.first_look, "the fire has spared it");
+    it.types("rm -r zone; zoneward --passphrase-file words recover --target target --in-place --yes --api off");
+    it.shows_first("if_needed finish_by_hand; till is_well; zoneward backup; look");
     assert_eq!(it.sh.status()["not_back"], serde_json::json!([]));
     assert_eq!(it.sh.trouble("sudden-change"), None);
 }
@@ -66,7 +70,7 @@ fn waits_until_it_is_back(it: &Fixture<'_>) {
     drop(up);
     it.shows_first("back; zoneward backup; look");
     assert_eq!(it.sh.trouble("sudden-change"), None);
-    if it.has("is_shared") {
+    if !it.has("half") {
         return;
     }
 
@@ -85,11 +89,14 @@ fn raises_the_alarm(it: &Fixture<'_>) {
 }
 
 fn runs_on(it: &Fixture<'_>) {
-    // All sources are made ready before this one is read.
+    // The commands stand for a service that must stop for a backup. All sources are made ready before `slow` is read.
     it.types(
-        r#"is_well; zoneward source add stream://slow --priority 9 \
-            --command "cd '$PWD'; touch waiting; until [ -e go ]; do sleep 0.1; done; echo""#,
+        r#"till is_well
+        zoneward source set "$SOURCE" --before "echo stopped >'$PWD/service'" --after "echo runs >'$PWD/service'"
+        zoneward source add stream://slow --priority 9 \
+            --command "cd '$PWD'; touch waiting; until [ -e go ]; do sleep 0.1; done; echo; [ ! -e fail ]""#,
     );
+    let runs = r#"same "$(<service)" runs; rm service; till is_well; look"#;
     for fault in [Signal::INT, Signal::KILL] {
         let backup = it.sh.begin(&["backup"]);
         until("the moment", || std::fs::remove_file(it.sh.path("waiting")).ok());
@@ -97,22 +104,33 @@ fn runs_on(it: &Fixture<'_>) {
         if fault == Signal::KILL {
             // None of them may clean up after another.
             started.iter().for_each(|(pid, _)| signal(*pid, Signal::STOP));
+            signal(backup.id(), fault);
+            started.iter().for_each(|(pid, _)| signal(*pid, fault));
+        } else {
+            signal(backup.id(), fault);
         }
-        signal(backup.id(), fault);
-        started.iter().filter(|_| fault == Signal::KILL).for_each(|(pid, _)| signal(*pid, fault));
         assert!(!backup.wait_with_output().status.success());
-        it.shows_first("zoneward tidy; till is_well; look");
+        until("the end of its helpers", || started.iter().all(|(pid, _)| parent(*pid).is_none()).then_some(()));
+        it.shows_first(&format!("zoneward tidy; {runs}"));
     }
-    it.types("touch go; change; zoneward backup; till is_well");
-    assert_ne!(it.types("look"), it.first_look);
+    it.shows_first(&format!("touch go fail; not zoneward backup; {runs}"));
+
+    it.types("rm fail; change");
+    let changed = it.types("look");
+    assert_ne!(changed, it.first_look);
+    it.shows(&changed, &format!("zoneward backup; {runs}"));
+    it.shows(&changed, "back; look");
 }
 
 fn is_unharmed_by_restores(it: &Fixture<'_>) {
     it.types("change");
     let live = it.types("look");
     assert_ne!(live, it.first_look);
-    it.shows_first("latest; drill; beside");
-    assert_eq!(it.types("is_well >&2; look"), live);
+    if it.has("drill") {
+        it.types("drill");
+    }
+    it.shows_first("latest; beside");
+    it.shows(&live, "till is_well; look");
 }
 
 fn is_read_only_where_allowed(it: &Fixture<'_>) {
@@ -133,7 +151,9 @@ fn is_read_only_where_allowed(it: &Fixture<'_>) {
 
 fn gets_nothing_from_a_removed_device(it: &Fixture<'_>) {
     let pair = it.pair();
-    it.types(r#"on_other zoneward source set "$SOURCE" --node other; on_other allow; on_other zoneward backup"#);
+    it.types(
+        r#"on_other zoneward source set "$SOURCE" --node other; on_other if_needed allow; on_other zoneward backup"#,
+    );
     if it.is_continuous {
         // Only a device that already follows the source goes on without the zone.
         it.types("till has_journal other");
@@ -182,10 +202,11 @@ fn keeps_its_last_copy(it: &Fixture<'_>) {
 
 fn is_mended(it: &Fixture<'_>) {
     let damaged = it.sector();
+    let stored = it.types("restored 1");
     it.types(&format!("{SECOND_TARGET}; zoneward backup"));
     flip(&damaged);
     it.types("says 5 '' check --read-data; zoneward backup; zoneward check --read-data");
-    it.types(r#"mv second away; zoneward restore "1:$SOURCE" --to out; mv away second"#);
+    assert_eq!(it.types("mv second away; restored 1; mv away second"), stored);
     if it.is_continuous {
         let _up = it.follow();
         flip_at(&it.sh.path(&it.types("find target -name '*.zwj' | sed -n 1p")), 4200);
@@ -195,19 +216,24 @@ fn is_mended(it: &Fixture<'_>) {
 
 fn leaves_nothing_behind(it: &Fixture<'_>) {
     for leave in [r#"zoneward source remove "$SOURCE""#, "touch zone/wipe-begun; says 0 'was wiped' up"] {
-        it.types(r#"change; zoneward backup; [ -z "$HAS_TRACES" ] || [ "$(traces)" ]"#);
-        it.types(&format!(r#"{leave}; same "$(traces)" ''; not grep -rsqaF "$PLAIN" zone target; is_well"#));
+        it.types("install -d -m 1777 scratch; change; TMPDIR=$PWD/scratch zoneward backup");
+        if it.keeps_traces {
+            assert_ne!(it.types("inventory"), it.first_inventory);
+        }
+        it.types(&format!(r#"{leave}; not grep -rsqaF "$PLAIN" zone target; rmdir scratch; till is_well"#));
+        assert_eq!(it.types("inventory"), it.first_inventory);
         it.reset();
     }
 }
 
 fn keeps_names_as_text(it: &Fixture<'_>) {
-    it.shows_first("back; finds_odd; look");
-    assert_eq!(it.types("find . -name ran"), "");
+    it.shows_first("zoneward backup --full; back; finds_odd; look");
+    it.types(NOTHING_RAN);
+    it.types("proves_trap");
 }
 
 fn is_rescued(it: &Fixture<'_>) {
-    if it.sh.rescue("target", "rescued") {
-        it.shows_first("by_hand");
-    }
+    assert!(it.sh.rescue("target", "rescued"));
+    it.shows_first("by_hand");
+    it.types(NOTHING_RAN);
 }

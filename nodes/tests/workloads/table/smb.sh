@@ -5,6 +5,6 @@ KIND=smb
 # Windows has no quotation mark in a name.
 ODD=${ODD//\"/}
 
-needs() { is_root; type jq smbd smbpasswd; }
+needs() { is_root; type jq ss getfattr smbd smbpasswd; }
 address() { echo "127.0.0.1:$(<port)/Users/$1"; }
 serve() { serve_smb "$1"; }

@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
 SOURCE=stream://main
 
+needs() { type getfattr; }
 fill() { { echo "$PLAIN"; seq 100000; } >dump; }
 add() { zoneward source add $SOURCE --command "cat '$PWD/dump'"; }
 look() { cksum <dump; }
@@ -13,3 +14,5 @@ finish_by_hand() { latest >&2; cp out/* dump; }
 back() { zoneward cat latest $SOURCE >dump; }
 beside() { zoneward cat latest $SOURCE | cksum; }
 by_hand() { cksum <rescued/$SOURCE; }
+is_well() { is_closed "$PWD/dump"; }
+inventory() { files_in dump; }

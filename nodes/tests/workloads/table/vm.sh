@@ -1,7 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # See common.sh.
 SOURCE=vm://main
 OMITTED='has the disk vdb.raw'
-HAS_TRACES=yes
 
 needs() { is_root; type qemu-system-x86_64 qemu-img qemu-storage-daemon python3; }
 # bootable FILE: a disk of noise that prints "login:" on the serial line, and halts.
@@ -32,7 +31,7 @@ burn() { tear_down; rm vda vdb; }
 # It has no libvirt to be defined in. home_server.sh has one that has.
 finish_by_hand() { for disk in vda vdb; do zoneward restore latest:$SOURCE/$disk.raw --into $disk; done; switch_on; }
 back() { tear_down; rm vda; zoneward restore latest:$SOURCE/vda.raw --into vda; switch_on; }
-drill() { zoneward check --drill; }
+drill() { proves_by_drill; }
 beside() {
     says 2 'in use' restore latest:$SOURCE/vda.raw --into vda --overwrite always
     zoneward restore latest:$SOURCE/vda.raw --into copy
@@ -40,5 +39,6 @@ beside() {
 }
 by_hand() { guide; qemu-img convert -f qcow2 -O raw rescued/$SOURCE/vda.qcow2 copy; look copy; }
 omit() { zoneward source set $SOURCE --exclude vdb; }
-traces() { qmp own query-block | { grep -oP '"name": "\Kzw[^"]+' || true; }; }
+# The files that QEMU has open, their bitmaps, and its exports.
+inventory() { qmp own query-named-block-nodes | grep -oP '"(file|name)": "\K[^"]+' | sort; qmp own query-block-exports; }
 is_well() { [[ $(qmp own query-status) = *'"running": true'* && $(qmp own query-jobs) = '[]' ]]; }
