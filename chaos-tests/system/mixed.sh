@@ -50,7 +50,7 @@ back_up() { date +%N >"$work/source/file"; on "$1" -q backup "$work/source" --sh
 
 program=([nas]=$new [laptop]=$old [desktop]=$new [spare]=$new [late]=$old)
 mkdir "$work/source"
-on nas -q init --target "$work/target" --sector-min 1MiB
+on nas -q init --target "$work/target" --sector-min 1MiB --feature-level 1
 start nas
 
 echo "an old device joins a new one, and invites a new one"
@@ -100,7 +100,7 @@ on laptop -q check --read-data
 on nas -q retention set --prune auto >/dev/null
 has_level 3
 
-echo "a zone of the first release stays open to it, and a new one until it stores much"
+echo "a zone of the first release stays open to it, and a new one is closed to it"
 mkdir "$work/photos"
 head -c 20M /dev/urandom >"$work/photos/film"
 program+=([upgraded]=$old [fresh]=$new)

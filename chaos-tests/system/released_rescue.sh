@@ -1,12 +1,44 @@
 #!/bin/bash
-# released_rescue.sh COMMIT: tries whether the rescue script of a release restores the golden zone with patches.
+# released_rescue.sh PROGRAM COMMIT: the rescue script of a release restores the zones of its time, and never gives a
+# zone of a later feature level in silence.
 set -euo pipefail
+program=$(realpath "$1")
 cd "$(dirname "$(realpath "$0")")/../.."
 golden=sectors/tests/golden/v3/patches
 told() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1" <"$golden/expected.json"; }
+fail() { echo "released_rescue.sh: $*" >&2; exit 1; }
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-git show "$1:docs/rescue/rescue.py" >"$work/rescue.py"
-ZONEWARD_WORDS=$(told words) python3 -B "$work/rescue.py" --target "$golden/store" --to "$work/out"
+git show "$2:docs/rescue/rescue.py" >"$work/old.py"
+cp docs/rescue/rescue.py "$work/new.py"
+ZONEWARD_WORDS=$(told words) python3 -B "$work/old.py" --target "$golden/store" --to "$work/out"
 echo "$(told sha256)  $work/out$(told path)" | sha256sum --check
+
+cd "$work"
+export ZONEWARD_PASSPHRASE='a passphrase for two releases' ZONEWARD_HOME=$work/home XDG_STATE_HOME=$work/user
+new_zone() {
+  rm -rf home target
+  "$program" -q init --target target --sector-min 1MiB "$@" </dev/null
+  grep -oP '<li><span>\d+</span>\K[a-z]+' home/recovery-kit.html | sed -n 1,24p | xargs >words
+}
+back_up() { mkdir -p source; date +%N >source/letter; "$program" -q backup source; }
+rescue() { rm -rf out; python3 -B "$1" --target target --words-file words --to out; }
+restores() { rescue "$1"; diff -r source "out$work/source"; }
+old_one_warns() {
+  if rescue old.py 2>said; then fail "the old script ends with 0 for $1"; fi
+  grep '^WARNING: .*the index is odd' said || fail "the old script does not warn of $1: $(<said)"
+}
+
+new_zone --feature-level 1
+back_up
+restores old.py
+"$program" -q zone upgrade
+back_up
+old_one_warns "a zone that rose"
+restores new.py
+
+new_zone
+back_up
+old_one_warns "a new zone"
+restores new.py

@@ -81,13 +81,14 @@ z node remove node3
 z source remove "$work/letters"
 z backup
 
-# Feature level 3.
+# Feature levels 3 and 4.
 soon z zone upgrade
 z retention set --prune auto --keep-moments 3d
 z node set node2 --domain parents
 z target set first --swap-every 7d
 z target set first --swap-every ''
 z source add stream://numbers --command 'seq 1000'
+z source set "$work/papers" --expect-every 2d
 z source set "$work/papers" --continuous
 z backup
 change papers moment

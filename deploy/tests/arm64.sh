@@ -31,7 +31,7 @@ fi
 plain=(--config profile.dev.opt-level=0 --config profile.dev.debug=0)
 while read -r crate; do
   plain+=(--config "profile.dev.package.$crate.opt-level=0")
-done < <(sed -n '/^\[profile.dev.package\]/,$s/\.opt-level = [1-3]$//p' Cargo.toml | grep -vxE 'argon2|blake2')
+done < <(sed -nE '/^\[profile.dev.package\]/,$s/(\.| = \{ )opt-level = .*//p' Cargo.toml | grep -vxE 'argon2|blake2')
 RUSTC=$toolchain/bin/rustc CARGO_TARGET_DIR=$cache/target CARGO_INCREMENTAL=0 \
   CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
   "$toolchain/bin/cargo" build -q --locked -p zoneward --bin zoneward --target "$triple" "${plain[@]}"

@@ -30,6 +30,7 @@ DIR = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 ROOT = os.geteuid() == 0
 PLAIN = 0o755  # the mode of a folder of which no catalog tells
 FULL = errno.ENOSPC, errno.EDQUOT, errno.EROFS
+LEVEL = 5  # the highest feature level of a zone that this script understands
 
 
 class Bad(Exception):
@@ -1014,14 +1015,17 @@ class State:
         self.sector = sector
         check(sector.trailer.get("system") is True, "no system sector")
         index = parse(b"".join(sector.tar(*span(sector.trailer, "index"), MAX_INDEX)))
-        check(index.get("format") == 1 and index.get("sector") == sector.id, "the index is odd")
+        check(index.get("format") in (1, 2), "made by a newer Zoneward: get a newer rescue.py")
+        check(index.get("sector") == sector.id, "the index is odd")
         self.range = span(need(index, "system", dict), "state")
         self.zone, self.sources, self.checkpoints, self.chosen, newest, self.read = None, {}, [], None, None, {}
         self.tasks, self.nodes, same = {}, {}, {}
         self.files, self.full, self.wanted = set(), set(), wanted
         ends = sector.trailer.get("checkpoint")
         for key, value in self.items():
-            if key == "zone":
+            if key == "format":
+                check(value in range(1, LEVEL + 1), "made by a newer Zoneward: get a newer rescue.py")
+            elif key == "zone":
                 self.zone = value
             elif key == "nodes":
                 self.nodes[hex_id(value, "id")] = need(value, "name", str)

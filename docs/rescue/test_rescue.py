@@ -177,11 +177,11 @@ class Zone:
         return copy, h, trailer
 
     def checkpoint(self, checkpoint, n, chain, source="/home/ann", header_hash=None, tasks=None, sources=None,
-                   **head_changes):
+                   level=1, **head_changes):
         """A system sector and the head that names it."""
         tasks = tasks or [{"source": SOURCE, "layers": chain}]
         self.checkpoints.append({"id": checkpoint, "seq": n, "tasks": tasks})
-        state = {"format": 1, "zone": {"id": ZONE, "name": "home"}, "unknown": {"a": [1, {"b": "]}"}]}, "none": [],
+        state = {"format": level, "zone": {"id": ZONE, "name": "home"}, "unknown": {"a": [1, {"b": "]}"}]}, "none": [],
                  "checkpoints": self.checkpoints, "sources": sources or [{"id": SOURCE, "path": source, "priority": 15}],
                  "layers": self.layers, "copies": self.copies, "number": 1}
         tar = Tar()
@@ -909,6 +909,12 @@ class Rescue(unittest.TestCase):
             code, err, _ = self.run_it()
             self.assertEqual((code, self.content()), (5, GOOD), err)
             self.zone.checkpoints.pop()
+
+    def test_state_of_a_later_feature_level(self):
+        self.zone.checkpoint(CHECK2, 2, self.zone.checkpoints[1]["tasks"][0]["layers"], level=rescue.LEVEL + 1)
+        code, err, _ = self.run_it()
+        self.assertEqual(code, 5, err)
+        self.assertIn("get a newer rescue.py", err)
 
     def test_state_only_from_system_sectors(self):
         tar = Tar()

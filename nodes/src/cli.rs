@@ -21,6 +21,7 @@ mod user;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use zoneward_consensus::command::LEVEL;
 use zoneward_ops::init;
 
 use crate::log::{Format, Level};
@@ -284,6 +285,9 @@ pub struct InitArgs {
     /// itself. With none, it keeps all [default: none; a person at a terminal is asked]
     #[arg(long, value_name = "standard|none")]
     pub retention: Option<Retention>,
+    /// Let older releases join: the feature level of the oldest one, such as 4 for 0.4.0 (docs/upgrades.md)
+    #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = clap::value_parser!(u32).range(1..=i64::from(LEVEL)))]
+    pub feature_level: u32,
 }
 
 #[derive(Debug, Default, Args)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
+use zoneward_consensus::command::{Command, FIRST_LEVEL};
 use zoneward_consensus::heads::Vouched;
 use zoneward_consensus::quorum;
 use zoneward_sectors::crypto::{Signer as _, sha256};
@@ -43,6 +43,8 @@ pub struct NewZone {
     pub zstd_level: i32,
     pub rsa: RsaSize,
     pub passphrase_on_targets: bool,
+    /// Releases that speak a lower level cannot open or join the zone.
+    pub feature_level: u32,
 }
 
 /// Makes a zone in a home, or nothing: what was made of home and folders goes again if it fails. `keep_words` runs before the
@@ -85,7 +87,6 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let mut store = create_store(&home)?;
     files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
     files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
-    files::NEW_ZONE.write(home.dir(), format!("{zone_id} {}", zoneward_consensus::command::LEVEL).as_bytes())?;
     let node = NodeId::random();
     let identity = NodeIdentity::create(&home.secrets(), node, 1, owner.signing_key())?;
     let public = owner.public();
@@ -118,6 +119,9 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let word = Vouched { generation: 0, node, signature: STANDARD.encode(word) };
     store.propose(now_ms(), node, Command::Vouch { word })?;
     let mut zone = Zone::with(home, store)?;
+    if new.feature_level > FIRST_LEVEL {
+        zone.propose(zone.state().upgrade(new.feature_level))?;
+    }
     let keys = ZoneKeys::derive(zone_id, secret, 1);
     made.iter_mut().for_each(|m| m.used_by(&keys));
     for (i, (place, target)) in targets.into_iter().enumerate() {

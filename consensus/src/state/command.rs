@@ -32,7 +32,7 @@ use crate::work::Work;
 pub use entry::{DecodeError, Entry};
 
 /// The highest feature level that this release speaks. Each entry carries the level that its command needs.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 /// The feature level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 

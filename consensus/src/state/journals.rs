@@ -119,11 +119,6 @@ impl State {
         (has_use && !self.knows_journals()).then(|| self.upgrade(LEVEL))
     }
 
-    /// The command that raises the zone, unless a further device joins first.
-    pub fn upgrade(&self, level: u32) -> Command {
-        Command::Upgrade { level, devices: u32::try_from(self.nodes.len()).unwrap_or(u32::MAX) }
-    }
-
     pub fn journals(&self) -> impl Iterator<Item = (CopyId, &Journal)> {
         self.zone.iter().flat_map(|zone| &zone.journals.records).map(|(id, journal)| (*id, journal))
     }

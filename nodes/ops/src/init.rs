@@ -49,6 +49,7 @@ pub fn usual(targets: Vec<TargetAccess>) -> NewZone {
         zstd_level: COMPRESSION,
         rsa: RsaSize::Rsa3072,
         passphrase_on_targets: false,
+        feature_level: zoneward_consensus::command::LEVEL,
     }
 }
 

@@ -1,25 +1,42 @@
 //! Raises the zone's feature level.
 
-use zoneward_consensus::command::{Command, LEVEL};
+use zoneward_backup::heads::system::NEW_RESCUE_SCRIPT_LEVEL;
+use zoneward_consensus::command::LEVEL;
+use zoneward_consensus::keyless::PATCHES_LEVEL;
+use zoneward_consensus::model::State;
 
 use crate::errors::Failure;
 use crate::sources::devices::demand_level;
 use crate::{Context, Outcome};
 
-const NOT_YET: &str = "the zone cannot be upgraded yet";
-
-/// Raises the zone to the newest level that all devices speak, from 3 on. Returns that level.
+/// Raises the zone to the newest level that all devices speak. Returns that level.
 pub fn raise(cx: &Context) -> Result<Outcome<u32>, Failure> {
     let state = cx.state();
-    let newest = state.upgrade(LEVEL);
-    let (command, warnings) = match demand_level(cx, &state, &newest, NOT_YET) {
-        Ok(()) => (newest, Vec::new()),
-        Err(_) => {
-            let third = Command::AllowPatches { devices: u32::try_from(state.nodes.len()).unwrap_or(u32::MAX) };
-            demand_level(cx, &state, &third, NOT_YET)?;
-            (third, vec![format!("feature level {LEVEL} waits until all devices are on and run this release")])
+    let before = state.feature_level();
+    let level = common_level(cx, &state)?;
+    if before < level {
+        cx.propose(state.upgrade(level))?;
+    }
+    let mut warnings = Vec::new();
+    if level < LEVEL {
+        warnings.push(format!("feature level {LEVEL} waits until all devices are on and run this release"));
+    }
+    if before < NEW_RESCUE_SCRIPT_LEVEL && level >= NEW_RESCUE_SCRIPT_LEVEL {
+        warnings.push(
+            "replace your copies of rescue.py with that of this release: older ones cannot read new backups".into(),
+        );
+    }
+    Ok(Outcome::with_warnings(level, warnings))
+}
+
+/// The highest level that all devices are known to speak. Below level 3 no release has a command for the rise.
+fn common_level(cx: &Context, state: &State) -> Result<u32, Failure> {
+    let mut level = LEVEL;
+    while let Err(failure) = demand_level(cx, state, &state.upgrade(level), "the zone cannot be upgraded yet") {
+        if level == PATCHES_LEVEL {
+            return Err(failure);
         }
-    };
-    let state = if state.feature_level() < command.level() { cx.propose(command)? } else { state };
-    Ok(Outcome::with_warnings(state.feature_level(), warnings))
+        level -= 1;
+    }
+    Ok(level)
 }

@@ -33,6 +33,7 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
         zstd_level: a.compression,
         rsa: rsa_size(&a.rsa_bits),
         passphrase_on_targets: a.passphrase_on_targets,
+        feature_level: a.feature_level,
         ..usual(targets)
     };
     let has_rules = &|| a.retention.map_or_else(|| is_person(g, out) && wants_rules(out), |r| r == Retention::Standard);

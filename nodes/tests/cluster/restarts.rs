@@ -150,7 +150,7 @@ fn a_change_is_made_once_whether_the_command_or_its_answer_is_lost() {
 
 #[test]
 fn a_waiting_command_is_told_that_the_feature_level_has_passed_it() {
-    let zone = Zone::new();
+    let zone = Zone::at_level("1");
     zone.ok(0, &["zone", "upgrade"]);
     let get = |path: &str| {
         let mut socket = UnixStream::connect(zone.home(0).join("zoneward.sock")).unwrap();

@@ -66,7 +66,7 @@ fn recover(zone: &Zone, more: &[&str]) -> Output {
 #[test]
 fn a_member_changes_no_device_and_no_key_without_the_owner() {
     let mut zone = Zone::new();
-    assert_eq!((state(&zone, 0).roster(), state(&zone, 0).feature_level()), (None, 1), "one device needs none");
+    assert_eq!(state(&zone, 0).roster(), None, "one device needs none");
     zone.join(1, "second");
     zone.join_as(2, "witness", &["--witness"]);
     let (node, public_key) = (NodeId([9; 16]), state(&zone, 0).zone.unwrap().owner_sign_public);

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use zoneward_targets::code::TargetCode;
 
-use crate::support::{Bench, PASSPHRASE, exits, set_mode, start, text};
+use crate::support::{Bench, PASSPHRASE, exits, program, set_mode, start, text};
 
 const ADD: [&str; 6] = ["target", "token", "add", "--data", "server", "--account"];
 
@@ -76,7 +76,7 @@ fn a_server_named_in_another_programs_way_is_refused_with_the_right_form() {
 fn init_with_failing_sync(b: &Bench, path: &str, error: &str) -> Option<Output> {
     let mut c = Command::new("strace");
     c.args(["-f", "-o", "trace", "-P", &b.arg(path), "-e", &format!("inject=fsync,fdatasync:error={error}")]);
-    c.args([env!("CARGO_BIN_EXE_zoneward"), "--home", "zone", "init", "--target", "target"]);
+    c.arg(program()).args(["--home", "zone", "init", "--target", "target"]);
     let o = c.current_dir(b.path("")).env("ZONEWARD_PASSPHRASE", PASSPHRASE).output();
     let o = o.inspect_err(|e| zoneward_support::skip(format_args!("strace: {e}"))).ok()?;
     assert!(fs::read_to_string(b.path("trace")).unwrap().contains("INJECTED"), "{}", text(&o));

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
 use crate::support::{
-    Bench, Disk, Terminal, Zone, admit_ann, as_ann, daemon, give, last_json, sector_files, settled, target_server, text,
+    Bench, Disk, Terminal, Zone, admit_ann, as_ann, daemon, give, last_json, program, sector_files, settled,
+    target_server, text,
 };
 
 /// A source whose name a shell would split.
@@ -26,7 +26,7 @@ fn shell(like: &Command, line: &str) -> Output {
             None => sh.env_remove(name),
         };
     }
-    let programs = Path::new(env!("CARGO_BIN_EXE_zoneward")).parent().unwrap();
+    let programs = program().parent().unwrap().to_owned();
     sh.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap())).output().unwrap()
 }
 
@@ -246,8 +246,8 @@ const LEFT_OUT: [(&str, &str); 12] = [
          project-uncovered machine-uncovered",
     ),
     (
-        "`retention.rs` and `patches.rs` have the zones that these need, and type their advice",
-        "no-room rules-wait prune-due target-full patches-off",
+        "`retention.rs`, `patches.rs` and `feature_level.rs` have the zones that these need, and type their advice",
+        "no-room rules-wait prune-due target-full patches-off upgrade-ready",
     ),
     (
         "the commands only show more, or time ends the trouble",

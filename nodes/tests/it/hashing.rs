@@ -11,11 +11,11 @@ use crate::support::{Bench, copy_all, daemon, exits, file_of_copy, flip, noise, 
 
 const FILM_LEN: usize = 17 << 20;
 
-/// A zone with the targets `one` and `two`, and a film to back up.
+/// A new zone of release 0.4.0 with the targets `one` and `two`, and a film to back up.
 fn zone() -> Bench {
     let b = Bench::new();
     b.write("src/film", noise(1, FILM_LEN));
-    b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "32MiB"]);
+    b.init_as_older_release(" 4", &["--target", "one", "--target", "two", "--sector-min", "32MiB"]);
     b.expect(0, &["source", "add", "src", "--copies", "2"]);
     b
 }

@@ -5,7 +5,7 @@ use std::fs;
 use zoneward_actors::node::wipe;
 use zoneward_zone::home::files::{self, Wipe};
 
-use crate::support::{Bench, Zone, copy_all, fill_round, names, set_mode, start};
+use crate::support::{Bench, Zone, copy_all, fill_round, names, program, set_mode, start};
 
 #[test]
 fn init_refuses_a_home_that_still_has_keys() {
@@ -105,7 +105,7 @@ fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
     b.write("zone/home.lock", "");
     set_mode(b.path("zone/home.lock"), 0o755);
     let mut init = std::process::Command::new("strace");
-    init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM", env!("CARGO_BIN_EXE_zoneward")]);
+    init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM"]).arg(program());
     init.args(["--home", "zone", "--lang", "en", "init", "--target", "target"]).current_dir(b.path(""));
     let Ok(done) = init.env("ZONEWARD_PASSPHRASE", crate::support::PASSPHRASE).output() else {
         return zoneward_support::skip("there is no strace");

@@ -15,6 +15,7 @@ mod databases;
 mod disks_in_turns;
 mod end_to_end;
 mod explain;
+mod feature_level;
 mod first_steps;
 mod forget;
 mod hashing;

@@ -18,10 +18,15 @@ const LEN: usize = 24 << 20;
 /// Each day writes so many blocks of 8 KiB, all over the image.
 const WRITES: usize = 48;
 
-fn with_image() -> Bench {
+fn image_without_zone() -> Bench {
     let b = Bench::new();
     b.write("src/disk.img", noise(0, LEN));
     settled(&b.path("src/disk.img"));
+    b
+}
+
+fn with_image() -> Bench {
+    let b = image_without_zone();
     b.expect(0, &["init", "--target", "target"]);
     b
 }
@@ -115,10 +120,9 @@ fn the_home_keeps_old_lists_of_extents_only_until_two_targets_have_them() {
 #[test]
 #[ignore = "slow"]
 fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
-    let b = with_image();
+    let b = image_without_zone();
     // The second release marks its zones with their id alone.
-    let mark = fs::read_to_string(b.path("zone/new-zone")).unwrap();
-    b.write("zone/new-zone", mark.split(' ').next().unwrap());
+    b.init_as_older_release("", &["--target", "target"]);
     b.expect(0, &["backup", "src"]);
     assert_eq!(trouble(&b, "patches-off"), None);
     assert!(day(&b, 1) > 30.0);
@@ -316,7 +320,6 @@ fn a_rollback_fetches_only_what_the_current_files_lack() {
 #[test]
 fn patches_of_a_side_backup_and_of_another_device_are_read_by_all() {
     let mut zone = Zone::two("laptop");
-    zone.ok(0, &["zone", "upgrade"]);
     let (source, path) = (zone.path("source"), zone.path("source/disk.img"));
     fs::create_dir(&source).unwrap();
     fs::write(&path, noise(0, LEN)).unwrap();
@@ -352,7 +355,7 @@ fn a_file_of_very_many_extents_comes_back_by_every_way() {
     (0..PIECES).for_each(write);
     ["a", "z"].iter().for_each(|name| fs::write(b.path("src").join(name), name).unwrap());
     settled(&b.path("src/z"));
-    b.expect(0, &["init", "--target", "target"]);
+    b.init_as_older_release(" 4", &["--target", "target"]);
     b.expect(0, &["backup", "src"]);
     assert_eq!(level(&b), 3);
     write(PIECES);

@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::support::{
     ANN, Bench, Disk, admit_ann, assert_same, copy_env, ended_with, exits, fill, furnish, furnished, give,
-    kept_folders, last_json, names, replace_by_link, set_mode, text,
+    kept_folders, last_json, names, program, replace_by_link, set_mode, text,
 };
 
 /// Runs a command of the bench through another program, which gets it as its last arguments.
@@ -166,7 +166,7 @@ fn follow_help(b: &Bench, args: &[&OsStr]) -> String {
     let said = exits(1, b.command(&[]).args(args));
     let line = said.split_once("to get it from there: ").unwrap_or_else(|| panic!("{said}")).1;
     let mut shell = Command::new("bash");
-    shell.arg("-c").arg(format!(r#"zoneward() {{ "$0" "$@"; }}; {line}"#)).arg(env!("CARGO_BIN_EXE_zoneward"));
+    shell.arg("-c").arg(format!(r#"zoneward() {{ "$0" "$@"; }}; {line}"#)).arg(program());
     exits(0, &mut like(&b.command(&[]), shell))
 }
 

@@ -67,8 +67,6 @@ fn new_rules_name_those_that_they_replace_and_what_is_forgotten_already() {
     b.expect(0, &["forget", "1", "2", "--apply"]);
     follow(&b, &b.expect(0, &["retention", "set", "--keep-last", "2"]), "To keep them: ");
     assert_eq!(kept(&b), [2, 3]);
-    b.expect(0, &["retention", "set", "--prune", "off"]);
-    assert_eq!(level(&b), 1, "the releases can still read it");
 }
 
 #[test]
@@ -147,7 +145,6 @@ fn no_prune_is_due_while_all_data_is_still_needed() {
 fn a_backup_prunes_by_itself_within_the_grace_and_the_limit() {
     let b = with_nights(6);
     b.expect(0, &["retention", "set", "--keep-last", "2", "--prune", "auto"]);
-    assert_eq!(level(&b), 3);
     assert!(!night(&b, 7, &[]).contains("prune"));
     b.expect(0, &["restore", "1", "--to", "one"]);
 
@@ -245,7 +242,8 @@ fn the_short_sectors_of_one_slow_backup_are_not_merged() {
 
 #[test]
 fn a_zone_of_several_devices_reaches_level_3_and_lets_further_ones_in() {
-    let mut zone = Zone::two("second");
+    let mut zone = Zone::at_level("1");
+    zone.join(1, "second");
     let auto = ["retention", "set", "--prune", "auto"];
     until("the second device is heard", || zone.run(0, &auto).status.success().then_some(()));
     zone.join(2, "third");

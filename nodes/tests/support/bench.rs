@@ -103,6 +103,13 @@ impl Bench {
         self.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
     }
 
+    /// Makes a zone as the releases of levels 2 to 4 did: at level 1, with a mark that lets a backup raise it. `suffix`
+    /// follows the zone's id in that mark.
+    pub fn init_as_older_release(&self, suffix: &str, args: &[&str]) {
+        let made = self.json(&[&["init", "--feature-level", "1"], args].concat());
+        self.write("zone/new-zone", format!("{}{suffix}", made["zone"].as_str().unwrap()));
+    }
+
     /// Makes the zone and its first backup, of `src`.
     #[track_caller]
     pub fn init_and_back_up(&self) {

@@ -22,9 +22,18 @@ impl Drop for Zone {
 impl Zone {
     /// One node, up.
     pub fn new() -> Self {
+        Self::made_with(&[])
+    }
+
+    /// One node, up, in a zone that releases of this feature level can join.
+    pub fn at_level(level: &str) -> Self {
+        Self::made_with(&["--feature-level", level])
+    }
+
+    fn made_with(options: &[&str]) -> Self {
         let mut zone = Self { dir: tempfile::tempdir().unwrap(), up: Vec::new() };
         let target = zone.path("target");
-        zone.ok(0, &["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"]);
+        zone.ok(0, &[&["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"], options].concat());
         // Else a laptop on battery begins nothing by itself.
         zone.ok(0, &["schedule", "conditions", "--battery", "run", "--metered", "run"]);
         zone.start(0);

@@ -33,7 +33,7 @@ pub use json::{is_progress, lasting, parsed};
 pub use lan::Lan;
 pub use process::{Running, first_line, freeze, start, stop_when, take_all_seats, take_seat, thaw};
 pub use program::{
-    PASSPHRASE, copy_env, ended_with, ends, exits, json_lines, last_json, rescue_script, text, words_in,
+    PASSPHRASE, copy_env, ended_with, ends, exits, json_lines, last_json, program, rescue_script, text, words_in,
     write_credentials, zoneward, zoneward_at,
 };
 pub use rest::{http, rest};

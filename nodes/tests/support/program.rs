@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
 use std::time::SystemTime;
@@ -11,11 +11,21 @@ use serde_json::Value;
 
 pub const PASSPHRASE: &str = "correct horse battery staple";
 
+/// The program under test: this build, unless `ZONEWARD_TEST_PROGRAM` names another, such as a release.
+pub fn program() -> PathBuf {
+    let Some(other) = std::env::var_os("ZONEWARD_TEST_PROGRAM") else {
+        return env!("CARGO_BIN_EXE_zoneward").into();
+    };
+    let other = PathBuf::from(other);
+    // Scripts find it through `PATH`, from any folder.
+    assert!(other.is_absolute() && other.ends_with("zoneward"), "ZONEWARD_TEST_PROGRAM must be /FOLDER/zoneward");
+    other
+}
+
 /// The program, with no setting and no language of whoever runs the tests, in a time zone where it is noon: no day ends
 /// meanwhile, and what is due at night does not begin by itself.
 pub fn zoneward() -> Command {
-    let other = std::env::var_os("ZONEWARD_TEST_PROGRAM");
-    zoneward_at(other.as_ref().map_or(Path::new(env!("CARGO_BIN_EXE_zoneward")), Path::new))
+    zoneward_at(&program())
 }
 
 /// Like [`zoneward`], for a copy of the program.

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::{Bench, PASSPHRASE, all_below, install, zoneward_at};
+use crate::support::{Bench, PASSPHRASE, all_below, install, program, zoneward_at};
 
 /// A user that is not root.
 pub const ANN: u32 = 65_534;
@@ -25,7 +25,7 @@ pub fn admit_ann(b: &Bench) -> Option<()> {
         return None;
     }
     fs::set_permissions(b.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    install(Path::new(env!("CARGO_BIN_EXE_zoneward")), &b.path("zoneward"));
+    install(&program(), &b.path("zoneward"));
     Some(())
 }
 

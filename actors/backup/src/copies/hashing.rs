@@ -25,8 +25,8 @@ pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError>
     if len >= WORTH_LEN { raise_new(zone, Command::RaiseLevel {}) } else { Ok(()) }
 }
 
-/// Proposes a command that raises the level, if the zone has one device and was made by a release of that level. Any
-/// other zone may have to go back to an older release, so there the owner decides.
+/// Proposes a command that raises the level, if the zone has one device and was made by a release of that level. Such
+/// releases began each zone at level 1. Any other zone may have to work with an older release, so its owner decides.
 pub(crate) fn raise_new(zone: &mut Zone, command: Command) -> Result<(), ZoneError> {
     let level = command.level();
     if zone.state().feature_level() >= level || zone.state().nodes.len() != 1 || made_at(zone) < level {
@@ -39,8 +39,8 @@ pub(crate) fn raise_new(zone: &mut Zone, command: Command) -> Result<(), ZoneErr
     }
 }
 
-/// The level of the release with which this home made the zone, or 1. An `init` that was killed may have left the mark
-/// of another zone.
+/// The level of the release with which this home made the zone, or 1 without a mark. Only the releases of levels 2 to 4
+/// left one. An `init` that was killed may have left the mark of another zone.
 fn made_at(zone: &Zone) -> u32 {
     let mark = files::NEW_ZONE.read(zone.home.dir()).ok().and_then(|mark| String::from_utf8(mark).ok());
     match mark.as_ref().and_then(|mark| mark.strip_prefix(&zone.keys().zone().to_string())) {

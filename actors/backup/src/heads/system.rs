@@ -34,6 +34,8 @@ use crate::heads::settings;
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
+/// From this feature level on, the rescue scripts of releases up to 0.4.0 refuse system data.
+pub const NEW_RESCUE_SCRIPT_LEVEL: u32 = 5;
 
 /// Packs the zone's state into a system sector on the first target.
 pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
@@ -90,7 +92,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         w.add_tar(&mut frames, &tar)?;
         let system = Some(IndexSystem { state: state_at, secret: secret_at, notices, devices });
         let index = IndexJson {
-            format: 1,
+            format: index_format(zone.state()),
             sector,
             catalogs: Vec::new(),
             system,
@@ -130,6 +132,11 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
     record_stripes(zone, minted.copy, &minted.out, done.file_len)?;
     fsx::point("system:after");
     Ok(())
+}
+
+/// Older rescue scripts ignore the zone's feature level, but check the format of the index (decision 0380).
+fn index_format(state: &State) -> u32 {
+    if state.feature_level() >= NEW_RESCUE_SCRIPT_LEVEL { 2 } else { 1 }
 }
 
 /// The class of a sector that holds this tar stream.

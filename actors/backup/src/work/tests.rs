@@ -28,6 +28,7 @@ fn zone(dir: &Path, sources: usize) -> Zone {
         zstd_level: 3,
         rsa: RsaSize::Rsa3072,
         passphrase_on_targets: false,
+        feature_level: zoneward_consensus::command::LEVEL,
     };
     let mut zone =
         init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap();

@@ -167,7 +167,7 @@ table! {
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
     /// The files of each target that parity has mended (decision 0340).
     MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
-    /// The id of a zone that was made here, and the level up to which a backup may raise it (decision 0071).
+    /// The id of a zone that a release up to 0.4.0 made here, and the level to which a backup may raise it.
     NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.
     DATABASES = "databases/", Then, unsynced();

@@ -1,9 +1,22 @@
 //! The feature level of each command.
 
 use super::{Command, FIRST_LEVEL};
-use crate::model::Source;
+use crate::model::{Source, State};
 use crate::workloads::REACH_LEVEL;
 use crate::{chosen, continuous, mirrors};
+
+impl State {
+    /// The command that raises the zone to `level`, in the form that the release of that level understands. It is
+    /// refused if a further device joins first. Level 2 has such a command only for a zone of one device.
+    pub fn upgrade(&self, level: u32) -> Command {
+        let devices = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
+        match level {
+            crate::keyless::LEVEL => Command::RaiseLevel {},
+            crate::keyless::PATCHES_LEVEL => Command::AllowPatches { devices },
+            _ => Command::Upgrade { level, devices },
+        }
+    }
+}
 
 impl Command {
     /// The feature level that a program needs to apply this command.

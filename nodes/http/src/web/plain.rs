@@ -92,6 +92,9 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
             say!(v, "{name} takes backups only for a limited time", "{name} 只在有限的期限内接收备份")
         }
         Kind::PruneDue { .. } => say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放"),
+        Kind::UpgradeReady { .. } => {
+            say!(v, "the features of the new release can be switched on", "可以启用新版本的功能")
+        }
         Kind::DeviceRemoved { .. } => say!(v, "this computer is no longer backed up", "这台电脑已不再备份"),
         Kind::RecoveryUnfinished {} | Kind::Rollback { .. } | Kind::RollbackUnreported {} => {
             say!(

@@ -122,9 +122,11 @@ pub fn obstacle(state: &State, me: NodeId, ask: impl Fn() -> Option<BTreeMap<Nod
 
 /// Fails with `what` if a command raises the zone's feature level, and a device might not understand it.
 pub(crate) fn demand_level(cx: &Context, state: &State, command: &Command, what: &str) -> Result<(), Failure> {
-    let is_raise = state.feature_level() < command.level();
+    if state.feature_level() >= command.level() {
+        return Ok(());
+    }
     let ask = || cx.reports().map(Arc::unwrap_or_clone);
-    match is_raise.then(|| obstacle_to(command.level(), state, cx.me(), ask)).flatten() {
+    match obstacle_to(command.level(), state, cx.me(), ask) {
         None => Ok(()),
         Some(advice) => Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)
             .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
@@ -145,13 +147,22 @@ fn obstacle_to(
             return behind(needed, state, me, &levels)
                 .map(|_| "start the daemon, which asks them: zoneward up".to_owned());
         };
-        levels.extend(reports.iter().filter_map(|(id, report)| Some((*id, report.current_level(state)?))));
+        levels.extend(reported_levels(state, &reports));
         if state.nodes.values().all(|n| n.standing == Standing::Faulty || levels.contains_key(&n.id)) {
             break;
         }
         std::thread::sleep(PAUSE);
     }
     behind(needed, state, me, &levels)
+}
+
+/// True if these reports show that every device speaks `level`.
+pub(crate) fn all_speak(level: u32, state: &State, me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> bool {
+    behind(level, state, me, &reported_levels(state, reports)).is_none()
+}
+
+fn reported_levels(state: &State, reports: &BTreeMap<NodeId, NodeReport>) -> BTreeMap<NodeId, u32> {
+    reports.iter().filter_map(|(id, report)| Some((*id, report.current_level(state)?))).collect()
 }
 
 /// Advice on the nodes that are not known to speak the level. Nobody waits for one that is given up.

@@ -97,6 +97,7 @@ pub fn brief(sight: Sight<'_>, troubles: &[Trouble]) -> Brief {
         (
             !(is_reason(t) && (level > 3 || matches!(headline, Headline::Empty | Headline::NoSources))),
             t.severity == Severity::Info,
+            matches!(t.kind, Kind::UpgradeReady { .. }),
         )
     });
     let count = asked.len();
@@ -126,7 +127,11 @@ fn asks(sight: Sight<'_>, trouble: &Trouble) -> bool {
         }
         Kind::Level(NeverStored { .. }) => state.running().is_none(),
         Kind::SourceLate { off: Some(device), .. } => !sight.is_off_for_the_night(device),
-        Kind::TargetFull { .. } | Kind::SourceLate { .. } | Kind::BacklogGrows { .. } | Kind::PruneDue { .. } => true,
+        Kind::TargetFull { .. }
+        | Kind::SourceLate { .. }
+        | Kind::BacklogGrows { .. }
+        | Kind::PruneDue { .. }
+        | Kind::UpgradeReady { .. } => true,
         _ => trouble.severity > Severity::Info,
     }
 }

@@ -33,7 +33,7 @@ impl Trouble {
             }
             Kind::RulesWait { unchecked: true, .. } => holds::CHECK.into(),
             Kind::RulesWait { .. } => holds::CONFIRM.into(),
-            Kind::PatchesOff { .. } => "zoneward zone upgrade".into(),
+            Kind::PatchesOff { .. } | Kind::UpgradeReady { .. } => "zoneward zone upgrade".into(),
             Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             Kind::TargetFails { has_credentials: true, .. } => {
                 return vec![

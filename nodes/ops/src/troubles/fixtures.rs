@@ -32,6 +32,7 @@ macro_rules! examples {
 
 examples! {
     u16 = [7441];
+    u32 = [5];
     u64 = [0, 1, 90_000];
     i64 = [-3, 0, 900_000];
     bool = [true, false];

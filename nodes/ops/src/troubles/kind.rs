@@ -76,6 +76,7 @@ kinds! {
     NoRoom { checkpoint: u64 } = "no-room", Warning, Zone;
     RulesWait { checkpoints: u64, unchecked: bool } = "rules-wait", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
+    UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
     Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;

@@ -9,6 +9,7 @@ use zoneward_actors::services::garage::Count;
 use zoneward_backup::health::mending::SUSPECT_MS;
 use zoneward_backup::health::smart::FailingDisk;
 use zoneward_backup::retention::unkept;
+use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_consensus::model::{Source, Standing, Target, TaskState};
@@ -25,6 +26,7 @@ use super::here::Rollback;
 use super::{Kind, Severity, Sight, Subject, THAT_WAS_ME, Trouble, device_name, reader};
 use crate::kit::proof::Proof;
 use crate::mirrors::{FolderState, MirrorView, behind_since};
+use crate::sources::devices;
 use crate::words::next::path_text;
 
 /// A clock that is off by more is named. S3 refuses signatures that are 15 minutes off.
@@ -53,6 +55,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     }
     sight.of_clocks(&mut all);
     sight.of_releases(&mut all);
+    all.extend(sight.of_feature_level());
     sight.of_rollbacks(&mut all);
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
     sight.state.sources.values().for_each(|s| sight.of_databases(s, &mut all));
@@ -204,6 +207,14 @@ impl Sight<'_> {
         let newest = self.reports.values().map(release).max();
         let older = self.reports.values().filter(|r| Some(release(r)) < newest);
         all.extend(older.map(|r| self.on_device(r.node, Kind::ReleaseOlder { version: r.version.clone() })));
+    }
+
+    fn of_feature_level(&self) -> Option<Trouble> {
+        let zone = self.state.zone.as_ref()?;
+        if zone.feature_level >= LEVEL || !devices::all_speak(LEVEL, self.state, self.here.me, self.reports) {
+            return None;
+        }
+        Some(Trouble::new(Kind::UpgradeReady { level: LEVEL }, Subject::Zone))
     }
 
     fn of_rollbacks(&self, all: &mut Vec<Trouble>) {

@@ -199,11 +199,7 @@ fn the_first_line_tells_the_worst_fact() {
     assert_eq!([Headline::of(5, 6, true), Headline::of(6, 7, true)], [Headline::Unreadable, Headline::Level(6)]);
 }
 
-#[test]
-fn drills_are_offered_once_the_zone_can_have_them_and_until_somebody_chooses() {
-    let mut h = House::new();
-    h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
-    let is_offered = |h: &House| crate::workloads::proof_lines(&h.state).concat().contains("--auto-drill");
+fn zone_of_level_1() -> Option<zoneward_consensus::model::Zone> {
     let create = zoneward_consensus::command::Command::CreateZone {
         zone: zoneward_sectors::ids::ZoneId([1; 16]),
         name: "home".into(),
@@ -218,7 +214,31 @@ fn drills_are_offered_once_the_zone_can_have_them_and_until_somebody_chooses() {
     let mut new = zoneward_consensus::model::State::default();
     let done = zoneward_consensus::apply::apply(&mut new, 1, 0, node(0), &create).0;
     assert_eq!(done, zoneward_consensus::Outcome::Done);
-    h.state.zone = new.zone;
+    new.zone
+}
+
+#[test]
+fn an_upgrade_is_advised_only_while_all_devices_speak_the_newest_level_and_the_zone_lacks_it() {
+    use zoneward_consensus::command::LEVEL;
+    let mut h = House::new();
+    h.state.zone = zone_of_level_1();
+    let is_advised = |h: &mut House| h.at(HOUR_MS).iter().any(|t| t.kind == Kind::UpgradeReady { level: LEVEL });
+    h.report(0).level = LEVEL;
+    h.report(1).level = LEVEL;
+    h.report(2).level = LEVEL - 1;
+    assert!(!is_advised(&mut h));
+    h.report(2).level = LEVEL;
+    assert!(is_advised(&mut h));
+    h.state.zone.as_mut().unwrap().feature_level = LEVEL;
+    assert!(!is_advised(&mut h));
+}
+
+#[test]
+fn drills_are_offered_once_the_zone_can_have_them_and_until_somebody_chooses() {
+    let mut h = House::new();
+    h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
+    let is_offered = |h: &House| crate::workloads::proof_lines(&h.state).concat().contains("--auto-drill");
+    h.state.zone = zone_of_level_1();
     assert!(!is_offered(&h));
     h.state.zone.as_mut().unwrap().feature_level = zoneward_consensus::workloads::DRILLS_LEVEL;
     assert!(is_offered(&h));

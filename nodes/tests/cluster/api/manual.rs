@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::process::Command;
 
 use super::{Daemon, bearer, parse};
-use crate::support::{Running, text, until};
+use crate::support::{Running, program, text, until};
 
 const PAGE: &str = include_str!("../../../../docs/dev/api.md");
 
@@ -35,7 +34,7 @@ fn every_command_of_the_page_works_as_it_is_pasted() {
     }
     let d = Daemon::new();
     let source = d.source("Documents");
-    let bin = Path::new(env!("CARGO_BIN_EXE_zoneward")).parent().unwrap();
+    let bin = program().parent().unwrap().to_owned();
     let mut shell = Command::new("timeout");
     shell.args(["300", "bash", "-euo", "pipefail", "-c", &blocks(&d, "sh")]).env_clear();
     shell.env("PATH", format!("{}:{}", bin.display(), std::env::var("PATH").unwrap()));

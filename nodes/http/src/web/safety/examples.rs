@@ -68,6 +68,7 @@ fn others() -> Vec<Kind> {
         Kind::ActorWaits { actor: "packer".into(), why: full() },
         Kind::ChoreFails { chore: "tidy the spool".into(), why: denied() },
         Kind::Searching {},
+        Kind::UpgradeReady { level: 5 },
         Kind::ReleaseOlder { version: "0.1.0".into() },
         Kind::StateRepaired { what: "Input/output error (os error 5)".into() },
         Kind::ClockWrong { ahead_ms: 3_600_000 },

@@ -95,6 +95,11 @@ pub fn text(t: &Trouble) -> String {
         Kind::Searching {} => {
             "this device still looks for the others at new addresses: wait 30 s before you give them up".into()
         }
+        Kind::UpgradeReady { level } => {
+            format!(
+                "all devices are ready for feature level {level}, which older releases cannot open: zoneward zone upgrade"
+            )
+        }
         Kind::ReleaseOlder { version } => {
             format!("{name} runs an older release ({version}) than another device: update it")
         }

@@ -88,6 +88,9 @@ pub fn text(t: &Trouble) -> String {
             format!("本设备的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
         }
         Kind::Searching {} => "本设备仍在新地址上寻找其他设备：请先等待 30 秒".into(),
+        Kind::UpgradeReady { level } => {
+            format!("所有设备都已支持功能级别 {level}，升级后旧版本无法再打开区域：zoneward zone upgrade")
+        }
         Kind::ReleaseOlder { version } => format!("{name} 的版本（{version}）比其他设备旧：请升级"),
         Kind::DiskFailing { disk, label, why, holds, least_bytes } => {
             let holds = if holds.is_empty() { String::new() } else { format!("。其中存有 {}", holds.join("、")) };
