@@ -14,7 +14,7 @@ from pathlib import Path
 # rustfmt may break either form over several lines.
 FORMS = {
     ".filter(|_|": re.compile(r"\.filter\(\s*(?:move\s+)?\|_\w*\s*[|:]"),
-    "let (a, b) = (": re.compile(r"^\s*let \([^=;]*,[^=;]*=\s*\(", re.MULTILINE),
+    "let (a, b) = (": re.compile(r"^\s*let \([^=;]*,[^=;]*=\s*\((?![^(),]*\))", re.MULTILINE),
 }
 ADVICE = {".filter(|_|": "write `if`", "let (a, b) = (": "give each name its own `let`"}
 FOR_TESTS = r"^#\[cfg\((?:test|any\(test, [^\n]*)\)\]\n(?:#\[.*\n)*(?:pub(?:\(\w+\))? )?mod (\w+)"

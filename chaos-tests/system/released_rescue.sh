@@ -34,6 +34,7 @@ new_zone --feature-level 1
 back_up
 restores old.py
 "$program" -q zone upgrade
+old_one_warns "a zone that has just risen"
 back_up
 old_one_warns "a zone that rose"
 restores new.py

@@ -223,7 +223,7 @@ fn redate(node: &Arc<Node>) -> Option<Command> {
     node.cluster.all_speak(command.level()).then_some(command)
 }
 
-/// On the leader: raises a zone that has a use for the newest level, once every node speaks it.
+/// On the leader: raises a zone that has a use for level 4, once every node speaks it.
 fn upgrade(node: &Arc<Node>) -> Option<Command> {
     let command = node.view().own_upgrade().filter(|_| leads(node))?;
     node.cluster.all_speak(command.level()).then_some(command)

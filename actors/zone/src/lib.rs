@@ -37,6 +37,7 @@ pub mod sealed_key;
 pub mod secrets;
 pub mod side_state;
 pub mod speed_limits;
+pub mod test_switch;
 
 use std::collections::BTreeSet;
 use std::path::Path;

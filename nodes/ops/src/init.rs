@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::policy::AUTO_PRUNE_LEVEL;
 use zoneward_sectors::fsx;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
@@ -78,7 +79,12 @@ pub fn init(home: &Path, request: &Init<'_>, voice: &dyn Voice) -> Result<Made, 
 }
 
 fn set_rules(zone: &mut Zone, voice: &dyn Voice) -> Result<(), Failure> {
-    let request = SetRetention { rules: Some(Some(standard())), auto_prune: Some(true), ..SetRetention::default() };
+    let mut request = SetRetention { rules: Some(Some(standard())), ..SetRetention::default() };
+    if zone.state().feature_level() >= AUTO_PRUNE_LEVEL {
+        request.auto_prune = Some(true);
+    } else {
+        voice.warn("the zone does not prune by itself, because that would shut the older release out. To free room: zoneward prune --apply");
+    }
     let done = retention::set(&Context::of_zone(zone, || None), request);
     let done = done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {SET_STANDARD}")))?;
     done.warnings.iter().for_each(|warning| voice.warn(warning));

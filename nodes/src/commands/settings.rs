@@ -9,7 +9,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
 use super::majority::changes_the_zone;
-use crate::cli::{Command, NotifyCommand, SourceCommand};
+use crate::cli::{Command, NotifyCommand, SourceCommand, ZoneCommand};
 
 /// Whether a command may change settings, and does not write system data by itself.
 pub(super) fn may_change(command: &Command) -> bool {
@@ -18,7 +18,7 @@ pub(super) fn may_change(command: &Command) -> bool {
             false
         }
         Command::Key(_) | Command::Token(_) => false,
-        Command::Source(SourceCommand::Allow { .. }) => true,
+        Command::Source(SourceCommand::Allow { .. }) | Command::Zone(ZoneCommand::Upgrade) => true,
         Command::Notify(a) => !matches!(a.command, NotifyCommand::Ls | NotifyCommand::Test { .. }),
         command => changes_the_zone(command),
     }

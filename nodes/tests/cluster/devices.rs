@@ -207,7 +207,8 @@ fn no_folder_is_stored_as_another_devices() {
 
 #[test]
 fn a_second_source_of_a_path_is_refused_while_the_other_device_cannot_confirm_its_level() {
-    let mut zone = Zone::two("laptop");
+    let mut zone = Zone::at_level("1");
+    zone.join(1, "laptop");
     let laptop = own(&zone, 1, &[]);
     // One device alone does not raise the level.
     zone.ok(0, &["backup"]);

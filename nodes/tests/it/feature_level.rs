@@ -60,3 +60,32 @@ fn the_rise_to_level_5_asks_once_for_a_new_rescue_script() {
     b.says(0, &["zone", "upgrade"], "replace your copies of rescue.py");
     assert!(!b.expect(0, &["zone", "upgrade"]).contains("rescue.py"));
 }
+
+#[test]
+fn the_standard_rules_keep_the_level_that_init_was_given() {
+    let b = Bench::new();
+    b.says(0, &["init", "--feature-level", "2", "--retention", "standard"], "does not prune by itself");
+    assert_eq!(level(&b), 2);
+    b.says(0, &["retention", "show"], "7 daily");
+}
+
+#[test]
+fn the_rise_reaches_the_target_without_a_backup() {
+    let b = at_level(4);
+    b.write("src/letter", "dear");
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["zone", "upgrade"]);
+    b.write("words", b.words());
+    std::fs::remove_dir_all(b.path("zone")).unwrap();
+    b.expect(0, &["--passphrase-file", "words", "recover", "--target", "target", "--to", "out"]);
+    assert_eq!(level(&b), LEVEL);
+}
+
+#[test]
+fn a_continuous_source_raises_an_older_zone_to_level_4_and_no_further() {
+    let b = at_level(3);
+    b.write("src/letter", "dear");
+    b.expect(0, &["source", "add", "src", "--continuous"]);
+    b.expect(0, &["backup"]);
+    assert_eq!(level(&b), 4);
+}

@@ -19,7 +19,7 @@ use zoneward_zone::home::mirrors::{Records, Settings};
 use zoneward_zone::home::{HomeFile, files, io_at};
 
 use super::freshness::demand_newest;
-use super::system::write_system_to;
+use super::system::{NEW_RESCUE_SCRIPT_LEVEL, write_system_to};
 use crate::copies::first_target::{first_target, first_target_but};
 
 const RANDOM_LEN: usize = 8;
@@ -41,7 +41,7 @@ fn of_state(state: &State) -> Value {
         (store.copies, Vec::from_iter(disks))
     });
     let tagged = state.checkpoints.values().filter(|c| c.is_complete() && !c.tags.is_empty());
-    json!([
+    let settings = json!([
         zone,
         Vec::from_iter(state.nodes.values().map(edit_check::of_node)),
         Vec::from_iter(state.targets.values().map(edit_check::of_target)),
@@ -52,7 +52,9 @@ fn of_state(state: &State) -> Value {
         (policy.conditions, &policy.limits, policy.audits, &policy.names),
         store,
         Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
-    ])
+    ]);
+    // The rise must reach the targets at once. Below it, the digest must stay that of older releases in the zone.
+    if state.feature_level() >= NEW_RESCUE_SCRIPT_LEVEL { json!([settings, state.feature_level()]) } else { settings }
 }
 
 /// The digest of the settings in system data with these members.

@@ -39,7 +39,7 @@ fn writes_to_disk(zone: &Zone, choice: &Choice) -> bool {
 
 impl SectorTime {
     pub fn of(zone: &Zone, choice: &Choice) -> Result<Self, ZoneError> {
-        let open_max = match std::env::var_os(TEST_MS).map(|text| text.to_str()?.parse().ok()) {
+        let open_max = match zoneward_zone::test_switch::read(TEST_MS).map(|text| text.to_str()?.parse().ok()) {
             None => OPEN_MAX,
             Some(Some(ms)) => Duration::from_millis(ms),
             Some(None) => return Err(ZoneError::Sector(format!("{TEST_MS} is not a number: unset it"))),

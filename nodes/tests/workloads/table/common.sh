@@ -10,7 +10,7 @@
 # burn       leaves nothing of it
 # fresh      is how it looks on a new computer
 # back       destroys it, and restores it from the latest backup
-# beside     restores a copy beside it, and looks at that. A restore over it must be refused
+# beside     restores a copy beside it, and looks at that. If it has `--into`, a restore over it must be refused
 # by_hand    brings it back from the folder `rescued`, and looks at it
 # finds_odd  fails unless the thing called $ODD has come back
 # inventory  lists all that a backup could leave in it, such as files, users, slots and bitmaps

@@ -16,7 +16,10 @@ fill() {
     drop
     cli eval 'for i = 1, 2000 do redis.call("set", i, ARGV[1] .. i) end; redis.call("set", ARGV[2], 7)' 0 "$PLAIN" "$ODD"
 }
-look() { cli -n "${1:-0}" eval 'return redis.call("dbsize") .. redis.call("get", 77) .. redis.call("get", ARGV[1])' 0 "$ODD"; }
+look() {
+    cli -n "${1:-0}" eval 'local all = redis.call("keys", "*"); table.sort(all)
+        for i, key in ipairs(all) do all[i] = key .. "=" .. redis.call("get", key) end; return all' 0 | cksum
+}
 change() { cli set "new$RANDOM" "$PLAIN"; }
 ravage() { cli eval 'for i = 100, 2000 do redis.call("del", i) end' 0; }
 finds_odd() { same "$(cli eval 'return redis.call("get", ARGV[1])' 0 "$ODD")" 7; }

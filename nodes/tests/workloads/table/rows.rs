@@ -26,7 +26,7 @@ pub const ROWS: [(&str, Row); 14] = [
 ];
 
 const REFUSED: &str = "says 4 ZW-1401 backup";
-/// No row removes this file before row 13, so that row judges all earlier ones too.
+/// No row removes this file before row 13, so that row also judges the commands that earlier ones have typed.
 const NOTHING_RAN: &str = "not rm trap/sprung/ran";
 const SECOND_TARGET: &str = r#"zoneward target add "$PWD/second" --name second"#;
 
@@ -92,11 +92,11 @@ fn runs_on(it: &Fixture<'_>) {
     // The commands stand for a service that must stop for a backup. All sources are made ready before `slow` is read.
     it.types(
         r#"till is_well
-        zoneward source set "$SOURCE" --before "echo stopped >'$PWD/service'" --after "echo runs >'$PWD/service'"
+        zoneward source set "$SOURCE" --before "echo stop >>'$PWD/service'" --after "echo start >>'$PWD/service'"
         zoneward source add stream://slow --priority 9 \
             --command "cd '$PWD'; touch waiting; until [ -e go ]; do sleep 0.1; done; echo; [ ! -e fail ]""#,
     );
-    let runs = r#"same "$(<service)" runs; rm service; till is_well; look"#;
+    let runs = r#"same "$(tail -n 2 service | xargs)" 'stop start'; rm service; till is_well; look"#;
     for fault in [Signal::INT, Signal::KILL] {
         let backup = it.sh.begin(&["backup"]);
         until("the moment", || std::fs::remove_file(it.sh.path("waiting")).ok());
@@ -143,7 +143,8 @@ fn is_read_only_where_allowed(it: &Fixture<'_>) {
     if it.has("redirect") {
         it.reset();
         it.types(
-            "mkdir -pm 700 private; echo only-for-root >private/secret; redirect; zoneward backup || true
+            "mkdir -pm 700 private; echo only-for-root >private/secret; redirect
+            not zoneward backup >said 2>&1; grep 'others may change the link' said || not cat said >&2
             latest; not grep -rqa only-for-root out",
         );
     }

@@ -22,7 +22,7 @@ writes() { qmp own human-monitor-command "{\"command-line\": \"qemu-io $1 \\\"$2
 set_up() { bootable first.raw; }
 fill() { tear_down; rm -f copy; cp first.raw vda; head -c 64k first.raw >vdb; switch_on; }
 add() { zoneward source add $SOURCE --from "$PWD/qmp"; }
-look() { cksum <"${1:-vda}"; }
+look() { cat "${1:-vda}" vdb | cksum; }
 change() { writes vda 'write -P 1 1M 4k'; }
 ravage() { writes vda 'write -P 7 4k 3584k'; }
 empty() { writes vda 'write -z 0 4M'; writes vdb 'write -z 0 64k'; }
