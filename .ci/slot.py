@@ -16,26 +16,28 @@ from pathlib import Path
 TURN_SECONDS = 3 * 3600
 
 # In the order of the rotation. `.ci/run` has a function slot_NAME for each.
-SLOTS = ["cluster", "workloads", "chaos", "slow", "cases", "console", "faults", "seeds", "systems", "upgrades", "guests", "install"]
+SLOTS = ["cluster", "workloads", "chaos", "slow", "cases", "table", "console", "faults", "seeds", "systems", "upgrades", "guests", "install"]
 
 # The first row that matches a path counts. Its first slot is the one that the path concerns most.
 CONCERNS = [
     ("systems", "README.md docs/start.md docs/install.md docs/compose.md deploy/* chaos-tests/system/manual/*"),
     ("systems", "nodes/tests/browser/first_day.* nodes/src/commands/service.rs"),
     ("cluster", "docs/dev/api.md docs/*.json"),
+    ("table", "nodes/tests/workloads/table*"),
     ("workloads", "docs/databases* docs/docker.md docs/streams.md docs/home-server.md nodes/tests/workloads/*"),
     ("faults", "docs/rescue/*.py chaos-tests/src/* chaos-tests/support/* chaos-tests/system/mounts.sh chaos-tests/system/classes.sh"),
     ("", "*.md docs/* */fuzz/* chaos-tests/bench/* nodes/ops/src/words/catalog/*"),
     ("install", "*Cargo.toml Cargo.lock .cargo/* nodes/build.rs"),
     ("cases", ".ci/cases"),
-    ("workloads guests", "chaos-tests/system/guests/common.sh actors/restore/src/from_image.rs"),
+    ("workloads table guests", "chaos-tests/system/guests/common.sh actors/restore/src/from_image.rs"),
     ("guests", "chaos-tests/system/guests*"),
     ("upgrades", "chaos-tests/harness/*upgrade* consensus/src/state/command* nodes/ops/src/level.rs"),
     ("seeds", "chaos-tests/harness/src/seeds*"),
     ("chaos seeds upgrades", "chaos-tests/harness/* chaos-tests/system/moves.py"),
     ("console cluster", "nodes/http/src/web* nodes/http/src/console* nodes/pictures/* nodes/tests/browser/* nodes/src/commands/assistant*"),
-    ("workloads guests", "actors/sources/src/vm* actors/sources/src/disk*"),
-    ("workloads cases", "actors/sources/* targets/src/remote* targets/src/rclone* */src/*workload*"),
+    ("table workloads cases", "actors/sources/src/sanity* actors/sources/src/guard.rs actors/sources/src/leftovers.rs actors/sources/src/lib.rs"),
+    ("workloads table guests", "actors/sources/src/vm* actors/sources/src/disk*"),
+    ("workloads table cases", "actors/sources/* targets/src/remote* targets/src/rclone* */src/*workload*"),
     ("workloads cluster", "nodes/ops/src/sources/remote* nodes/ops/src/sources/drills* nodes/ops/src/sources/import*"),
     ("cluster", "nodes/http/* nodes/tests/cluster/* nodes/tests/support/* nodes/src/daemon*"),
     ("cluster chaos upgrades", "actors/src/* transport/*"),

@@ -17,7 +17,8 @@ finds_odd() { same "$(sql shop "select sum(n) from $odd")" 6; }
 is_well() { sql shop 'set lock_wait_timeout = 1; lock tables orders write'; }
 inventory() {
     sql mysql "show databases; show tables from shop; select user, host from user order by 1, 2; show slave hosts;
-        select variable_name from information_schema.system_variables where global_value_origin = 'SQL' order by 1"
+        select variable_name, global_value from information_schema.system_variables
+        where global_value_origin = 'SQL' and global_value != default_value order by 1"
 }
 omit() { sql shop 'create table prices(n int) with system versioning'; }
 ravage() {

@@ -2,7 +2,7 @@
 SOURCE=stream://main
 
 needs() { type getfattr; }
-fill() { { echo "$PLAIN"; seq 100000; } >dump; }
+fill() { rm -f dump; { echo "$PLAIN"; seq 100000; } >dump; }
 add() { zoneward source add $SOURCE --command "cat '$PWD/dump'"; }
 look() { cksum <dump; }
 change() { echo "$PLAIN $RANDOM" >>dump; }
