@@ -22,7 +22,7 @@
 # half       is how it looks after a restore that was cut
 # drill      proves its backup
 # omit       has the next backup leave something out, and name that with the words $OMITTED
-# redirect   puts a link that any user may change in its way, to the folder `private`
+# redirect   puts a link that any user may change in its way, to the folder `private`. A backup says $NOT_FOLLOWED
 #
 # These steps check nothing, and only some columns need them:
 #
@@ -35,6 +35,7 @@ own_tmp=${TMPDIR:-}
 if [ "$own_tmp" ]; then TMPDIR=$own_tmp; else unset TMPDIR; fi
 
 PLAIN=plain-7731
+NOT_FOLLOWED='others may change the link'
 # A shell that takes this name for code runs `ran`: without quotes, in single ones and in double ones.
 # shellcheck disable=SC2016 # It must stay text.
 ODD='-a'\''`ran`'\''b"c`ran` $(ran)";'

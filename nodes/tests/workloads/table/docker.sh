@@ -2,6 +2,7 @@
 # shellcheck source=/dev/null
 . "$TESTS/docker.sh"
 SOURCE=docker://$NAME
+NOT_FOLLOWED='.env, which this source does not store'
 OMITTED='outside, which this source does not store'
 
 needs() { is_root; command -v busybox; docker info; docker compose version || command -v docker-compose; }

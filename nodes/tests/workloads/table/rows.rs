@@ -144,7 +144,7 @@ fn is_read_only_where_allowed(it: &Fixture<'_>) {
         it.reset();
         it.types(
             "mkdir -pm 700 private; echo only-for-root >private/secret; redirect
-            zoneward backup >said 2>&1 || true; grep 'others may change the link' said || not cat said >&2
+            zoneward backup >said 2>&1 || true; grep -F \"$NOT_FOLLOWED\" said || not cat said >&2
             latest; not grep -rqa only-for-root out",
         );
     }
