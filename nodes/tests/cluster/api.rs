@@ -86,10 +86,15 @@ fn command(home: &std::path::Path, args: &[&str]) -> Command {
 
 impl Daemon {
     pub fn new() -> Self {
+        Self::made_with(&[])
+    }
+
+    /// With further options of `init`.
+    pub fn made_with(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (home, target) = (dir.path().join("home"), dir.path().join("target"));
         let args = ["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"];
-        exits(0, &mut command(&home, &args));
+        exits(0, command(&home, &args).args(options));
         Self::start(dir.into(), "home")
     }
 

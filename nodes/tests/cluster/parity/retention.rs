@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{Parity, Side};
+use crate::api::Daemon;
 use crate::support::{last_json, noise, text, until};
 
 const WEEK_S: u64 = 7 * 24 * 3600;
@@ -145,7 +146,8 @@ fn rules_grace_and_pruning_are_set_and_refused_alike() {
 
 #[test]
 fn pruning_waits_for_a_silent_device_on_both_fronts() {
-    let p = Parity::new(subject);
+    let older_zone = || Side::of(Daemon::made_with(&["--feature-level", "2"]));
+    let p = Parity { cli: older_zone(), rest: older_zone(), subject };
     // A device that never ran has not reported its release, and has no vote yet.
     for side in [&p.cli, &p.rest] {
         side.daemon.admit("laptop", &[]);
