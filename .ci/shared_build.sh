@@ -9,7 +9,7 @@ artifacts() {
   cargo "$@" -q --message-format json |
     jq -r 'select(.reason == "compiler-artifact") | "\(.filenames[0]) \(.features | join(","))"' | sort
 }
-of_trial=$(artifacts build "${options[@]}")
+of_trial=$(artifacts build --bin zoneward "${options[@]}")
 of_tests=$(artifacts test --workspace --no-run)
 apart=$(comm -23 <(echo "${of_trial:?}") <(echo "$of_tests"))
 if [ "$apart" ]; then
