@@ -31,6 +31,12 @@ impl Program {
         Ok(Self { name: name.into(), level, rank: 0, version, path })
     }
 
+    /// Whether a variable can shorten its day. From level 5 on, only a test build has that switch.
+    pub fn has_short_days(&self) -> bool {
+        self.level < 5
+            || output(Command::new("grep").args(["-qaF", "ZONEWARD_TEST_CHEAP_KEYS"]).arg(&self.path)).is_ok()
+    }
+
     /// Where the hosts see it.
     pub fn inside(&self) -> String {
         format!("{}/programs/{}", crate::world::WORK, self.name)

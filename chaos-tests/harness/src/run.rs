@@ -71,6 +71,9 @@ impl Job {
         ] {
             ensure!(!is_needed || sh(test).is_ok(), "this schedule needs {package}");
         }
+        if zone.day.is_some() {
+            ensure!(self.program("new")?.has_short_days(), "`day` needs a test build: cargo build -F test-build");
+        }
         let upgrades = schedule.all_steps().into_iter().filter(|step| step.kind.starts_with("upgrade"));
         upgrades
             .filter_map(|step| step.with.as_ref())

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::model::State;
 use zoneward_consensus::policy::AUTO_PRUNE_LEVEL;
 use zoneward_sectors::fsx;
 use zoneward_sectors::owner::RsaSize;
@@ -78,6 +79,15 @@ pub fn init(home: &Path, request: &Init<'_>, voice: &dyn Voice) -> Result<Made, 
     Ok(Made { kit: kit(&zone), zone, ruled })
 }
 
+/// The command that gives a new zone the standard rules, and keeps the level that it was made with.
+pub fn rules_advice(state: &State) -> &'static str {
+    if state.feature_level() >= AUTO_PRUNE_LEVEL {
+        SET_STANDARD
+    } else {
+        SET_STANDARD.trim_end_matches(" --prune auto")
+    }
+}
+
 fn set_rules(zone: &mut Zone, voice: &dyn Voice) -> Result<(), Failure> {
     let mut request = SetRetention { rules: Some(Some(standard())), ..SetRetention::default() };
     if zone.state().feature_level() >= AUTO_PRUNE_LEVEL {
@@ -86,7 +96,8 @@ fn set_rules(zone: &mut Zone, voice: &dyn Voice) -> Result<(), Failure> {
         voice.warn("the zone does not prune by itself, because that would shut the older release out. To free room: zoneward prune --apply");
     }
     let done = retention::set(&Context::of_zone(zone, || None), request);
-    let done = done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {SET_STANDARD}")))?;
+    let done =
+        done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {}", rules_advice(zone.state()))))?;
     done.warnings.iter().for_each(|warning| voice.warn(warning));
     Ok(())
 }

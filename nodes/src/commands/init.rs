@@ -4,7 +4,6 @@ use std::path::Path;
 
 use zoneward_ops::errors::Failure;
 use zoneward_ops::init::{Init, usual};
-use zoneward_ops::retention::SET_STANDARD;
 use zoneward_ops::targets::disks;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_zone::Zone;
@@ -70,7 +69,7 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     out.say("");
     out.say(match zone.state().policy.retention {
         Some(_) => "Old backups are deleted by the zone's rules: zoneward retention show".to_owned(),
-        None => format!("Every backup is kept. To keep fewer: {SET_STANDARD}"),
+        None => format!("Every backup is kept. To keep fewer: {}", zoneward_ops::init::rules_advice(zone.state())),
     });
     out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
     if let Some(link) = super::console::link_before_up(zone.home.dir(), out) {

@@ -11,10 +11,7 @@ pub(super) const OF_LOCK: &str = "ZONEWARD_TEST_LOCK_DAY_MS";
 const DAY_MS_MIN: u64 = 1_000;
 
 pub(crate) fn length_ms(variable: &str) -> Result<u64, Failure> {
-    // The harness shortens the day of installed programs and of releases too.
-    let value =
-        if variable == OF_HABITS { std::env::var_os(variable) } else { zoneward_zone::test_switch::read(variable) };
-    let Some(text) = value else { return Ok(DAY_MS) };
+    let Some(text) = zoneward_zone::test_switch::read(variable) else { return Ok(DAY_MS) };
     text.to_str().and_then(|t| t.parse().ok()).filter(|ms| (DAY_MS_MIN..=DAY_MS).contains(ms)).ok_or_else(|| {
         Failure::new(table::ACTORS_NOT_STARTED, format!("{variable} is no number from {DAY_MS_MIN} to {DAY_MS}"))
             .help("it is only for tests: unset it")

@@ -70,6 +70,15 @@ fn the_standard_rules_keep_the_level_that_init_was_given() {
 }
 
 #[test]
+fn the_advice_of_init_keeps_the_level_that_it_was_given() {
+    let b = Bench::new();
+    let said = b.expect(0, &["init", "--feature-level", "2"]);
+    let advice = said.lines().find_map(|line| line.split_once("To keep fewer: zoneward ")).unwrap().1;
+    b.expect(0, &Vec::from_iter(advice.split(' ')));
+    assert_eq!(level(&b), 2);
+}
+
+#[test]
 fn the_rise_reaches_the_target_without_a_backup() {
     let b = at_level(4);
     b.write("src/letter", "dear");
