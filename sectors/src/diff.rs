@@ -102,6 +102,8 @@ pub struct Counts {
     pub bytes: u64,
     pub new: u64,
     pub changed: u64,
+    /// Changed files whose stored version was modified later than they were.
+    pub older: u64,
     /// Files that seem not to have changed and are put again: what was stored of them is gone, or they were stored so soon
     /// after a change that another one may hide.
     pub again: u64,
@@ -290,6 +292,14 @@ impl Difference {
     }
 }
 
+/// Whether a file's time lies before the stored one, by more than a copy may have rounded it.
+fn is_older(now: &Meta, then: &Meta) -> bool {
+    let ms = |meta: &Meta| i128::from(meta.mtime.secs) * 1000 + i128::from(meta.mtime.nanos / 1_000_000);
+    // FAT keeps only even seconds, and exFAT hundredths.
+    let rounding_ms = if now.mtime.nanos == 0 { 2000 } else { 10 };
+    ms(now) + rounding_ms < ms(then)
+}
+
 impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>> Differ<W, B> {
     /// With `all`, every entry is put again, as for a full backup; with `whole`, unchanged ones are named too.
     pub fn new(walk: W, base: B, all: bool, whole: bool) -> Self {
@@ -430,6 +440,9 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             again = same && (racy || exchanged || seen.in_use.is_some() || self.is_gone(&b) || is_too_long);
             if same && !again {
                 return self.stays(b);
+            }
+            if kind == Kind::File && b.meta.kind == Kind::File && is_older(&seen.meta, &b.meta) {
+                self.counts.older += 1;
             }
             if !self.all && kind == Kind::File && is_large(&b) && seen.meta.size >= TRACKED_MIN {
                 seen.former = Some(Box::new(Former { extents: b.extents.clone(), gone: self.gone.clone() }));

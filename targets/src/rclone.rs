@@ -141,10 +141,22 @@ impl Rclone {
         command.arg(format!("unix://{}", socket.display()));
         command.args(["--ask-password=false", "--log-file=", "--use-json-log=false", "--dry-run=false"]);
         zoneward_base::child::without_secrets(&mut command);
+        for (name, _) in std::env::vars_os() {
+            if opens_port(&name.to_string_lossy()) {
+                command.env_remove(name);
+            }
+        }
         // Ctrl-C must not end it before the last write.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         command
     }
+}
+
+/// Whether a variable would add a listener to our socket, or change that one. Options of addresses add to their variables.
+fn opens_port(variable: &str) -> bool {
+    const OF_SERVERS: [&str; 3] = ["RC", "ADDR", "METRICS"];
+    let first_word = variable.strip_prefix("RCLONE_").and_then(|option| option.split('_').next());
+    first_word.is_some_and(|word| OF_SERVERS.contains(&word))
 }
 
 pub(crate) const UNKNOWN_REMOTE: &str =
@@ -171,6 +183,12 @@ pub(crate) fn without_queries(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn variables_of_listeners_are_told_from_those_of_remotes() {
+        assert!(["RCLONE_RC", "RCLONE_RC_ADDR", "RCLONE_ADDR", "RCLONE_METRICS_ADDR"].into_iter().all(opens_port));
+        assert!(!["RCLONE_CONFIG", "RCLONE_CONFIG_RC_TYPE", "RCLONE_WEBDAV_URL", "RC"].into_iter().any(opens_port));
+    }
 
     #[test]
     fn failures_are_taken_from_the_log_without_tokens() {

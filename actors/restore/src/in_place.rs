@@ -3,7 +3,10 @@
 use zoneward_consensus::devices::meet;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
+use zoneward_zone::device_records::DeviceRecords;
 
+use super::recover::not_back::is_held_back;
+use super::recover::pending;
 use super::{Held, sources_of};
 
 /// The sources of a checkpoint, sorted for a restore in place.
@@ -35,10 +38,12 @@ pub fn choose(zone: &Zone, checkpoint: CheckpointId, within: &[Vec<u8>]) -> Choi
     let is_named = |h: &Held| within.iter().any(|name| meet(name, &h.name));
     let named: Vec<_> = all.iter().filter(|h| is_named(h)).filter_map(source).collect();
     let is_displaced = |h: &Held| source(h).is_some_and(|s| named.iter().any(|other| s.clashes(other)));
+    let is_recovering = !matches!(pending(zone.home.dir()), Ok(None));
+    let records = if is_recovering { DeviceRecords::read(zone.home.dir()) } else { DeviceRecords::default() };
     // In a zone of level 1, a source that clashes with none comes to any device.
     let is_foreign = |h: &Held| {
         let is_anothers = source(h).is_some_and(|s| !s.is_on(zone.node()));
-        h.name != h.path || (is_anothers && state.separates_devices())
+        h.name != h.path || (is_anothers && state.separates_devices()) || is_held_back(&records, zone.node(), h.source)
     };
     let colliding = all.iter().filter(|h| is_named(h) && is_displaced(h)).cloned().collect();
     let (taken, left) = all.into_iter().partition(|h| !is_displaced(h) && (is_named(h) || !is_foreign(h)));

@@ -9,11 +9,15 @@ use zoneward_sources::{Here, live_path, require_allowed};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-/// The sources that are not allowed here, or that another device of the zone has read.
+/// The sources that are not allowed here, that another device of the zone has read, or whose files came from elsewhere.
 pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Result<BTreeSet<SourceId>, ZoneError> {
     let (state, me, allowed) = (zone.state(), zone.node(), zone.consent().paths()?);
     let is_own = |id: &SourceId| {
         let Some(source) = state.source_ever(*id) else { return false };
+        // Another computer, or another program's backup, has chosen these modes.
+        if source.is_remote() || source.taken_ms.is_some() {
+            return false;
+        }
         // A device that has left the zone is this one's predecessor only if its source was handed over.
         let is_heir = source.nodes == [me];
         let by_others = source.grounds.keys().any(|node| *node != me && (!is_heir || state.nodes.contains_key(node)));

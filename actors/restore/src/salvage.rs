@@ -1,8 +1,10 @@
 //! Writes the files that lie whole in sectors, where no catalog can say where they are (decision 0341).
 
+mod unknown;
+
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -11,21 +13,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, Timespec, Timestamps};
-use zoneward_consensus::model::State;
+use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::entry::Kind;
-use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, SourceId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, SourceId, TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pax::{Member, MemberKind, Reader};
 use zoneward_sectors::salvage::{Origin, members};
-use zoneward_sectors::sector_reader::SectorReader;
+use zoneward_sectors::sector_reader::Records;
 use zoneward_targets::Target;
 use zoneward_zone::Zone;
-use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::io_at;
+use zoneward_zone::errors::{BadDestination, ZoneError};
+use zoneward_zone::home::{io_at, real};
 use zoneward_zone::paths::is_within;
 
-use crate::recover::system::{Open, any_sector};
+use self::unknown::{Opened, Sorted};
+use crate::recover::system::Open;
 
 /// A file has this name until it is whole.
 const UNFINISHED: &str = ".zoneward-salvage";
@@ -36,6 +39,7 @@ const FAILED_MAX: usize = 1000;
 /// A source whose newest backup could not be restored whole.
 #[derive(Debug)]
 pub struct Wanted {
+    pub source: SourceId,
     pub path: Vec<u8>,
     /// The start of the backup that was restored instead. Members from then on replace its files.
     pub restored_ms: u64,
@@ -60,6 +64,13 @@ pub struct Salvaged {
     pub newer_sectors: u64,
     /// Segments that no copy has right, and sectors of which no copy can be opened.
     pub gaps: u64,
+    /// Some files from sectors whose time is destroyed. They may be newer or older than others.
+    pub undated: Vec<Vec<u8>>,
+    pub undated_count: u64,
+    /// Files on the targets that no state tells of, and whose header is destroyed.
+    pub unopened: Vec<CopyId>,
+    /// The folders that keep the files of several devices apart.
+    pub device_folders: BTreeSet<String>,
 }
 
 /// The names on the way to a file. Members spell `postgres://main` with one slash.
@@ -107,12 +118,59 @@ fn write(dir: &File, name: &[u8], member: &Member, reader: &mut Reader<impl io::
 
 /// The sectors on the targets that the zone's state does not know. If the newest system data is destroyed, they hold the
 /// newest backup.
-pub fn unknown(zone: &Zone) -> Vec<(TargetId, CopyId)> {
-    let of = |(id, target): (&TargetId, &Arc<dyn Target>)| {
-        let listed = target.list(zone.keys().alias(*id)).map(|listing| listing.sectors).unwrap_or_default();
-        Vec::from_iter(listed.into_iter().map(|(copy, _)| (*id, copy)))
-    };
-    zone.targets().iter().flat_map(of).filter(|(_, copy)| !zone.state().copies.contains_key(copy)).collect()
+#[derive(Debug, Default)]
+pub struct Unknown {
+    pub copies: Vec<(TargetId, CopyId)>,
+    /// The targets that could not be listed, and why.
+    pub unlisted: Vec<(TargetId, ZoneError)>,
+}
+
+impl Unknown {
+    pub fn of(zone: &Zone) -> Self {
+        let mut all = Self::default();
+        for id in zone.targets().keys().copied() {
+            match zoneward_backup::copies::found_again::unknown_on(zone, id) {
+                Ok(copies) => all.copies.extend(copies.into_iter().map(|copy| (id, copy))),
+                Err(e) => all.unlisted.push((id, e)),
+            }
+        }
+        all
+    }
+}
+
+/// The folder above a source's files, such as `laptop:`. It is empty unless another device has the same path.
+fn label_of(zone: &Zone, source: &Source) -> Vec<u8> {
+    let name = zone.state().name_on(zone.node(), source);
+    if name == source.path {
+        Vec::new()
+    } else {
+        name.split_inclusive(|b| *b == b':').next().unwrap_or_default().to_vec()
+    }
+}
+
+fn is_in(path: &[u8], source: &[u8]) -> bool {
+    let top = parts(source).join(&b'/');
+    top.is_empty() || is_within(path, &top)
+}
+
+/// The sectors that were packed for a source, if another device has one of the same path.
+fn own_sectors(state: &State, source: &Source) -> Option<BTreeSet<SectorId>> {
+    if !state.sources_ever().any(|other| source.clashes(other)) {
+        return None;
+    }
+    let mut all = BTreeSet::new();
+    for layer in state.layers.values().filter(|layer| layer.source == source.id) {
+        all.extend(layer.parts.iter().map(|part| part.sector));
+        // Older sectors may be another device's, which had the same content.
+        let is_new = |id: &&SectorId| state.sectors.get(id).is_some_and(|sector| sector.checkpoint == layer.checkpoint);
+        all.extend(layer.refs.iter().flatten().filter(is_new));
+    }
+    Some(all)
+}
+
+fn segment_of(copy: &Records, i: u64) -> Option<Vec<u8>> {
+    let mut plain = vec![0; copy.layout().segment_len(i)];
+    copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
 }
 
 /// The folder that gets the files, and what it has got.
@@ -129,15 +187,29 @@ struct Output<'a> {
 enum Age {
     Replaces,
     FillsIn,
+    /// It comes beside that file, with this copy in its name.
+    Unknown(CopyId),
 }
+
+/// The fate of the member with a path: its age, and the folder above it. `None`: it is not wanted.
+type Fate<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
 
 fn note<T>(some: &mut Vec<T>, count: &mut u64, one: T) {
     *count += 1;
     some.extend((some.len() < FAILED_MAX).then_some(one));
 }
 
+/// Fails if a folder lies in the home of any zone. Restored files are not encrypted, and no backup holds a home.
+pub fn require_no_home(to: &Path) -> Result<(), ZoneError> {
+    match zoneward_sectors::homes::around(&real(to)) {
+        Some(_) => Err(ZoneError::Destination { to: to.to_owned(), why: BadDestination::InOtherHome }),
+        None => Ok(()),
+    }
+}
+
 impl<'a> Output<'a> {
     fn open(to: &'a Path, stop: &'a AtomicBool) -> Result<Self, ZoneError> {
+        require_no_home(to)?;
         let root = File::open(to).map_err(io_at("open", to))?;
         Ok(Self { to, root, stop, written: HashSet::new(), done: Salvaged::default() })
     }
@@ -147,10 +219,17 @@ impl<'a> Output<'a> {
         Ok(self.done)
     }
 
-    fn put(&mut self, member: &Member, age: Age, origin: Origin, reader: &mut Reader<impl io::Read>) -> io::Result<()> {
-        let all = parts(&member.name);
+    fn put(
+        &mut self,
+        path: &[u8],
+        member: &Member,
+        age: Age,
+        origin: Origin,
+        reader: &mut Reader<impl io::Read>,
+    ) -> io::Result<()> {
+        let all = parts(path);
         let (Some((name, above)), MemberKind::Entry(kind)) = (all.split_last(), member.kind) else { return Ok(()) };
-        if age == Age::FillsIn && kind != Kind::File {
+        if age != Age::Replaces && kind != Kind::File {
             return Ok(());
         }
         let dir = folder_of(&self.root, above)?;
@@ -160,51 +239,80 @@ impl<'a> Output<'a> {
             // Its files are still to come.
             Kind::Dir if !is_contested => give(&folder_of(&dir, &[name])?, member, 0o700),
             Kind::Symlink if !is_there => fs::symlinkat(&member.link[..], &dir, *name)?,
-            Kind::File if !is_there || age == Age::Replaces => {
-                let end = if is_contested { BESIDE } else { b"" };
-                write(&dir, &[name, end].concat(), member, reader)
+            Kind::File if !is_there || age != Age::FillsIn => {
+                let end = match age {
+                    Age::Unknown(copy) if is_there => format!(".undated-{:.8}", copy.to_string()).into_bytes(),
+                    _ if is_contested => BESIDE.to_vec(),
+                    _ => Vec::new(),
+                };
+                write(&dir, &[name, &end[..]].concat(), member, reader)
                     .inspect_err(|_| _ = fs::unlinkat(&dir, UNFINISHED, AtFlags::empty()))?;
                 let done = &mut self.done;
                 done.files += 1;
                 done.bytes += member.real_size;
+                let written = [path, &end[..]].concat();
                 if origin == Origin::Uncertain {
-                    note(&mut done.uncertain, &mut done.uncertain_count, [&member.name[..], end].concat());
+                    note(&mut done.uncertain, &mut done.uncertain_count, written);
                 } else if age == Age::FillsIn {
-                    note(&mut done.older, &mut done.older_count, member.name.clone());
+                    note(&mut done.older, &mut done.older_count, written);
+                } else if age != Age::Replaces {
+                    note(&mut done.undated, &mut done.undated_count, written);
                 }
             }
             _ => return Ok(()),
         }
-        self.written.insert(sha256(&[&member.name]));
+        self.written.insert(sha256(&[path]));
         Ok(())
     }
 
-    /// Takes all files of these copies, which only the owner's keys open: the newest sector first, and each once.
-    fn take_unknown(
+    /// Takes all files of these sectors, which only the owner's keys open: the newest first, and each once. `folder_of` gives
+    /// the folder above a device's path.
+    fn take_dated(
         &mut self,
-        copies: &[(Open, CopyId)],
+        sorted: &Sorted<'_>,
         owner: &OwnerKeys,
-        is_wanted: &dyn Fn(&SectorReader) -> bool,
+        folder_of: &dyn Fn(NodeId, &[u8]) -> Vec<u8>,
     ) -> Result<(), ZoneError> {
-        let open = |(place, copy): &(Open, CopyId)| any_sector(place, *copy, owner, false).map(|(.., reader)| reader);
-        let order = |reader: SectorReader| Reverse((reader.trailer().created_ms, reader.trailer().sector));
-        let sorted = BTreeMap::from_iter(copies.iter().filter_map(|it| Some((order(open(it).filter(is_wanted)?), it))));
-        for reader in sorted.into_values().filter_map(open) {
+        self.done.unopened.extend(&sorted.unopened);
+        for (place, copy) in sorted.dated.values().rev().copied() {
+            let Some(Opened::Whole(reader)) = unknown::open(place, *copy, owner) else {
+                self.done.unopened.push(*copy);
+                continue;
+            };
             let segment = |i| {
                 let mut plain = vec![0; reader.layout().segment_len(i)];
                 reader.read_segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
             };
-            let has_files = self.take((reader.layout().segments(), &segment), &|_| Some(Age::Replaces))?;
+            let fate = |path: &[u8]| Some((Age::Replaces, folder_of(reader.trailer().packer, path)));
+            let has_files = self.take((reader.layout().segments(), &segment), &fate)?;
             self.done.newer_sectors += u64::from(has_files);
         }
         Ok(())
     }
 
-    /// Takes the files of one sector for which `age_of` has an answer. Returns whether it had any.
+    /// Like [`Self::take_dated`], for sectors without a time. They come last, and replace nothing.
+    fn take_undated(
+        &mut self,
+        sorted: &Sorted<'_>,
+        owner: &OwnerKeys,
+        folder_of: &dyn Fn(NodeId, &[u8]) -> Vec<u8>,
+    ) -> Result<(), ZoneError> {
+        for (place, copy) in sorted.undated.iter().copied() {
+            let Some(Opened::Undated(records, device)) = unknown::open(place, *copy, owner) else {
+                self.done.unopened.push(*copy);
+                continue;
+            };
+            let fate = |path: &[u8]| Some((Age::Unknown(*copy), folder_of(device, path)));
+            self.take((records.layout().segments(), &|i| segment_of(&records, i)), &fate)?;
+        }
+        Ok(())
+    }
+
+    /// Takes the files of one sector that have a fate. Returns whether it had any.
     fn take(
         &mut self,
         (count, segment): (u64, &dyn Fn(u64) -> Option<Vec<u8>>),
-        age_of: &dyn Fn(&[u8]) -> Option<Age>,
+        fate: Fate<'_>,
     ) -> Result<bool, ZoneError> {
         let (lost, stop, mut has_any) = (RefCell::new(HashSet::new()), self.stop, false);
         let segments = |i| {
@@ -219,13 +327,22 @@ impl<'a> Output<'a> {
             let all = parts(&member.name);
             let is_plain = all.iter().all(|part| ![&b"."[..], b".."].contains(part))
                 && all.first().is_some_and(|top| *top != b".zoneward");
-            let is_wanted = is_plain && !self.written.contains(&sha256(&[&member.name]));
-            let Some(age) = age_of(&all.join(&b'/')).filter(|_| is_wanted) else { return Ok(()) };
+            let mut path = all.join(&b'/');
+            if !is_plain {
+                return Ok(());
+            }
+            let Some((age, folder)) = fate(&path) else { return Ok(()) };
+            if !folder.is_empty() {
+                path = [folder, path].join(&b'/');
+            }
+            if !matches!(age, Age::Unknown(_)) && self.written.contains(&sha256(&[&path])) {
+                return Ok(());
+            }
             has_any = true;
-            match self.put(member, age, origin, reader) {
+            match self.put(&path, member, age, origin, reader) {
                 Err(e) if e.kind() != io::ErrorKind::StorageFull => {
                     let done = &mut self.done;
-                    note(&mut done.failed, &mut done.failed_count, (member.name.clone(), e.to_string()));
+                    note(&mut done.failed, &mut done.failed_count, (path, e.to_string()));
                     Ok(())
                 }
                 put => put,
@@ -240,52 +357,72 @@ impl<'a> Output<'a> {
     }
 }
 
-/// Writes the newest whole version of each file of these sources below `to`. With the `owner`'s keys, it also writes all
-/// files of the [`unknown`] sectors that are newer.
+/// Writes the newest whole version of each file of these sources below `to`. With the owner's keys, it also writes all
+/// files of the `unknown` sectors that are newer.
 pub fn salvage(
     zone: &Zone,
     wanted: &[Wanted],
-    owner: Option<&OwnerKeys>,
+    unknown: Option<(&Unknown, &OwnerKeys)>,
     to: &Path,
     stop: &AtomicBool,
 ) -> Result<Salvaged, ZoneError> {
     let state = zone.state();
-    let opener = zone.opener();
     let mut output = Output::open(to, stop)?;
-    if let Some(owner) = owner {
-        let place = |id| Some(Open::new(String::new(), zone.keys().alias(id), zone.targets().get(&id)?.clone()));
-        let copies = Vec::from_iter(unknown(zone).into_iter().filter_map(|(id, copy)| Some((place(id)?, copy))));
-        let newest_ms = state.newest().map_or(0, |c| c.started_ms);
-        output.take_unknown(&copies, owner, &|it| {
-            it.trailer().created_ms >= newest_ms && !state.sectors.contains_key(&it.trailer().sector)
-        })?;
-    }
+    let Some((unknown, owner)) = unknown else {
+        take_known(&mut output, zone, wanted)?;
+        return output.close();
+    };
+    let place = |id| Some(Open::new(String::new(), zone.keys().alias(id), zone.targets().get(&id)?.clone()));
+    let copies = Vec::from_iter(unknown.copies.iter().filter_map(|(id, copy)| Some((place(*id)?, *copy))));
+    let newest_ms = state.newest().map_or(0, |c| c.started_ms);
+    let sorted = Sorted::of(&copies, owner, &|it| {
+        it.trailer().created_ms >= newest_ms && !state.sectors.contains_key(&it.trailer().sector)
+    });
+    let folder_of = |device: NodeId, path: &[u8]| {
+        let around = Vec::from_iter(state.sources_ever().filter(|source| is_in(path, &source.path)));
+        // A recovery has given the sources of the device that it replaced to this one.
+        let own = around
+            .iter()
+            .find(|source| source.is_on(device))
+            .or(around.iter().find(|source| source.is_on(zone.node())));
+        own.or(around.first()).map(|source| label_of(zone, source)).unwrap_or_default()
+    };
+    output.take_dated(&sorted, owner, &folder_of)?;
+    take_known(&mut output, zone, wanted)?;
+    output.take_undated(&sorted, owner, &folder_of)?;
+    output.close()
+}
+
+fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[Wanted]) -> Result<(), ZoneError> {
+    let state = zone.state();
+    let opener = zone.opener();
     let since_ms = wanted.iter().map(|it| if it.has_gaps { 0 } else { it.restored_ms }).min().unwrap_or(u64::MAX);
     let mut sectors =
         Vec::from_iter(state.sectors.values().filter(|s| s.is_sealed() && !s.system && s.created_ms >= since_ms));
     sectors.sort_by_key(|s| Reverse(s.created_ms));
-    let tops = Vec::from_iter(wanted.iter().map(|it| (parts(&it.path).join(&b'/'), it)));
+    let sources = wanted.iter().filter_map(|it| Some((it, state.source_ever(it.source)?)));
+    let sources = Vec::from_iter(sources.map(|(it, source)| (it, label_of(zone, source), own_sectors(state, source))));
     for sector in sectors {
+        let inside =
+            Vec::from_iter(sources.iter().filter(|(.., own)| own.as_ref().is_none_or(|own| own.contains(&sector.id))));
+        if inside.is_empty() {
+            continue;
+        }
         let copies = state.copies.values().filter(|c| c.sector == sector.id && !c.is_open());
         let copies = Vec::from_iter(copies.filter_map(|c| opener.records(c).ok()));
-        let segment = |i| {
-            copies.iter().find_map(|copy| {
-                let mut plain = vec![0; copy.layout().segment_len(i)];
-                copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
-            })
-        };
-        let age_of = |path: &[u8]| {
-            let (_, source) = tops.iter().find(|(top, _)| top.is_empty() || is_within(path, top))?;
+        let segment = |i| copies.iter().find_map(|copy| segment_of(copy, i));
+        let fate = |path: &[u8]| {
+            let (source, label, _) = inside.iter().find(|(source, ..)| is_in(path, &source.path))?;
             if sector.created_ms >= source.restored_ms {
-                Some(Age::Replaces)
+                Some((Age::Replaces, label.clone()))
             } else {
-                source.has_gaps.then_some(Age::FillsIn)
+                source.has_gaps.then(|| (Age::FillsIn, label.clone()))
             }
         };
         let count = copies.first().map_or(u64::from(sector.raw_len > 0), |copy| copy.layout().segments());
-        output.take((count, &segment), &age_of)?;
+        output.take((count, &segment), &fate)?;
     }
-    output.close()
+    Ok(())
 }
 
 /// Like [`salvage`], for a target whose system data is all destroyed.
@@ -299,7 +436,12 @@ pub fn without_state(
     let listed = target.list(alias)?.sectors.into_iter();
     let copies = Vec::from_iter(listed.map(|(copy, _)| (Open::new(String::new(), alias, target.clone()), copy)));
     let mut output = Output::open(to, stop)?;
-    output.take_unknown(&copies, owner, &|_| true)?;
+    let sorted = Sorted::of(&copies, owner, &|_| true);
+    let folders = sorted.folders();
+    let folder_of = |device: NodeId, _: &[u8]| folders.get(&device).cloned().unwrap_or_default().into_bytes();
+    output.take_dated(&sorted, owner, &folder_of)?;
+    output.take_undated(&sorted, owner, &folder_of)?;
+    output.done.device_folders = folders.values().filter(|folder| to.join(folder).exists()).cloned().collect();
     output.close()
 }
 

@@ -9,8 +9,11 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::reading::ReadOptions;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_zone::device_records::Leave;
 use zoneward_zone::home::consent::Consent;
+use zoneward_zone::home::mirrors::Records;
 use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::store_mark;
 
 use crate::Here;
 
@@ -127,6 +130,49 @@ pub fn in_force(here: Here<'_>) -> Result<Vec<&Source>, HomeError> {
         may_read && source.reading.commands().all(|(what, c)| lines.contains(&line(source.id, what, c)))
     };
     Ok(state.sources.values().filter(|source| source.is_on(me)).filter(is_allowed).collect())
+}
+
+/// Stands for the folder in which a device has a mirror of a source, or the live one beside mirrors.
+pub fn mirror_permit(source: SourceId, path: &[u8]) -> Digest {
+    sha256(&[b"mirror\0", &source.0, path])
+}
+
+/// Stands for a folder that a device has given to the store.
+pub fn disk_permit(path: &str) -> Digest {
+    sha256(&[b"store-disk\0", path.as_bytes()])
+}
+
+/// The consent that this device signs for its successor. Each part rests on its home or its disks, never on the state alone.
+pub fn leave(here: Here<'_>) -> Result<Leave, HomeError> {
+    let Here { home, state, node: me } = here;
+    let mut leave = Leave::default();
+    for source in in_force(here)? {
+        leave.permits.insert(permit(state, me, source));
+        if let Some(live) = source.mirrors.folders.get(&me)
+            && source.is_live_on(me)
+            && state.folder_read_by(me, source).is_some_and(|place| place.as_os_str().as_encoded_bytes() == live.path)
+        {
+            leave.permits.insert(mirror_permit(source.id, &live.path));
+        }
+    }
+    for source in state.sources.values().filter(|source| source.mirrors.folders.contains_key(&me)) {
+        let typed = Records::of(home, source.id).intent_log()?.path;
+        if !typed.is_empty() {
+            leave.permits.insert(mirror_permit(source.id, &typed));
+        }
+    }
+    for disk in state.engine_on(me).into_iter().flat_map(|engine| &engine.disks) {
+        if store_mark::is_there(disk) {
+            leave.permits.insert(disk_permit(&disk.path));
+        }
+    }
+    let paths = Consent { home, state, me }.paths()?;
+    for source in state.sources_ever() {
+        if state.folder_read_by(me, source).is_some_and(|place| !paths.iter().any(|path| place.starts_with(path))) {
+            leave.closed.insert(source.id);
+        }
+    }
+    Ok(leave)
 }
 
 /// Release 0.3 had one line for both purposes. For the workloads of other devices it now allows only drills.

@@ -15,6 +15,7 @@ mod server;
 mod site;
 mod sizes;
 pub mod stored;
+pub mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
@@ -38,7 +39,7 @@ use super::facts::{Facts, Nature};
 use super::folder::rules::left_out;
 use super::ready::{Ready, Shape};
 use super::survey::Survey;
-use super::{Admitted, Cleaning, Depth, Leaving, Pass, SourceKind};
+use super::{Admitted, Cleaning, Depth, Leaving, Pass, Purpose, SourceKind};
 use crate::database::log_archive::slots;
 use crate::shared::dump::{Dump, Measured, Member};
 use crate::shared::tool::Patience;
@@ -152,6 +153,11 @@ trait Engine: Sync {
         Ok(Vec::new())
     }
 
+    /// Gives a private copy that has just started what the stored server had besides its data. Returns warnings.
+    fn equip(&self, _copy: &Server, _: &stored::Stored) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
     /// Loads stored databases under names that the server does not have.
     fn load(&self, load: &mut Load<'_>) -> Result<()>;
 
@@ -218,7 +224,8 @@ impl SourceKind for DatabaseServer {
     }
 
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
-        let prepared = workload::begin(pass, source)?;
+        let mut prepared = workload::begin(pass, source)?;
+        prepared.notes.extend(unfinished_loads(pass, source).map_err(|e| e.of(&source.path))?);
         if source.continuous {
             return log_archive::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
         }
@@ -259,6 +266,17 @@ impl SourceKind for DatabaseServer {
         };
         Vec::from_iter(released.err())
     }
+}
+
+/// Refuses or names a database that is half loaded. `--allow-empty` confirms it as it is.
+fn unfinished_loads(pass: Pass<'_>, source: &Source) -> Result<Option<String>> {
+    unfinished::before_backup(pass.zone.home.dir(), source.id, || {
+        if pass.allow_empty && pass.purpose == Purpose::Backup {
+            return Ok(BTreeSet::new());
+        }
+        let engine = engine_of(source)?;
+        engine.databases(&Server::of(source, engine.defaults(), &Patience::of(source, pass.stop))?)
+    })
 }
 
 /// Waits until the server of a source answers, which has just been started.

@@ -11,6 +11,7 @@ pub(crate) mod pause;
 pub(crate) mod project;
 mod revival;
 mod sizes;
+mod variables;
 
 use std::path::Path;
 

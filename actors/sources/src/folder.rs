@@ -112,9 +112,12 @@ pub fn not_storable(place: &Path) -> Option<&'static str> {
         .then_some("it is a device, pipe or socket, and only files and folders are stored: write its content to a file")
 }
 
-/// The path of a source on a node, with links not followed.
+/// The path of a source on a node, with links not followed. The name of an import is none.
 fn place_of(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
-    live_path(state, node, &source.path).ok_or_else(|| ZoneError::Unmapped { path: source_path(source) })
+    match live_path(state, node, &source.path) {
+        Some(place) if source.taken_ms.is_none() => Ok(place),
+        _ => Err(ZoneError::Unmapped { path: source_path(source) }),
+    }
 }
 
 /// The current path of a source on a node: all links are followed, its own too.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::path::PathBuf;
 
-use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_consensus::model::{Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::consent::Consent;
@@ -31,7 +31,7 @@ fn require_own(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
         // On this device the same name means other content.
         return Err(ZoneError::Elsewhere { path: source_path(source), devices: devices_of(here.state, source) });
     }
-    kind_in(here.state, &source.path).check_allowed(here, source)
+    kind_in(here.state, source).check_allowed(here, source)
 }
 
 /// For trying a source's settings, which stores nothing.
@@ -66,9 +66,9 @@ pub fn keep_write_only(here: Here<'_>, source: &Source) -> Result<(), ZoneError>
     Ok(consent(here).close(source.id, &place_of(here, source), readable)?)
 }
 
-/// The sources that a recovered device may read: those that the devices which it replaces have stored. They may have refused
-/// the rest. `state` is that of the lost zone.
-pub fn inherited(state: &State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
+/// The sources that the devices which a recovered one replaces have stored. They may have refused the rest. `state` is that
+/// of the lost zone.
+pub fn stored_by_replaced(state: &State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
     let stored = BTreeSet::from_iter(state.layers.values().map(|layer| layer.source));
     let was_read_by_own = |source: &&Source| {
         // A device that has left has handed its sources over.
@@ -87,15 +87,24 @@ pub fn adopt(here: Here<'_>, inherited: &BTreeSet<SourceId>) -> Result<(), ZoneE
     let was_write_only = |source: &&Source| {
         let layer = here.state.newest_version(source.id).and_then(|version| here.state.layers.get(&version.layer));
         let mut sectors = layer.into_iter().flat_map(|l| &l.parts).filter_map(|p| here.state.sectors.get(&p.sector));
-        let refusal = |c: &Checkpoint| match c.refused.iter().find(|r| r.source == source.id && !r.was_away()) {
-            Some(refused) => (refused.code == ZoneError::WAS_WRITE_ONLY).then_some(true),
-            None => c.content_of(source.id).filter(|task| task.state == TaskState::Done).map(|_| false),
-        };
         sectors.any(|sector| sector.write_only)
-            || here.state.complete().into_iter().rev().find_map(refusal) == Some(true)
+            || last_refusal(here.state, source.id) == Some(ZoneError::WAS_WRITE_ONLY)
     };
     let own = here.state.sources.values().filter(|source| source.is_on(here.node));
     own.filter(was_write_only).try_for_each(|source| keep_write_only(here, source))
+}
+
+/// The error number of a source's refusal, unless it was read since.
+pub fn last_refusal(state: &State, source: SourceId) -> Option<u16> {
+    for checkpoint in state.complete().into_iter().rev() {
+        if let Some(refused) = checkpoint.refused.iter().find(|r| r.source == source && !r.was_away()) {
+            return Some(refused.code);
+        }
+        if checkpoint.content_of(source).is_some_and(|task| task.state == TaskState::Done) {
+            return None;
+        }
+    }
+    None
 }
 
 /// Notes that a person on this device has chosen to let the zone read a source's backups.

@@ -51,7 +51,7 @@ pub fn clean_up(cleaning: Cleaning<'_>) -> Vec<ZoneError> {
 
 /// Takes out of a live service what it kept for a source as that was `before`, unless the state still needs it.
 pub fn release(here: Here<'_>, before: &Source) -> Vec<ZoneError> {
-    kind_in(here.state, &before.path).release(Leaving::Source(here, before))
+    kind_in(here.state, before).release(Leaving::Source(here, before))
 }
 
 /// The workloads that this device reads, for [`release_all`]. A wipe deletes the consent to them early.

@@ -24,6 +24,7 @@ pub mod folder;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod guard;
+pub mod import;
 mod leftovers;
 pub mod ready;
 pub mod remote;
@@ -133,7 +134,7 @@ trait SourceKind: Reviver + Sync {
 }
 
 /// Stopped containers are started first: a command after a source, or a database, may need them.
-const KINDS: [&dyn SourceKind; 8] = [
+const KINDS: [&dyn SourceKind; 9] = [
     &docker::Docker,
     &folder::Folder,
     &vm::Vm,
@@ -142,11 +143,18 @@ const KINDS: [&dyn SourceKind; 8] = [
     &stream::Stream,
     &bucket::BucketKind,
     &remote::RemoteKind,
+    &import::Import,
 ];
 
-/// Like [`kind_of`], for a dfs name too.
-fn kind_in(state: &State, name: &[u8]) -> &'static dyn SourceKind {
-    if state.bucket_of(name).is_some() { &bucket::BucketKind } else { kind_of(name) }
+/// Like [`kind_of`], also for the kinds that a name does not tell.
+fn kind_in(state: &State, source: &Source) -> &'static dyn SourceKind {
+    if source.taken_ms.is_some() {
+        &import::Import
+    } else if state.bucket_of(&source.path).is_some() {
+        &bucket::BucketKind
+    } else {
+        kind_of(&source.path)
+    }
 }
 
 fn kind_of(name: &[u8]) -> &'static dyn SourceKind {
@@ -169,11 +177,11 @@ pub fn probe(here: Here<'_>, source: &Source, stop: &Arc<AtomicBool>) -> Result<
 
 /// Fails if this device cannot read a source, or must never store it. The source need not be added or allowed yet.
 pub fn check(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
-    kind_in(here.state, &source.path).check(here, source)
+    kind_in(here.state, source).check(here, source)
 }
 
 pub fn prepare(pass: Pass<'_>, source: &Admitted) -> Result<Ready, ZoneError> {
-    kind_in(pass.zone.state(), &source.path).prepare(pass, source)
+    kind_in(pass.zone.state(), source).prepare(pass, source)
 }
 
 /// The path of a source's name on a node, with links not followed. `None` if the name has no folder there: then it has no

@@ -18,6 +18,7 @@ use super::stream::strict_shell;
 use super::vm::new_machine::Revived;
 use super::{Here, allowed, kind_of, require_allowed, source_path};
 use crate::shared::image::started::Started;
+use crate::shared::scratch::Scratch;
 use crate::shared::tool::{Patience, Tool};
 
 pub const ONLY_DISKS: &str = "with --into, --overwrite takes only always, and only for a disk";
@@ -42,6 +43,11 @@ pub(super) trait Reviver {
     }
 
     fn start(&self, _: &Revival<'_>, _: &Path) -> Result<Warned<Running>, Unrevived> {
+        Err(NOT_STARTABLE)
+    }
+
+    /// Starts a private copy that nobody keeps, under a user of its own.
+    fn start_temporary(&self, _: &Revival<'_>, _: &Scratch) -> Result<Warned<Running>, Unrevived> {
         Err(NOT_STARTABLE)
     }
 
@@ -170,6 +176,19 @@ impl<'a> Revival<'a> {
     /// Starts a private copy in a new folder.
     pub fn start(&self, dir: &Path) -> Result<Warned<Running>, Unrevived> {
         kind_of(self.name().as_bytes()).start(self, dir)
+    }
+
+    /// Like [`Self::start`], for a database server in a temporary folder.
+    pub fn start_temporary(&self, scratch: &Scratch) -> Result<Warned<Running>, Unrevived> {
+        kind_of(self.name().as_bytes()).start_temporary(self, scratch)
+    }
+
+    /// Whether this device backs the source up, with the consent of a person here.
+    pub fn is_own(&self) -> bool {
+        let here = Here::of(self.zone);
+        self.held.is_some_and(|(_, source)| {
+            source.is_on(here.node) && require_allowed(here, source, allowed::Use::Read).is_ok()
+        })
     }
 
     /// The name of the source.

@@ -100,7 +100,7 @@ fn facts_before(zone: &Zone, source: &Source) -> Result<Option<Facts>, ZoneError
     if let Some(record) = Record::of(zone, source) {
         return Ok(record.facts.filter(|_| record.excludes == excludes_of(source)));
     }
-    match kind_in(zone.state(), &source.path).stored_facts(zone, last, source) {
+    match kind_in(zone.state(), source).stored_facts(zone, last, source) {
         Err(ZoneError::Interrupted) => Err(ZoneError::Interrupted),
         Err(_) if is_new_here(zone, source) && !source.write_only => Err(refusal(source, UNPROVEN)),
         Err(e) => {
@@ -132,7 +132,7 @@ pub fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), 
         return Ok(());
     }
     let zone = pass.zone;
-    let kind = kind_in(zone.state(), &source.path);
+    let kind = kind_in(zone.state(), source);
     let place = kind.check_place(zone, source, scan);
     // On a new device, an empty folder is one that is not back yet.
     if kind.nature(source) == Nature::Files && matches!(place, Ok(()) | Err(ZoneError::SourceEmpty { .. })) {
@@ -169,7 +169,7 @@ pub struct Judgement {
 /// Refuses a source that is no folder by what was packed of it, or tells of a sudden change.
 pub fn judge(zone: &Zone, reading: Reading<'_>) -> Result<Judgement, ZoneError> {
     let Reading { checkpoint, source, facts, .. } = reading;
-    let nature = kind_in(zone.state(), &source.path).nature(source);
+    let nature = kind_in(zone.state(), source).nature(source);
     let known = Record::of(zone, source);
     let has_same_parts = known.as_ref().is_none_or(|record| record.excludes == excludes_of(source));
     let mut record = known.unwrap_or_default();

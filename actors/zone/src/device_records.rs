@@ -19,7 +19,7 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, NodeId};
 
 pub use self::loss::{Item, Loss, LostFolder};
-pub use self::settings::{Private, Settings, Signed};
+pub use self::settings::{Leave, Private, Settings, Signed};
 use crate::home::{HomeError, HomeFile, files, io_at};
 use crate::log::dropped;
 

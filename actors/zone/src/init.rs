@@ -74,7 +74,7 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let mut targets: Vec<(&TargetAccess, Arc<dyn Target>)> = Vec::new();
     let mut made: Vec<Made> = Vec::new();
     for place in &new.targets {
-        let (target, new) = make_target(place, false)?;
+        let (target, new) = make_target(place, false, &|_| false)?;
         targets.push((place, target));
         made.extend(new);
     }
@@ -134,13 +134,18 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
 
 /// Makes a target that stays, whatever comes.
 pub fn create_target(place: &TargetAccess, shared: bool) -> Result<Arc<dyn Target>, ZoneError> {
-    let (target, made) = make_target(place, shared)?;
+    let (target, made) = make_target(place, shared, &|_| false)?;
     made.into_iter().for_each(Made::keep);
     Ok(target)
 }
 
-/// Makes a target. One that was made before and never used, as a cut `init` leaves it, is taken as it is.
-fn make_target(place: &TargetAccess, shared: bool) -> Result<(Arc<dyn Target>, Option<Made>), ZoneError> {
+/// Makes a target. One that was made before and never used, as a cut `init` leaves it, is taken as it is. So is one
+/// that `is_former`: the zone has removed it.
+fn make_target(
+    place: &TargetAccess,
+    shared: bool,
+    is_former: &dyn Fn(&dyn Target) -> bool,
+) -> Result<(Arc<dyn Target>, Option<Made>), ZoneError> {
     let TargetAccess { url, credentials } = place;
     let made = Made::begin(url);
     match zoneward_targets::create(url, made.id(), Existing::Refuse, credentials.as_ref()) {
@@ -148,10 +153,17 @@ fn make_target(place: &TargetAccess, shared: bool) -> Result<(Arc<dyn Target>, O
         // A silent server is not waited for twice.
         Err(silent @ TargetError::Unreachable { .. }) => Err(silent.into()),
         Err(refused) => match zoneward_targets::open(url, None, credentials.as_ref()) {
-            Ok(t) if shared || never_used(t.as_ref()).is_ok_and(|never| never) => Ok((Arc::from(t), None)),
+            Ok(t) if shared || is_former(t.as_ref()) || never_used(t.as_ref()).is_ok_and(|never| never) => {
+                Ok((Arc::from(t), None))
+            }
             _ => Err(refused.into()),
         },
     }
+}
+
+/// Whether a target has a folder of the zone with these keys.
+fn has_folder_of(target: &dyn Target, keys: &ZoneKeys) -> bool {
+    target.list_zones().is_ok_and(|all| all.contains(&keys.alias(target.id())))
 }
 
 /// Whether no zone has stored anything on a target: an `init` that was cut may have left an owner's sealed key there.
@@ -213,7 +225,8 @@ pub fn add_target(
     domain: Option<String>,
     shared: bool,
 ) -> Result<TargetId, ZoneError> {
-    let (target, made) = make_target(place, shared)?;
+    let is_former = |t: &dyn Target| !zone.state().targets.contains_key(&t.id()) && has_folder_of(t, zone.keys());
+    let (target, made) = make_target(place, shared, &is_former)?;
     let id = target.id();
     let keys = zone.keys().clone();
     record_target(zone, &keys, name, place, domain, target.clone())?;
@@ -231,7 +244,7 @@ pub fn try_target<T>(
     shared: bool,
     look: impl FnOnce(&Arc<dyn Target>) -> T,
 ) -> Result<T, ZoneError> {
-    let (target, mut made) = make_target(place, shared)?;
+    let (target, mut made) = make_target(place, shared, &|t| has_folder_of(t, keys))?;
     made.iter_mut().for_each(|m| m.used_by(keys));
     Ok(look(&target))
 }

@@ -37,6 +37,7 @@ pub mod sealed_key;
 pub mod secrets;
 pub mod side_state;
 pub mod speed_limits;
+pub mod store_mark;
 pub mod test_switch;
 
 use std::collections::BTreeSet;
@@ -355,7 +356,7 @@ impl Zone {
         self.owner_keys.is_some()
     }
 
-    pub(crate) fn owner_keys(&self) -> Option<Arc<OwnerKeys>> {
+    pub fn owner_keys(&self) -> Option<Arc<OwnerKeys>> {
         self.owner_keys.clone()
     }
 

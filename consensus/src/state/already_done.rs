@@ -117,7 +117,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             let is_stored = |id| state.checkpoints.get(id).is_some_and(Checkpoint::is_complete);
             parcel.backup.as_ref().is_none_or(|backup| is_stored(&backup.checkpoint.id))
                 && parcel.sectors.iter().all(|s| state.sectors.contains_key(&s.id))
-                && parcel.leftovers.iter().all(|k| state.copies.contains_key(&k.id))
+                && parcel.leftovers.iter().chain(&parcel.found).all(|k| state.copies.contains_key(&k.id))
         }
         Command::Credit { credit_ms } => state.nodes.get(&node).is_some_and(|n| n.credit_ms >= *credit_ms),
         Command::OpenLayer { layer, .. } => state.layers.contains_key(layer),

@@ -162,10 +162,13 @@ impl State {
         }
     }
 
-    /// The folder or file that a node reads for a source; `None` if the node is not one of its readers.
+    /// The folder or file that a node reads for a source; `None` if the node is not one of its readers. The name of an import
+    /// is only a label.
     pub fn folder_read_by(&self, node: NodeId, source: &Source) -> Option<PathBuf> {
-        let place = self.place_on(node, &source.path).filter(|_| source.is_on(node))?;
-        Some(OsString::from_vec(place).into())
+        if !source.is_on(node) || source.taken_ms.is_some() {
+            return None;
+        }
+        Some(OsString::from_vec(self.place_on(node, &source.path)?).into())
     }
 
     /// The bucket that a name lies in.

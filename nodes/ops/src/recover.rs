@@ -18,12 +18,14 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_restore::moment::View;
+use zoneward_restore::recover::not_back::is_held_back;
 use zoneward_restore::recover::{Doubt, Found, find, finish, pending, take_over, zones_on};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Target;
+use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
 use zoneward_zone::home::{Home, HomeError};
@@ -273,8 +275,10 @@ pub fn end(home: &Path) -> Result<(), Failure> {
         return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
     }
     let release = |zone: Zone| {
-        let own = zone.state().sources.values().filter(|source| source.is_on(zone.node()));
-        zoneward_sources::sanity::note_back(&zone, &Vec::from_iter(own.map(|source| source.id)))
+        let records = DeviceRecords::read(home);
+        let own = zone.state().sources.values().filter(|source| source.is_on(zone.node())).map(|source| source.id);
+        let back = Vec::from_iter(own.filter(|id| !is_held_back(&records, zone.node(), *id)));
+        zoneward_sources::sanity::note_back(&zone, &back)
     };
     // Without the note, a backup asks about missing files once more.
     dropped("note that sources are back", Zone::read_only_without_targets(home).and_then(release));

@@ -99,6 +99,16 @@ fn require_consent(cx: &Context, checkpoint: CheckpointId, stored: &str, watch: 
     }
 }
 
+/// What a person must hear before another device's database is loaded into a live server here.
+pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Option<&'static str> {
+    let is_foreign = |revival: &Revival<'_>| {
+        let is_database = revival.held.is_some_and(|(_, source)| source.is_database());
+        Ok((is_database && !revival.is_own(), Vec::new()))
+    };
+    let is_foreign = revive(zone, checkpoint, stored, &Watch::default(), is_foreign).ok()?.value;
+    is_foreign.then_some("this device does not back that server up. Any code in its backup now runs in the live server")
+}
+
 /// Loads databases into the server of a source of this device, volumes into its Docker, a machine into its libvirt, or an
 /// image onto a disk.
 pub fn restore_into(cx: &Context, request: &RestoreInto<'_>, watch: &Watch) -> Result<Outcome<Restored>, Failure> {
@@ -128,17 +138,19 @@ pub fn start(
     cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
 }
 
-/// Like [`start`], in a temporary folder whose disk must keep its reserve. Drop the copy before the folder.
+/// Starts a stored server under a user of its own, in a temporary folder whose disk must keep its reserve. Drop the copy
+/// before the folder.
 pub fn start_temporary(
     cx: &Context,
     checkpoint: CheckpointId,
     stored: &str,
     watch: &Watch,
 ) -> Result<(Outcome<Running>, Scratch), Failure> {
+    require_consent(cx, checkpoint, stored, watch)?;
     let scratch = Scratch::new(cx.me()).map_err(|e| e.of(stored.as_bytes()))?;
     let (started, danger) = scratch.watched(&watch.files.stop, |stop| {
         let watch = Watch { read: watch.read.clone(), ..Watch::new(stop.clone()) };
-        start(cx, checkpoint, stored, &scratch.folder(), &watch)
+        cx.read_zone(|zone| revive(zone, checkpoint, stored, &watch, |revival| revival.start_temporary(&scratch)))
     });
     Ok((started.map_err(|e| danger.map_or(e, |danger| danger.of(stored.as_bytes()).into()))?, scratch))
 }

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Cursor, Read};
 
 use exif::{Exif, In, Tag};
-use jpeg_decoder::PixelFormat;
+use jpeg_decoder::{CodingProcess, ImageInfo, PixelFormat};
 
 use crate::raster::Raster;
 use crate::{Format, Result, Size};
@@ -67,9 +67,26 @@ fn embedded(exif: &Exif, photo: &Jpeg<'_>) -> Option<Raster> {
     Some(small).filter(|s| s.width.max(s.height) >= EMBEDDED_SIDE_MIN && s.height.abs_diff(fitting_height) <= 2)
 }
 
+/// The most bytes that the decoder fills. It looks at its own limit only afterwards.
+fn jpeg_len(whole: ImageInfo, (width, height): (u16, u16)) -> u64 {
+    let channels = whole.pixel_format.pixel_bytes() as u64;
+    let samples = u64::from(whole.width) * u64::from(whole.height) * channels;
+    match whole.coding_process {
+        CodingProcess::DctSequential => u64::from(width) * u64::from(height) * channels,
+        // A coefficient of 16 bits for each sample, at any scale.
+        CodingProcess::DctProgressive => samples * 2,
+        // A difference of 32 bits and a value of 16.
+        CodingProcess::Lossless => samples * 6,
+    }
+}
+
 fn jpeg_pixels(mut decoder: Jpeg<'_>, side: u16) -> Result<Raster> {
-    decoder.set_max_decoding_buffer_size(PIXELS_LEN_MAX);
+    decoder.read_info()?;
+    let whole = decoder.info().ok_or("the picture is empty")?;
     let (width, height) = decoder.scale(side, side)?;
+    if jpeg_len(whole, (width, height)) > PIXELS_LEN_MAX as u64 {
+        return Err(TOO_LARGE.into());
+    }
     let mut bytes = decoder.decode()?;
     match decoder.info().map(|info| info.pixel_format) {
         Some(PixelFormat::L8 | PixelFormat::RGB24) => {}

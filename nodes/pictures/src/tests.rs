@@ -117,3 +117,14 @@ fn a_small_file_with_billions_of_pixels_is_refused() {
     let refusal = decode(&mut &png(60_000, 60_000, png::ColorType::Rgb, &[])[..], Size::Tile).unwrap_err();
     assert_eq!(refusal.to_string(), "the picture has too many pixels");
 }
+
+#[test]
+fn a_huge_jpeg_of_each_process_is_refused_by_its_header() {
+    for (process, side) in [(0xc0, 65_000_u16), (0xc2, 12_000), (0xc3, 5_000)] {
+        let side = side.to_be_bytes();
+        let frame =
+            [&[0xff, 0xd8, 0xff, process, 0, 17, 8][..], &side, &side, &[3, 1, 0x11, 0, 2, 0x11, 0, 3, 0x11, 0]];
+        let refusal = decode(&mut &frame.concat()[..], Size::Tile).err().unwrap();
+        assert_eq!(refusal.to_string(), "the picture has too many pixels", "{process:x}");
+    }
+}

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use zoneward_backup::health::check::{CheckProgress, CheckReport, Depth, check as run_check};
+use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::SectorId;
@@ -26,6 +27,17 @@ pub fn check(g: &Global, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
         out.warn(format!("{}. The check goes on, but its findings cannot be recorded: {help}", e.what));
     }
     let mut zone = open(g)?;
+    if let Some(owner) = zone.owner_keys()
+        && no_majority.is_none()
+        && zone.state().feature_level() >= FOUND_LEVEL
+    {
+        for id in Vec::from_iter(zone.targets().keys().copied()) {
+            // The check names a target that fails.
+            if let Err(e) = super::target::take_old_copies(out, &mut zone, id, &owner) {
+                out.warn(e.what);
+            }
+        }
+    }
     let depth = match (a.read_data, a.read_data_subset) {
         (true, _) => Depth::Everything,
         (_, Some(p)) => Depth::Part(p),
@@ -124,6 +136,9 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
             plural(r.unknown, "sector", "sectors"),
             on.join(", ")
         ));
+        if !zone.has_owner_keys() && !zone.state().gone().is_empty() {
+            out.say("if that target was removed and added again, this has its copies count: zoneward check --with-owner-key");
+        }
     }
     if r.replaced > 0 {
         let old = plural(r.replaced, "older system sector", "older system sectors");

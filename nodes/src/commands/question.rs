@@ -1,6 +1,8 @@
 //! Questions that a person answers on a terminal.
 
-use std::io::{BufRead, Read};
+use std::fs::File;
+use std::io::{BufRead, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
 
 use zeroize::Zeroizing;
 use zoneward_ops::words::local;
@@ -20,13 +22,25 @@ const ANSWER_LEN_MAX: usize = zoneward_targets::limits::CODE_TEXT_MAX;
 
 /// Asks, and waits for a line. `None` at the end of the input, or if it cannot be read.
 pub(super) fn reply_to(question: &str) -> Option<String> {
-    show(&format!("{} ", local(question)));
+    show_at_keyboard(&format!("{} ", local(question)));
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).ok().filter(|len| *len > 0).map(|_| answer.trim().to_owned())
 }
 
 pub(super) fn agrees(question: &str) -> bool {
     reply_to(question).is_some_and(|answer| is_yes(&answer))
+}
+
+/// Shows a text to the person who answers, also if the output goes into a pipe or a file.
+pub(super) fn show_at_keyboard(text: &str) {
+    let keyboard = std::io::stdin();
+    if keyboard.is_terminal() && !std::io::stderr().is_terminal() {
+        let terminal = keyboard.as_fd().try_clone_to_owned().map(File::from);
+        if terminal.and_then(|mut terminal| terminal.write_all(text.as_bytes())).is_ok() {
+            return;
+        }
+    }
+    show(text);
 }
 
 /// Asks for a code, which may come on several lines: more is read while it `is_cut`, up to an empty line. The text is

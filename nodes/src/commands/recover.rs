@@ -34,8 +34,8 @@ use super::keys::VARIABLE;
 use super::stored_names::{print_json, tell_taken};
 use super::target::code::way_in;
 use crate::cli::{Global, RecoverArgs};
-use crate::commands::node::is_watched;
-use crate::commands::question::{agrees, is_person};
+use crate::commands::node::{has_keyboard, is_watched};
+use crate::commands::question::agrees;
 use crate::output::Out;
 use crate::passphrase;
 
@@ -164,7 +164,7 @@ impl Person for Terminal<'_> {
     }
 
     fn is_asked(&self) -> bool {
-        is_person(self.g, self.out)
+        has_keyboard(self.out) && !passphrase::is_given(self.g.passphrase_file.as_deref(), VARIABLE)
     }
 
     fn removed_a_device(&self) -> bool {

@@ -1,7 +1,7 @@
 //! `zone reunite`: the owner makes one history of two.
 
 use zoneward_consensus::model::State;
-use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::units::{plural, show_path};
 use zoneward_restore::recover::{Obstacle, Reunited};
 use zoneward_zone::sealed_key;
@@ -49,6 +49,13 @@ fn refused(obstacle: Obstacle, lacks_words: bool) -> Failure {
     }
 }
 
+/// A backup whose work the newest one lacks.
+#[derive(serde::Serialize)]
+struct Covered {
+    source: String,
+    checkpoint: u64,
+}
+
 fn tell(out: Out, plan: &Reunited, applied: bool) {
     let state = &plan.state;
     let (removed, devices): (Vec<_>, Vec<_>) = state.nodes.values().partition(|n| plan.removed.contains(&n.id));
@@ -56,9 +63,13 @@ fn tell(out: Out, plan: &Reunited, applied: bool) {
         [removed, devices].map(|nodes| nodes.into_iter().map(|n| n.name.clone()).collect::<Vec<_>>());
     let differences = plan.other.as_ref().map(|other| differences(state, other)).unwrap_or_default();
     let notes: Vec<String> = plan.unasked.iter().map(zoneward_ops::recover::notes::note).collect();
+    let covered = Vec::from_iter(plan.covered.iter().filter_map(|it| {
+        let source = show_path(&state.full_name(state.sources.get(&it.source)?));
+        Some(Covered { source, checkpoint: state.checkpoints.get(&it.checkpoint)?.seq })
+    }));
     out.json(&serde_json::json!({
         "schema": "zoneward.reunite/1", "applied": applied, "from": plan.from, "adopted": plan.adopted,
-        "nodes": devices, "removed": removed, "differences": differences, "notes": notes,
+        "nodes": devices, "removed": removed, "differences": differences, "notes": notes, "covered": covered,
     }));
     match &plan.from {
         Some(target) => out.say(format!("the settings on target {target} count")),
@@ -78,6 +89,12 @@ fn tell(out: Out, plan: &Reunited, applied: bool) {
         .iter()
         .for_each(|setting| out.warn(format!("the other history has another setting, which is dropped: {setting}")));
     notes.iter().for_each(|note| out.warn(note));
+    for Covered { source, checkpoint } in &covered {
+        out.warn(format!(
+            "{source} may lack the files of backup {checkpoint}, because the zone went on without them. That backup is pinned. To get its files: zoneward restore {} --to DIR",
+            typed(&format!("{checkpoint}:{source}"))
+        ));
+    }
 }
 
 /// The settings that differ, each named by the command that shows it.

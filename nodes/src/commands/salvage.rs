@@ -15,11 +15,12 @@ use zoneward_ops::stored_names::Reach;
 use zoneward_ops::targets::place::apart;
 use zoneward_ops::units::{bytes, plural, show_path};
 use zoneward_restore::history::{History, Order};
-use zoneward_restore::salvage::{Salvaged, Wanted, with_last_changes};
+use zoneward_restore::salvage::{Salvaged, Unknown, Wanted, require_no_home, with_last_changes};
 use zoneward_restore::{Held, Options, sources_of};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
 
 use super::restore;
 use super::stored_names::Spot;
@@ -47,6 +48,7 @@ fn readable<'z>(zone: &'z Zone, source: &Held) -> Result<Option<(&'z Checkpoint,
 }
 
 fn make_destination(to: &Path) -> Result<(), Failure> {
+    require_no_home(to)?;
     if std::fs::read_dir(to).is_ok_and(|mut all| all.next().is_some()) {
         return Err(Failure::new(table::DESTINATION_EXISTS, format!("{} is not empty", to.display()))
             .help("choose a new name. Nothing was changed"));
@@ -107,15 +109,23 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
     let mut wanted = Vec::new();
     let mut unlisted = Vec::new();
     let mut code = exit::OK;
-    let has_unknown = !zoneward_restore::salvage::unknown(zone).is_empty();
-    let owner = has_unknown.then(|| super::keys::unlock(g, zone)).transpose().unwrap_or_else(|e| {
+    let unknown = Unknown::of(zone);
+    let failed = unknown.unlisted.iter().map(|(id, e)| (*id, chain(e)));
+    for (id, why) in failed.chain(zone.unreachable().iter().map(|it| (it.target, chain(&it.error)))) {
+        let name = zone.state().targets.get(&id).map_or("", |target| &target.name);
+        out.warn(format!("target {name} cannot be listed, and may hold newer files: {why}"));
+    }
+    if !unknown.unlisted.is_empty() {
+        code = exit::TARGET;
+    }
+    let owner = (!unknown.copies.is_empty()).then(|| super::keys::unlock(g, zone)).transpose().unwrap_or_else(|e| {
         out.warn(format!("a target has sectors that the zone does not know, and they may hold newer files. They open only for the owner: {}", e.what));
         code = exit::DAMAGE;
         None
     });
     for source in sources_of(zone, latest) {
         let (name, found) = (show_path(&source.name), readable(zone, &source)?);
-        let mut want = Wanted { path: source.path.clone(), restored_ms: 0, has_gaps: true };
+        let mut want = Wanted { source: source.source, path: source.path.clone(), restored_ms: 0, has_gaps: true };
         match found {
             Some((_, true)) => {}
             Some((older, _)) => out.warn(format!(
@@ -147,7 +157,7 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
     let found = zoneward_restore::salvage::salvage(
         zone,
         &wanted,
-        owner.as_ref().map(|it| &it.keys),
+        owner.as_ref().map(|it| (&unknown, &it.keys)),
         to,
         &zoneward_ops::interrupt::stop(),
     )?;
@@ -161,7 +171,7 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
     tell_files(out, &found, &wanted);
     if found.newer_sectors > 0 {
         out.warn("the record of a newer backup is destroyed, or that backup was not finished. Its files come from its sectors");
-    } else if wanted.is_empty() {
+    } else if wanted.is_empty() && found.undated_count + found.gaps == 0 && found.unopened.is_empty() {
         return Ok(code);
     }
     Ok(tell_sum(out, &found))
@@ -176,9 +186,23 @@ fn tell_files(out: Out, found: &Salvaged, wanted: &[Wanted]) {
     };
     out.warn_some(found.uncertain.iter().map(uncertain), found.uncertain_count);
     out.warn_some(found.failed.iter().map(|(path, why)| format!("/{}: {why}", show_path(path))), found.failed_count);
+    let undated = |path: &Vec<u8>| {
+        format!("/{}: the time of its sector is destroyed, so other versions may be newer or older", show_path(path))
+    };
+    out.warn_some(found.undated.iter().map(undated), found.undated_count);
+    let unopened = |copy| format!("the file {copy} on a target cannot be opened, so nothing tells what it held");
+    out.warn_some(found.unopened.iter().map(unopened), found.unopened.len() as u64);
+    if found.gaps > 0 {
+        out.warn("parts of sectors are destroyed. Files that began there are missing, and their names with them");
+    }
+    if !found.device_folders.is_empty() {
+        let folders = Vec::from_iter(found.device_folders.iter().map(String::as_str)).join(", ");
+        out.warn(format!("several devices may have had the same paths, so each has a folder of its own: {folders}"));
+    }
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.salvage/1", "files": found.files, "bytes": found.bytes, "failed": found.failed_count,
         "older": found.older_count, "uncertain": found.uncertain_count, "gaps": found.gaps,
+        "undated": found.undated_count, "unopened": found.unopened.len(),
         "sources": Vec::from_iter(wanted.iter().map(|it| show_path(&it.path))),
     }));
 }

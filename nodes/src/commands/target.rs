@@ -10,11 +10,14 @@ pub(super) mod token;
 
 use std::path::Path;
 
+use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::targets::folder::warn_of_doubts;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_ops::targets::{self, Address, Candidate, Change, Copies, Login, by_name};
+use zoneward_ops::units::plural;
 use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_zone::Zone;
 
 use super::target_place::read_credentials;
@@ -36,7 +39,27 @@ fn add(
     warn_of_doubts(&g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
     let id = operate(g, zone, |cx| targets::add(cx, new))?;
     place::tell(g.out(), zone, id);
+    if targets::has_old_copies(&context(g, zone), id) {
+        let can_count = zone.state().feature_level() >= FOUND_LEVEL;
+        match can_count.then(|| super::keys::unlock(g, zone)) {
+            Some(Ok(owner)) => take_old_copies(g.out(), zone, id, &owner.keys)?,
+            Some(Err(e)) => g.out().warn(format!("{}; {}", e.what, targets::old_copies_wait(zone.state()))),
+            None => g.out().warn(targets::old_copies_wait(zone.state())),
+        }
+    }
     Ok(format!("target {name} added: {url}; the next backup makes the missing copies there"))
+}
+
+pub(super) fn take_old_copies(out: Out, zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<(), Failure> {
+    let taken = targets::take_old_copies(zone, id, owner)?;
+    taken.warnings.iter().for_each(|warning| out.warn(warning));
+    if taken.value > 0 {
+        out.say(format!(
+            "the zone counts on the target's old backups again: {}",
+            plural(taken.value, "sector", "sectors")
+        ));
+    }
+    Ok(())
 }
 
 fn change(g: &Global, zone: &mut Zone, name: &str, change: Change) -> Result<TargetId, Failure> {

@@ -55,6 +55,9 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
     let path = (!into.contains("://")).then(|| absolute(into.as_ref())).transpose()?;
     let into = &path.map_or_else(|| into.to_owned(), |path| path.display().to_string());
     let mut then = spot.go_to(out, &zone, a.time.at, &[], Reach::One)?;
+    if let Some(warning) = workloads::load_warning(then.zone(&zone), spot.checkpoint, stored) {
+        out.warn(warning);
+    }
     let request = RestoreInto {
         checkpoint: spot.checkpoint,
         stored,

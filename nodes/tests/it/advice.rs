@@ -242,7 +242,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
     (
         "the tests in `workloads/` have the servers that these need",
-        "log-unsafe drill-failed drill-not-run drill-late database-in-folder database-uncovered \
+        "log-unsafe load-cut drill-failed drill-not-run drill-late database-in-folder database-uncovered \
          project-uncovered machine-uncovered",
     ),
     (

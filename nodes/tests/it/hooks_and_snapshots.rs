@@ -340,3 +340,16 @@ fn the_command_after_a_killed_backup_runs_once() {
         assert_eq!(fs::read_to_string(b.path("ran")).unwrap(), "failed\n");
     }
 }
+
+#[test]
+fn the_command_before_a_killed_backup_does_not_outlast_the_one_after() {
+    let b = Bench::with_zone();
+    b.write("src/file", "x");
+    let log = b.arg("log");
+    // The service takes two seconds to stop.
+    let before = format!("exec >/dev/null 2>&1; kill -9 $PPID; sleep 2; echo stopped >>{log}");
+    b.expect(0, &["source", "add", "src", "--before", &before, "--after", &format!("echo started >>{log}")]);
+    assert_eq!(b.run(&["backup"]).status.code(), None);
+    b.expect(0, &["tidy"]);
+    assert_eq!(fs::read_to_string(&log).unwrap(), "stopped\nstarted\n");
+}

@@ -266,6 +266,45 @@ fn without_any_system_data_the_words_still_give_the_files() {
     assert!(fs::read(b.restored("out").join("2.jpg")).unwrap() == noise(100_000, 2));
 }
 
+/// A zone of which only the words and its one sector with files are left.
+fn only_a_sector(count: usize) -> (Bench, PathBuf) {
+    let (b, sector) = stored(count);
+    sector_files(&b.path("target")).iter().filter(|it| **it != sector).for_each(|it| fs::remove_file(it).unwrap());
+    drop_parity(&sector);
+    b.write("words", b.words());
+    crate::support::set_mode(b.path("words"), 0o600);
+    (b, sector)
+}
+
+fn salvage_to(to: &str) -> [&str; 10] {
+    ["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--salvage", "--to", to]
+}
+
+#[test]
+fn a_salvage_reads_a_sector_without_its_end_and_names_one_without_its_header() {
+    let (b, sector) = only_a_sector(40);
+    let has_early_files = |to: &str| {
+        b.says(5, &salvage_to(to), "the time of its sector is destroyed");
+        let back = files_below(&b.restored(to));
+        let is_right =
+            |it: &PathBuf| fs::read(it).unwrap() == fs::read(b.path("src").join(it.file_name().unwrap())).unwrap();
+        assert!(back.len() >= 15 && back.iter().all(is_right), "{to}: {}", back.len());
+    };
+    overwrite(&sector, len_of(&sector) - 20_000, &[0; 20_000]);
+    has_early_files("zeroed");
+    cut(&sector, 500_000);
+    has_early_files("cut");
+    overwrite(&sector, 0, &[0; 9000]);
+    b.says(5, &salvage_to("headless"), "cannot be opened, so nothing tells what it held");
+}
+
+#[test]
+fn a_salvage_writes_into_no_home() {
+    let (b, _) = only_a_sector(2);
+    assert!(b.run(&salvage_to("zone/out")).status.code().is_some_and(|code| code != 0 && code != 5));
+    assert!(!b.path("zone/out").exists());
+}
+
 #[test]
 fn any_command_that_meets_damage_tells_of_it() {
     let (b, sector) = stored(3);

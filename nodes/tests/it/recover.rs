@@ -510,3 +510,38 @@ fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {
         (is_written && list.output().unwrap().status.success()).then_some(())
     });
 }
+
+#[test]
+fn a_folder_that_was_disallowed_stays_closed_after_a_fire() {
+    let o = Owner::new();
+    o.b.expect(0, &["source", "disallow", "photos"]);
+    o.b.write("src/a", "second");
+    o.b.says(4, &["backup"], "ZW-1418");
+    o.lose();
+    o.recover(0, &["--target", "one", "--in-place"]);
+    o.b.write("photos/private", "text");
+    o.b.write("src/a", "third");
+    o.b.says(4, &["backup"], "ZW-1418");
+}
+
+#[test]
+fn a_person_is_asked_also_when_the_output_goes_into_a_pipe() {
+    let o = Owner::new();
+    o.b.expect(0, &["source", "set", "src", "--before", "true"]);
+    o.b.write("src/a", "second");
+    o.b.expect(0, &["backup"]);
+    o.lose();
+    o.recover(0, &["--target", "one", "--in-place"]);
+    let recover = o.b.command(&[]);
+    let mut piped = std::process::Command::new("sh");
+    piped.args(["-c", r#""$0" recover --rest 2>&1 | tee log"#]);
+    piped.arg(recover.get_program()).current_dir(o.b.path(""));
+    piped.envs(recover.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    piped.env("ZONEWARD_PASSPHRASE", &o.words);
+    let mut terminal = Terminal::start(piped);
+    assert!(terminal.between("this device will:", "[y/N]").contains("--before true"));
+    terminal.type_line("n");
+    terminal.exit_code();
+    o.b.write("photos/new", "text");
+    o.b.says(4, &["backup"], "ZW-1412");
+}

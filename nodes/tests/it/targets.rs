@@ -317,3 +317,23 @@ fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
     b.expect(0, &["forget", "1", "--apply", "--owner"]);
     b.says(0, &["check"], "no damage");
 }
+
+#[test]
+fn a_disk_that_was_given_up_is_added_again_and_its_backups_count() {
+    let b = Bench::new();
+    b.write("src/thesis", "the only copy");
+    b.write("src/other", "text");
+    b.expect(0, &["init", "--target", "disk"]);
+    b.expect(0, &["backup", "src"]);
+    fs::remove_file(b.path("src/thesis")).unwrap();
+    fs::rename(b.path("disk"), b.path("mislaid")).unwrap();
+    b.expect(0, &["target", "add", "new"]);
+    b.expect(0, &["target", "remove", "first", "--lose-copies"]);
+    b.run(&["backup", "--allow-empty"]);
+    fs::rename(b.path("mislaid"), b.path("disk")).unwrap();
+    b.says(0, &["target", "add", "disk", "--name", "found"], "counts on the target's old backups again");
+    b.expect(0, &["restore", "1", "--to", "out"]);
+    assert_eq!(fs::read(b.restored("out").join("thesis")).unwrap(), b"the only copy");
+    b.expect(0, &["backup", "--allow-empty"]);
+    b.expect(0, &["check", "--read-data"]);
+}

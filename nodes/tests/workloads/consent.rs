@@ -98,6 +98,18 @@ impl Asked {
         assert!(said.contains("nobody has allowed") && self.drill(node)["proven"].is_null(), "{said}");
     }
 
+    /// Both devices are lost, and a new one takes their place.
+    fn burn_and_recover(&mut self) {
+        // The target learns of all changes with a backup.
+        self.backup_refuses(NAS);
+        self.laptop = None;
+        self.zone.kill(NAS);
+        let words = crate::support::words_in(&self.zone.home(NAS).join("recovery-kit.html"));
+        let recover = ["recover", "--target", &self.path("target"), "--state-only"];
+        exits(0, self.zone.command(NEW, &recover).env("ZONEWARD_PASSPHRASE", words));
+        self.zone.ok(NEW, &["recover", "--finish"]);
+    }
+
     /// A backup that is typed without names refuses each of the four with its own error.
     #[track_caller]
     fn backup_refuses(&self, node: usize) {
@@ -217,15 +229,36 @@ fn a_recovery_consents_only_to_folders_as_they_were_stored() {
     for folder in [decoy, diary] {
         fs::write(format!("{folder}/new.txt"), "new").unwrap();
     }
-    // The target learns of all that with a backup.
-    asked.backup_refuses(NAS);
-    asked.laptop = None;
-    asked.zone.kill(NAS);
-    let words = crate::support::words_in(&asked.zone.home(NAS).join("recovery-kit.html"));
-    let recover = ["recover", "--target", &asked.path("target"), "--state-only"];
-    exits(0, asked.zone.command(NEW, &recover).env("ZONEWARD_PASSPHRASE", words));
-    asked.zone.ok(NEW, &["recover", "--finish"]);
+    asked.burn_and_recover();
     asked.backup_refuses(NEW);
     asked.only_the_allowed_is_read(NEW);
     asked.no_drill_is_begun(NEW);
+}
+
+#[test]
+fn the_list_after_a_fire_consents_only_to_what_the_lost_device_signed() {
+    let Some(mut asked) = Asked::new() else { return };
+    asked.burn_and_recover();
+    let said = text(&asked.zone.run(NEW, &["recover", "--rest", "--yes"]));
+    assert!(!said.contains(&format!("load {DATABASE}")), "{said}");
+    let status = text(&asked.zone.run(NEW, &["status"]));
+    assert!(status.contains(&format!("{DATABASE} is not back, and no lost device has signed")), "{status}");
+    asked.backup_refuses(NEW);
+    asked.only_the_allowed_is_read(NEW);
+}
+
+#[test]
+fn an_import_consents_to_nothing() {
+    let Some(asked) = Asked::new() else { return };
+    let decoy = asked.path("decoy");
+    let old = asked.path("2020-01-01");
+    for (folder, file) in [(&decoy, "new.txt"), (&old, "letter")] {
+        fs::create_dir(folder).unwrap();
+        fs::write(format!("{folder}/{file}"), "text").unwrap();
+    }
+    asked.zone.ok(LAPTOP, &["source", "import", &decoy, &old, "--apply"]);
+    asked.zone.catch_up(NAS, LAPTOP);
+    asked.zone.ok(NAS, &["source", "add", &decoy, "--node", "laptop"]);
+    asked.backup_refuses(NAS);
+    asked.only_the_allowed_is_read(NAS);
 }

@@ -96,6 +96,9 @@ fn a_found_server_is_added_and_its_table_comes_back_from_before_the_largest_chan
     plain.send(403, &format!("DELETE jobs/{}", copy["id"].as_str().unwrap()), &json!({}));
     let socket = copy["result"]["names"][0].as_str().unwrap();
     assert_eq!(sh.types(&POSTGRES.lines(socket, "tables shop")), "2");
+    if rustix::process::geteuid().is_root() {
+        assert_eq!(sh.types(&format!("stat -c %U {socket}")), "UNKNOWN", "the copy has a user of its own");
+    }
     signal(daemon.id(), Signal::TERM);
     assert!(daemon.wait().unwrap().success() && !Path::new(socket).parent().unwrap().exists());
 }

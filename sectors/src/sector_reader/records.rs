@@ -5,9 +5,12 @@ use std::sync::Arc;
 use super::{SectorIn, SectorReadError};
 use crate::crypto::{Secret32, TAG_LEN};
 use crate::header::Header;
-use crate::limits::HEADER_LEN;
+use crate::limits::{HEADER_LEN, SEGMENT_LEN};
 use crate::sector_writer::last_piece;
 use crate::stream::{Layout, Leaf, Piece, RecordKeys, Trailer};
+
+/// Missing bytes of an end up to which the last segment is looked for. Each costs one decryption of that segment.
+const CUT_LEN_MAX: u64 = 2 * HEADER_LEN as u64;
 
 /// Segments, leaf table and trailer of one copy.
 pub struct Records {
@@ -26,6 +29,34 @@ impl Records {
     /// Opens a copy whose header, key and layout are known. Ignores its stored header and its current length.
     pub fn new(input: Arc<dyn SectorIn>, header: &Header, dek: &Secret32, layout: Layout) -> Self {
         Self { input, keys: RecordKeys::derive(dek, header), layout }
+    }
+
+    /// Opens a copy whose trailer is destroyed or cut off, so that nothing tells its length. If the last segment is whole, it
+    /// is found by trying. Otherwise all segments before it can still be read.
+    pub fn without_end(input: Arc<dyn SectorIn>, header: &Header, dek: &Secret32) -> Result<Self, SectorReadError> {
+        let len = input.len()?;
+        let keys = RecordKeys::derive(dek, header);
+        let mut plain = vec![0; SEGMENT_LEN];
+        let mut sealed = Vec::new();
+        let mut sealed_at = None;
+        for layout in (len..=len.saturating_add(CUT_LEN_MAX)).filter_map(Layout::of_file) {
+            if layout.leaves_at() > len {
+                break;
+            }
+            let last = layout.segments() - 1;
+            let at = Layout::segment_at(last);
+            if sealed_at.replace(at) != Some(at) {
+                sealed = vec![0; (len - at).min((SEGMENT_LEN + TAG_LEN) as u64) as usize];
+                input.read_at(&mut sealed, at)?;
+            }
+            let plain = &mut plain[..layout.segment_len(last)];
+            if keys.open_segment(last as u32, true, &sealed[..plain.len() + TAG_LEN], plain).is_ok() {
+                return Ok(Self { input, keys, layout });
+            }
+        }
+        let whole = len.saturating_sub(HEADER_LEN as u64) / (SEGMENT_LEN + TAG_LEN) as u64;
+        let layout = Layout::of_raw((whole + 1) * SEGMENT_LEN as u64).ok_or(SectorReadError::Length(len))?;
+        Ok(Self { input, keys, layout })
     }
 
     pub fn layout(&self) -> Layout {

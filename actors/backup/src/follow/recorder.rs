@@ -95,7 +95,8 @@ impl Recorder {
     /// Whether the owner has made room for moments that still wait for it. A backup has to use that room first.
     pub fn needs_backup(&self, zone: &Zone) -> bool {
         let is_unsent = |since_ms: u64| now_ms().saturating_sub(since_ms) >= UNSENT_MS;
-        self.spool.unsent_since_ms(self.source).is_some_and(is_unsent) && room::awaits_backup(zone.state(), self.source)
+        self.spool.unsent_since_ms(zone.state(), self.source).is_some_and(is_unsent)
+            && room::awaits_backup(zone.state(), self.source)
     }
 
     /// Whether the next moment is the first of a run. It must then hold all differences to the base.

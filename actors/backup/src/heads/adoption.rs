@@ -56,12 +56,24 @@ pub struct Adoption<'a> {
     pub found: Vec<SideBackup>,
     /// The first target that failed. The others were looked at all the same.
     pub failure: Option<ZoneError>,
+    /// The first file that may be a record, and is damaged.
+    pub damaged: Option<ZoneError>,
     listed: BTreeMap<TargetId, Option<BTreeMap<CopyId, u64>>>,
 }
 
 impl<'a> Adoption<'a> {
     pub fn new(state: Arc<State>, keys: &'a ZoneKeys, targets: &'a Targets, say: Say<'a>) -> Self {
-        Self { state, keys, owner: None, targets, say, found: Vec::new(), failure: None, listed: BTreeMap::new() }
+        Self {
+            state,
+            keys,
+            owner: None,
+            targets,
+            say,
+            found: Vec::new(),
+            failure: None,
+            damaged: None,
+            listed: BTreeMap::new(),
+        }
     }
 
     /// The files of a target; `None` if it is not at hand.
@@ -74,6 +86,30 @@ impl<'a> Adoption<'a> {
             }
         };
         self.listed.entry(id).or_insert_with(list).as_ref()
+    }
+
+    /// Whether a target at hand lacks a copy. A file of another length is asked about, because parity may mend its end.
+    fn lacks(&mut self, copy: &Copy) -> bool {
+        match self.list(copy.target).map(|all| all.get(&copy.id).copied()) {
+            None => false,
+            Some(None) => true,
+            Some(Some(len)) if len == copy.stored_len => false,
+            Some(Some(_)) => {
+                let mended = self.targets.get(&copy.target).map(|target| target.len(copy.alias, copy.id));
+                !matches!(mended, Some(Ok(Some(len))) if len == copy.stored_len)
+            }
+        }
+    }
+
+    /// Whether the zone has never heard of a record's backup, and its targets have none of the new sectors whole.
+    fn is_destroyed(&mut self, record: &State) -> bool {
+        let is_new = |copy: &&Copy| {
+            record.sectors.get(&copy.sector).is_some_and(|sector| record.checkpoints.contains_key(&sector.checkpoint))
+        };
+        let new = Vec::from_iter(record.copies.values().filter(is_new));
+        let is_known = record.checkpoints.keys().any(|id| self.state.checkpoints.contains_key(id))
+            || new.iter().any(|copy| self.state.copies.contains_key(&copy.id));
+        !is_known && !new.is_empty() && new.into_iter().all(|copy| self.lacks(copy))
     }
 
     /// Adopts the records on these targets. `passed` remembers the files that are none, or that are refused.
@@ -98,7 +134,11 @@ impl<'a> Adoption<'a> {
                         continue;
                     }
                     Ok(None) => drop(passed.insert(file.0)),
-                    Err(e) if e.is_damage() => drop(passed.insert(file.0)),
+                    Err(e) if e.is_damage() => {
+                        warn!(target = %id, copy = %file.0, error = chain(&e), "a file that may be the record of a side backup is damaged");
+                        passed.insert(file.0);
+                        self.damaged.get_or_insert(e.into());
+                    }
                     Err(e) => drop(self.failure.get_or_insert(e.into())),
                 }
                 wasted += begun.elapsed();
@@ -133,7 +173,8 @@ impl<'a> Adoption<'a> {
         let time_ms = state.checkpoints.values().map(|c| c.started_ms.min(now_ms())).max().unwrap_or(0);
         let refused = match admit(&self.state, sealer, &state) {
             Err(why) => Some(why.to_string()),
-            Ok(own) => match self.take(own, self.keys, &[file]) {
+            Ok(own) => match self.take(own.clone(), self.keys, &[file]) {
+                Ok(false) if self.is_destroyed(&own) => Some("its sectors are damaged or gone".to_owned()),
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     let is_moved = |s: &&Source| self.state.source_ever(s.id).is_some_and(|s| !s.is_only_on(sealer));
@@ -204,8 +245,7 @@ impl<'a> Adoption<'a> {
         let state = self.state.clone();
         let is_known = |c: &Copy| state.copies.get(&c.id).is_some_and(Copy::is_stored);
         for copy in record.copies.values_mut().filter(|c| !is_known(c)) {
-            if copy.is_stored() && self.list(copy.target).is_some_and(|all| all.get(&copy.id) != Some(&copy.stored_len))
-            {
+            if copy.is_stored() && self.lacks(copy) {
                 copy.state = CopyState::Lost;
             }
             // The zone may lack the secret that sealed it. Without its key, only the owner opens the copy.

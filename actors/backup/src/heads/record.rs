@@ -26,6 +26,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::system::{add_member, class_for};
 use crate::copies::new_copy::{TargetOut, mint_header};
+use crate::copies::unwrapped;
 
 /// A record, as it was found on a target.
 #[derive(Debug)]
@@ -73,12 +74,7 @@ pub(crate) fn write(
     write().inspect_err(|_| out.abandon())
 }
 
-/// The data key in a header, if the owner's key opens it.
-pub(crate) fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
-    owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).ok()
-}
-
-/// The same for the header that the state has of a copy.
+/// The data key in the header that the state has of a copy, if the owner's key opens it.
 pub fn owners_dek(owner: &OwnerKeys, copy: &Copy) -> Option<Secret32> {
     unwrapped(owner, &Header::from_used(&STANDARD.decode(&copy.header).ok()?).ok()?)
 }
@@ -101,7 +97,11 @@ pub(crate) fn read(
     let is_record = derived.is_some();
     let Some(dek) = derived.or_else(|| unwrapped(owner?, &header)) else { return Ok(None) };
     let sealer = header.verify(owner_sign_public)?.node;
-    let reader = SectorReader::open(input, &header, owner_sign_public, &dek, &Expected::default())?;
+    let reader = match SectorReader::open(input, &header, owner_sign_public, &dek, &Expected::default()) {
+        // The owner's keys open any sector, such as the newest system data, which no state lists.
+        Err(e) if e.is_damage() && !is_record => return Ok(None),
+        opened => opened?,
+    };
     let index = serde_json::from_slice::<IndexJson>(&reader.index_json()?).ok();
     let Some((offset, len)) = index.and_then(|index| index.record) else {
         return if is_record { Err(SectorReadError::Other("its index names no record")) } else { Ok(None) };

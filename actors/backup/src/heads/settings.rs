@@ -121,12 +121,11 @@ fn private(zone: &Zone) -> Result<Private, ZoneError> {
 /// Brings this device's own record up to date. If one of its files cannot be read, the record stays as it is.
 pub fn note_own(zone: &Zone) -> Result<(), ZoneError> {
     let (me, private) = (zone.node(), private(zone)?);
-    let allowed = allowed::in_force(Here::of(zone))?;
-    let permits = allowed.into_iter().map(|source| allowed::permit(zone.state(), me, source)).collect();
+    let leave = allowed::leave(Here::of(zone))?;
     Ok(DeviceRecords::edit(zone.home.dir(), |all| {
         let before = all.settings(me, zone.owner().sign_public());
         let signer = (zone.signer(), zone.identity().certificate());
-        if let Some(signed) = Signed::after(before.as_ref(), (permits, &private), signer, zone.owner()) {
+        if let Some(signed) = Signed::after(before.as_ref(), (leave, &private), signer, zone.owner()) {
             all.0.entry(me).or_default().settings = Some(signed);
         }
     })?)

@@ -25,7 +25,7 @@ use zoneward_zone::home::files;
 use zoneward_zone::log::chain;
 
 use super::{HOME, dek_of};
-use crate::heads::record::unwrapped;
+use crate::copies::unwrapped;
 
 /// Bytes that are fetched from a target at once. Most records are far shorter.
 const BLOCK_LEN: u64 = 1 << 20;
@@ -228,6 +228,16 @@ impl Journal {
         let doubt = failed.into_iter().filter(|f| f.0.len > end).map(|(_, why)| why).min_by_key(|why| why.damage);
         let is_cut_off = doubt.as_ref().is_some_and(|doubt| !doubt.damage);
         Self { id: keys.id, opened: best, notes, copies, doubt, damaged, broken_from: usize::MAX, is_cut_off, keys }
+    }
+
+    pub(super) fn len_on(&self, place: TargetId) -> Option<u64> {
+        self.copies.iter().find(|copy| copy.place == place).map(|copy| copy.len)
+    }
+
+    /// Whether its first `len` bytes have a moment after this time, by the writer's clock.
+    pub(super) fn has_note_after(&self, at_ms: u64, len: u64) -> bool {
+        let within = &self.notes[..self.notes.partition_point(|(place, _)| place.end <= len)];
+        within.iter().rev().find_map(|(_, note)| note.moment.as_ref()).is_some_and(|last| last.at_ms > at_ms)
     }
 
     /// The sealed keys of the copies that no secret of the zone opens.

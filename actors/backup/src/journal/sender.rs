@@ -67,6 +67,7 @@ impl Sender {
                 GIVEN_UP
             });
             self.sent.insert(journal.id, len);
+            self.spool.note_sent();
         }
         Ok(())
     }

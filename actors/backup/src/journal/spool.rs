@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use zoneward_consensus::chosen::Choice;
 use zoneward_consensus::journals::{Journal as Record, Records, Run};
 use zoneward_consensus::model::State;
@@ -20,7 +21,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Staged;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{files, io_at};
+use zoneward_zone::home::{HomeFile, files, io_at};
 use zoneward_zone::log::dropped;
 
 use super::files::{Keys, ids_in, path_in};
@@ -37,7 +38,7 @@ const CROWDED: usize = 24;
 const FREE_MIN: u64 = 128 << 20;
 
 /// A target still counts for a journal while it is behind by so long, ms. S3 gets one object a minute.
-const LAG_MS: u64 = 120_000;
+pub(super) const LAG_MS: u64 = 120_000;
 
 /// The part of a run that one journal has.
 #[derive(Clone, Copy)]
@@ -93,7 +94,6 @@ impl Spooled {
     }
 
     fn record(&self, state: &State, node: NodeId, folded: &BTreeMap<LayerId, u32>) -> Record {
-        let len = self.len();
         let sent = self.sent.lock().clone();
         let keeps_up = |id: &TargetId| match sent.get(id) {
             Some(0) => false,
@@ -101,8 +101,11 @@ impl Spooled {
             // This daemon has not seen that target yet.
             None => !self.is_open() && state.journal(self.id).is_some_and(|known| known.on.contains(id)),
         };
-        let mut record =
-            Record { node, len, on: state.targets.keys().copied().filter(keeps_up).collect(), ..Record::default() };
+        let on: BTreeSet<TargetId> = state.targets.keys().copied().filter(keeps_up).collect();
+        let known_len = state.journal(self.id).map_or(0, |known| known.len);
+        // A check takes less than this on all targets for a loss.
+        let len = on.iter().map(|id| sent.get(id).copied().unwrap_or(known_len)).max().unwrap_or_else(|| self.len());
+        let mut record = Record { node, len, on, ..Record::default() };
         for (id, Stretch { source, base, changed }) in self.runs.lock().clone() {
             let is_stored = |ms| state.bases(source).iter().any(|found| found.2.log.is_some_and(|log| log.holds(ms)));
             let is_new = |(number, ms)| folded.get(&id).is_none_or(|next| number >= *next) && !is_stored(ms);
@@ -161,8 +164,24 @@ impl Writer {
     }
 }
 
+/// For each journal of a home: the bytes that each target has confirmed.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Sent(pub BTreeMap<CopyId, BTreeMap<TargetId, u64>>);
+
+impl Sent {
+    fn file(home: &Path) -> HomeFile<Self> {
+        HomeFile::of(&files::JOURNALS_SENT, home)
+    }
+
+    pub fn load(home: &Path) -> Self {
+        Self::file(home).load_if_readable().unwrap_or_default()
+    }
+}
+
 pub struct Spool {
     home: PathBuf,
+    /// Held while [`Sent`] is written.
+    noting: Mutex<()>,
     /// The oldest first.
     journals: Mutex<Vec<Arc<Spooled>>>,
     writers: Mutex<BTreeMap<Choice, Arc<Writer>>>,
@@ -209,8 +228,8 @@ impl Spool {
             }));
         }
         journals.sort_by_cached_key(|journal| journal.records.lock().first().map(|record| record.at_ms));
-        let (writers, era) = Default::default();
-        Ok(Self { home: home.to_owned(), journals: Mutex::new(journals), writers, era, rank: Mutex::new(rank) })
+        let (writers, era, noting) = Default::default();
+        Ok(Self { home: home.to_owned(), noting, journals: Mutex::new(journals), writers, era, rank: Mutex::new(rank) })
     }
 
     /// The journal that takes the moments of a source.
@@ -297,6 +316,18 @@ impl Spool {
         self.journals().iter().filter(|journal| journal.is_open()).map(|journal| journal.id).collect()
     }
 
+    /// Writes down what the targets have taken, so that a check can tell a cut copy from one that is behind.
+    pub(super) fn note_sent(&self) {
+        let _writing = self.noting.lock();
+        let mut all = Sent::load(&self.home);
+        let journals = self.journals();
+        all.0.retain(|id, _| journals.iter().any(|journal| journal.id == *id));
+        for journal in journals {
+            all.0.entry(journal.id).or_default().extend(journal.sent.lock().clone());
+        }
+        dropped("note what targets have of the journals", Sent::file(&self.home).store(&all));
+    }
+
     pub(super) fn remove(&self, id: CopyId) -> io::Result<()> {
         self.journals.lock().retain(|journal| journal.id != id);
         fsx::remove_file(&path_in(&self.home, id))
@@ -332,10 +363,14 @@ impl Spool {
         SPOOL_LEN_MAX.saturating_sub(self.bytes()).min(free.saturating_sub(FREE_MIN))
     }
 
-    /// The time of a source's oldest record that no target has.
-    pub fn unsent_since_ms(&self, source: SourceId) -> Option<u64> {
+    /// The time of a source's oldest record that no target has. A copy that was found damaged or cut has none.
+    pub fn unsent_since_ms(&self, state: &State, source: SourceId) -> Option<u64> {
         self.journals().iter().find_map(|journal| {
-            let sent = journal.sent.lock().values().copied().max().unwrap_or(0);
+            let mut sent = journal.sent.lock().clone();
+            if let Some(known) = state.journal(journal.id).filter(|known| state.waiting_in(known).next().is_some()) {
+                sent.retain(|target, _| !known.damaged.contains(target));
+            }
+            let sent = sent.into_values().max().unwrap_or(0);
             journal.first_beyond(sent, |record| record.source == source).map(|record| record.at_ms)
         })
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::journals::{Journal as Record, Records, Run as RunRecord, findings};
+use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{CopyId, LayerId, NodeId, TargetId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::{Moment, Note, Place};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_zone::Zone;
@@ -14,7 +15,11 @@ use zoneward_zone::errors::ZoneError;
 
 use super::HOME;
 use super::files::{Journal, Search};
+use super::spool::LAG_MS;
 use super::timeline::{Run, Timeline};
+
+/// From this feature level on, the length in a writer's record is one that a target has confirmed.
+const CONFIRMED_LEN_LEVEL: u32 = 5;
 
 /// Records how far all journals go on the targets at hand. Returns the other targets.
 pub fn record_all(zone: &mut Zone) -> Result<BTreeSet<TargetId>, ZoneError> {
@@ -46,15 +51,11 @@ fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<BTreeS
         return Ok(BTreeSet::new());
     }
     let mut timeline = Timeline::of(zone, &search);
-    if reads_all {
-        for failure in timeline
-            .check()
-            .into_iter()
-            .chain(timeline.find_missing(zone, &search.passed))
-            .filter(|failure| failure.damage)
-        {
-            tracing::warn!(error = failure.why, "a journal is damaged");
-        }
+    let mut failures = if reads_all { timeline.check() } else { Vec::new() };
+    // The new record would take the shorter length for the truth.
+    failures.extend(timeline.find_missing(zone, &search.passed));
+    for failure in failures.iter().filter(|failure| failure.damage) {
+        tracing::warn!(error = failure.why, "a journal is damaged");
     }
     let passed = zone.state().journals().filter(|(id, _)| search.passed.contains(id));
     let mut records = timeline.records();
@@ -64,31 +65,77 @@ fn record(zone: &mut Zone, search: Search<'_>, reads_all: bool) -> Result<BTreeS
 }
 
 impl Timeline {
-    /// Finds the copies that the zone counts on, and that their targets no longer list. `passed` were not looked for.
+    /// Finds the copies with waiting changes that their targets have lost or cut. `passed` were not looked for.
     pub fn find_missing(&mut self, zone: &Zone, passed: &BTreeSet<CopyId>) -> Vec<NoCopy> {
         // A record outlives the fold that lets its journal be deleted, and that fold may have come a moment ago.
         let now = zone.others_state().unwrap_or_else(|| self.state.clone());
-        let folds = now.checkpoints.values().flat_map(|c| &c.folds);
-        let folded = BTreeSet::from_iter(folds.flat_map(|fold| fold.runs.iter().map(|run| (fold.source, run.base))));
-        let is_needed = |run: &RunRecord| {
-            let is_last = now.bases(run.source).last().is_some_and(|last| last.2.id == run.base);
-            run.waits && is_last && now.sources.contains_key(&run.source) && !folded.contains(&(run.source, run.base))
-        };
-        let mut missing = Vec::new();
-        for (id, known) in
-            self.state.journals().filter(|(id, known)| !passed.contains(id) && known.runs.iter().any(is_needed))
-        {
-            let mut lacking = &(&known.on | &known.damaged) & &self.listed;
-            if let Some(journal) = self.journals.iter_mut().find(|journal| journal.id == id) {
-                lacking.retain(|target| journal.copies.iter().all(|copy| copy.place != *target));
-                journal.damaged.extend(&lacking);
-            }
-            for target in lacking.iter().filter_map(|target| now.targets.get(target)) {
-                let why = format!("journal {id} is gone from {}", target.name);
-                missing.push(NoCopy { why, damage: true, owner_only: false });
+        let mut lacking: BTreeSet<(CopyId, TargetId)> = self.cut_copies(&now).into_iter().collect();
+        for (id, known) in self.state.journals().filter(|(id, _)| !passed.contains(id)) {
+            if known.runs.iter().any(|run| is_needed(&now, run)) {
+                let found = self.journals.iter().find(|journal| journal.id == id);
+                lacking.extend(self.short_of_record(known, found).into_iter().map(|target| (id, target)));
             }
         }
+        let mut missing = Vec::new();
+        for (id, target) in lacking {
+            let Some(name) = now.targets.get(&target).map(|target| &target.name) else { continue };
+            let mut is_there = false;
+            if let Some(journal) = self.journals.iter_mut().find(|journal| journal.id == id) {
+                is_there = journal.len_on(target).is_some();
+                journal.damaged.insert(target);
+            }
+            let why = if is_there {
+                format!("journal {id} has lost its end on {name}")
+            } else {
+                format!("journal {id} is gone from {name}")
+            };
+            missing.push(NoCopy { why, damage: true, owner_only: false });
+        }
         missing
+    }
+
+    /// The listed targets that lack a waiting change which they had taken. The home's note tells that at once. For another
+    /// device's journal, the zone's record and a longer copy do.
+    fn cut_copies(&self, now: &State) -> Vec<(CopyId, TargetId)> {
+        let folded = now.folded();
+        let waiting: BTreeSet<LayerId> = self.runs.iter().flat_map(|run| self.waiting_in(run)).collect();
+        let waits = |moment: &Moment| {
+            waiting.contains(&moment.id) && folded.get(&moment.run).is_none_or(|next| moment.number >= *next)
+        };
+        let mut cut = Vec::new();
+        for journal in &self.journals {
+            let known = self.state.journal(journal.id);
+            for target in &self.listed {
+                let len = journal.len_on(*target).unwrap_or(0);
+                let confirmed = self.sent.0.get(&journal.id).and_then(|sent| sent.get(target)).copied().unwrap_or(0);
+                let recorded = known.filter(|known| known.on.contains(target)).map_or(0, |known| known.len);
+                let is_lost = |(place, note): &(Place, Note)| {
+                    let Some(moment) = &note.moment else { return false };
+                    // A target counts for a record while it is a little behind.
+                    let was_due =
+                        place.end <= recorded && journal.has_note_after(moment.at_ms.saturating_add(LAG_MS), recorded);
+                    place.end > len && waits(moment) && (place.end <= confirmed || was_due)
+                };
+                if journal.notes.iter().any(is_lost) {
+                    cut.push((journal.id, *target));
+                }
+            }
+        }
+        cut
+    }
+
+    /// The listed targets that have less of a journal than the zone's record counts on.
+    fn short_of_record(&self, known: &Record, found: Option<&Journal>) -> BTreeSet<TargetId> {
+        let len_on = |target: &TargetId| found.and_then(|journal| journal.len_on(*target));
+        let mut short = &(&known.on | &known.damaged) & &self.listed;
+        // Only a writer of feature level 5 records a length that some target has confirmed.
+        let is_confirmed =
+            self.state.feature_level() >= CONFIRMED_LEN_LEVEL || self.state.has_ended_journals(known.node);
+        let are_all_cut = is_confirmed
+            && known.on.is_subset(&self.listed)
+            && known.on.iter().all(|target| len_on(target).unwrap_or(0) < known.len);
+        short.retain(|target| len_on(target).is_none() || (are_all_cut && known.on.contains(target)));
+        short
     }
 
     /// The command that tells the zone of damaged copies, if any were found or are `missing`.
@@ -112,6 +159,19 @@ impl Timeline {
         let waiting = readable.map(|(_, moment)| moment).filter(|moment| !moment.parts.is_empty() && !is_over(moment));
         if self.is_superseded(run) { Vec::new() } else { waiting.map(|moment| moment.id).collect() }
     }
+}
+
+/// Whether a recorded run has changes that no fold has taken since. One on an older base counts while its device has not
+/// read the source again.
+fn is_needed(now: &State, run: &RunRecord) -> bool {
+    let folds = now.checkpoints.values().flat_map(|c| &c.folds);
+    let is_folded =
+        folds.filter(|fold| fold.source == run.source).flat_map(|fold| &fold.runs).any(|it| it.base == run.base);
+    let bases = now.bases(run.source);
+    let mut later = bases.iter().map(|found| &found.2).skip_while(|base| base.id != run.base);
+    let Some(own) = later.next() else { return false };
+    let is_read_again = later.any(|base| base.node == own.node && base.taken.is_none());
+    run.waits && now.sources.contains_key(&run.source) && !is_folded && !is_read_again
 }
 
 fn record_of(journal: &Journal, waiting: &BTreeSet<LayerId>) -> Option<Record> {

@@ -12,6 +12,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::following::Following;
 
 use super::files::{Journal, Search, gather};
+use super::spool::Sent;
 
 /// Moments without a hole, from the first one on a base.
 pub struct Run {
@@ -73,6 +74,8 @@ pub struct Timeline {
     pub doubts: Vec<NoCopy>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
+    /// What the targets had confirmed to this device before they were listed.
+    pub(super) sent: Sent,
 }
 
 impl std::fmt::Debug for Timeline {
@@ -98,12 +101,13 @@ impl Timeline {
     }
 
     pub(super) fn of(zone: &Zone, search: &Search<'_>) -> Self {
+        let sent = Sent::load(zone.home.dir());
         let (journals, mut doubts, listed) = gather(zone, search);
         doubts.extend(journals.iter().filter_map(|journal| journal.doubt.clone()));
         let state = zone.shared_state();
         let sources = state.sources.keys().chain(state.former.keys());
         let runs = sources.flat_map(|source| runs_of(&state, &journals, *source, &mut doubts)).collect();
-        Self { state, journals, runs, doubts, listed }
+        Self { state, journals, runs, doubts, listed, sent }
     }
 
     /// The runs of a source, the newest last.

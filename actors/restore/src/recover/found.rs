@@ -88,7 +88,9 @@ impl Found {
             (ZoneKeys::derive(zone.id, self.secret.clone(), zone.secret_epoch), Vec::from_iter(self.at_hand.clone()));
         let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), Some(owner), |adoption| {
             adoption.of_records(&on, &mut BTreeSet::new())?;
-            Ok((std::mem::take(&mut adoption.found), adoption.failure.take()))
+            // A zone of one device makes no side backups.
+            let damaged = if adoption.state.nodes.len() > 1 { adoption.damaged.take() } else { None };
+            Ok((std::mem::take(&mut adoption.found), adoption.failure.take().or(damaged)))
         })?;
         self.side_backups = found;
         self.notes.extend(failure.map(|e| Note::SideUnread { why: zoneward_zone::log::chain(&e) }));

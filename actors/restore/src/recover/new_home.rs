@@ -84,8 +84,9 @@ pub fn take_over(
     let doubt = found.doubt();
     // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
-    let inherited = guard::inherited(&found.state, replaces);
-    let losses = not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand);
+    let legacy = not_back::Legacy::of(&found.state, &found.devices, replaces);
+    let losses =
+        not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand, &legacy.held_back);
     let mut state = taken_over(found.state, node, replaces, head);
     for (name, path) in losses.values().filter(|loss| loss.heir.is_some()).flat_map(|loss| &loss.names) {
         state.policy.names.entry(name.clone()).and_modify(|at| drop(at.nodes.insert(node, path.clone())));
@@ -99,7 +100,10 @@ pub fn take_over(
     files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
     found.notices.iter().try_for_each(|bytes| files::NOTICES.write(dir, bytes)).map_err(ZoneError::from)?;
     let mut devices = found.devices;
-    losses.into_iter().for_each(|(id, loss)| devices.loss_mut(id).merge(loss));
+    // No merge: another device may have described these losses in advance, under a higher revision.
+    for (id, loss) in losses {
+        *devices.loss_mut(id) = loss;
+    }
     DeviceRecords::edit(dir, |all| *all = devices).map_err(ZoneError::from)?;
     let identity =
         NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
@@ -121,7 +125,7 @@ pub fn take_over(
     }
     let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
-    guard::adopt(Here { home: dir, state: store.state(), node }, &inherited)?;
+    guard::adopt(Here { home: dir, state: store.state(), node }, &legacy.readable)?;
     let start = may_be_behind.then(|| Start::of(store.state(), generation));
     if store.state().has_moments() {
         survey::after_recovery(&mut zoneward_zone::Zone::unfinished(home.clone(), store, found.targets)?, owner)?;

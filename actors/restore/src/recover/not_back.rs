@@ -3,6 +3,7 @@
 //! It follows from the state and the records of devices, so each device shows the same one. A row ends when its thing is
 //! seen to be back, by whatever command, or when a person gives it up.
 
+mod signed;
 #[cfg(test)]
 mod tests;
 
@@ -12,11 +13,14 @@ use std::path::Path;
 use serde::Serialize;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_consensus::workloads::Workload;
-use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_sources::sanity::noted_back;
 use zoneward_sources::{Here, allowed};
 use zoneward_zone::device_records::{DeviceRecords, Item, Loss, Settings};
 use zoneward_zone::errors::ZoneError;
+
+pub(super) use self::signed::Legacy;
+use self::signed::Signatures;
 
 /// The kind of a row. They come back in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -36,6 +40,10 @@ pub enum Part {
     Mirror,
     /// Consent that the lost device had not given either.
     NewConsent,
+    /// A source with content, a mirror, and a disk of the store that no lost device has signed.
+    UnsignedSource,
+    UnsignedMirror,
+    UnsignedStoreDisk,
     /// A machine that ran without libvirt.
     QemuMachine,
     Disk,
@@ -47,7 +55,7 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 17] = {
+    pub const ALL: [Self; 20] = {
         use Part::*;
         [
             People,
@@ -61,6 +69,9 @@ impl Part {
             Program,
             Mirror,
             NewConsent,
+            UnsignedSource,
+            UnsignedMirror,
+            UnsignedStoreDisk,
             QemuMachine,
             Disk,
             Stream,
@@ -94,6 +105,7 @@ pub(super) fn after_recovery(
     (state, records): (&State, &DeviceRecords),
     (node, replaces): (NodeId, Option<NodeId>),
     at_hand: &BTreeSet<TargetId>,
+    held_back: &BTreeSet<SourceId>,
 ) -> BTreeMap<NodeId, Loss> {
     let devices = state.nodes.values().filter(|n| n.standing != Standing::Witness && n.wipe.is_none());
     let loss_of = |id| match records.loss(id).filter(|_| !state.nodes.contains_key(&id)) {
@@ -117,11 +129,17 @@ pub(super) fn after_recovery(
         loss.targets = state.targets.values().filter(is_burnt).map(|t| t.id).collect();
     }
     // The recovery itself brings the folders back, and is unfinished until it has.
-    let folders = state.sources.values().filter(|s| state.is_folder(s)).map(|s| s.id);
+    let folders = state.sources.values().filter(|s| state.is_folder(s) && !held_back.contains(&s.id)).map(|s| s.id);
     for loss in all.values_mut().filter(|loss| loss.heir.is_some()) {
         loss.settled.extend(folders.clone().filter(|id| loss.sources.contains(id)).map(Item::Content));
     }
     all
+}
+
+/// Whether a recovery leaves a source to the list: it is no folder, or one that was held back.
+pub fn is_held_back(records: &DeviceRecords, me: NodeId, source: SourceId) -> bool {
+    let waits = |loss: &Loss| loss.sources.contains(&source) && !loss.settled.contains(&Item::Content(source));
+    records.losses().any(|(_, loss)| loss.heir == Some(me) && waits(loss))
 }
 
 /// Remembers the part of a device that is about to leave the zone, or to hand its sources over. One that still answers is
@@ -203,34 +221,46 @@ struct Inheritance<'a> {
     state: &'a State,
     lost: NodeId,
     loss: &'a Loss,
-    settings: Option<Settings>,
+    settings: Option<&'a Settings>,
     heir: NodeId,
 }
 
-impl<'a> Inheritance<'a> {
-    fn all(state: &'a State, records: &'a DeviceRecords) -> impl Iterator<Item = Self> {
-        let owner = owner_of(state);
-        records.losses().filter_map(move |(lost, loss)| {
-            Some(Self {
-                state,
-                lost,
-                loss,
-                heir: heir_of(state, records, loss)?,
-                settings: records.settings(lost, &owner),
-            })
+/// All lost devices that have an heir, and what each device has signed.
+struct Estate<'a> {
+    all: Vec<Inheritance<'a>>,
+    signatures: &'a Signatures,
+}
+
+impl<'a> Estate<'a> {
+    fn of(state: &'a State, records: &'a DeviceRecords, signatures: &'a Signatures) -> Self {
+        let mut all = Vec::new();
+        for (lost, loss) in records.losses() {
+            if let Some(heir) = heir_of(state, records, loss) {
+                all.push(Inheritance { state, lost, loss, heir, settings: signatures.of_lost(state, lost) });
+            }
+        }
+        Self { all, signatures }
+    }
+
+    /// Whether a lost device had allowed a source as it is now, and its heir has not decided since. After a second loss, the
+    /// word of the first device still counts.
+    fn was_allowed(&self, heir: NodeId, source: &Source) -> bool {
+        self.all.iter().any(|it| {
+            let is_open = it.loss.sources.contains(&source.id) && !it.loss.settled.contains(&Item::Consent(source.id));
+            it.heir == heir && is_open && it.has_signed(&allowed::permit(it.state, heir, source))
         })
     }
+}
 
+impl<'a> Inheritance<'a> {
+    /// An import has no place to come back to, and is read only by its own command.
     fn sources(&self) -> impl Iterator<Item = &'a Source> {
-        self.loss.sources.iter().filter_map(|id| self.state.sources.get(id)).filter(|s| s.is_on(self.heir))
+        let all = self.loss.sources.iter().filter_map(|id| self.state.sources.get(id));
+        all.filter(|s| s.is_on(self.heir) && s.taken_ms.is_none())
     }
 
-    /// Whether the lost device had allowed a source as it is now. Without its word, a backup of it must exist.
-    fn was_allowed(&self, source: &Source) -> bool {
-        match &self.settings {
-            Some(settings) => settings.permits.contains(&allowed::permit(self.state, self.heir, source)),
-            None => self.state.newest_version(source.id).is_some(),
-        }
+    fn has_signed(&self, permit: &Digest) -> bool {
+        self.settings.is_some_and(|settings| settings.permits.contains(permit))
     }
 
     /// The items that the state shows to be back.
@@ -251,57 +281,94 @@ impl<'a> Inheritance<'a> {
     }
 
     fn has_settings(&self, mirrored: SourceId) -> bool {
-        self.settings.as_ref().is_some_and(|settings| settings.mirrors.contains(&mirrored))
+        self.settings.is_some_and(|settings| settings.mirrors.contains(&mirrored))
     }
 
-    fn rows(&self, all: &mut Vec<Row>) {
-        let Self { state, lost, loss, heir, .. } = *self;
-        let mut add = |part, name: &[u8], device, item| {
-            let is_open = !loss.settled.contains(&item);
-            all.extend(is_open.then(|| Row { part, name: name.to_vec(), device, item, lost }));
-            is_open
-        };
-        if self.settings.as_ref().is_some_and(|settings| settings.has_people) {
-            add(Part::People, loss.name.as_bytes(), Some(heir), Item::People);
+    /// Adds a row, unless its item is settled.
+    fn add(&self, all: &mut Vec<Row>, part: Part, name: &[u8], item: Item) -> bool {
+        let is_open = !self.loss.settled.contains(&item);
+        let device = if matches!(part, Part::Bucket | Part::Target) { None } else { Some(self.heir) };
+        if is_open {
+            all.push(Row { part, name: name.to_vec(), device, item, lost: self.lost });
+        }
+        is_open
+    }
+
+    fn rows(&self, estate: &Estate<'_>, all: &mut Vec<Row>) {
+        let Self { state, loss, heir, .. } = *self;
+        if self.settings.is_some_and(|settings| settings.has_people) {
+            self.add(all, Part::People, loss.name.as_bytes(), Item::People);
         }
         for source in self.sources() {
-            let name = state.full_name(source);
-            // Each device has its own consent to a shared source.
-            let has_consent = loss.settled.contains(&Item::Consent(source.id)) || !state.can_read(heir, source);
-            if !has_consent && !self.was_allowed(source) && !state.is_in_store(source) {
-                add(Part::NewConsent, &name, Some(heir), Item::Consent(source.id));
-            }
-            // Another device still reads a shared source, so its content was not lost.
-            let is_elsewhere = source.nodes.iter().any(|id| *id != heir && state.nodes.contains_key(id));
-            let part = part_of(state, source).filter(|_| state.newest_version(source.id).is_some() && !is_elsewhere);
-            let device = (part != Some(Part::Bucket)).then_some(heir);
-            let waits = part.filter(|part| add(*part, &name, device, Item::Content(source.id)));
-            if !has_consent && self.was_allowed(source) && !waits.is_some_and(Part::comes_with_the_rest) {
-                add(Part::Consent, &name, Some(heir), Item::Consent(source.id));
-            }
+            self.rows_of_source(estate, source, all);
         }
         for (id, folder) in &loss.mirrors {
-            match state.sources.get(id).map(|source| source.is_live_on(heir)) {
-                Some(true) if folder.was_live && (self.settings.is_none() || self.has_settings(*id)) => {
-                    add(Part::Program, &folder.path, Some(heir), Item::Mirror(*id));
+            let Some(source) = state.sources.get(id) else { continue };
+            let part = if source.is_live_on(heir) {
+                // Release 0.3 left no record. Its row only says so, and must not reset settings that the heir has.
+                let is_unrecorded =
+                    !estate.signatures.0.contains_key(&self.lost) && !source.mirrors.folders.contains_key(&heir);
+                if !folder.was_live || !(self.has_settings(*id) || is_unrecorded) {
+                    continue;
                 }
-                Some(false) => _ = add(Part::Mirror, &folder.path, Some(heir), Item::Mirror(*id)),
-                _ => {}
+                Part::Program
+            } else if source.mirror_on(heir).is_some() || self.has_signed(&allowed::mirror_permit(*id, &folder.path)) {
+                Part::Mirror
+            } else {
+                Part::UnsignedMirror
+            };
+            self.add(all, part, &folder.path, Item::Mirror(*id));
+        }
+        if state.bucket_store().is_some() {
+            for path in loss.disks.keys() {
+                let part = if self.has_signed(&allowed::disk_permit(path)) {
+                    Part::StoreDisk
+                } else {
+                    Part::UnsignedStoreDisk
+                };
+                self.add(all, part, path.as_bytes(), Item::Disk(path.clone()));
             }
         }
-        for path in loss.disks.keys().filter(|_| state.bucket_store().is_some()) {
-            add(Part::StoreDisk, path.as_bytes(), Some(heir), Item::Disk(path.clone()));
-        }
         for target in loss.targets.iter().filter_map(|id| state.targets.get(id)) {
-            add(Part::Target, target.name.as_bytes(), None, Item::Target(target.id));
+            self.add(all, Part::Target, target.name.as_bytes(), Item::Target(target.id));
+        }
+    }
+
+    fn rows_of_source(&self, estate: &Estate<'_>, source: &Source, all: &mut Vec<Row>) {
+        let Self { state, heir, .. } = *self;
+        let name = state.full_name(source);
+        let was_allowed = estate.was_allowed(heir, source);
+        let is_allowed = was_allowed || estate.signatures.permits(heir, &allowed::permit(state, heir, source));
+        // Another device still reads a shared source, so its content was not lost.
+        let is_elsewhere = source.nodes.iter().any(|id| *id != heir && state.nodes.contains_key(id));
+        if let Some(mut part) = part_of(state, source)
+            && state.newest_version(source.id).is_some()
+            && !is_elsewhere
+        {
+            if part.comes_with_the_rest() && part != Part::Bucket && !is_allowed {
+                part = Part::UnsignedSource;
+            }
+            let brings_consent = part.comes_with_the_rest() || part == Part::UnsignedSource;
+            if self.add(all, part, &name, Item::Content(source.id)) && brings_consent {
+                return;
+            }
+        }
+        // Each device has its own consent to a shared source.
+        if !state.can_read(heir, source) {
+            return;
+        }
+        if was_allowed {
+            self.add(all, Part::Consent, &name, Item::Consent(source.id));
+        } else if !is_allowed && !state.is_in_store(source) {
+            self.add(all, Part::NewConsent, &name, Item::Consent(source.id));
         }
     }
 }
 
 /// Settles what this device sees to be back.
-fn see_returns(here: Here<'_>, records: &mut DeviceRecords) {
+fn see_returns(here: Here<'_>, records: &mut DeviceRecords, signatures: &Signatures) {
     let mut seen = Vec::new();
-    for it in Inheritance::all(here.state, records) {
+    for it in Estate::of(here.state, records, signatures).all {
         let mut items = it.returns();
         let is_open =
             |id: &SourceId| [Item::Content(*id), Item::Consent(*id)].iter().any(|i| !it.loss.settled.contains(i));
@@ -318,38 +385,49 @@ fn see_returns(here: Here<'_>, records: &mut DeviceRecords) {
 
 /// Records that for the other devices, and for good.
 pub fn note_returns(here: Here<'_>) -> Result<(), ZoneError> {
-    Ok(DeviceRecords::edit(here.home, |all| see_returns(here, all))?)
+    Ok(DeviceRecords::edit(here.home, |all| {
+        let signatures = Signatures::seen_from(here, all);
+        see_returns(here, all, &signatures);
+    })?)
 }
 
-/// Whether the lost device of a row had allowed its source as it is now.
-pub fn was_allowed(state: &State, records: &DeviceRecords, row: &Row, source: &Source) -> bool {
-    Inheritance::all(state, records).any(|it| it.lost == row.lost && it.was_allowed(source))
+/// Whether a device whose place this one has taken had allowed a source as it is now.
+pub fn was_allowed(here: Here<'_>, records: &DeviceRecords, source: &Source) -> bool {
+    Estate::of(here.state, records, &Signatures::of(here.state, records)).was_allowed(here.node, source)
 }
 
 /// The list, in the order in which things come back. A target that `answers` is on it no longer.
 pub fn rows(here: Here<'_>, answers: impl Fn(TargetId) -> bool) -> Vec<Row> {
     let mut records = DeviceRecords::read(here.home);
-    see_returns(here, &mut records);
-    let mut all = rows_of(here.state, &records);
+    let signatures = Signatures::seen_from(here, &records);
+    see_returns(here, &mut records, &signatures);
+    let mut all = rows_of(here.state, &records, &signatures);
     all.retain(|row| !matches!(row.item, Item::Target(id) if answers(id)));
     let Here { state, node, home } = here;
     // A folder may also come by `source set --node`, or from a release that keeps no records.
-    let has_come = |s: &&Source| s.nodes == [node] && !s.grounds.is_empty() && !s.grounds.contains_key(&node);
+    let has_come = |s: &&Source| {
+        s.nodes == [node] && s.taken_ms.is_none() && !s.grounds.is_empty() && !s.grounds.contains_key(&node)
+    };
     for source in state.sources.values().filter(has_come).filter(|s| state.is_folder(s) && s.mirrors.is_empty()) {
         let item = Item::Content(source.id);
         let is_known =
             records.losses().any(|(_, loss)| loss.sources.contains(&source.id) || loss.settled.contains(&item));
         if !is_known && state.newest_version(source.id).is_some() && !noted_back(home).contains(&source.id) {
-            all.push(Row { part: Part::Folder, name: state.full_name(source), device: Some(node), item, lost: node });
+            let is_allowed = allowed::in_force(here).unwrap_or_default().iter().any(|own| own.id == source.id);
+            let part = if is_allowed { Part::Folder } else { Part::UnsignedSource };
+            all.push(Row { part, name: state.full_name(source), device: Some(node), item, lost: node });
         }
     }
     all.sort();
     all
 }
 
-fn rows_of(state: &State, records: &DeviceRecords) -> Vec<Row> {
+fn rows_of(state: &State, records: &DeviceRecords, signatures: &Signatures) -> Vec<Row> {
     let mut all = Vec::new();
-    Inheritance::all(state, records).for_each(|it| it.rows(&mut all));
+    let estate = Estate::of(state, records, signatures);
+    for it in &estate.all {
+        it.rows(&estate, &mut all);
+    }
     let none = Loss::default();
     let faulty = state.nodes.values().filter(|n| n.standing == Standing::Faulty).map(|n| (n.id, n.name.clone()));
     for (lost, name) in lost_devices(state, records).into_iter().chain(faulty) {

@@ -10,16 +10,17 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_backup::heads::adoption::in_state;
 use zoneward_backup::heads::freshness::is_unknown;
 use zoneward_backup::heads::headchain::SignedHead;
+use zoneward_backup::retention::UNDELETED;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::Vouched;
 use zoneward_consensus::limits::STARTS_SKIPPED;
-use zoneward_consensus::model::{Standing, State};
+use zoneward_consensus::model::{Checkpoint, Standing, State, Task, TaskState};
 use zoneward_consensus::raft::Peer;
 use zoneward_consensus::reunion::{Reunion, removed_in};
 use zoneward_consensus::store::StoreError;
 use zoneward_consensus::{quorum, roster, side};
 use zoneward_sectors::crypto::Signer;
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_zone::clock::now_ms;
@@ -42,11 +43,51 @@ pub struct Reunited {
     pub other: Option<State>,
     /// The number of its backups that were adopted.
     pub adopted: usize,
+    /// The backups whose work the newest one lacks.
+    pub covered: Vec<Covered>,
     /// The devices that only the other history has removed.
     pub removed: Vec<NodeId>,
     /// The targets that may know of a third history.
     pub unasked: Vec<Note>,
     secrets: ZoneSecrets,
+}
+
+/// A backup of one history, whose files the other history's source never had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Covered {
+    pub source: SourceId,
+    pub checkpoint: CheckpointId,
+}
+
+/// The last backup that read a source.
+fn last_reading(state: &State, source: SourceId) -> Option<(&Checkpoint, &Task)> {
+    let kept = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none() && c.rewrite.is_none());
+    kept.filter_map(|c| Some((c, c.content_of(source)?))).find(|(_, task)| task.state == TaskState::Done)
+}
+
+/// Call it before the histories are merged. `zone` has one of them.
+fn covered(kept: &State, other: &State, zone: &Zone) -> Vec<Covered> {
+    let mut all = Vec::new();
+    for source in kept.sources.keys().copied() {
+        let Some(ours) = last_reading(kept, source) else { continue };
+        let Some(theirs) = last_reading(other, source) else { continue };
+        let (earlier, later, later_history) =
+            if theirs.1.order() < ours.1.order() { (theirs, ours, kept) } else { (ours, theirs, other) };
+        if !knows(later_history, earlier) {
+            all.push(Covered { source, checkpoint: earlier.0.id });
+        }
+        // A recovery has given this device the older files, and its next backup reads those.
+        let is_here = |state: &State| state.sources.get(&source).is_some_and(|it| it.is_on(zone.node()));
+        if is_here(zone.state()) && !is_here(later_history) && !knows(zone.state(), later) {
+            all.push(Covered { source, checkpoint: later.0.id });
+        }
+    }
+    all
+}
+
+fn knows(history: &State, (checkpoint, task): (&Checkpoint, &Task)) -> bool {
+    history.checkpoints.get(&checkpoint.id).is_some_and(Checkpoint::is_complete)
+        || task.layers.iter().all(|layer| history.layers.contains_key(layer))
 }
 
 /// One history, with the secrets of its keys.
@@ -101,9 +142,15 @@ impl Reunited {
         }
         pass(&mut kept.state, other.as_ref().map_or(zone.state(), |other| &other.state), &heads);
         end_work(&mut kept.state, me);
+        let mut covered = other.as_ref().map(|other| covered(&kept.state, &other.state, zone)).unwrap_or_default();
         let adopted = other.as_ref().map(|other| merge(zone, &mut kept, other)).transpose()?.unwrap_or(0);
+        covered.retain(|it| kept.state.checkpoints.contains_key(&it.checkpoint));
+        for it in &covered {
+            // No rule forgets a backup with this tag.
+            kept.state.checkpoints.entry(it.checkpoint).and_modify(|c| _ = c.tags.insert(UNDELETED.into()));
+        }
         let (History { state, secrets }, other) = (kept, other.map(|other| other.state));
-        Ok(Self { state, from, other, adopted, removed, unasked, secrets })
+        Ok(Self { state, from, other, adopted, covered, removed, unasked, secrets })
     }
 
     /// Makes the planned state this home's.

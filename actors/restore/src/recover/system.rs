@@ -33,7 +33,7 @@ const SECRET_LEN_MAX: u64 = 1 << 16;
 
 /// Time that a target may cost with sectors which it lists and which are none of this zone's: a list can be made up, and
 /// each sector in it can take as long as a request may.
-pub(super) const WASTE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const WASTE_MAX: Duration = Duration::from_secs(60);
 
 /// A target that is open, with the zone's alias there.
 pub(crate) struct Open {

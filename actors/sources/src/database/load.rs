@@ -1,6 +1,7 @@
 //! Loads a stored server, database or table into a running server. Nothing that exists there is changed, but by [`Room`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -11,6 +12,7 @@ use super::private_copy::PrivateCopy;
 use super::server::Server;
 use super::site::Call;
 use super::stored::Stored;
+use super::unfinished::{self, Begun};
 use super::{Result, Tables};
 use crate::Admitted;
 use crate::shared::scratch::Scratch;
@@ -81,17 +83,33 @@ impl Load<'_> {
     }
 }
 
+/// A live server that is loaded.
+#[derive(Clone, Copy)]
+pub struct Live<'a> {
+    pub home: &'a Path,
+    pub source: &'a Admitted,
+    /// The backup is one of this very source.
+    pub is_own: bool,
+    pub room: Room,
+}
+
 /// Loads one part, or else everything, into the server of a source of the same family.
-pub fn into_source(
-    stored: &Stored,
-    part: Option<Part<'_>>,
-    (to, room): (&Admitted, Room),
-    stop: &Arc<AtomicBool>,
-) -> Result<Loaded> {
-    let server = Server::of(to, stored.engine.defaults(), &Patience::of(to, stop))?;
+pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: Live<'_>, stop: &Arc<AtomicBool>) -> Result<Loaded> {
+    match load_live(stored, part, to, stop) {
+        Err(WorkloadError::Exists(name)) if unfinished::is_half_loaded(to.home, to.source.id, &name) => {
+            Err(WorkloadError::Unfit(format!(
+                "the database {name} is half loaded, because its load was cut: drop it, and load it again"
+            )))
+        }
+        loaded => loaded,
+    }
+}
+
+fn load_live(stored: &Stored, part: Option<Part<'_>>, to: Live<'_>, stop: &Arc<AtomicBool>) -> Result<Loaded> {
+    let server = Server::of(to.source, stored.engine.defaults(), &Patience::of(to.source, stop))?;
     if stored.layout.bases.is_empty() {
-        make_room(stored, &server, room)?;
-        return into_server(stored, part, &server, Errors::Fail);
+        make_room(stored, &server, to.room)?;
+        return into_server(stored, part, &server, Errors::Fail, Some(to));
     }
     // Only a server of its own can replay a history. That may take hours, so the live one is asked first.
     let there = stored.engine.databases(&server)?;
@@ -110,8 +128,8 @@ pub fn into_source(
         databases = [wanted].into();
     }
     let replayed = stored.dump_of(&copy.server, &databases)?;
-    make_room(&replayed, &server, room)?;
-    let mut loaded = into_server(&replayed, part, &server, Errors::Fail)?;
+    make_room(&replayed, &server, to.room)?;
+    let mut loaded = into_server(&replayed, part, &server, Errors::Fail, Some(to))?;
     loaded.warnings.extend(copy.replayed.doubts.iter().cloned());
     Ok(loaded)
 }
@@ -133,7 +151,14 @@ fn make_room(stored: &Stored, server: &Server, room: Room) -> Result<()> {
     }
 }
 
-pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server, errors: Errors) -> Result<Loaded> {
+/// `live` is `None` for a private copy.
+pub(super) fn into_server(
+    stored: &Stored,
+    part: Option<Part<'_>>,
+    server: &Server,
+    errors: Errors,
+    live: Option<Live<'_>>,
+) -> Result<Loaded> {
     let (engine, tables, all) = (stored.engine, stored.tables()?, &stored.about.databases);
     let mut names: BTreeMap<&str, &str> = match part {
         Some(part) if all.contains_key(part.database) => [(part.database, part.new_name)].into(),
@@ -158,8 +183,30 @@ pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Serv
         return Err(WorkloadError::Exists((*taken).into()));
     }
     let server = &server.with_patience(Patience::long(&server.site.patience.stop));
+    let mut begun = None;
+    let mut is_second_try = false;
+    if let Some(live) = live {
+        is_second_try = unfinished::keep_only(live.home, live.source.id, &there);
+        // Nobody can drop the built-in database, and an empty one lacks nothing.
+        let has_content =
+            |old: &str| engine.built_in() != Some(old) || tables.get(old).is_some_and(|all| !all.is_empty());
+        let record = unfinished::Record {
+            server: live.source.id,
+            databases: names.iter().filter(|(old, _)| has_content(old)).map(|(_, new)| (*new).to_owned()).collect(),
+            is_in_place: live.is_own && names.iter().all(|(old, new)| old == new),
+        };
+        begun = Some(Begun::new(live.home, &record)?);
+    }
     let mut load = Load { stored, server, names, is_whole: part.is_none(), table, errors, done: Loaded::default() };
-    let Err(e) = engine.load(&mut load) else { return Ok(load.done) };
+    let Err(e) = engine.load(&mut load) else {
+        begun.into_iter().for_each(Begun::end);
+        if is_second_try {
+            load.done
+                .warnings
+                .push("an earlier load was cut. Users that it made may lack their rights: check them".into());
+        }
+        return Ok(load.done);
+    };
     let server = server.to_clean_up();
     let left: Vec<_> = load.done.made.iter().filter(|name| engine.remove(&server, name).is_err()).collect();
     if !load.done.users.is_empty() {
@@ -169,6 +216,7 @@ pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Serv
         );
     }
     if left.is_empty() {
+        begun.into_iter().for_each(Begun::end);
         return Err(e);
     }
     Err(WorkloadError::Failed(format!(

@@ -1,5 +1,6 @@
 //! MariaDB and MySQL: all databases in one dump, which is one transaction.
 
+mod equipment;
 mod failures;
 mod filter;
 mod floats;
@@ -172,6 +173,7 @@ impl Engine for Mariadb {
         for [database, user] in own_users {
             about.databases.entry(database).and_modify(|database| database.users.extend([user]));
         }
+        equipment::describe(server, &mut about)?;
         let tables = all_tables(server, databases)?;
         let named = |column: usize, value: &str| {
             let names = tables.iter().filter(|row| row[column] == value).map(|row| format!("{}.{}", row[0], row[1]));
@@ -252,6 +254,10 @@ impl Engine for Mariadb {
 
     fn load_settings(&self, stored: &Stored) -> Result<Vec<String>> {
         settings::of_loads(stored)
+    }
+
+    fn equip(&self, copy: &Server, stored: &Stored) -> Result<Vec<String>> {
+        equipment::give(copy, stored)
     }
 
     fn load(&self, load: &mut Load<'_>) -> Result<()> {

@@ -36,6 +36,7 @@ const LOGGED: &str = r#"cd "$0" && exec "$@" >>zoneward-copy.log 2>&1"#;
 /// Seconds that a server may take to start, and to stop.
 const START_S: u64 = 3600;
 const STOP_S: u64 = 600;
+const NOT_OWN: &str = "this device does not back that server up, so the copy and its folder belong to the user nobody";
 const LOOK: Duration = Duration::from_millis(100);
 
 /// The paths of a private copy.
@@ -56,11 +57,21 @@ pub struct PrivateCopy {
 }
 
 impl PrivateCopy {
-    /// Starts a copy that a person keeps, in a new or empty folder. After a failure the folder is as it was.
-    pub fn start(stored: &Stored, dir: &Path, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
-        let of_server = || stored.engine.defaults().accounts.iter().find_map(|name| Account::called(name));
-        let account = geteuid().is_root().then(|| of_server().unwrap_or(Account::NOBODY));
-        in_new_folder(dir, |top| Self::start_in(stored, top, account, None, errors, stop))
+    /// Starts a copy that a person keeps, in a new or empty folder. After a failure the folder is as it was. A backup can
+    /// hold programs, so only one that `is_own` runs under the account of this device's live servers.
+    pub fn start(stored: &Stored, dir: &Path, is_own: bool, stop: &Arc<AtomicBool>) -> Result<Self> {
+        let is_root = geteuid().is_root();
+        let of_server = stored.engine.defaults().accounts.iter().find_map(|name| Account::called(name));
+        let account = match of_server {
+            _ if !is_root => None,
+            Some(account) if is_own => Some(account),
+            _ => Some(Account::NOBODY),
+        };
+        let mut copy = in_new_folder(dir, |top| Self::start_in(stored, top, account, None, Errors::Skip, stop))?;
+        if is_root && of_server.is_some() && !is_own {
+            copy.warnings.push(NOT_OWN.into());
+        }
+        Ok(copy)
     }
 
     /// Starts a copy for a drill or a load. A backup can hold programs, so root runs it as a user that no service is.
@@ -131,6 +142,8 @@ impl PrivateCopy {
             patience.check(&copy.folder.socket, since)?;
             std::thread::sleep(LOOK);
         }
+        let lacking = engine.equip(&copy.server, stored)?;
+        copy.warnings.extend(lacking);
         if let Some(replay) = &replay {
             copy.replayed = replay.log.replay_into(&copy.server, &copy.folder, replay)?;
             let Replayed { flaws, doubts } = &copy.replayed;
@@ -140,16 +153,17 @@ impl PrivateCopy {
             copy.warnings.extend(flaws.iter().map(|flaw| &flaw.why).chain(doubts).cloned());
         } else if !engine.starts_loaded() {
             let first = if errors == Errors::Skip { Errors::Adapt } else { errors };
-            copy.warnings = match into_server(stored, None, &copy.server, first) {
+            let warnings = match into_server(stored, None, &copy.server, first, None) {
                 // A tool that skips errors may not report them, so it runs second.
                 Err(WorkloadError::Failed(why)) if errors == Errors::Skip => {
                     let warning = format!("the copy lacks what did not load. The first error: {why}");
-                    let loaded =
-                        into_server(stored, None, &copy.server, errors).map_err(|_| WorkloadError::Failed(why))?;
+                    let loaded = into_server(stored, None, &copy.server, errors, None)
+                        .map_err(|_| WorkloadError::Failed(why))?;
                     [loaded.warnings, vec![warning]].concat()
                 }
                 loaded => loaded?.warnings,
             };
+            copy.warnings.extend(warnings);
         }
         Ok(copy)
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 use super::DatabaseServer;
-use super::load::{Errors, Part, into_source};
+use super::load::{Errors, Live, Part, into_source};
 use super::private_copy::PrivateCopy;
 use super::stored::Stored;
 use crate::revival::{
@@ -30,7 +30,8 @@ impl Reviver for DatabaseServer {
         let new_name = if new_name.is_empty() { database } else { new_name };
         let part = (!database.is_empty()).then_some(Part { database, new_name, table: load.table });
         let stored = Stored::open(zone, checkpoint, source, revival.read.clone())?;
-        let mut loaded = into_source(&stored, part, (to, load.room), &revival.progress.stop).map_err(|e| match e {
+        let live = Live { home: zone.home.dir(), source: to, is_own: to.id == source.id, room: load.room };
+        let mut loaded = into_source(&stored, part, live, &revival.progress.stop).map_err(|e| match e {
             WorkloadError::Failed(_) => Unrevived::Rejected(e.of(&to.path)),
             e => e.of(&to.path).into(),
         })?;
@@ -39,15 +40,11 @@ impl Reviver for DatabaseServer {
     }
 
     fn start(&self, revival: &Revival<'_>, dir: &Path) -> Result<Warned<Running>, Unrevived> {
-        if !revival.inside().is_empty() {
-            return Err(NOT_STARTABLE);
-        }
-        let (checkpoint, source) = revival.held()?;
-        let stored = Stored::open(revival.zone, checkpoint, source, revival.read.clone())?;
-        let copy = PrivateCopy::start(&stored, dir, Errors::Skip, &revival.progress.stop);
-        let mut copy = Box::new(copy.map_err(|e| e.of(&source.path))?);
-        let warnings = std::mem::take(&mut copy.warnings);
-        Ok((Running::Server(copy), warnings))
+        start_with(revival, |stored| PrivateCopy::start(stored, dir, revival.is_own(), &revival.progress.stop))
+    }
+
+    fn start_temporary(&self, revival: &Revival<'_>, scratch: &Scratch) -> Result<Warned<Running>, Unrevived> {
+        start_with(revival, |stored| PrivateCopy::temporary(stored, scratch, Errors::Skip, &revival.progress.stop))
     }
 
     fn drill(&self, drill: &Drill<'_>) -> Result<usize, ZoneError> {
@@ -57,6 +54,20 @@ impl Reviver for DatabaseServer {
         let len_min = task.map_or(0, |task| task.stats.bytes / 2);
         test_with_room(drill, &stored, len_min).map_err(|e| e.of(&drill.source.path))
     }
+}
+
+fn start_with(
+    revival: &Revival<'_>,
+    start: impl FnOnce(&Stored) -> Result<PrivateCopy, WorkloadError>,
+) -> Result<Warned<Running>, Unrevived> {
+    if !revival.inside().is_empty() {
+        return Err(NOT_STARTABLE);
+    }
+    let (checkpoint, source) = revival.held()?;
+    let stored = Stored::open(revival.zone, checkpoint, source, revival.read.clone())?;
+    let mut copy = Box::new(start(&stored).map_err(|e| e.of(&source.path))?);
+    let warnings = std::mem::take(&mut copy.warnings);
+    Ok((Running::Server(copy), warnings))
 }
 
 fn test_with_room(drill: &Drill<'_>, stored: &Stored, len_min: u64) -> Result<usize, WorkloadError> {

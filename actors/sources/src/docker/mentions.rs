@@ -6,11 +6,16 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+use serde_json::Value;
 use zoneward_sectors::fsx;
+
+use super::variables::Variables;
 
 /// Compose files that are read for one project, and bytes of each.
 const FILES_MAX: usize = 256;
-const FILE_LEN_MAX: u64 = 4 << 20;
+pub(super) const FILE_LEN_MAX: u64 = 4 << 20;
+/// The keys whose values are paths that a project cannot do without.
+const PATH_KEYS: [&str; 5] = ["env_file", "file", "include", "label_file", "path"];
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mention {
@@ -19,15 +24,32 @@ pub(super) struct Mention {
     pub may_be_stored: bool,
 }
 
-/// All that `files` name, and the Compose files that they extend or include. Outside `dir`, only files count.
-pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<Mention> {
+/// All that `files` name, and the Compose files that they extend or include. Outside `dir`, only files are stored. A folder
+/// to build from that lies there is not, nor is a path whose variable is unknown.
+pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path, variables: &Variables) -> BTreeSet<Mention> {
     let mut unread = Vec::from_iter(files.iter().map(|file| (file.clone(), dir.to_owned())));
     let (mut seen, mut found) = (files.clone(), BTreeSet::new());
     while let Some((file, base)) = unread.pop() {
         // The backup reports a file that cannot be read.
         let Some(status) = file.metadata().ok().filter(|status| status.is_file()) else { continue };
-        let text = fsx::read_limited(&file, FILE_LEN_MAX).unwrap_or_default();
-        for word in words(&String::from_utf8_lossy(&text)) {
+        let bytes = fsx::read_limited(&file, FILE_LEN_MAX).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let needs = Needs::of(&text);
+        for context in needs.contexts.iter().map(|context| variables.expand(context)) {
+            // Another repository or image.
+            if !context.contains("://") && !context.starts_with("git@") {
+                let path = plain(&base.join(context));
+                found.insert(Mention { may_be_stored: path.starts_with(dir) && path.exists(), path });
+            }
+        }
+        for typed in needs.paths.iter().filter(|typed| typed.contains('$') || typed.starts_with('~')) {
+            let path = plain(&base.join(variables.expand(typed)));
+            if !path.exists() {
+                found.insert(Mention { path: typed.into(), may_be_stored: false });
+            }
+        }
+        let text = String::from_iter(text.lines().map(|line| variables.expand(line) + "\n"));
+        for word in words(&text) {
             let path = plain(&base.join(word));
             let is_config = [".yml", ".yaml"].iter().any(|end| word.ends_with(end));
             let is_inside = path.starts_with(dir) && path != dir;
@@ -46,6 +68,55 @@ pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<Mention> {
         }
     }
     found
+}
+
+/// The paths in a Compose file, as they are written.
+#[derive(Default)]
+struct Needs {
+    /// The folders that images are built from.
+    contexts: Vec<String>,
+    paths: Vec<String>,
+}
+
+impl Needs {
+    fn of(text: &str) -> Self {
+        let mut needs = Self::default();
+        let Ok(file) = serde_saphyr::from_str::<Value>(text) else {
+            // It may have tags of Compose's own. Its words still find all other folders.
+            if words(text).any(|word| word == "build") {
+                needs.contexts.push(".".into());
+            }
+            return needs;
+        };
+        let parts = ["services", "secrets", "configs"].into_iter().filter_map(|part| file[part].as_object());
+        for part in parts.flat_map(|all| all.values()) {
+            match &part["build"] {
+                Value::String(context) => needs.contexts.push(context.clone()),
+                Value::Object(build) => {
+                    needs.contexts.push(build.get("context").and_then(Value::as_str).unwrap_or(".").into());
+                }
+                _ => {}
+            }
+            for within in [part, &part["extends"]] {
+                needs.add_paths(within);
+            }
+        }
+        needs.add_paths(&file);
+        needs
+    }
+
+    /// Adds the paths among the fields of an object. Each may be a text, a further such object, or a list of these.
+    fn add_paths(&mut self, object: &Value) {
+        for value in PATH_KEYS.iter().map(|key| &object[*key]) {
+            for one in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+                match one {
+                    Value::String(path) => self.paths.push(path.clone()),
+                    Value::Object(_) => self.add_paths(one),
+                    _ => {}
+                }
+            }
+        }
+    }
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -74,6 +145,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn builds_and_variables_are_stored_or_named() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        ["app/conf", "code"].iter().for_each(|name| fs::create_dir_all(at(name)).unwrap());
+        fs::write(at("app/conf/live.env"), "").unwrap();
+        fs::write(at("app/.env"), "STAGE=live\nCODE=../code").unwrap();
+        for (service, stored, named) in [
+            ("build: .", "app", ""),
+            ("build: {dockerfile: Other}", "app", ""),
+            ("build: {context: '${CODE}'}", "", "code"),
+            ("build: 'https://example.org/app.git'", "", ""),
+            ("env_file: ['conf/${STAGE}.env']", "app/conf/live.env", ""),
+            ("env_file: [{path: '${FROM_SHELL}/a.env'}]", "", "${FROM_SHELL}/a.env"),
+        ] {
+            fs::write(at("app/compose.yml"), format!("services:\n  web:\n    {service}\n")).unwrap();
+            let found = all(&[at("app/compose.yml")].into(), &at("app"), &Variables::of(&at("app"), &[]));
+            let list = |is_stored| {
+                let paths = found.iter().filter(|it| it.may_be_stored == is_stored).map(|it| &it.path);
+                String::from_iter(paths.map(|path| path.strip_prefix(top.path()).unwrap_or(path).display().to_string()))
+            };
+            assert_eq!([list(true), list(false)], [stored, named], "{service}");
+        }
+    }
+
+    #[test]
     fn files_above_and_those_of_extended_files_are_found() {
         let top = tempfile::tempdir().unwrap();
         let at = |name: &str| top.path().join(name);
@@ -91,8 +187,9 @@ mod tests {
             .unwrap();
         fs::write(at("base/all.yaml"), "env_file: own.env").unwrap();
         let found = |is_stored| {
-            let all =
-                all(&[at("app/compose.yml")].into(), &at("app")).into_iter().filter(|it| it.may_be_stored == is_stored);
+            let all = all(&[at("app/compose.yml")].into(), &at("app"), &Variables::default())
+                .into_iter()
+                .filter(|it| it.may_be_stored == is_stored);
             Vec::from_iter(all.map(|it| it.path.strip_prefix(top.path()).unwrap().display().to_string())).join(" ")
         };
         assert_eq!(

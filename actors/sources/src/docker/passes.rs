@@ -266,7 +266,7 @@ fn refuse_emptied(pass: Pass<'_>, source: &Source, project: &Project) -> Result<
             return Err(WorkloadError::Empty(why).of(&source.path));
         } else if has_no_data
             && entry.meta.kind == Kind::File
-            && (is_in(super::project::VOLUMES) || project.roots.iter().any(|root| is_in(&root.at)))
+            && (is_in(super::project::VOLUMES) || project.roots.iter().any(|root| root.is_data && is_in(&root.at)))
         {
             return Err(WorkloadError::Empty("its volumes held files and are empty now").of(&source.path));
         } else if !has_no_data && is_in(super::project::VOLUMES) {

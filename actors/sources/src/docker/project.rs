@@ -13,6 +13,7 @@ use super::client::{self, Container, PROJECT, SERVICE, Volume};
 use super::managers::{Managers, is_own};
 use super::mentions::{self, Mention};
 use super::order::{self, Wave};
+use super::variables::Variables;
 use crate::folder::link::follow;
 use crate::folder::rules::left_out;
 use crate::shared::tool::Patience;
@@ -70,6 +71,7 @@ impl Project {
             Path::new(at).ancestors().filter_map(Path::to_str).any(|p| !p.is_empty() && patterns(p.as_bytes(), true))
         };
         let (mut wanted, mut omitted) = (Vec::new(), BTreeSet::new());
+        let mut own_folder = None;
         for volume in &volumes {
             let at = format!("{VOLUMES}/{}", volume.name);
             if !is_left_out(&at) {
@@ -100,11 +102,13 @@ impl Project {
         let (configs, variables) = (labelled("config_files"), labelled("environment_file"));
         let mut files =
             BTreeSet::from_iter(configs.iter().chain(&variables).cloned().chain(dir.into_iter().flat_map(env_files)));
-        for Mention { path: live, may_be_stored } in dir.map(|dir| mentions::all(&files, dir)).unwrap_or_default() {
+        let mentions = dir.map(|dir| mentions::all(&files, dir, &Variables::of(dir, &variables)));
+        for Mention { path: live, may_be_stored } in mentions.unwrap_or_default() {
             match inside(&live) {
+                _ if !may_be_stored => drop(omitted.insert(live)),
+                Some(at) if at == FOLDER => own_folder = Some(Root { at, live, is_data: false }),
                 Some(at) => wanted.push(Root { at, live, is_data: false }),
-                None if may_be_stored => drop(files.insert(live)),
-                None => drop(omitted.insert(live)),
+                None => drop(files.insert(live)),
             }
         }
         let mut elsewhere = BTreeMap::new();
@@ -119,6 +123,9 @@ impl Project {
                 at
             });
             wanted.push(Root { at, live, is_data: false });
+        }
+        if let Some(folder) = own_folder {
+            add_around_data(folder, &mut wanted, &mut omitted)?;
         }
         wanted.retain(|root| !is_left_out(&root.at));
         let roots = outermost(wanted, &mut omitted)?;
@@ -143,7 +150,8 @@ impl Project {
     pub fn writers_among(&self, mut all: Vec<Container>) -> Vec<Container> {
         let is_stored = |m: &client::Mount| {
             let volume = m.name.as_ref().map(|name| format!("{VOLUMES}/{name}"));
-            self.roots.iter().any(|root| Some(&root.at) == volume.as_ref() || m.source.starts_with(&root.live))
+            let mut data = self.roots.iter().filter(|root| root.is_data);
+            data.any(|root| Some(&root.at) == volume.as_ref() || m.source.starts_with(&root.live))
         };
         all.retain(|c| c.label(PROJECT) == Some(&self.name) || c.mounts.iter().any(|m| m.is_writable && is_stored(m)));
         all
@@ -203,6 +211,30 @@ fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .filter(|path| path.is_file())
 }
 
+/// Adds a folder to build from. The data in it keeps its own roots, which follow links and get snapshots.
+fn add_around_data(folder: Root, all: &mut Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<(), WorkloadError> {
+    let lies_in = |root: &Root, at: &str| Path::new(&root.at).starts_with(at);
+    if !all.iter().any(|root| root.is_data && root.at != folder.at && lies_in(root, &folder.at)) {
+        all.push(folder);
+        return Ok(());
+    }
+    for entry in std::fs::read_dir(&folder.live).map_err(WorkloadError::at(&folder.live))? {
+        let entry = entry.map_err(WorkloadError::at(&folder.live))?;
+        let live = entry.path();
+        let kind = entry.file_type().map_err(WorkloadError::at(&live))?;
+        let Some(at) = entry.file_name().to_str().map(|name| format!("{}/{name}", folder.at)) else {
+            omitted.insert(live);
+            continue;
+        };
+        if kind.is_dir() || kind.is_file() {
+            add_around_data(Root { at, live, is_data: false }, all, omitted)?;
+        } else if kind.is_symlink() && !all.iter().any(|root| lies_in(root, &at)) {
+            omitted.insert(live);
+        }
+    }
+    Ok(())
+}
+
 /// Follows links, and drops the roots that lie in others. A link that leads out of the outer one is stored as a link.
 /// Where Docker itself follows no link, one that a user may change is not followed.
 fn outermost(mut all: Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<Vec<Root>, WorkloadError> {
@@ -235,4 +267,30 @@ fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&Volume], pat
     };
     let volume = |v: &&Volume| (v.name.clone(), json!({"driver": v.driver, "labels": v.labels, "options": v.options}));
     json!({"folder": dir, "containers": Value::from_iter(containers.iter().map(container)), "volumes": Value::from_iter(volumes.iter().map(volume))})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_in_a_folder_to_build_from_keeps_its_own_root() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().canonicalize().unwrap().join(name);
+        for folder in ["app/src", "app/var/log", "big"] {
+            std::fs::create_dir_all(at(folder)).unwrap();
+        }
+        for link in ["app/var/data", "app/other"] {
+            std::os::unix::fs::symlink(at("big"), at(link)).unwrap();
+        }
+        let mut all = vec![Root { at: "project/var/data".into(), live: at("app/var/data"), is_data: true }];
+        let mut omitted = BTreeSet::new();
+        add_around_data(Root { at: FOLDER.into(), live: at("app"), is_data: false }, &mut all, &mut omitted).unwrap();
+        let roots = outermost(all, &mut omitted).unwrap();
+        assert_eq!(
+            Vec::from_iter(roots.iter().map(|root| (root.at.as_str(), root.is_data))),
+            [("project/src", false), ("project/var/data", true), ("project/var/log", false)]
+        );
+        assert_eq!((&roots[1].live, omitted), (&at("big"), [at("app/other")].into()));
+    }
 }

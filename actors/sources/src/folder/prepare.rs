@@ -4,6 +4,8 @@
 //! started, or would have been, as soon as the live tree is no longer needed. Files are read at [`Prepared::root`] and
 //! stored under the source's own path.
 
+mod survivor;
+
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -99,7 +101,7 @@ pub struct HookHost<'a> {
 #[derive(Debug)]
 struct After {
     command: Hook,
-    _record: Option<Taken>,
+    record: Option<Taken>,
 }
 
 impl After {
@@ -132,9 +134,12 @@ impl Hook {
         }
     }
 
-    fn command(&self) -> Command {
+    fn command(&self, note: Option<&Path>) -> Command {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &self.text]);
+        if let Some(note) = note {
+            command = survivor::shell(note, &self.text);
+        }
         command.env("ZONEWARD_HOOK", &self.what).env("ZONEWARD_SOURCE", &self.live);
         command.env("ZONEWARD_SOURCE_ID", self.source.to_string()).env("ZONEWARD_NODE", &self.node);
         command
@@ -144,17 +149,23 @@ impl Hook {
         Duration::from_secs(self.limit_s.into())
     }
 
-    fn run(&self, stop: Option<&AtomicBool>) -> Result<Vec<u8>, RunError> {
-        run(&mut self.command(), self.limit(), stop)
+    /// With a `note`, the command after a kill waits for this one.
+    fn run(&self, note: Option<&Path>, stop: &AtomicBool) -> Result<Vec<u8>, RunError> {
+        let ended = run(&mut self.command(note), self.limit(), Some(stop));
+        if let Some(note) = note {
+            survivor::await_end(note, Duration::ZERO);
+        }
+        ended
     }
 
     /// It runs to its end even if the backup is interrupted: a service that `before` stopped must start again.
     fn run_after(&self, outcome: Outcome) -> Result<(), RunError> {
-        run(self.command().env("ZONEWARD_OUTCOME", outcome.name()), self.limit(), None).map(drop)
+        run(self.command(None).env("ZONEWARD_OUTCOME", outcome.name()), self.limit(), None).map(drop)
     }
 
     /// Runs the command after a backup that was killed, if this device still allows it.
-    pub(super) fn run_late(&self, home: &Path) -> Result<(), RunError> {
+    pub(super) fn run_late(&self, home: &Path, record: &Path) -> Result<(), RunError> {
+        survivor::await_end(&note_beside(record), self.limit());
         let reading = ReadOptions { after: Some(self.text.clone()), ..ReadOptions::default() };
         match allowed::first_not_allowed(home, self.source, &reading) {
             Ok(None) => self.run_after(Outcome::Failed),
@@ -162,6 +173,12 @@ impl Hook {
             Err(e) => Err(RunError::Failed(chain(&e))),
         }
     }
+}
+
+/// The note of the command that runs before the one of a record.
+fn note_beside(record: &Path) -> PathBuf {
+    // Commands run in `/`.
+    std::path::absolute(record).unwrap_or_else(|_| record.to_owned()).with_extension("pid")
 }
 
 /// Makes a source ready to be read: `live` is where it lies on this node.
@@ -185,17 +202,19 @@ pub fn make_ready(
         let unsafe_from_kill =
             |e: &SnapshotError| format!("the command after it would not run after a kill: {}", chain(e));
         ready.notes.extend(record.as_ref().err().map(unsafe_from_kill));
-        ready.after = Some(After { command, _record: record.ok() });
+        ready.after = Some(After { command, record: record.ok() });
     }
+    let note = ready.after.as_ref().and_then(|after| after.record.as_ref()).map(|record| note_beside(record.file()));
     if let Some(text) = &reading.before
-        && let Err(e) = shell("before", text).run(Some(stop))
+        && let Err(e) = shell("before", text).run(note.as_deref(), stop)
     {
         return Err(of_command(&live, "before", &e));
     }
     if reading.snapshot == SnapshotKind::Command {
         let text = reading.snapshot_command.as_deref().unwrap_or_default();
-        let said =
-            shell("snapshot", text).run(Some(stop)).map_err(|e| of_command(&live, "that makes a snapshot of", &e))?;
+        let said = shell("snapshot", text)
+            .run(note.as_deref(), stop)
+            .map_err(|e| of_command(&live, "that makes a snapshot of", &e))?;
         ready.root = printed_path(said).ok_or_else(|| ZoneError::Hook {
             path: live.clone(),
             what: "that makes a snapshot of",

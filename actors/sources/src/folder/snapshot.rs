@@ -85,6 +85,11 @@ pub struct Taken {
 }
 
 impl Taken {
+    /// Its record in the home.
+    pub(super) fn file(&self) -> &Path {
+        &self.record
+    }
+
     /// Removes it. What fails is tried again by the next start.
     pub fn remove(mut self) -> Result<(), SnapshotError> {
         self.give_back()
@@ -215,7 +220,7 @@ pub fn sweep(home: &Path) -> Vec<String> {
         let made = record_at(&record).load().map_err(io::Error::from).map_err(io_at("cannot read", &record));
         // It gets one try: a command that fails must not run before each later backup.
         if let Ok(Some(Made::After { command })) = &made
-            && let Err(e) = command.run_late(home)
+            && let Err(e) = command.run_late(home, &record)
         {
             failed.push(format!(
                 "the command after a backup of {} that was killed has failed, and is not tried again: {}",

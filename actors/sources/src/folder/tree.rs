@@ -71,6 +71,18 @@ impl Tree {
         Ok(Self { home, live, prepared, rules, has_before: source.reading.before.is_some(), databases: None })
     }
 
+    /// An import's folder. It stands still like a snapshot, and is stored under the source's name.
+    pub(crate) fn of_old_backup(pass: Pass<'_>, source: &Source, folder: PathBuf) -> Result<Self, ZoneError> {
+        Ok(Self {
+            home: pass.zone.home.dir().to_owned(),
+            live: source_path(source),
+            rules: Rules::of(pass.zone, source, &folder)?,
+            prepared: Prepared::live(folder),
+            has_before: false,
+            databases: None,
+        })
+    }
+
     pub(super) fn is_live(&self) -> bool {
         self.prepared.root == self.live
     }

@@ -16,6 +16,7 @@ use crate::{files_of, source_path};
 
 pub(super) const UNRESTORED: &str = "it lacks most of its stored data on its new device: restore it first";
 const HALF_RESTORED: &str = "some of its stored files are not back on its new device: restore them first";
+const OLDER_COPY: &str = "some of its files on its new device are older than the stored ones: restore them first";
 
 /// Whether this device has never backed a source up. One that all devices share is new only after a recovery.
 pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
@@ -66,7 +67,7 @@ fn lacks_only_moments(zone: &Zone, source: &Source) -> bool {
     is_heir && last_backup(zone, source).is_some_and(|(_, task)| is_of_journal(task))
 }
 
-/// Refuses a device's first backup of a source that it took over, if stored files are missing there.
+/// Refuses a device's first backup of a source that it took over, if stored files are missing or older there.
 pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
     if !is_new_here(zone, source) {
         return Ok(());
@@ -83,9 +84,21 @@ pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) 
     }
     // A restore cannot set an entry's time of change. If one has its stored time, this is the stored folder itself.
     let is_copy = counts.new + counts.changed >= counts.files + counts.dirs + counts.others;
-    let is_cut = is_copy && counts.gone > 0 && counts.dropped.is_empty() && source.mirrors.is_empty();
-    match is_cut && !noted_back(zone.home.dir()).contains(&source.id) {
-        true => Err(refusal(source, HALF_RESTORED)),
-        false => Ok(()),
+    if !is_copy || !source.mirrors.is_empty() || noted_back(zone.home.dir()).contains(&source.id) {
+        return Ok(());
     }
+    if counts.gone > 0 && counts.dropped.is_empty() {
+        return Err(refusal(source, HALF_RESTORED));
+    }
+    if counts.older > 0 || has_later_moments(zone, source) {
+        return Err(refusal(source, OLDER_COPY));
+    }
+    Ok(())
+}
+
+/// Whether another device's journal has changes of a source that no backup holds, so that no scan can see them.
+fn has_later_moments(zone: &Zone, source: &Source) -> bool {
+    let state = zone.state();
+    let mut of_others = state.journals().map(|(_, journal)| journal).filter(|journal| journal.node != zone.node());
+    of_others.any(|journal| !journal.on.is_empty() && state.waiting_in(journal).any(|waiting| waiting.id == source.id))
 }

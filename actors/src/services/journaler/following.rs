@@ -72,7 +72,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: 
     while goes_on() {
         let (begun, wish) = (Instant::now(), thread.turn());
         let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
-        let unsent_since_ms = spool.unsent_since_ms(source);
+        let unsent_since_ms = spool.unsent_since_ms(&node.view(), source);
         let unsent_why = unsent_since_ms.and_then(|_| node.journaler.unsent.lock().values().next().cloned());
         let unsent_why = unsent_why.or_else(|| thread.baseless_since_ms.map(|_| BASE_AWAY.to_owned()));
         let unsent_since_ms = unsent_since_ms.into_iter().chain(thread.baseless_since_ms).min();

@@ -35,12 +35,23 @@ pub struct Settings {
     pub serial: u64,
     /// Tells the device whether anything has changed, because it cannot open `sealed`.
     mark: Digest,
-    /// A digest of each source that it may read, with that source's commands and address.
+    /// See [`Leave`].
     pub permits: BTreeSet<Digest>,
+    pub closed: BTreeSet<SourceId>,
     pub has_people: bool,
     /// The sources for whose folders it has settings of mirrors.
     pub mirrors: BTreeSet<SourceId>,
     sealed: Option<Sealed>,
+}
+
+/// What a device has allowed, and what it has not.
+#[derive(Default, Serialize)]
+pub struct Leave {
+    /// A digest of each source that it may read, with that source's commands and address, and of each folder that it keeps
+    /// for a mirror or the store.
+    pub permits: BTreeSet<Digest>,
+    /// Its folder sources, also removed ones, that lie in no allowed path.
+    pub closed: BTreeSet<SourceId>,
 }
 
 /// The settings that no other device may read.
@@ -73,7 +84,7 @@ impl Signed {
     /// The settings that follow those `before`. `None` if nothing has changed.
     pub fn after(
         before: Option<&Settings>,
-        (permits, private): (BTreeSet<Digest>, &Private),
+        (leave, private): (Leave, &Private),
         (signer, certificate): (&dyn Signer, &NodeCertificate),
         owner: &OwnerPublic,
     ) -> Option<Self> {
@@ -81,7 +92,7 @@ impl Signed {
         let is_sealed = *private != Private::default();
         let owner_fingerprint = owner.fingerprint();
         let reader: &[u8] = if is_sealed { &owner_fingerprint.0 } else { &[] };
-        let content = sha256(&[json(&permits).as_bytes(), plain.as_bytes(), reader]);
+        let content = sha256(&[json(&leave).as_bytes(), plain.as_bytes(), reader]);
         // Through the signature, nobody else can try guesses against it.
         let mark = sha256(&[&signer.sign(&[MARKED, &content.0].concat())]);
         if before.is_some_and(|before| before.mark == mark) {
@@ -95,7 +106,8 @@ impl Signed {
         let text = json(&Settings {
             serial: before.map_or(0, |before| before.serial).saturating_add(1),
             mark,
-            permits,
+            permits: leave.permits,
+            closed: leave.closed,
             has_people: private.console.is_some(),
             mirrors: private.mirrors.keys().copied().collect(),
             sealed: is_sealed.then(seal),

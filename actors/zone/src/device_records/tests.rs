@@ -1,7 +1,5 @@
 //! Who can read and change the settings of a device, and that records meet in any order.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
@@ -25,7 +23,7 @@ fn person(name: &str) -> Private {
 fn said_by(device: NodeId, owner: &OwnerKeys, before: Option<&Settings>, private: &Private) -> Option<Signed> {
     let key = SigningKey::from_seed(&Secret32([device.0[0]; 32]));
     let certificate = NodeCertificate::issue(owner.signing_key(), 1, device, key.public_key());
-    Signed::after(before, (BTreeSet::new(), private), (&key, &certificate), owner.public())
+    Signed::after(before, (Leave::default(), private), (&key, &certificate), owner.public())
 }
 
 fn about(device: NodeId, settings: Option<Signed>) -> DeviceRecords {

@@ -159,6 +159,8 @@ table! {
     IMPORTS = "imports/", First;
     /// Lies in each folder of `imports/`: the plan of that import.
     IMPORT_PLAN = "import.json", WithFolder, len_max(16 * MIB), synced(), unreadable(Error);
+    /// For each `source import` that is under way: the folder that it reads now.
+    OLD_BACKUPS = "old-backups/", Then, len_max(64 * KIB), synced(), unreadable(Error);
     /// A home for each export that is under way.
     EXPORTS = "exports/", First;
     /// Lies in each home of `exports/`: the checkpoint and sources of that export.
@@ -193,10 +195,14 @@ table! {
     SPOOL = "spool/", Then, synced();
     /// This device's journals, encrypted, until checkpoints hold their moments.
     JOURNAL = "journal/", Then, synced(), unreadable(Empty);
+    /// Lies in `journal/`: the bytes of each journal that each target has taken.
+    JOURNALS_SENT = "journal/sent.json", WithFolder, len_max(MIB), unsynced(), unreadable(Empty);
     /// A folder for each continuous database: the record of its slot, and its log, unencrypted, until a checkpoint has it (decision 0182).
     DATABASE_LOGS = "database-logs/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A record of each snapshot that must be removed, and of each command after a source that must run.
     SOURCE_SNAPSHOTS = "source-snapshots/", Then, len_max(64 * KIB), synced(), unreadable(Error);
+    /// A record of each load into a live database server, until that has ended well or was undone.
+    LOADS = "loads/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A record of each group of containers that a backup stopped, until they run again.
     STOPPED_CONTAINERS = "stopped-containers/", Then, len_max(MIB), synced(), unreadable(Error);
     /// The disks and firmware files that each machine behind a QMP socket had last. The folder is locked while a stored disk is served.

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{CheckpointId, SectorId, SourceId};
 
 use super::checkpoints::carried;
-use super::{Applied, Change, Refusal, Row, forget, leases, parallel, put_source};
+use super::{Applied, Change, Refusal, Row, forget, leases, parallel, put_source, sectors};
 use crate::limits::{ADOPT_MAX, WARNINGS_MAX};
 use crate::model::{
     Checkpoint, CheckpointKind, CheckpointState, Copy, CopyState, RawSector, Rewrite, State, Task, TaskState,
 };
 use crate::planted::{Bug, planted};
 use crate::side::LEVEL;
-use crate::side::adoption::{Backup, Parcel};
+use crate::side::adoption::{Backup, FOUND_LEVEL, Parcel};
 use crate::work::Work;
 
 pub fn adopt(c: &mut Change<'_>, parcel: &Parcel) -> Applied {
@@ -34,11 +34,41 @@ pub fn adopt(c: &mut Change<'_>, parcel: &Parcel) -> Applied {
         c.state.copies.entry(left.id).or_insert(record);
         c.rows.insert(Row::Copy(left.id));
     }
+    for copy in &parcel.found {
+        put_found(c, copy);
+    }
     Ok(())
 }
 
+/// Records a copy that was found on its target, unless its sector is gone or has got another copy there meanwhile.
+fn put_found(c: &mut Change<'_>, found: &Copy) {
+    let is_wanted = c.state.sectors.get(&found.sector).is_some_and(RawSector::is_sealed)
+        && c.state.targets.contains_key(&found.target)
+        && !c.state.copies.contains_key(&found.id)
+        && sectors::place_free(c, found.sector, found.target, None).is_ok();
+    if !is_wanted {
+        return;
+    }
+    let new = Copy::new(found.id, found.sector, (found.target, found.alias), (found.header.clone(), found.header_hash));
+    let record = Copy {
+        state: CopyState::Stored,
+        sealed_dek: found.sealed_dek.clone(),
+        stored_len: found.stored_len,
+        opened_ms: c.now,
+        stored_ms: c.now,
+        ..new
+    };
+    c.state.copies.insert(found.id, record);
+    c.rows.insert(Row::Copy(found.id));
+}
+
 fn check(state: &State, parcel: &Parcel) -> Applied {
-    if parcel.sectors.len().max(parcel.leftovers.len()) > ADOPT_MAX || state.next_seq.checked_add(2).is_none() {
+    if !parcel.found.is_empty() && (state.feature_level() < FOUND_LEVEL || parcel.found.iter().any(Copy::is_keyless)) {
+        return Err(Refusal::State("the copy"));
+    }
+    if parcel.sectors.len().max(parcel.leftovers.len()).max(parcel.found.len()) > ADOPT_MAX
+        || state.next_seq.checked_add(2).is_none()
+    {
         return Err(Refusal::Range("the size of an adoption"));
     }
     if parcel.sectors.iter().any(|s| !s.is_sealed() || s.system || s.copies_wanted == 0) {

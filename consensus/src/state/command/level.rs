@@ -44,6 +44,7 @@ impl Command {
             Self::PutSchedule { schedule, .. } if schedule.together => crate::importance::LEVEL,
             Self::PutSource { source } if source.continuous => continuous::LEVEL,
             Self::Continuous { .. } | Self::KeepMoments { .. } => continuous::LEVEL,
+            Self::Adopt { parcel } if !parcel.found.is_empty() => crate::side::adoption::FOUND_LEVEL,
             Self::Adopt { .. } => crate::side::LEVEL,
             Self::PutSource { source } if source.workload().is_some() || source.reading.is_of_workload() => {
                 crate::workloads::LEVEL

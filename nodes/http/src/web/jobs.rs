@@ -220,8 +220,8 @@ fn page(v: &Visit, job: &JobView) -> Page {
                 JobState::Running => {
                     @for step in &job.steps { p { (english_sentence(v, step)) } }
                     @if let Action::Load { .. } = job.request {
-                        p.hush { (say!(v, "If this device crashes meanwhile, the new database stays half loaded. Use it only after Activity says that it is back.",
-                            "如果本设备在此期间崩溃，新数据库会只载入一部分。请等“动态”页显示已找回之后再使用它。")) }
+                        p.hush { (say!(v, "If this device crashes meanwhile, the new database stays half loaded, and the overview says so.",
+                            "如果本设备在此期间崩溃，新数据库会只载入一部分，概览页会提示这一点。")) }
                     }
                     @let progress = Progress { done: job.bytes, total: None, bytes_per_second: 0, seconds_left: None };
                     (parts::running(v, "running", name(&job.name), &progress, end(say!(v, "Stop", "停止"))))

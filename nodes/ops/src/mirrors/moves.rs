@@ -335,7 +335,7 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         return Ok(Outcome::with_warnings(planned, warnings));
     }
     let mut locked = Vec::new();
-    for Moved { source, version, .. } in &planned {
+    for Moved { source, version, path, .. } in &planned {
         let mut trees = watch.lock(|| Trees::try_lock(cx.home(), *source))?;
         let may_stay = request.checkpoint.is_none() && trees.report().holds.is_some();
         match bring(cx, &mut trees, *source, Some(*version), &mut Trail::default(), watch) {
@@ -351,7 +351,7 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
                     in_brief(&e)
                 ));
             }
-            Err(e) => return Err(e),
+            Err(e) => return Err(with_way_out(e, &trees, *version, path)),
         }
         locked.push(trees);
     }
@@ -375,4 +375,20 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         warnings.extend(why.map(|why| format!("the live files are not backed up yet: {why}")));
     }
     Ok(Outcome::with_warnings(moved, warnings))
+}
+
+/// Adds to a failed update how to take over with the older backup that the mirror holds.
+fn with_way_out(failure: Failure, trees: &Trees, wanted: Version, path: &[u8]) -> Failure {
+    match trees.report().holds {
+        Some(held) if held.layer != wanted.layer && failure.exit != exit::INTERRUPTED => {
+            let way = format!(
+                "to take over with the older files that are there: zoneward mirror takeover {} --checkpoint {} --apply",
+                word(path),
+                held.seq
+            );
+            let help = failure.help.iter().cloned().chain([way]).collect::<Vec<_>>().join("; ");
+            failure.help(help)
+        }
+        _ => failure,
+    }
 }

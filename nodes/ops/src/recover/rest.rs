@@ -172,7 +172,8 @@ fn settle(zone: &Zone, row: &Row, item: &Item) -> Result<(), Failure> {
     Ok(edited.map_err(ZoneError::from)?)
 }
 
-/// Brings back the people of the one device that this one replaces. They need no question: that device has signed them.
+/// Brings back the people of the one device that this one replaces. They need no question, because that device has
+/// signed them. A port for phones does.
 pub(super) fn take_own_people(home: &std::path::Path, owner: &OwnerKeys, heir: &dyn Heir) -> Result<(), Failure> {
     let (zone, records) = (&Zone::read_only_without_targets(home)?, DeviceRecords::read(home));
     let replaced = Vec::from_iter(records.losses().filter(|(_, loss)| loss.heir == Some(zone.node())));
@@ -180,8 +181,11 @@ pub(super) fn take_own_people(home: &std::path::Path, owner: &OwnerKeys, heir: &
         rows(zone).iter().filter(|row| row.part == Part::People && matches!(replaced[..], [(id, _)] if id == row.lost))
     {
         let Some(settings) = records.settings(row.lost, zone.owner().sign_public()) else { continue };
-        steps::take_people(&settings.open(row.lost, owner)?, heir)?;
-        settle(zone, row, &Item::People)?;
+        let private = settings.open(row.lost, owner)?;
+        if !question::opens_port(&private) {
+            steps::take_people(&private, heir)?;
+            settle(zone, row, &Item::People)?;
+        }
     }
     Ok(())
 }

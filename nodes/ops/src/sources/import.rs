@@ -1,6 +1,6 @@
 //! Moves the old backups of another program in, with their dates (decision 0353).
 //!
-//! Each is a folder. A source stands for them all, and reads one after another as its snapshot.
+//! Each is a folder. A source stands for them all, and reads one after another.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -10,14 +10,14 @@ use std::time::UNIX_EPOCH;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, civil};
 use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::ids::SourceId;
+use zoneward_sources::folder::link::follow;
 use zoneward_zone::clock::now_ms;
 
 use super::change::{Change, Put};
-use super::settings::{ReadChange, Settings};
+use super::settings::Settings;
 use crate::Context;
-use crate::errors::{Failure, table, typed};
+use crate::errors::{Failure, table};
 use crate::moments::typed_time;
 use crate::units::{show_path, shown};
 
@@ -32,7 +32,9 @@ pub enum Dates {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldBackup {
     pub taken_ms: u64,
+    /// As it was typed, and with the links above the backup followed.
     pub folder: PathBuf,
+    place: PathBuf,
 }
 
 fn unfit(what: String) -> Failure {
@@ -69,6 +71,12 @@ fn date_at(text: &str, zone: &TimeZone) -> Option<u64> {
     u64::try_from(exact.or_else(|| zone.to_timestamp(local).ok())?.as_millisecond()).ok()
 }
 
+/// The first date in the name of a folder.
+fn date_in(name: &OsStr) -> Option<u64> {
+    let name = name.to_string_lossy();
+    name.char_indices().find_map(|(at, _)| date_at(&name[at..], &TimeZone::system()))
+}
+
 /// The outermost folder of a path that not all paths share.
 fn own_part<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
     let own = path.ancestors().take_while(|above| all.iter().any(|other| !other.starts_with(above)));
@@ -83,13 +91,9 @@ fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Result<u64, Failure> {
             own.metadata().and_then(|meta| meta.modified()).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
         return since.map(|since| since.as_secs() * 1000).ok_or_else(undated);
     }
-    let date_in = |part: Component<'_>| {
-        let name = part.as_os_str().to_string_lossy();
-        name.char_indices().find_map(|(at, _)| date_at(&name[at..], &TimeZone::system()))
-    };
     // A date in the part that they share would be the same for all.
     let shared = if all.len() > 1 { own.components().count() - 1 } else { 0 };
-    match Vec::from_iter(path.components().skip(shared).filter_map(date_in))[..] {
+    match Vec::from_iter(path.components().skip(shared).filter_map(|part| date_in(part.as_os_str())))[..] {
         [] => Err(undated()),
         [_, _, ..] if all.len() == 1 => {
             Err(unfit(format!("{} has two dates in its path", shown(path))).help(GIVE_DATES))
@@ -109,11 +113,27 @@ fn split(given: &Path) -> Result<(PathBuf, Option<u64>), Failure> {
         Failure::new(table::SOURCE_UNREADABLE, format!("cannot read {}", shown(folder))).why(e.to_string())
     };
     let whole = folder.read_dir().and_then(|_| std::path::absolute(folder)).map_err(unreadable)?;
-    // It is handed to the packer as the last line of a command.
-    if whole.to_str().is_none_or(|text| text.contains(['\n', '\r']) || text != text.trim()) {
-        return Err(unfit(format!("the path {} is not plain text: name a link to that folder", shown(&whole))));
-    }
     Ok((whole, time.map(|time| typed_time::parse(&time).map_err(unfit)).transpose()?))
+}
+
+/// The outermost folder of a path that belongs to an old backup: it has a date in its name, or tells that one from the others.
+fn top_of<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
+    let is_dated = |above: &Path| above.file_name().and_then(date_in).is_some();
+    let is_own = |above: &Path| all.iter().any(|other| !other.starts_with(above));
+    path.ancestors().filter(|above| is_dated(above) || is_own(above)).last().unwrap_or(Path::new("/"))
+}
+
+/// The folder that is read. A link in an old backup leads to files of today, so it is refused.
+fn place_of(path: &Path, all: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let top = top_of(path, all);
+    // A slash at its end would have the last link followed.
+    for inside in PathBuf::from_iter(path).ancestors().take_while(|above| above.starts_with(top)) {
+        if let Ok(to) = inside.read_link() {
+            return Err(unfit(format!("{} is a link to {}, and an import follows none", shown(inside), shown(&to)))
+                .help("leave that date out, or name the folder in the old backup that has its files"));
+        }
+    }
+    Ok(follow(path)?.path)
 }
 
 /// The backups in these folders, the oldest first.
@@ -125,7 +145,7 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
         if taken_ms > now_ms() {
             return Err(unfit(format!("the date of {} lies in the future", shown(folder))).help(GIVE_DATES));
         }
-        all.push(OldBackup { taken_ms, folder: folder.clone() });
+        all.push(OldBackup { taken_ms, folder: folder.clone(), place: place_of(folder, &folders)? });
     }
     all.sort_by_key(|old| old.taken_ms);
     all.dedup();
@@ -175,10 +195,8 @@ pub fn point_at(cx: &Context, name: &[u8], old: &OldBackup, mut settings: Settin
     let state = cx.state();
     let before = unfinished(&state, name).cloned();
     let source = before.clone().unwrap_or_else(|| Source::new(SourceId::random(), name.to_vec(), vec![cx.me()]));
-    let command = format!("printf '%s\\n' {}", typed(&old.folder.to_string_lossy()));
+    zoneward_sources::import::point_at(cx.home(), source.id, &old.place, old.taken_ms)?;
     settings.taken_ms = Some(old.taken_ms);
-    settings.reading =
-        ReadChange { snapshot: Some(SnapshotKind::Command), snapshot_command: Some(command), ..ReadChange::default() };
     Put { settings: &settings, dry_run: false, seen: None, notes: Vec::new() }.run(cx, before, source)
 }
 
@@ -206,6 +224,25 @@ mod tests {
         for name in ["2024-13-01", "2024-05", "20240501", "1960-01-01", "2024-05-01T25:00", "二〇二四年五月"] {
             assert_eq!(read(name), None, "{name}");
         }
+    }
+
+    #[test]
+    fn only_links_above_the_old_backups_are_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().canonicalize().unwrap().join(name);
+        for folder in ["disk/2020-01-01/ann", "disk/2021-01-01", "disk/daily.0/ann", "today"] {
+            std::fs::create_dir_all(at(folder)).unwrap();
+        }
+        for (link, to) in [("mnt", "disk"), ("disk/2021-01-01/ann", "today"), ("disk/daily.1", "disk/daily.0")] {
+            std::os::unix::fs::symlink(at(to), at(link)).unwrap();
+        }
+        let place = |all: &[&str]| place_of(&at(all[0]), &Vec::from_iter(all.iter().map(|name| at(name)))).ok();
+        assert_eq!(place(&["mnt/2020-01-01/ann"]), Some(at("disk/2020-01-01/ann")));
+        assert_eq!(place(&["mnt/daily.0/ann", "mnt/daily.1/ann"]), Some(at("disk/daily.0/ann")));
+        assert_eq!(place(&["mnt/daily.1/ann", "mnt/daily.0/ann"]), None);
+        assert_eq!(place(&["disk/2021-01-01/ann/"]), None);
+        // Nothing tells where this backup begins.
+        assert_eq!(place(&["mnt/daily.0/ann"]), None);
     }
 
     #[test]

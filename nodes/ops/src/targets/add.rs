@@ -1,15 +1,20 @@
 //! Checks a new target, and adds it.
 
+use zoneward_backup::copies::found_again::{self, FoundAgain};
 use zoneward_consensus::model::State;
+use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{MARKER_NAME, Url};
+use zoneward_zone::Zone;
 use zoneward_zone::init::{TargetAccess, add_target};
 
 use super::folder::{self, Doubt};
 use super::place::{check_answers, check_place};
 use super::{Address, check_domain, check_name};
 use crate::errors::{Failure, table};
-use crate::{Context, Outcome};
+use crate::units::plural;
+use crate::{Asker, Context, Outcome};
 
 /// A new target whose address, name and domain are in order. No server has been contacted yet.
 #[derive(Clone, Debug)]
@@ -79,7 +84,39 @@ pub fn add(cx: &Context, new: Candidate) -> Result<Outcome<TargetId>, Failure> {
     let Candidate { address: Address { access, shared, .. }, name, domain } = new;
     let state = cx.state();
     let unbound = state.sources.values().filter_map(|source| crate::sources::choice::unbound(&state, source));
-    let warnings = caveat(&access).into_iter().chain(unbound).collect();
+    let mut warnings = Vec::from_iter(caveat(&access).into_iter().chain(unbound));
     let id = cx.with_zone(move |zone| add_target(zone, &access, &name, domain, shared))?;
+    // The command line can ask for the owner's keys at once.
+    if !matches!(cx.asker, Asker::Typed) && has_old_copies(cx, id) {
+        warnings.push(old_copies_wait(&cx.state()).into());
+    }
     Ok(Outcome::with_warnings(id, warnings))
+}
+
+/// Whether a new target has sectors of this zone, from before it was removed. `check` names one that cannot be listed.
+pub fn has_old_copies(cx: &Context, id: TargetId) -> bool {
+    cx.read_zone(|zone| Ok(found_again::unknown_on(zone, id)?)).is_ok_and(|files| !files.is_empty())
+}
+
+/// The way to have those copies count.
+pub fn old_copies_wait(state: &State) -> &'static str {
+    if state.feature_level() >= FOUND_LEVEL {
+        "this target was removed from this zone, and still has its copies. They count again after: zoneward check --with-owner-key"
+    } else {
+        "this target was removed from this zone, and still has its copies. They count again after zoneward zone upgrade, and then: zoneward check --with-owner-key"
+    }
+}
+
+/// Lets the copies on a target count that the zone has forgotten with it. Returns their number.
+pub fn take_old_copies(zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<Outcome<u64>, Failure> {
+    let FoundAgain { taken, unopened } = found_again::take(zone, id, owner)?;
+    let mut warnings = Vec::new();
+    if unopened > 0 {
+        let name = zone.state().targets.get(&id).map_or("", |target| &target.name);
+        warnings.push(format!(
+            "{} on target {name} cannot be opened, so the zone does not count on that",
+            plural(unopened, "sector", "sectors")
+        ));
+    }
+    Ok(Outcome::with_warnings(taken, warnings))
 }

@@ -91,6 +91,7 @@ impl Trouble {
             | Kind::CommandFailed { path, .. }
             | Kind::SourceUnfed { path, .. }
             | Kind::LogUnsafe { path }
+            | Kind::LoadCut { path, .. }
             | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
             Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {
                 format!("zoneward check --drill {}", typed(path))

@@ -15,6 +15,7 @@ use zoneward_restore::recover::not_back::{self, Row};
 use zoneward_restore::recover::pending;
 use zoneward_restore::rollback::{IntentLog, Phase};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sources::database::unfinished;
 use zoneward_sources::discovery;
 use zoneward_targets::ObjectName;
 use zoneward_zone::Zone;
@@ -58,6 +59,7 @@ pub struct Here {
     /// Its recovery is unfinished, and when that began if the note can be read.
     pub(super) recovery: Option<Option<u64>>,
     pub(super) not_back: Vec<Row>,
+    pub(super) cut_loads: Vec<unfinished::Record>,
     /// The path of a recovery kit that lies in the home.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<Proof>,
@@ -151,6 +153,7 @@ impl Here {
             side_backups: zoneward_zone::side_state::count(home),
             tracked: zoneward_backup::packing::patches::tracked(home),
             servers: discovery::servers(),
+            cut_loads: unfinished::cut(home.dir()),
             refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
         }

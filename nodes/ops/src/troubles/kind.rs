@@ -112,6 +112,7 @@ kinds! {
     SourceUnfed { path: String, age_ms: u64 } = "source-unfed", Warning, Source;
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     LogUnsafe { path: String } = "log-unsafe", Warning, Source;
+    LoadCut { path: String, databases: Vec<String> } = "load-cut", Error, Source;
     DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;
     DrillNotRun { path: String, why: String } = "drill-not-run", Warning, Source;
     DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
@@ -211,6 +212,7 @@ impl Kind {
                 | Self::DeviceRemoved { .. }
                 | Self::SideBackups { .. }
                 | Self::PatchesOff { .. }
+                | Self::LoadCut { .. }
                 | Self::DatabaseInFolder { .. }
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
@@ -248,7 +250,9 @@ impl Kind {
             | Self::TargetFails { why: text, .. }
             | Self::SourceUnopened { why: text, .. }
             | Self::HomeUnchecked { why: text } => vec![text],
-            Self::StoreObjectsLost { objects } => objects.iter_mut().collect(),
+            Self::StoreObjectsLost { objects: names } | Self::LoadCut { databases: names, .. } => {
+                names.iter_mut().collect()
+            }
             Self::DiskFailing { label, holds, .. } => holds.iter_mut().chain([label]).collect(),
             Self::DatabaseInFolder { folder, source, from } => vec![folder, source, from],
             _ => Vec::new(),

@@ -24,7 +24,9 @@ pub fn of_row(state: &State, row: &Row) -> Trouble {
 pub(super) fn command(part: Part, name: &str) -> String {
     let (stored, name) = (typed(&format!("latest:{name}")), typed(name));
     match part {
-        Part::NewConsent => format!("zoneward source allow {name}"),
+        Part::NewConsent | Part::UnsignedSource => format!("zoneward source allow {name}"),
+        Part::UnsignedMirror => format!("zoneward mirror add SOURCE --to {name}"),
+        Part::UnsignedStoreDisk => format!("zoneward store disk add {name} --size SIZE"),
         Part::QemuMachine => format!("zoneward restore {stored} --into vm://NAME"),
         Part::Disk => format!("zoneward restore {stored} --into DEVICE"),
         Part::Stream => format!("zoneward restore {stored} --to DIR"),

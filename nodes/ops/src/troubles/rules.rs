@@ -57,6 +57,14 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.of_releases(&mut all);
     all.extend(sight.of_feature_level());
     sight.of_rollbacks(&mut all);
+    for load in &sight.here.cut_loads {
+        if let Some(server) = sight.state.sources.get(&load.server) {
+            let path = crate::units::show_path(&sight.state.full_name(server));
+            all.push(
+                sight.on_source(server.id, Kind::LoadCut { path, databases: Vec::from_iter(load.databases.clone()) }),
+            );
+        }
+    }
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
     sight.state.sources.values().for_each(|s| sight.of_databases(s, &mut all));
     sight.state.sources.values().for_each(|s| sight.of_mirrors(s, &mut all));

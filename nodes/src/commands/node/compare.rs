@@ -16,8 +16,13 @@ use crate::output::{Out, show};
 
 /// Whether a person watches, and can be asked. A script may have a terminal too, but it takes the output.
 pub(in crate::commands) fn is_watched(out: Out) -> bool {
+    has_keyboard(out) && std::io::stdout().is_terminal()
+}
+
+/// Whether a person can type an answer, wherever the output goes.
+pub(in crate::commands) fn has_keyboard(out: Out) -> bool {
     let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
-    std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !is_behind && !out.json && !out.quiet
+    std::io::stdin().is_terminal() && !is_behind && !out.json && !out.quiet
 }
 
 /// The device that has come with an invite.

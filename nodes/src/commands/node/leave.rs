@@ -355,7 +355,7 @@ pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, n
         crate::commands::source::tell_readers(zone, out, &source, Some(before));
     }
     note_heir(zone.home.dir(), old, new)?;
-    if rest::rows(zone).iter().any(|row| row.device == Some(new) && row.part.comes_with_the_rest()) {
+    if rest::rows(zone).iter().any(|row| row.device == Some(new)) {
         out.say_elsewhere(format!("next, on {label}, unless it has joined with --restore: zoneward recover --rest"));
     }
     Ok(())

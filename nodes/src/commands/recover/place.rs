@@ -4,10 +4,10 @@ use zoneward_consensus::model::State;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::recover::devices::readers;
 use zoneward_ops::units::show_path;
+use zoneward_ops::words::local;
 use zoneward_sectors::ids::NodeId;
 
-use crate::commands::question::reply_to;
-use crate::output::{tell, tell_as_it_is};
+use crate::commands::question::{reply_to, show_at_keyboard};
 
 /// Sources of a device that the question shows.
 const SHOWN_MAX: usize = 3;
@@ -17,13 +17,14 @@ pub(super) fn ask(state: &State, offers_all: bool) -> Option<Option<NodeId>> {
     let mut devices: Vec<_> = state.nodes.keys().copied().chain(readers(state)).collect();
     devices.sort_by_key(|id| state.label(*id));
     devices.dedup();
+    let tell = |line: &str| show_at_keyboard(&format!("{}\n", local(line)));
     tell("The zone had several devices. This one replaces one of them, and gets its files:");
     for (n, id) in (1..).zip(&devices) {
         let own = state.sources.values().filter(|s| s.is_on(*id));
         let paths: Vec<_> = own.map(|s| show_path(&s.path)).collect();
         let more = if paths.len() > SHOWN_MAX { ", …" } else { "" };
         let shown = paths.iter().take(SHOWN_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-        tell_as_it_is(&format!("  {n}  {}  {shown}{more}", one_line(&state.label(*id))));
+        show_at_keyboard(&format!("  {n}  {}  {}{more}\n", one_line(&state.label(*id)), one_line(&shown)));
     }
     if offers_all {
         tell("  0  all of them: their files come to this one device");

@@ -15,6 +15,7 @@ use zoneward_ops::restore::Plan;
 use zoneward_ops::status::Status;
 use zoneward_ops::troubles::TroubleView;
 use zoneward_ops::units::show_path;
+use zoneward_ops::words::local;
 use zoneward_ops::workloads::Watch;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
@@ -25,8 +26,8 @@ use zoneward_zone::log::{chain, dropped};
 
 use super::Terminal;
 use crate::cli::Global;
-use crate::commands::node::{client_failed, is_watched};
-use crate::commands::question::agrees;
+use crate::commands::node::{client_failed, has_keyboard, is_watched};
+use crate::commands::question::{agrees, show_at_keyboard};
 use crate::commands::{damage, home, keys, open, restore, serving, workloads};
 use crate::daemon::client::ClientError;
 use crate::daemon::patience::blink;
@@ -46,12 +47,23 @@ impl Heir for Terminal<'_> {
     }
 
     fn agrees_to(&self, wishes: &[Wish]) -> bool {
-        self.out.say("this device will:");
-        for Wish { text, details, .. } in wishes {
-            self.out.say(format!("  - {}", zoneward_ops::words::local(text)));
-            details.iter().for_each(|(option, text)| self.out.row(format!("      {option} {text}")));
+        const HEADING: &str = "this device will:";
+        let is_asked = has_keyboard(self.out) && !self.a.is_some_and(|a| a.yes);
+        if is_asked && !is_watched(self.out) {
+            let mut shown = format!("{}\n", local(HEADING));
+            for Wish { text, details, .. } in wishes {
+                shown += &format!("  - {}\n", local(text));
+                shown.extend(details.iter().map(|(option, text)| format!("      {option} {text}\n")));
+            }
+            show_at_keyboard(&shown);
+        } else {
+            self.out.say(HEADING);
+            for Wish { text, details, .. } in wishes {
+                self.out.say(format!("  - {}", local(text)));
+                details.iter().for_each(|(option, text)| self.out.row(format!("      {option} {text}")));
+            }
         }
-        !is_watched(self.out) || self.a.is_some_and(|a| a.yes) || agrees("Do all this, and allow these commands? [y/N]")
+        !is_asked || agrees("Do all this, and allow these commands? [y/N]")
     }
 
     fn restore(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {

@@ -54,7 +54,8 @@ fn house() -> State {
 /// The house after a recovery as the NAS, without the disk.
 fn after_fire() -> (State, DeviceRecords) {
     let (mut state, mut records) = (house(), DeviceRecords::default());
-    for (id, loss) in after_recovery((&state, &records.clone()), (HEIR, Some(NAS)), &BTreeSet::new()) {
+    for (id, loss) in after_recovery((&state, &records.clone()), (HEIR, Some(NAS)), &BTreeSet::new(), &BTreeSet::new())
+    {
         records.loss_mut(id).merge(loss);
     }
     state.nodes.clear();
@@ -63,8 +64,24 @@ fn after_fire() -> (State, DeviceRecords) {
     (state, records)
 }
 
+/// What the devices of the house had signed: the NAS its sources and the program of its folder, the laptop its mirror.
+fn signed() -> Signatures {
+    let state = house();
+    let mut all = Signatures::default();
+    let nas = all.0.entry(NAS).or_default();
+    nas.permits.extend(state.sources.values().map(|source| allowed::permit(&state, NAS, source)));
+    nas.mirrors.insert(PHOTOS);
+    all.0.entry(LAPTOP).or_default().permits.insert(allowed::mirror_permit(PHOTOS, b"/copy"));
+    all
+}
+
+fn listed_by(state: &State, records: &DeviceRecords, signatures: &Signatures) -> Vec<String> {
+    let rows = rows_of(state, records, signatures);
+    rows.iter().map(|row| format!("{:?} {}", row.part, String::from_utf8_lossy(&row.name))).collect()
+}
+
 fn listed(state: &State, records: &DeviceRecords) -> Vec<String> {
-    rows_of(state, records).iter().map(|row| format!("{:?} {}", row.part, String::from_utf8_lossy(&row.name))).collect()
+    listed_by(state, records, &signed())
 }
 
 #[test]
@@ -75,7 +92,7 @@ fn a_fire_lists_all_but_the_folders_and_a_row_ends_once_it_is_settled() {
         listed(&state, &records),
         ["Database postgres://main", "Program /photos", "Device laptop", "Target usb"]
     );
-    for row in rows_of(&state, &records) {
+    for row in rows_of(&state, &records, &signed()) {
         records.settle(&row.item, |id, _| id == row.lost);
     }
     assert_eq!(listed(&state, &records), ["Consent postgres://main"]);
@@ -85,7 +102,7 @@ fn a_fire_lists_all_but_the_folders_and_a_row_ends_once_it_is_settled() {
 fn the_heir_of_a_device_without_sources_gets_its_mirror_and_hands_it_on_when_lost_in_turn() {
     let ((mut state, mut records), [second, third]) = (after_fire(), [NodeId([4; 16]), NodeId([5; 16])]);
     let mirror = |state: &State, records: &DeviceRecords| {
-        let all = rows_of(state, records);
+        let all = rows_of(state, records, &signed());
         assert!(all.iter().all(|row| row.part != Part::Device), "{all:?}");
         all.into_iter().find(|row| row.part == Part::Mirror).map(|row| (row.name, row.device))
     };
@@ -112,5 +129,53 @@ fn a_source_that_another_device_still_reads_is_never_restored_over() {
     let (mut state, records) = after_fire();
     join(&mut state, NodeId([4; 16]), "desk");
     state.sources.get_mut(&DATABASE).unwrap().nodes.push(NodeId([4; 16]));
-    assert!(rows_of(&state, &records).iter().all(|row| row.item != Item::Content(DATABASE)));
+    assert!(rows_of(&state, &records, &signed()).iter().all(|row| row.item != Item::Content(DATABASE)));
+}
+
+#[test]
+fn a_source_comes_with_the_rest_only_as_the_lost_device_signed_it_or_the_heir_allows_it() {
+    let (mut state, records) = after_fire();
+    let unsigned = "UnsignedSource postgres://main".to_owned();
+    assert!(listed_by(&state, &records, &Signatures::default()).contains(&unsigned));
+    state.sources.get_mut(&DATABASE).unwrap().reading.from = Some("elsewhere:5432".into());
+    assert!(listed(&state, &records).contains(&unsigned));
+    let mut signatures = signed();
+    signatures.0.entry(HEIR).or_default().permits.insert(allowed::permit(&state, HEIR, &state.sources[&DATABASE]));
+    assert!(listed_by(&state, &records, &signatures).contains(&"Database postgres://main".to_owned()));
+}
+
+#[test]
+fn the_word_of_the_first_device_outlasts_a_second_fire_unless_its_heir_had_decided() {
+    let (mut state, mut records) = after_fire();
+    // Its id sorts before that of the first heir's predecessor.
+    let second = NodeId([0; 16]);
+    let none = &BTreeSet::new();
+    for (id, loss) in after_recovery((&state, &records.clone()), (second, Some(HEIR)), &[USB].into(), none) {
+        *records.loss_mut(id) = loss;
+    }
+    state.nodes.clear();
+    join(&mut state, second, "nas");
+    state.sources.values_mut().for_each(|source| source.nodes = vec![second]);
+    let of_database = |records: &DeviceRecords| {
+        Vec::from_iter(listed(&state, records).into_iter().filter(|row| row.ends_with("postgres://main")))
+    };
+    assert_eq!(of_database(&records), ["Database postgres://main"]);
+    records.settle(&Item::Consent(DATABASE), |id, _| id == NAS);
+    assert_eq!(of_database(&records), ["UnsignedSource postgres://main"]);
+}
+
+#[test]
+fn a_mirror_needs_its_path_signed_by_a_device_that_has_left() {
+    let (mut state, mut records) = after_fire();
+    let second = NodeId([4; 16]);
+    join(&mut state, second, "desk");
+    records.loss_mut(LAPTOP).heir = Some(second);
+    assert!(listed(&state, &records).contains(&"Mirror /copy".to_owned()));
+
+    let mut with_laptop = state.clone();
+    join(&mut with_laptop, LAPTOP, "laptop");
+    assert!(listed(&with_laptop, &records).contains(&"UnsignedMirror /copy".to_owned()));
+
+    records.loss_mut(LAPTOP).mirrors.get_mut(&PHOTOS).unwrap().path = "/etc".into();
+    assert!(listed(&state, &records).contains(&"UnsignedMirror /etc".to_owned()));
 }

@@ -7,22 +7,13 @@ use std::path::Path;
 use zoneward_consensus::bucket_store::Disk;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
+use zoneward_zone::store_mark::MARK;
+pub use zoneward_zone::store_mark::{is_there, mark_in};
 
 use super::{StoreError, io_at};
 
-/// Garage keeps a marker that it finds, and would make its own in any folder without one.
-const MARK: &str = "garage-marker";
 /// With less free, a disk may have been too full for a block. Garage 2.2 keeps what it could write, and tells nobody.
 pub const NEARLY_FULL: u64 = 8 << 20;
-
-/// The mark in a folder, if it has one of Zoneward's.
-pub fn mark_in(folder: &Path) -> Option<Digest> {
-    String::from_utf8(fsx::read_limited(&folder.join(MARK), 64).ok()?).ok()?.parse().ok()
-}
-
-pub fn is_there(disk: &Disk) -> bool {
-    mark_in(Path::new(&disk.path)) == Some(disk.mark)
-}
 
 /// Whether a folder holds nothing but perhaps a mark. The engine deletes blocks that it does not know.
 ///

@@ -158,6 +158,7 @@ fn form(
             }
             @if servers.iter().any(|(id, _)| *id != s.id) { div translate="no" { (Field::new("server", say!(v, "Into the server", "载入到服务器")).select(servers, &s.id)) } }
             (Field::new("new_name", if is_redis { say!(v, "Number of an empty database", "空数据库的编号") } else { say!(v, "Name of the new database", "新数据库的名称") }).input("text", &new_name))
+            p.hush { (say!(v, "A backup can hold code, which then runs in the live server. Load only one that you trust.", "备份中可能含有代码，这些代码会在正在使用的服务器中运行。请只载入您信任的备份。")) }
             div { button { (say!(v, "Bring it back", "找回")) } }
         }
     }

@@ -3,8 +3,9 @@
 use std::os::unix::ffi::OsStrExt;
 
 use zoneward_restore::recover::not_back::{Part, Row, was_allowed};
+use zoneward_sources::Here;
 use zoneward_zone::Zone;
-use zoneward_zone::device_records::{DeviceRecords, Item};
+use zoneward_zone::device_records::{DeviceRecords, Item, Private};
 
 use super::{Rest, steps};
 use crate::escape::one_line;
@@ -33,14 +34,19 @@ fn option_of(purpose: &str) -> String {
     }
 }
 
+/// Whether a lost device's console brings the port for phones along.
+pub(super) fn opens_port(private: &Private) -> bool {
+    private.console.as_ref().is_some_and(|console| console["lets_phones_in"] == true)
+}
+
 pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row) -> Wish {
     let (state, name, mut details) = (zone.state(), one_line(&show_path(&row.name)), Vec::new());
     let private = rest.opened.get(&row.lost);
-    let mut is_allowed = false;
     match &row.item {
         Item::Content(id) | Item::Consent(id) => {
-            for source in state.sources.get(id).filter(|source| was_allowed(state, records, row, source)).iter() {
-                is_allowed = true;
+            if let Some(source) = state.sources.get(id)
+                && was_allowed(Here::of(zone), records, source)
+            {
                 details.extend(source.reading.access().map(|(option, text)| detail(option, text)));
                 details.extend(source.reading.commands().map(|(purpose, text)| detail(&option_of(purpose), text)));
             }
@@ -58,12 +64,17 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
             let console = private.and_then(|private| private.console.clone()).unwrap_or_default();
             let people = console["people"].as_array().into_iter().flatten().map(|person| &person["profile"]);
             details.extend(people.filter_map(|it| Some(detail(&one_line(it["role"].as_str()?), it["name"].as_str()?))));
-            format!("let the people and passwords of {name} sign in here")
+            if private.is_some_and(opens_port) {
+                format!(
+                    "let the people and passwords of {name} sign in here, and open a port for phones to the network"
+                )
+            } else {
+                format!("let the people and passwords of {name} sign in here")
+            }
         }
-        Part::Folder if is_allowed || row.lost == zone.node() => {
-            format!("restore {name} in place, and back it up from now on")
+        Part::Folder => {
+            format!("restore {name} in place, put aside the files that this would replace, and back it up from now on")
         }
-        Part::Folder => format!("restore {name} in place"),
         Part::Project => {
             // Its own step reports a backup that cannot be read.
             let places = steps::with_application(zone, row, &Default::default(), |application, _| {
@@ -71,15 +82,18 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
             });
             match places.unwrap_or_default().join(", ") {
                 places if places.is_empty() => format!("restore {name} into Docker"),
-                places => format!("restore {name} into Docker and to {}, and start it", one_line(&places)),
+                places => format!(
+                    "restore {name} into Docker and to {}, put aside the files that this would replace, and start it",
+                    one_line(&places)
+                ),
             }
         }
-        Part::Database => format!("load {name} into its server"),
+        Part::Database => format!("load {name} into its server, which runs any code that the backup holds"),
         Part::Machine => format!("define the machine {name} with new files for its disks, and start it"),
         Part::StoreDisk => format!("use up to {} in {name} for the store", bytes(steps::size_of_disk(records, row))),
         Part::Bucket => format!("fill the bucket {name}"),
         Part::Program => format!("start and stop the program of the mirrored folder {name}"),
-        Part::Mirror => format!("keep a mirror in {name}"),
+        Part::Mirror => format!("keep a mirror in {name}, and put aside all other files that lie there"),
         _ => format!("back up {name} from now on"),
     };
     Wish { name: show_path(&row.name), text, details }

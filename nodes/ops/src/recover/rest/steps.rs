@@ -214,7 +214,7 @@ impl Steps<'_> {
     /// Allows a source as the person has seen it, if the lost device had allowed that.
     fn allow(&mut self, row: &Row) -> Result<(), Failure> {
         let (source, records) = (source_of(self.zone, row)?, DeviceRecords::read(self.zone.home.dir()));
-        if !was_allowed(self.zone.state(), &records, row, &source) || !self.rest.has_shown(self.zone, &source) {
+        if !was_allowed(Here::of(self.zone), &records, &source) || !self.rest.has_shown(self.zone, &source) {
             return Ok(());
         }
         self.operate(|cx| allow(cx, Allow { source: Some(source.id), folder: None, with_commands: true }))?;

@@ -202,6 +202,12 @@ pub fn text(t: &Trouble) -> String {
         Kind::LogUnsafe { .. } => {
             format!("the log of {name} may replay to other rows: restart its server with binlog_format=ROW")
         }
+        Kind::LoadCut { databases, .. } => {
+            format!(
+                "a load into {name} was cut, and left {} half loaded: drop that, and load it again",
+                databases.join(", ")
+            )
+        }
         Kind::DrillFailed { checkpoint, why, .. } => {
             format!("the drill of {name} in backup {checkpoint} failed: {why}")
         }
@@ -383,6 +389,15 @@ fn not_back(part: Part, name: &str) -> String {
         Part::Folder => format!("the files of {name} are not back yet"),
         Part::Consent => format!("{name} has no new backups until you agree again"),
         Part::NewConsent => format!("{name} has no new backups: its new device has not allowed it"),
+        Part::UnsignedSource => {
+            format!("{name} is not back, and no lost device has signed for it. Allow it only if you know it")
+        }
+        Part::UnsignedMirror => {
+            format!("no lost device has signed for the mirror in {name}. Add it only if you know it")
+        }
+        Part::UnsignedStoreDisk => {
+            format!("no lost device has signed for the store's disk in {name}. Add it only if you know it")
+        }
         Part::Project => format!("the application {name} is not back yet"),
         Part::Database => format!("the database {name} is not back yet"),
         Part::Machine | Part::QemuMachine => format!("the machine {name} is not back yet"),

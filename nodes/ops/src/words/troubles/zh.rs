@@ -161,6 +161,9 @@ pub fn text(t: &Trouble) -> String {
             format!("上次备份 {name} 之后，有容器未能重新启动，或命令执行失败")
         }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
+        Kind::LoadCut { databases, .. } => {
+            format!("向 {name} 的载入被中断，{} 只载入了一部分：请删除，然后重新载入", databases.join("、"))
+        }
         Kind::LogUnsafe { .. } => format!("{name} 的日志重放后可能得到不同的数据：请以 binlog_format=ROW 重启其服务器"),
         Kind::DrillFailed { checkpoint, why, .. } => format!("备份 {checkpoint} 中 {name} 的演练失败：{}", told(why)),
         Kind::DrillNotRun { why, .. } => format!("{name} 的演练未能进行：{}", told(why)),
@@ -304,6 +307,9 @@ fn not_back(part: Part, name: &str) -> String {
         Part::Folder => format!("{name} 的文件尚未找回"),
         Part::Consent => format!("在您再次同意之前，{name} 不会有新的备份"),
         Part::NewConsent => format!("{name} 不会有新的备份：它的新设备尚未允许"),
+        Part::UnsignedSource => format!("{name} 尚未找回，丢失的设备也没有为它签名。只有在您认得它时才允许"),
+        Part::UnsignedMirror => format!("丢失的设备没有为 {name} 中的镜像签名。只有在您认得它时才添加"),
+        Part::UnsignedStoreDisk => format!("丢失的设备没有为 {name} 中的存储磁盘签名。只有在您认得它时才添加"),
         Part::Project => format!("应用 {name} 尚未找回"),
         Part::Database => format!("数据库 {name} 尚未找回"),
         Part::Machine | Part::QemuMachine => format!("虚拟机 {name} 尚未找回"),

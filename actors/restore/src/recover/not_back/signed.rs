@@ -1,0 +1,85 @@
+//! Decides what a lost device had allowed.
+//!
+//! Any device can change the state and the description of a loss, so neither gives leave to write or run anything on an
+//! heir. Only the settings that the lost device has signed do, and a person on the heir itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zoneward_consensus::model::{Source, Standing, State};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_sources::{Here, allowed, guard};
+use zoneward_zone::device_records::{DeviceRecords, Settings};
+use zoneward_zone::errors::ZoneError;
+
+/// The settings of each device that has signed any.
+#[derive(Default)]
+pub(super) struct Signatures(pub BTreeMap<NodeId, Settings>);
+
+impl Signatures {
+    pub fn of(state: &State, records: &DeviceRecords) -> Self {
+        let owner = state.zone.as_ref().and_then(|zone| zone.owner_signer()).unwrap_or_default();
+        Self(records.0.keys().filter_map(|id| Some((*id, records.settings(*id, &owner)?))).collect())
+    }
+
+    /// Like [`Self::of`], with the sources that this device allows now. Its record may be some seconds old.
+    pub fn seen_from(here: Here<'_>, records: &DeviceRecords) -> Self {
+        if records.losses().next().is_none() {
+            return Self::default();
+        }
+        let mut all = Self::of(here.state, records);
+        // A list that cannot be read allows nothing.
+        let sources = allowed::in_force(here).unwrap_or_default().into_iter();
+        all.0.entry(here.node).or_default().permits =
+            sources.map(|source| allowed::permit(here.state, here.node, source)).collect();
+        all
+    }
+
+    /// The word of a lost device. One that still works in the zone is not lost, whatever a record says.
+    pub fn of_lost(&self, state: &State, device: NodeId) -> Option<&Settings> {
+        match state.nodes.get(&device).map(|node| node.standing) {
+            None | Some(Standing::Faulty | Standing::Standby) => self.0.get(&device),
+            Some(_) => None,
+        }
+    }
+
+    pub fn permits(&self, device: NodeId, permit: &Digest) -> bool {
+        self.0.get(&device).is_some_and(|settings| settings.permits.contains(permit))
+    }
+}
+
+/// What a recovered device takes over from the devices that it replaces.
+pub struct Legacy {
+    /// The sources that it may read without a question.
+    pub readable: BTreeSet<SourceId>,
+    /// Folders with another device's files, which the replaced one had not allowed. The recovery does not write them.
+    pub held_back: BTreeSet<SourceId>,
+}
+
+impl Legacy {
+    /// `state` is that of the lost zone. Without `replaces`, all devices are replaced.
+    pub fn of(state: &State, records: &DeviceRecords, replaces: Option<NodeId>) -> Self {
+        let signatures = Signatures::of(state, records);
+        let stored = guard::stored_by_replaced(state, replaces);
+        let mut legacy = Self { readable: BTreeSet::new(), held_back: BTreeSet::new() };
+        for source in state.sources_ever() {
+            let mut readers = Vec::from_iter(signatures.0.iter().filter(|(id, _)| source.is_on(**id)));
+            readers.retain(|(id, _)| replaces.is_none_or(|lost| lost == **id));
+            if stored.contains(&source.id) {
+                if !was_closed(state, source, &readers) {
+                    legacy.readable.insert(source.id);
+                } else if !source.grounds.keys().any(|reader| source.is_on(*reader)) {
+                    legacy.held_back.insert(source.id);
+                }
+            } else if !readers.iter().any(|(id, _)| signatures.permits(**id, &allowed::permit(state, **id, source))) {
+                legacy.held_back.insert(source.id);
+            }
+        }
+        legacy
+    }
+}
+
+/// Whether the consent to a source was taken back. Release 0.4.0 signed no closed sources, so its refusals count too.
+fn was_closed(state: &State, source: &Source, readers: &[(&NodeId, &Settings)]) -> bool {
+    let all_closed = !readers.is_empty() && readers.iter().all(|(_, settings)| settings.closed.contains(&source.id));
+    all_closed || guard::last_refusal(state, source.id) == Some(ZoneError::PATH_NOT_ALLOWED)
+}

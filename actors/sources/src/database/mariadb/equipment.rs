@@ -1,0 +1,79 @@
+//! The plugins and the named time zones of a server. A dump has neither, and its statements may need both.
+
+use zoneward_zone::errors::WorkloadError;
+
+use super::{About, Result, Server, Stored, client, is_mariadb, quoted, rows, sql};
+
+/// The fact with `NAME=LIBRARY` for each plugin, with spaces between.
+const PLUGINS: &str = "plugins";
+/// The fact that is `yes` or `no`. Release 0.4.0 and older wrote none.
+const NAMED_ZONES: &str = "named-time-zones";
+/// The log does not tell when a plugin was installed, so a replay gets these ways to log in unasked.
+const USUAL: [(&str, &str); 2] = [("ed25519", "auth_ed25519.so"), ("parsec", "auth_parsec.so")];
+const ZONE_FILES: &str = "/usr/share/zoneinfo";
+
+/// The plugins that data or users can need. Others would open ports, call servers or refuse the copy's own root.
+const PLUGINS_QUERY: &str = r"select json_array(plugin_name, plugin_library) from information_schema.plugins
+    where plugin_status = 'ACTIVE' and plugin_library is not null
+    and (plugin_type in ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FUNCTION', 'FTPARSER') or plugin_name like 'provider\_%')
+    order by plugin_name";
+/// It needs no right on the tables of zones.
+const ZONES_QUERY: &str = r"select convert_tz('2020-01-01', '+00:00', 'UTC') is not null
+    or @@global.time_zone not regexp '^(SYSTEM|[-+])'
+    or exists (select 1 from information_schema.events where time_zone not regexp '^(SYSTEM|[-+])')";
+
+pub(super) fn describe(server: &Server, about: &mut About) -> Result<()> {
+    let plugins = Vec::from_iter(rows::<[String; 2]>(server, PLUGINS_QUERY)?.iter().map(|plugin| plugin.join("=")));
+    about.facts.insert(PLUGINS.into(), plugins.join(" "));
+    let has_zones = sql(server, ZONES_QUERY)?.trim() == "1";
+    about.facts.insert(NAMED_ZONES.into(), if has_zones { "yes" } else { "no" }.into());
+    Ok(())
+}
+
+/// Returns a warning for each thing that this device lacks. A statement that needs it fails later, with its own error.
+pub(super) fn give(copy: &Server, stored: &Stored) -> Result<Vec<String>> {
+    let facts = &stored.about.facts;
+    let is_replay = !stored.layout.bases.is_empty();
+    let mut warnings = Vec::new();
+    let wanted = facts.get(PLUGINS).into_iter().flat_map(|all| all.split(' ')).filter_map(|one| one.split_once('='));
+    let wanted = Vec::from_iter(wanted);
+    for (name, library) in wanted.iter().copied() {
+        if let Some(why) = failure(install(copy, name, library))? {
+            warnings.push(format!("the server had the plugin {name}, which the copy lacks: {why}"));
+        }
+    }
+    if is_replay && is_mariadb(&stored.about.version) {
+        for (name, library) in USUAL.into_iter().filter(|usual| !wanted.contains(usual)) {
+            failure(install(copy, name, library))?;
+        }
+    }
+    // The base of a replay has the server's own tables of zones.
+    let named_zones = facts.get(NAMED_ZONES).map(String::as_str);
+    if !is_replay
+        && named_zones != Some("no")
+        && let Some(why) = failure(load_zones(copy))?
+        && named_zones.is_some()
+    {
+        warnings.push(format!("the server knew time zones by name, which the copy does not: {why}"));
+    }
+    Ok(warnings)
+}
+
+/// Why a step has failed, unless that ends the copy.
+fn failure(done: Result<()>) -> Result<Option<String>> {
+    match done {
+        Err(WorkloadError::Failed(why) | WorkloadError::Missing(why)) => Ok(Some(why)),
+        done => done.map(|()| None),
+    }
+}
+
+/// The server takes a library only from its own folder of plugins.
+fn install(copy: &Server, name: &str, library: &str) -> Result<()> {
+    let library = quoted(&library.replace('\\', ""), "'");
+    sql(copy, &format!(r"install plugin {} soname {library}", quoted(name, "`"))).map(drop)
+}
+
+fn load_zones(copy: &Server) -> Result<()> {
+    let zones = copy.site.find(&["mariadb-tzinfo-to-sql", "mysql_tzinfo_to_sql"])?.arg(ZONE_FILES).output()?;
+    client(copy)?.arg("--database=mysql").feed(zones).map(drop)
+}

@@ -1,0 +1,21 @@
+//! The mark in each folder of the zone's own store.
+//!
+//! Any device can name a folder as a disk in the state. Only a command on the folder's own device writes the mark.
+
+use std::path::Path;
+
+use zoneward_consensus::bucket_store::Disk;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::Digest;
+
+/// Garage keeps a marker that it finds, and would make its own in any folder without one.
+pub const MARK: &str = "garage-marker";
+
+/// The mark in a folder, if it has one of Zoneward's.
+pub fn mark_in(folder: &Path) -> Option<Digest> {
+    String::from_utf8(fsx::read_limited(&folder.join(MARK), 64).ok()?).ok()?.parse().ok()
+}
+
+pub fn is_there(disk: &Disk) -> bool {
+    mark_in(Path::new(&disk.path)) == Some(disk.mark)
+}
