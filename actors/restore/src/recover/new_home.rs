@@ -84,7 +84,9 @@ pub fn take_over(
     let doubt = found.doubt();
     // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
-    let legacy = not_back::Legacy::of(&found.state, &found.devices, replaces);
+    // The node of an export has never allowed a path, and has closed none.
+    let signed = if found.exported_user.is_some() { &DeviceRecords::default() } else { &found.devices };
+    let legacy = not_back::Legacy::of(&found.state, signed, replaces);
     let losses =
         not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand, &legacy.held_back);
     let mut state = taken_over(found.state, node, replaces, head);
