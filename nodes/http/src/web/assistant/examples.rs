@@ -70,7 +70,11 @@ pub fn all() -> Vec<Example> {
                 details: details.iter().map(|(option, text)| ((*option).into(), (*text).into())).collect(),
             };
             let wishes = vec![
-                wish("postgres://cloud", "load postgres://cloud into its server", &[("--from", "docker://cloud_db_1")]),
+                wish(
+                    "postgres://cloud",
+                    "load postgres://cloud into its server, which runs any code that the backup holds",
+                    &[("--from", "docker://cloud_db_1")],
+                ),
                 wish("/home/ann", "back up /home/ann from now on", &[("--before", "/usr/local/bin/export-mail")]),
             ];
             let list = List { wishes: Some(wishes), others: rest::example_rows(), failures: Vec::new() };
