@@ -99,7 +99,7 @@ fn require_consent(cx: &Context, checkpoint: CheckpointId, stored: &str, watch: 
     }
 }
 
-/// What a person must hear before another device's database is loaded into a live server here.
+/// The warning before another device's database is loaded into a live server here.
 pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Option<&'static str> {
     let is_foreign = |revival: &Revival<'_>| {
         let is_database = revival.held.is_some_and(|(_, source)| source.is_database());

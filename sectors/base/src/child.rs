@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-/// What systemd hands to this process alone. With the last three, a program would listen on our sockets.
+/// The variables that systemd sets for this process alone. With the last three, a program would listen on our sockets.
 const OF_SYSTEMD: [&str; 4] = ["CREDENTIALS_DIRECTORY", "LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID"];
 
 /// Lets a program inherit none of our settings, which may hold secrets; what was set for it on purpose stays.

@@ -74,7 +74,7 @@ pub struct Timeline {
     pub doubts: Vec<NoCopy>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
-    /// What the targets had confirmed to this device before they were listed.
+    /// The lengths that the targets had confirmed to this device before they were listed.
     pub(super) sent: Sent,
 }
 

@@ -44,7 +44,7 @@ pub struct Settings {
     sealed: Option<Sealed>,
 }
 
-/// What a device has allowed, and what it has not.
+/// The sources and folders that a device has allowed or closed.
 #[derive(Default, Serialize)]
 pub struct Leave {
     /// A digest of each source that it may read, with that source's commands and address, and of each folder that it keeps

@@ -47,7 +47,7 @@ impl Signatures {
     }
 }
 
-/// What a recovered device takes over from the devices that it replaces.
+/// The consent that a recovered device takes over from the devices that it replaces.
 pub struct Legacy {
     /// The sources that it may read without a question.
     pub readable: BTreeSet<SourceId>,

@@ -64,7 +64,7 @@ fn after_fire() -> (State, DeviceRecords) {
     (state, records)
 }
 
-/// What the devices of the house had signed: the NAS its sources and the program of its folder, the laptop its mirror.
+/// The NAS had signed its sources and the program of its folder, and the laptop its mirror.
 fn signed() -> Signatures {
     let state = house();
     let mut all = Signatures::default();
