@@ -333,7 +333,9 @@ fn patches_of_a_side_backup_and_of_another_device_are_read_by_all() {
         }
         let done = zone.run(1, &["--json", "backup"]);
         assert_eq!(done.status.code(), Some(exit), "{}", text(&done));
-        assert_eq!(last_json(&done)["sources"][0]["new_bytes"], 8192, "{}", text(&done));
+        // Each zone cuts its chunks elsewhere, and less than 12 KiB between a cut and the change are stored with it.
+        let new_bytes = last_json(&done)["sources"][0]["new_bytes"].as_u64().unwrap();
+        assert!((8192..8192 + (12 << 10)).contains(&new_bytes), "{}", text(&done));
         if exit == 3 {
             zone.start(0);
         }

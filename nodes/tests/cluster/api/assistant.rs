@@ -205,7 +205,7 @@ fn a_computer_in_the_place_of_another_gets_its_files_back() {
     for page in ["/", "/folders"] {
         a.comes_to(&cookie, page, "Not everything is back yet on <");
     }
-    a.comes_to(&cookie, "/rest", "in place, and back it up");
+    a.comes_to(&cookie, "/rest", "in place, put aside the files that this would replace");
     a.takes(&cookie, "/rest/agree", "");
     a.comes_to(&cookie, "/rest/work", "This step has ended");
     a.comes_to(&cookie, "/rest", "Everything is back");
