@@ -303,3 +303,14 @@ fn the_api_keeps_paths_in_each_other_apart() {
     h.has("%/out@", "nas");
     assert_eq!(fs::read_to_string(h.filled("%/out/laptop:@/who")).unwrap(), "laptop");
 }
+
+#[test]
+fn a_salvage_without_the_state_keeps_the_files_of_both_devices() {
+    let Some(h) = House::new() else { return };
+    h.back_up_both();
+    h.says(5, NEW_NAS, "recover --target %/target --salvage --to %/out", "each has a folder of its own");
+    let files = crate::support::files_below(&h.zone.path("out"));
+    let mut owners = Vec::from_iter(files.iter().filter(|it| it.ends_with("who")).map(|it| fs::read(it).unwrap()));
+    owners.sort();
+    assert_eq!(owners, [&b"laptop"[..], b"nas"]);
+}

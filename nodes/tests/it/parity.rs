@@ -299,6 +299,18 @@ fn a_salvage_reads_a_sector_without_its_end_and_names_one_without_its_header() {
 }
 
 #[test]
+fn a_salvage_names_a_target_that_cannot_be_listed() {
+    let (b, _) = stored(2);
+    b.expect(0, &["target", "add", "second", "--name", "second"]);
+    let sectors = crate::support::zone_of(&b.path("second")).join("sectors");
+    fs::create_dir_all(&sectors).unwrap();
+    fs::remove_dir_all(&sectors).unwrap();
+    std::os::unix::fs::symlink("sectors", &sectors).unwrap();
+    b.says(7, &["sector", "salvage", "--to", "out"], "target second cannot be listed");
+    assert_same(&b.path("src"), &b.restored("out"));
+}
+
+#[test]
 fn a_salvage_writes_into_no_home() {
     let (b, _) = only_a_sector(2);
     assert!(b.run(&salvage_to("zone/out")).status.code().is_some_and(|code| code != 0 && code != 5));
