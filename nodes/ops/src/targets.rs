@@ -16,7 +16,7 @@ use zoneward_consensus::model::{State, Target};
 use zoneward_sectors::ids::TargetId;
 
 use crate::errors::{Failure, table};
-pub use add::{Candidate, add, caveat, doubts, has_old_copies, old_copies_wait, take_old_copies};
+pub use add::{Added, Candidate, add, caveat, doubts, old_copies_wait, take_old_copies};
 pub use change::{Change, Copies, Login, change, remove};
 pub use code::{Address, code};
 

@@ -37,9 +37,9 @@ fn add(
     let (name, url) = (new.name().to_owned(), new.url().clone());
     // A doubt may explain why adding fails, so it is shown first.
     warn_of_doubts(&g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
-    let id = operate(g, zone, |cx| targets::add(cx, new))?;
+    let targets::Added { id, has_old_copies } = operate(g, zone, |cx| targets::add(cx, new))?;
     place::tell(g.out(), zone, id);
-    if targets::has_old_copies(&context(g, zone), id) {
+    if has_old_copies {
         let can_count = zone.state().feature_level() >= FOUND_LEVEL;
         match can_count.then(|| super::keys::unlock(g, zone)) {
             Some(Ok(owner)) => take_old_copies(g.out(), zone, id, &owner.keys)?,

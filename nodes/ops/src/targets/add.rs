@@ -14,7 +14,7 @@ use super::place::{check_answers, check_place};
 use super::{Address, check_domain, check_name};
 use crate::errors::{Failure, table};
 use crate::units::plural;
-use crate::{Asker, Context, Outcome};
+use crate::{Context, Outcome};
 
 /// A new target whose address, name and domain are in order. No server has been contacted yet.
 #[derive(Clone, Debug)]
@@ -79,26 +79,29 @@ pub fn caveat(TargetAccess { url, credentials }: &TargetAccess) -> Option<String
     zoneward_targets::caveat(url, credentials.as_ref()).map(|caveat| format!("target {url}: {caveat}"))
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct Added {
+    pub id: TargetId,
+    /// It has sectors of this zone, from before it was removed.
+    pub has_old_copies: bool,
+}
+
 /// Makes the target, and records it in the zone.
-pub fn add(cx: &Context, new: Candidate) -> Result<Outcome<TargetId>, Failure> {
+pub fn add(cx: &Context, new: Candidate) -> Result<Outcome<Added>, Failure> {
     let Candidate { address: Address { access, shared, .. }, name, domain } = new;
     let state = cx.state();
     let unbound = state.sources.values().filter_map(|source| crate::sources::choice::unbound(&state, source));
-    let mut warnings = Vec::from_iter(caveat(&access).into_iter().chain(unbound));
-    let id = cx.with_zone(move |zone| add_target(zone, &access, &name, domain, shared))?;
-    // The command line can ask for the owner's keys at once.
-    if !matches!(cx.asker, Asker::Typed) && has_old_copies(cx, id) {
-        warnings.push(old_copies_wait(&cx.state()).into());
-    }
-    Ok(Outcome::with_warnings(id, warnings))
+    let warnings = Vec::from_iter(caveat(&access).into_iter().chain(unbound));
+    let added = cx.with_zone(move |zone| {
+        let id = add_target(zone, &access, &name, domain, shared)?;
+        // Only this handle has the target open yet. `check` names one that cannot be listed.
+        let has_old_copies = found_again::unknown_on(zone, id).is_ok_and(|files| !files.is_empty());
+        Ok(Added { id, has_old_copies })
+    })?;
+    Ok(Outcome::with_warnings(added, warnings))
 }
 
-/// Whether a new target has sectors of this zone, from before it was removed. `check` names one that cannot be listed.
-pub fn has_old_copies(cx: &Context, id: TargetId) -> bool {
-    cx.read_zone(|zone| Ok(found_again::unknown_on(zone, id)?)).is_ok_and(|files| !files.is_empty())
-}
-
-/// The way to have those copies count.
+/// The way to have old copies count.
 pub fn old_copies_wait(state: &State) -> &'static str {
     if state.feature_level() >= FOUND_LEVEL {
         "this target was removed from this zone, and still has its copies. They count again after: zoneward check --with-owner-key"

@@ -119,7 +119,10 @@ pub fn of_new(api: &Data<Api>, new: Candidate, add: bool) -> Result<Check, Probl
         run.edit(|check| check.caveat = caveat.map(str::to_owned));
         if add {
             run.note(Event::Begun(Step::Add));
-            let id = targets::add(cx, new)?.value;
+            let targets::Added { id, has_old_copies } = targets::add(cx, new)?.value;
+            if has_old_copies {
+                run.edit(|check| check.warnings.push(targets::old_copies_wait(&cx.state()).into()));
+            }
             run.edit(|check| check.target = Some(id.to_string()));
             run.put(Line::passed(Step::Add));
         }
