@@ -1,5 +1,6 @@
 //! Finds changes: compares the scan of a source with its catalog, in one pass over both.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -104,6 +105,8 @@ pub struct Counts {
     pub changed: u64,
     /// Changed files whose stored version was modified later than they were.
     pub older: u64,
+    /// Files with another inode and a later time than the stored ones, as a copy that keeps no times makes them.
+    pub remade: u64,
     /// Files that seem not to have changed and are put again: what was stored of them is gone, or they were stored so soon
     /// after a change that another one may hide.
     pub again: u64,
@@ -292,12 +295,12 @@ impl Difference {
     }
 }
 
-/// Whether a file's time lies before the stored one, by more than a copy may have rounded it.
-fn is_older(now: &Meta, then: &Meta) -> bool {
+/// Compares a file's time with the stored one. They are equal if a copy may have rounded one to the other.
+fn compare_times(now: &Meta, then: &Meta) -> Ordering {
     let ms = |meta: &Meta| i128::from(meta.mtime.secs) * 1000 + i128::from(meta.mtime.nanos / 1_000_000);
     // FAT keeps only even seconds, and exFAT hundredths.
     let rounding_ms = if now.mtime.nanos == 0 { 2000 } else { 10 };
-    ms(now) + rounding_ms < ms(then)
+    if ms(now).abs_diff(ms(then)) <= rounding_ms { Ordering::Equal } else { ms(now).cmp(&ms(then)) }
 }
 
 impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>> Differ<W, B> {
@@ -441,8 +444,12 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             if same && !again {
                 return self.stays(b);
             }
-            if kind == Kind::File && b.meta.kind == Kind::File && is_older(&seen.meta, &b.meta) {
-                self.counts.older += 1;
+            if kind == Kind::File && b.meta.kind == Kind::File {
+                match compare_times(&seen.meta, &b.meta) {
+                    Ordering::Less => self.counts.older += 1,
+                    Ordering::Greater if seen.meta.ino != b.meta.ino => self.counts.remade += 1,
+                    _ => {}
+                }
             }
             if !self.all && kind == Kind::File && is_large(&b) && seen.meta.size >= TRACKED_MIN {
                 seen.former = Some(Box::new(Former { extents: b.extents.clone(), gone: self.gone.clone() }));
@@ -517,12 +524,12 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
         match self.walk.peek() {
             Some(Found::Entry(seen)) => match self.base.peek() {
                 Some(Ok(b)) => match path_cmp(&b.path, &seen.path) {
-                    std::cmp::Ordering::Less => {}
-                    std::cmp::Ordering::Equal => {
+                    Ordering::Less => {}
+                    Ordering::Equal => {
                         let base = self.base.next().transpose()?;
                         return Ok(Some(self.next_seen().and_then(|s| self.judge(s, base))));
                     }
-                    std::cmp::Ordering::Greater => {
+                    Ordering::Greater => {
                         return Ok(Some(self.next_seen().and_then(|s| self.judge(s, None))));
                     }
                 },

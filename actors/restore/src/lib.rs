@@ -128,6 +128,13 @@ pub struct Held {
     pub priority: i32,
 }
 
+impl Held {
+    /// A request for some paths or patterns wants no other name in the source.
+    pub fn is_all_wanted(&self, wanted: Wanted<'_>) -> bool {
+        wanted(&absolute(&self.name, b"\0"), false)
+    }
+}
+
 /// The sources a checkpoint holds, most important first.
 pub fn sources_of(zone: &Zone, checkpoint: CheckpointId) -> Vec<Held> {
     held_by(zone.state(), zone.node(), checkpoint)
@@ -226,9 +233,9 @@ pub fn restore_by_source(
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }
-        if request.to.is_none() && matches!(done, Ok(Some(_))) && report.failed_count == 0 {
-            // A request for some paths or patterns wants no other name in the source.
-            let is_whole = |held: &&Held| (request.wanted)(&absolute(&held.name, b"\0"), false);
+        let may_leave_older = request.options.overwrite == Overwrite::Never && report.stayed > 0;
+        if request.to.is_none() && matches!(done, Ok(Some(_))) && report.failed_count == 0 && !may_leave_older {
+            let is_whole = |held: &&Held| held.is_all_wanted(request.wanted);
             let back = Vec::from_iter(branch.sources().filter(is_whole).map(|held| held.source));
             dropped("note that sources are back", note_back(zone, &back));
         }

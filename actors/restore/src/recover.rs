@@ -27,7 +27,7 @@ use zoneward_zone::errors::ZoneError;
 
 pub use alone::{History, Obstacle, WentOn, go_on_alone};
 pub use found::{Doubt, Found, Note};
-pub use new_home::{Pending, finish, pending, take_over};
+pub use new_home::{Pending, finish, note_restored, pending, take_over};
 pub use newest::find;
 pub use reunite::Reunited;
 pub use whole::{Gap, Incomplete, gap};

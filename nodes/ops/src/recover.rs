@@ -7,6 +7,7 @@ pub mod devices;
 mod files;
 pub mod find_zone;
 mod judge;
+mod moved_in;
 pub mod notes;
 pub mod rest;
 pub mod slips;
@@ -18,14 +19,12 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_restore::moment::View;
-use zoneward_restore::recover::not_back::is_held_back;
-use zoneward_restore::recover::{Doubt, Found, find, finish, pending, take_over, zones_on};
+use zoneward_restore::recover::{Doubt, Found, find, pending, take_over, zones_on};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Target;
-use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
 use zoneward_zone::home::{Home, HomeError};
@@ -36,6 +35,7 @@ use zoneward_zone::{Zone, sealed_key};
 pub use self::devices::tell_steps;
 pub use self::files::{Files, files};
 use self::find_zone::{Chosen, choose, lacking, takes_passphrase};
+pub use self::moved_in::end;
 use self::notes::failed;
 use self::rest::Heir;
 use crate::errors::{Failure, exit, table};
@@ -219,10 +219,7 @@ pub fn state(dir: &Path, request: &Recover<'_>, person: &dyn Person) -> Result<R
     crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     if !file.has_passphrase() && !fresh {
         // Only the words open such a file, so the kit has just been tried.
-        zoneward_zone::log::dropped(
-            "note that the kit was tried",
-            crate::kit::proof::Proof::of(&state).write(&Home::guest(dir)),
-        );
+        dropped("note that the kit was tried", crate::kit::proof::Proof::of(&state).write(&Home::guest(dir)));
     }
     channels.iter().for_each(|line| person.say(line));
     // Their row stays on the list otherwise.
@@ -267,20 +264,4 @@ fn put_fresh(file: &OwnerKeyFile, person: &dyn Person) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// Ends a recovery whose files are back. [`tell_steps`] names what comes next.
-pub fn end(home: &Path) -> Result<(), Failure> {
-    if pending(home)?.is_none() {
-        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
-    }
-    let release = |zone: Zone| {
-        let records = DeviceRecords::read(home);
-        let own = zone.state().sources.values().filter(|source| source.is_on(zone.node())).map(|source| source.id);
-        let back = Vec::from_iter(own.filter(|id| !is_held_back(&records, zone.node(), *id)));
-        zoneward_sources::sanity::note_back(&zone, &back)
-    };
-    // Without the note, a backup asks about missing files once more.
-    dropped("note that sources are back", Zone::read_only_without_targets(home).and_then(release));
-    Ok(finish(home)?)
 }

@@ -136,9 +136,23 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
             plural(r.unknown, "sector", "sectors"),
             on.join(", ")
         ));
-        if !zone.has_owner_keys() && !zone.state().gone().is_empty() {
-            out.say("if that target was removed and added again, this has its copies count: zoneward check --with-owner-key");
+    }
+    let is_level_low = zone.state().feature_level() < FOUND_LEVEL;
+    let may_count_again = r.unknown > 0 && !zone.state().gone().is_empty() && (is_level_low || !zone.has_owner_keys());
+    if may_count_again {
+        out.say(
+            "if that target was removed and added again, this has its copies count: zoneward check --with-owner-key",
+        );
+        if is_level_low {
+            out.say("before that, the zone needs a higher feature level: zoneward zone upgrade");
         }
+    }
+    // Only a journal's writer knows how long it has become since the zone's last record.
+    for source in zone.state().sources.values().filter(|it| it.continuous && !it.is_on(zone.node())) {
+        let name = show_path(&zone.state().name_on(zone.node(), source));
+        out.say(format!(
+            "left out: whether the targets have the newest moments of {name}. Run the check on its device too"
+        ));
     }
     if r.replaced > 0 {
         let old = plural(r.replaced, "older system sector", "older system sectors");
@@ -175,7 +189,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let of_today = || state.complete().pop().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);
     let (needed, known) = state.needed_by(of_today());
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
-    if !concerned.is_empty() && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
+    if !concerned.is_empty() && !may_count_again && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
         out.say(
             "next: the newest backup is not affected. zoneward backup rebuilds copies that are whole on another \
              target.\n      \

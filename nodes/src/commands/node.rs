@@ -30,7 +30,7 @@ use crate::columns::{left, listed};
 use crate::daemon::client::{Client, ClientError};
 use crate::output::Out;
 
-pub(super) use self::compare::{has_keyboard, is_watched};
+pub(super) use self::compare::{has_keyboard, is_at_terminal, is_watched};
 
 /// How often a waiting command asks the daemon again, ms.
 pub(super) const LOOK_MS: u64 = 200;

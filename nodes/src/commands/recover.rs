@@ -63,7 +63,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         return super::salvage::without_state(out, dir, &search, to, person);
     }
     if a.finish {
-        recover::end(dir)?;
+        recover::end(dir, person)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
         recover::tell_steps(person, &person.open()?);
         return person.begin(0);

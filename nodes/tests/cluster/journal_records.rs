@@ -56,7 +56,10 @@ fn shut_down(zone: &mut Zone, i: usize) {
 
 /// A zone of two, in which a device has a continuous folder.
 fn with_folder_on(i: usize) -> Zone {
-    let zone = Zone::two("laptop");
+    with_folder(Zone::two("laptop"), i)
+}
+
+fn with_folder(zone: Zone, i: usize) -> Zone {
     write_file(&zone.path("source/film"), noise(1, 300_000));
     write_file(&zone.path("source/note"), "first");
     zone.ok(i, &["source", "add", &path(&zone, "source"), "--continuous"]);
@@ -196,11 +199,29 @@ fn a_journal_that_is_gone_from_its_target_is_damage_and_is_replaced() {
     let zone = with_folder_on(NAS);
     save(&zone, NAS, "before");
     until("its record", || state(&zone).waiting_journals().any(|journal| !journal.on.is_empty()).then_some(()));
-    zone.ok(NAS, &["check"]);
+    assert!(!zone.ok(NAS, &["check"]).contains("on its device too"));
+    assert!(zone.ok(LAPTOP, &["check"]).contains("on its device too"));
     journals(&zone.path("target")).iter().for_each(|journal| fs::remove_file(journal).unwrap());
     zone.fails(NAS, &["check"], 5, "is gone from");
     until("a backup has its moments", || (stored_note(&zone) == "before").then_some(()));
     zone.ok(NAS, &["check"]);
+}
+
+#[test]
+fn the_time_of_an_emptied_journal_is_not_called_covered() {
+    const LOST: &str = "no target has a whole journal";
+    let mut zone = with_folder(Zone::new(), NAS);
+    save(&zone, NAS, "saved");
+    shut_down(&mut zone, NAS);
+    let covered =
+        || zone.ok(NAS, &["status", "--all"]).lines().find(|line| line.contains("is covered")).map(String::from);
+    let before = covered();
+    journals(&zone.path("target")).iter().for_each(|journal| fs::write(journal, "").unwrap());
+    zone.fails(NAS, &["check"], 5, "journal");
+    assert!(before.is_some() && covered() != before, "{before:?}");
+    assert!(zone.ok(NAS, &["status", "--all"]).contains(LOST));
+    zone.ok(NAS, &["backup"]);
+    assert!(!zone.ok(NAS, &["status", "--all"]).contains(LOST));
 }
 
 #[test]

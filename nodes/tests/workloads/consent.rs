@@ -245,6 +245,10 @@ fn the_list_after_a_fire_consents_only_to_what_the_lost_device_signed() {
     assert!(status.contains(&format!("{DATABASE} is not back, and no lost device has signed")), "{status}");
     asked.backup_refuses(NEW);
     asked.only_the_allowed_is_read(NEW);
+    // The NAS has made its only backup, and the laptop has lost it.
+    asked.zone.ok(NEW, &["source", "allow", DATABASE]);
+    let said = text(&asked.zone.run(NEW, &["recover", "--rest", DATABASE]));
+    assert!(said.contains("Its backup may come from another device"), "{said}");
 }
 
 #[test]

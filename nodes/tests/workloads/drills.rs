@@ -261,3 +261,17 @@ fn the_json_of_workloads_fits_its_schema() {
     schemas.keep();
     assert!(faults.is_empty(), "{faults:#?}");
 }
+
+#[test]
+fn a_copy_of_mariadb_has_a_loadable_function_and_the_only_named_time_zone() {
+    let Some(sh) = MARIADB.shell() else { return };
+    let live = Server::filled(&sh, MARIADB, "live");
+    live.types(
+        r#"sql mysql "$(mariadb-tzinfo-to-sql /usr/share/zoneinfo/Europe/Berlin Europe/Berlin)"
+        sql shop "install soname 'auth_ed25519'; create function ed25519_password returns string soname 'auth_ed25519.so';
+          create view needs as select ed25519_password('x') p, convert_tz('2020-01-01', '+00:00', 'Europe/Berlin') t""#,
+    );
+    let test = r#"mariadb --no-defaults -uroot -S "$ZONEWARD_SOCKET" -e 'select * from shop.needs' | grep 01:00:00"#;
+    sh.expect(0, &["source", "add", "mariadb://main", "--from", &format!("root@{}", live.socket), "--drill", test]);
+    sh.says(0, &["backup"], "is proven by a drill");
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::journals::{Journal as Record, Records, Run as RunRecord, findings};
 use zoneward_consensus::model::State;
-use zoneward_sectors::ids::{CopyId, LayerId, NodeId, TargetId};
+use zoneward_sectors::ids::{CopyId, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::{Moment, Note, Place};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
@@ -159,6 +159,12 @@ impl Timeline {
         let waiting = readable.map(|(_, moment)| moment).filter(|moment| !moment.parts.is_empty() && !is_over(moment));
         if self.is_superseded(run) { Vec::new() } else { waiting.map(|moment| moment.id).collect() }
     }
+}
+
+/// Whether some changes of a source are in no backup, and their journal is damaged on each target that had it.
+pub fn has_lost_changes(state: &State, source: SourceId) -> bool {
+    let lost = state.journals().filter(|(_, journal)| journal.on.is_empty() && !journal.damaged.is_empty());
+    lost.flat_map(|(_, journal)| &journal.runs).any(|run| run.source == source && is_needed(state, run))
 }
 
 /// Whether a recorded run has changes that no fold has taken since. One on an older base counts while its device has not

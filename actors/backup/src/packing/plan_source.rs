@@ -27,6 +27,8 @@ const LATER_LEN_MIN: u64 = 1 << 20;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
     "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
+/// The note for a source on a new device whose newest catalog is lost or out of reach.
+const NOT_COMPARED: &str = "its last backup cannot be read now, and may have newer files than its new device";
 /// The note for a source whose last catalog no release reads.
 const TOO_LONG: &str =
     "all of it was stored again: a part of its last catalog is longer than 1 GiB, and cannot be read";
@@ -172,6 +174,7 @@ pub(crate) fn plan_source(
         }
     }
     stand.note.iter().for_each(|note| ready.note(note));
+    check_arrival(pass, &source, &base, &mut ready, request.threads)?;
     let (stored, is_long) = (Base { entries, gone: Arc::clone(&gone), compare }, is_long(zone.state(), &base));
     let survey = match round.as_mut().zip(ready.as_tree()) {
         // A whole catalog needs a scan anyway.
@@ -191,6 +194,38 @@ pub(crate) fn plan_source(
     };
     let files_before = files_of(zone.state(), source.id);
     Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, group, files_before, round })
+}
+
+/// A full or differential backup is not compared with the newest one. On a new device, a further scan does that.
+fn check_arrival(
+    pass: Pass<'_>,
+    source: &Source,
+    base: &[LayerId],
+    ready: &mut Ready,
+    threads: usize,
+) -> Result<(), ZoneError> {
+    let zone = pass.zone;
+    if pass.allow_empty || !zoneward_sources::sanity::may_be_older_copy(zone, source) {
+        return Ok(());
+    }
+    let newest = zone.state().base_chain(source.id, CheckpointKind::Incremental);
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    if base.starts_with(&newest) || !catalogs.are_open(&newest) {
+        return Ok(());
+    }
+    let surveyed = catalogs.entries(&newest).map_err(ZoneError::from).and_then(|entries| {
+        ready.survey(Base { entries, gone: Arc::default(), compare: Compare::Changes }, threads, pass.stop)
+    });
+    match surveyed {
+        Ok(survey) => zoneward_sources::check_scan(pass, source, &survey),
+        // These files may be the last ones that are left, so they are stored.
+        Err(ZoneError::Catalogs(_)) => {
+            ready.note(NOT_COMPARED);
+            Ok(())
+        }
+        Err(e) => Err(e),
+    }
 }
 
 /// Compares a source with what its first pass has stored in a checkpoint.

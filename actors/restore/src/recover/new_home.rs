@@ -1,5 +1,6 @@
 //! Makes the home of a recovered zone, and notes that its files are not back yet.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use zoneward_consensus::store::{Store, taken_over};
 use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::{Signer, sha256};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::ZoneKeys;
@@ -41,6 +42,9 @@ pub struct Pending {
     /// Why the state may not be the newest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<Doubt>,
+    /// The sources that the recovery has restored to some place, each with the number of that backup.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restored: BTreeMap<SourceId, u64>,
 }
 
 /// Whether a home was brought back and its owner has not said yet that its files are.
@@ -53,6 +57,13 @@ pub fn pending(home: &Path) -> Result<Option<Pending>, ZoneError> {
         LoadError::Read(e) => e.into(),
         LoadError::Damaged(_) => ZoneError::State { what: "the note on its recovery" },
     })
+}
+
+/// Records that an unfinished recovery has restored these sources from backup `seq`.
+pub fn note_restored(home: &Path, sources: &[SourceId], seq: u64) -> Result<(), ZoneError> {
+    let Some(mut recovery) = pending(home)? else { return Ok(()) };
+    recovery.restored.extend(sources.iter().map(|id| (*id, seq)));
+    Ok(HomeFile::of(&files::RECOVERY, home).store(&recovery)?)
 }
 
 /// The files are back: the zone works as any other from now on.
@@ -135,7 +146,7 @@ pub fn take_over(
         drop(store);
     }
     alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
-    let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
+    let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt, restored: BTreeMap::new() };
     HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;
     fsx::point("recover:before");
     let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(dir));

@@ -35,33 +35,51 @@ pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path, variables: &Variables) 
         let bytes = fsx::read_limited(&file, FILE_LEN_MAX).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
         let needs = Needs::of(&text);
+        let mut needed = BTreeSet::new();
+        let mut variables = variables.clone();
+        // An included project has variables of its own.
+        if base != dir {
+            variables.add_defaults(Variables::of(&base, &[]));
+            needed.insert(base.join(".env"));
+        }
         for context in needs.contexts.iter().map(|context| variables.expand(context)) {
             // Another repository or image.
-            if !context.contains("://") && !context.starts_with("git@") {
+            if !context.contains("://") && !context.starts_with("git@") && !context.starts_with("service:") {
                 let path = plain(&base.join(context));
                 found.insert(Mention { may_be_stored: path.starts_with(dir) && path.exists(), path });
             }
         }
-        for typed in needs.paths.iter().filter(|typed| typed.contains('$') || typed.starts_with('~')) {
+        for typed in &needs.paths {
             let path = plain(&base.join(variables.expand(typed)));
-            if !path.exists() {
+            if path.exists() {
+                needed.insert(path);
+            } else if typed.contains('$') || typed.starts_with('~') {
                 found.insert(Mention { path: typed.into(), may_be_stored: false });
             }
+            for path in alternatives(&base, typed).into_iter().filter(|path| path.starts_with(dir)) {
+                found.insert(Mention { path, may_be_stored: true });
+            }
+        }
+        for [context, dockerfile] in &needs.dockerfiles {
+            needed.insert(plain(&base.join(variables.expand(context)).join(variables.expand(dockerfile))));
         }
         let text = String::from_iter(text.lines().map(|line| variables.expand(line) + "\n"));
         for word in words(&text) {
             let path = plain(&base.join(word));
-            let is_config = [".yml", ".yaml"].iter().any(|end| word.ends_with(end));
+            // Most absolute paths are those of a container, or of the system.
+            if !word.starts_with('/') || is_config(&path) || word.contains(".env") || path.starts_with(dir) {
+                needed.insert(path);
+            }
+        }
+        for path in needed {
             let is_inside = path.starts_with(dir) && path != dir;
             let is_folder = is_inside && path.symlink_metadata().is_ok_and(|it| it.is_dir());
-            // Most absolute paths are those of a container, or of the system.
-            let is_meant = !word.starts_with('/') || is_config || word.contains(".env") || is_inside;
-            if !is_meant || !(is_folder || path.is_file()) {
+            if !is_folder && !path.is_file() {
                 continue;
             }
             let is_theirs = status.uid() == 0 || path.metadata().is_ok_and(|it| it.uid() == status.uid());
             let may_be_stored = is_inside || (is_theirs && status.mode() & 0o002 == 0);
-            if may_be_stored && is_config && seen.len() < FILES_MAX && seen.insert(path.clone()) {
+            if may_be_stored && is_config(&path) && seen.len() < FILES_MAX && seen.insert(path.clone()) {
                 unread.extend(path.parent().map(|folder| (path.clone(), folder.to_owned())));
             }
             found.insert(Mention { path, may_be_stored });
@@ -70,11 +88,37 @@ pub(super) fn all(files: &BTreeSet<PathBuf>, dir: &Path, variables: &Variables) 
     found
 }
 
+fn is_config(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "yml" || end == "yaml")
+}
+
+/// The small files that a path such as `conf/${STAGE:-dev}.cfg` could mean. The shell may have given the variable another value.
+fn alternatives(base: &Path, typed: &str) -> Vec<PathBuf> {
+    let Some((before, rest)) = typed.split_once("${") else { return Vec::new() };
+    let Some((_, after)) = rest.rsplit_once('}') else { return Vec::new() };
+    let (folder, start) = before.rsplit_once('/').unwrap_or(("", before));
+    let (end, below) = after.split_once('/').unwrap_or((after, ""));
+    let mut all = Vec::new();
+    for entry in base.join(folder).read_dir().into_iter().flatten().flatten() {
+        let fits = entry.file_name().to_str().is_some_and(|name| name.starts_with(start) && name.ends_with(end));
+        let path = plain(&entry.path().join(below));
+        if fits && path.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() <= FILE_LEN_MAX) {
+            all.push(path);
+        }
+        if all.len() == FILES_MAX {
+            break;
+        }
+    }
+    all
+}
+
 /// The paths in a Compose file, as they are written.
 #[derive(Default)]
 struct Needs {
     /// The folders that images are built from.
     contexts: Vec<String>,
+    /// Each with its context first, to which its path is relative.
+    dockerfiles: Vec<[String; 2]>,
     paths: Vec<String>,
 }
 
@@ -92,9 +136,7 @@ impl Needs {
         for part in parts.flat_map(|all| all.values()) {
             match &part["build"] {
                 Value::String(context) => needs.contexts.push(context.clone()),
-                Value::Object(build) => {
-                    needs.contexts.push(build.get("context").and_then(Value::as_str).unwrap_or(".").into());
-                }
+                build @ Value::Object(_) => needs.add_build(build),
                 _ => {}
             }
             for within in [part, &part["extends"]] {
@@ -103,6 +145,23 @@ impl Needs {
         }
         needs.add_paths(&file);
         needs
+    }
+
+    fn add_build(&mut self, build: &Value) {
+        let context = build["context"].as_str().unwrap_or(".");
+        self.contexts.push(context.into());
+        if let Some(dockerfile) = build["dockerfile"].as_str() {
+            self.dockerfiles.push([context.into(), dockerfile.into()]);
+        }
+        match &build["additional_contexts"] {
+            Value::Object(named) => self.contexts.extend(named.values().filter_map(Value::as_str).map(String::from)),
+            Value::Array(pairs) => {
+                for (_, path) in pairs.iter().filter_map(|pair| pair.as_str()?.split_once('=')) {
+                    self.contexts.push(path.into());
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Adds the paths among the fields of an object. Each may be a text, a further such object, or a list of these.
@@ -148,14 +207,23 @@ mod tests {
     fn builds_and_variables_are_stored_or_named() {
         let top = tempfile::tempdir().unwrap();
         let at = |name: &str| top.path().join(name);
-        ["app/conf", "code"].iter().for_each(|name| fs::create_dir_all(at(name)).unwrap());
-        fs::write(at("app/conf/live.env"), "").unwrap();
-        fs::write(at("app/.env"), "STAGE=live\nCODE=../code").unwrap();
+        ["app/conf", "app/src", "app/sub", "code"].iter().for_each(|name| fs::create_dir_all(at(name)).unwrap());
+        for name in ["app/conf/live.env", "app/conf/a.cfg", "app/conf/b.cfg", "app/conf/Dockerfile", "password"] {
+            fs::write(at(name), "").unwrap();
+        }
+        fs::write(at("app/sub/part.yml"), "services: {db: {env_file: $OWN}}").unwrap();
+        fs::write(at("app/sub/.env"), "OWN=../conf/a.cfg").unwrap();
+        fs::write(at("app/.env"), format!("STAGE=live\nCODE=../code\nTOP={}", top.path().display())).unwrap();
         for (service, stored, named) in [
             ("build: .", "app", ""),
             ("build: {dockerfile: Other}", "app", ""),
             ("build: {context: '${CODE}'}", "", "code"),
             ("build: 'https://example.org/app.git'", "", ""),
+            ("build: {context: src, dockerfile: ../conf/Dockerfile}", "app/conf/Dockerfile app/src", ""),
+            ("build: {context: src, additional_contexts: [a=../code, 'b=service:db']}", "app/src", "code"),
+            ("image: x\nsecrets: {a: {file: '${TOP}/password'}}", "password", ""),
+            ("image: x\ninclude: [sub/part.yml]", "app/conf/a.cfg app/sub/.env app/sub/part.yml", ""),
+            ("env_file: 'conf/${FROM_SHELL:-a}.cfg'", "app/conf/a.cfg app/conf/b.cfg", ""),
             ("env_file: ['conf/${STAGE}.env']", "app/conf/live.env", ""),
             ("env_file: [{path: '${FROM_SHELL}/a.env'}]", "", "${FROM_SHELL}/a.env"),
         ] {
@@ -163,7 +231,8 @@ mod tests {
             let found = all(&[at("app/compose.yml")].into(), &at("app"), &Variables::of(&at("app"), &[]));
             let list = |is_stored| {
                 let paths = found.iter().filter(|it| it.may_be_stored == is_stored).map(|it| &it.path);
-                String::from_iter(paths.map(|path| path.strip_prefix(top.path()).unwrap_or(path).display().to_string()))
+                Vec::from_iter(paths.map(|path| path.strip_prefix(top.path()).unwrap_or(path).display().to_string()))
+                    .join(" ")
             };
             assert_eq!([list(true), list(false)], [stored, named], "{service}");
         }

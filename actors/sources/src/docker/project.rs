@@ -161,6 +161,12 @@ impl Project {
     pub fn warnings(&self, is_covered: impl Fn(&Path) -> bool) -> Vec<String> {
         let omitted = self.omitted.iter().filter(|path| !is_covered(path));
         let omitted = omitted.map(|path| {
+            if path.as_os_str().as_encoded_bytes().contains(&b'$') && !path.exists() {
+                return format!(
+                    "the project uses {}, which may not be stored: set its variable in .env",
+                    path.display()
+                );
+            }
             format!(
                 "the project uses {}, which this source does not store: make it a source of its own",
                 path.display()
@@ -211,10 +217,12 @@ fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .filter(|path| path.is_file())
 }
 
-/// Adds a folder to build from. The data in it keeps its own roots, which follow links and get snapshots.
+/// Adds a folder to build from. Its data, and named links that lead out of it, keep their own roots, which follow links and get snapshots.
 fn add_around_data(folder: Root, all: &mut Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<(), WorkloadError> {
     let lies_in = |root: &Root, at: &str| Path::new(&root.at).starts_with(at);
-    if !all.iter().any(|root| root.is_data && root.at != folder.at && lies_in(root, &folder.at)) {
+    let real_folder = folder.live.canonicalize().map_err(WorkloadError::at(&folder.live))?;
+    let leads_out = |root: &Root| root.live.canonicalize().is_ok_and(|real| !real.starts_with(&real_folder));
+    if !all.iter().any(|root| root.at != folder.at && lies_in(root, &folder.at) && (root.is_data || leads_out(root))) {
         all.push(folder);
         return Ok(());
     }
@@ -228,6 +236,9 @@ fn add_around_data(folder: Root, all: &mut Vec<Root>, omitted: &mut BTreeSet<Pat
         };
         if kind.is_dir() || kind.is_file() {
             add_around_data(Root { at, live, is_data: false }, all, omitted)?;
+        } else if live.canonicalize().is_ok_and(|real| real.starts_with(&real_folder) && real.is_file()) {
+            // A root follows links, so this one is stored as a file.
+            all.push(Root { at, live, is_data: false });
         } else if kind.is_symlink() && !all.iter().any(|root| lies_in(root, &at)) {
             omitted.insert(live);
         }
@@ -272,6 +283,25 @@ fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&Volume], pat
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn linked_files_are_stored_beside_a_folder_to_build_from() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().canonicalize().unwrap().join(name);
+        std::fs::create_dir_all(at("app/src")).unwrap();
+        std::fs::write(at("secrets"), "").unwrap();
+        std::os::unix::fs::symlink(at("secrets"), at("app/.env")).unwrap();
+        std::fs::write(at("app/src/real"), "").unwrap();
+        std::os::unix::fs::symlink("src/real", at("app/Dockerfile")).unwrap();
+        let mut all = vec![Root { at: "project/.env".into(), live: at("app/.env"), is_data: false }];
+        let mut omitted = BTreeSet::new();
+        add_around_data(Root { at: FOLDER.into(), live: at("app"), is_data: false }, &mut all, &mut omitted).unwrap();
+        let roots = outermost(all, &mut omitted).unwrap();
+        assert_eq!(
+            Vec::from_iter(roots.into_iter().map(|root| root.live)),
+            ["secrets", "app/src/real", "app/src"].map(at)
+        );
+    }
 
     #[test]
     fn data_in_a_folder_to_build_from_keeps_its_own_root() {

@@ -12,7 +12,7 @@ use super::mentions::FILE_LEN_MAX;
 /// Bytes of a value that can be a path. Values that repeat each other could grow without end.
 const VALUE_LEN_MAX: usize = 4096;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
@@ -26,6 +26,13 @@ impl Variables {
             all.read(&String::from_utf8_lossy(&fsx::read_limited(file, FILE_LEN_MAX).unwrap_or_default()));
         }
         all
+    }
+
+    /// Takes over the variables that have no value here.
+    pub fn add_defaults(&mut self, other: Self) {
+        for (name, value) in other.0 {
+            self.0.entry(name).or_insert(value);
+        }
     }
 
     fn read(&mut self, text: &str) {

@@ -17,6 +17,9 @@ use crate::{files_of, source_path};
 pub(super) const UNRESTORED: &str = "it lacks most of its stored data on its new device: restore it first";
 const HALF_RESTORED: &str = "some of its stored files are not back on its new device: restore them first";
 const OLDER_COPY: &str = "some of its files on its new device are older than the stored ones: restore them first";
+const UNDATED_COPY: &str =
+    "most of its files on its new device have lost their times, so they may be an older copy: restore them first";
+const CLOSED_BACKUP: &str = "only the owner can compare it with its last backup, so it may be an older copy: restore it first, with --with-owner-key";
 
 /// Whether this device has never backed a source up. One that all devices share is new only after a recovery.
 pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
@@ -59,12 +62,24 @@ pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     Ok(list(zone.home.dir()).store(&all)?)
 }
 
+/// Whether a switch or a takeover has made this device's mirror the live folder.
+fn was_mirror(zone: &Zone, source: &Source) -> bool {
+    source.mirrors.moves.last().is_some_and(|last| last.to == zone.node())
+}
+
 /// Whether this device's mirror took a source over, and the newest backup was made of the old device's journal. The
 /// takeover has said which of those moments it left out.
 fn lacks_only_moments(zone: &Zone, source: &Source) -> bool {
-    let is_heir = source.mirrors.moves.iter().next_back().is_some_and(|last| last.to == zone.node());
     let is_of_journal = |task: &Task| task.base.as_ref().is_some_and(|base| base.taken.is_some());
-    is_heir && last_backup(zone, source).is_some_and(|(_, task)| is_of_journal(task))
+    was_mirror(zone, source) && last_backup(zone, source).is_some_and(|(_, task)| is_of_journal(task))
+}
+
+/// Whether a folder has come to this device, and neither a restore nor a mirror has put its files there.
+pub fn may_be_older_copy(zone: &Zone, source: &Source) -> bool {
+    zone.state().is_folder(source)
+        && is_new_here(zone, source)
+        && !was_mirror(zone, source)
+        && !noted_back(zone.home.dir()).contains(&source.id)
 }
 
 /// Refuses a device's first backup of a source that it took over, if stored files are missing or older there.
@@ -82,16 +97,31 @@ pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) 
     if is_most_gone || (files > 0 && !holds(&scan.live, files.div_ceil(2))) {
         return Err(ZoneError::SourceUnrestored { path: source_path(source) });
     }
+    if !may_be_older_copy(zone, source) {
+        return Ok(());
+    }
+    if let Some((_, last)) = last_backup(zone, source)
+        && !zone.catalogs(&zone.opener()).are_open(&last.layers)
+        && zone.state().gone_under(&last.layers).is_empty()
+    {
+        return Err(refusal(source, CLOSED_BACKUP));
+    }
+    if counts.older > 0 {
+        return Err(refusal(source, OLDER_COPY));
+    }
     // A restore cannot set an entry's time of change. If one has its stored time, this is the stored folder itself.
     let is_copy = counts.new + counts.changed >= counts.files + counts.dirs + counts.others;
-    if !is_copy || !source.mirrors.is_empty() || noted_back(zone.home.dir()).contains(&source.id) {
+    if !is_copy {
         return Ok(());
     }
     if counts.gone > 0 && counts.dropped.is_empty() {
         return Err(refusal(source, HALF_RESTORED));
     }
-    if counts.older > 0 || has_later_moments(zone, source) {
+    if has_later_moments(zone, source) {
         return Err(refusal(source, OLDER_COPY));
+    }
+    if counts.remade > files / 2 {
+        return Err(refusal(source, UNDATED_COPY));
     }
     Ok(())
 }

@@ -216,7 +216,7 @@ table! {
     /// The address at which this device last served the store.
     STORE_API = "store/api.json", WithFolder, len_max(KIB), synced(), unreadable(Empty);
     /// Marks a zone that is being recovered. Nothing is backed up meanwhile.
-    RECOVERY = "recovery.json", Then, len_max(4 * KIB), synced(), unreadable(Error), initial();
+    RECOVERY = "recovery.json", Then, len_max(MIB), synced(), unreadable(Error), initial();
     /// The sources that this device has taken over and restored, until it has backed them up.
     SOURCES_BACK = "sources-back.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The intent log of a rollback, until the files that it replaced are deleted.

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
+use zoneward_backup::journal::survey::has_lost_changes;
 use zoneward_backup::journal::timeline::{Timeline, joined, stored_times};
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{Source, State};
@@ -14,6 +15,10 @@ use super::typed_time::exact;
 use crate::status::Status;
 use crate::units::{plural, show_path, utc_time};
 use crate::words::next;
+
+/// The warning for a source whose journal is whole on no target.
+pub const JOURNAL_LOST: &str =
+    "no target has a whole journal of its newest moments. They are safe again after a backup on its device";
 
 /// Each time from one end to the other can be restored.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -64,6 +69,8 @@ pub struct CoverageView {
     #[serde(skip)]
     unsent_why: Option<String>,
     #[serde(skip)]
+    is_journal_lost: bool,
+    #[serde(skip)]
     name: Vec<u8>,
 }
 
@@ -87,8 +94,12 @@ impl CoverageView {
 
     fn with(mut spans: Vec<Span>, state: &State, me: NodeId, source: &Source, following: &[Following]) -> Self {
         let own = following.iter().filter(|f| f.source == source.id);
-        spans.extend(stored_times(state, source.id));
         spans.extend(own.clone().filter_map(|f| Some(f.mark?.span)));
+        let is_journal_lost = has_lost_changes(state, source.id);
+        if is_journal_lost {
+            spans.clear();
+        }
+        spans.extend(stored_times(state, source.id));
         let spans = joined(spans);
         let unsent_why = own.clone().find_map(|f| f.unsent_why.clone());
         let (newest, unsent_since_ms) = (spans.last().copied(), own.filter_map(|f| f.unsent_since_ms).min());
@@ -102,6 +113,7 @@ impl CoverageView {
             newest,
             unsent_since_ms,
             unsent_why,
+            is_journal_lost,
             name,
         }
     }
@@ -110,7 +122,7 @@ impl CoverageView {
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let unsent = self.unsent_since_ms.map(|ms| exact(ms / 1000 * 1000)).zip(self.unsent_why.as_ref());
         let unsent = unsent.map(|(since, why)| format!("but no target has its changes since {since}: {why}"));
-        std::iter::once(self.text()).chain(unsent)
+        std::iter::once(self.text()).chain(unsent).chain(self.is_journal_lost.then(|| JOURNAL_LOST.to_owned()))
     }
 
     fn text(&self) -> String {

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use zoneward_backup::copies::keyless::closed;
-use zoneward_restore::Options;
-use zoneward_restore::recover::{Doubt, finish};
+use zoneward_restore::recover::{Doubt, finish, note_restored};
+use zoneward_restore::{Options, sources_of};
 use zoneward_zone::Zone;
 
 use super::rest::{self, Rest};
@@ -63,6 +63,10 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
              to go on, run zoneward recover again without --target",
         ));
     }
+    let chosen = sources_of(zone, id)
+        .into_iter()
+        .filter(|held| held.is_all_wanted(&|name, is_dir| selection.wants(name, is_dir)));
+    let chosen = Vec::from_iter(chosen.map(|held| held.source));
     let place = request.to.map_or(Place::Own, Place::Below);
     let plan = Plan::new(zone, id, selection, place, Options { other_disk: true, ..request.options }, &Unheard)?;
     if let Some(bucket) = plan.buckets.first() {
@@ -81,6 +85,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     let code = if code == 0 { exit_of(recovered.doubt) } else { code };
     drop(view);
     if code != 0 || !is_all || request.to.is_some() {
+        note_restored(own.home.dir(), &chosen, checkpoint.seq)?;
         tell_next(person, request, is_all, code);
         drop(own);
         return person.begin(code);
@@ -98,7 +103,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
 }
 
 /// All that a restore in place leaves out is on the list of what is not back yet.
-struct Unheard;
+pub(super) struct Unheard;
 
 impl Voice for Unheard {
     fn say(&self, _: &str) {}

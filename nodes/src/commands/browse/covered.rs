@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use zoneward_backup::journal::survey::has_lost_changes;
 use zoneward_backup::journal::timeline::joined;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::moments::coverage::{SpanView, has_moments, in_seconds};
+use zoneward_ops::moments::coverage::{JOURNAL_LOST, SpanView, has_moments, in_seconds};
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::units::{bytes, duration, utc_time};
 use zoneward_ops::words::next;
@@ -64,6 +65,9 @@ pub(super) fn tell(
 ) {
     let sources = sources_around(zone, name);
     let Some((source, timeline)) = sources.first().zip(history.timeline()) else { return };
+    if sources.iter().any(|source| has_lost_changes(zone.state(), source.id)) {
+        out.warn(JOURNAL_LOST);
+    }
     let mut end = None;
     let covered = joined(sources.iter().flat_map(|s| timeline.covered(s.id)).collect());
     for span in covered.iter().copied().map(in_seconds) {

@@ -19,10 +19,15 @@ pub(in crate::commands) fn is_watched(out: Out) -> bool {
     has_keyboard(out) && std::io::stdout().is_terminal()
 }
 
-/// Whether a person can type an answer, wherever the output goes.
+/// Whether a person can type an answer and wants to be talked to, wherever the output goes.
 pub(in crate::commands) fn has_keyboard(out: Out) -> bool {
+    is_at_terminal() && !out.json && !out.quiet
+}
+
+/// Whether the input is a terminal that this process may read.
+pub(in crate::commands) fn is_at_terminal() -> bool {
     let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
-    std::io::stdin().is_terminal() && !is_behind && !out.json && !out.quiet
+    std::io::stdin().is_terminal() && !is_behind
 }
 
 /// The device that has come with an invite.

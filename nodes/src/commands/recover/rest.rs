@@ -26,7 +26,7 @@ use zoneward_zone::log::{chain, dropped};
 
 use super::Terminal;
 use crate::cli::Global;
-use crate::commands::node::{client_failed, has_keyboard, is_watched};
+use crate::commands::node::{client_failed, is_at_terminal, is_watched};
 use crate::commands::question::{agrees, show_at_keyboard};
 use crate::commands::{damage, home, keys, open, restore, serving, workloads};
 use crate::daemon::client::ClientError;
@@ -48,7 +48,7 @@ impl Heir for Terminal<'_> {
 
     fn agrees_to(&self, wishes: &[Wish]) -> bool {
         const HEADING: &str = "this device will:";
-        let is_asked = has_keyboard(self.out) && !self.a.is_some_and(|a| a.yes);
+        let is_asked = is_at_terminal() && !self.a.is_some_and(|a| a.yes);
         if is_asked && !is_watched(self.out) {
             let mut shown = format!("{}\n", local(HEADING));
             for Wish { text, details, .. } in wishes {

@@ -1,11 +1,14 @@
-//! The plugins and the named time zones of a server. A dump has neither, and its statements may need both.
+//! The plugins, loadable functions and named time zones of a server. A dump has none of them, and its statements may need all.
 
 use zoneward_zone::errors::WorkloadError;
 
 use super::{About, Result, Server, Stored, client, is_mariadb, quoted, rows, sql};
+use crate::shared::tool::unexpected;
 
 /// The fact with `NAME=LIBRARY` for each plugin, with spaces between.
 const PLUGINS: &str = "plugins";
+/// The fact with a JSON list of [`Function`]s.
+const FUNCTIONS: &str = "loadable-functions";
 /// The fact that is `yes` or `no`. Release 0.4.0 and older wrote none.
 const NAMED_ZONES: &str = "named-time-zones";
 /// The log does not tell when a plugin was installed, so a replay gets these ways to log in unasked.
@@ -21,13 +24,32 @@ const PLUGINS_QUERY: &str = r"select json_array(plugin_name, plugin_library) fro
 const ZONES_QUERY: &str = r"select convert_tz('2020-01-01', '+00:00', 'UTC') is not null
     or @@global.time_zone not regexp '^(SYSTEM|[-+])'
     or exists (select 1 from information_schema.events where time_zone not regexp '^(SYSTEM|[-+])')";
+/// A server may have some zones, and not `UTC`.
+const ZONE_NAMES_QUERY: &str = r"select exists (select 1 from mysql.time_zone_name)";
+const FUNCTIONS_QUERY: &str = r"select json_array(name, ret + 0, dl, concat(type)) from mysql.func order by name";
+
+/// A row of `mysql.func`: the name, the type of the result, the library, and `function` or `aggregate`.
+type Function = (String, u8, String, String);
 
 pub(super) fn describe(server: &Server, about: &mut About) -> Result<()> {
     let plugins = Vec::from_iter(rows::<[String; 2]>(server, PLUGINS_QUERY)?.iter().map(|plugin| plugin.join("=")));
     about.facts.insert(PLUGINS.into(), plugins.join(" "));
-    let has_zones = sql(server, ZONES_QUERY)?.trim() == "1";
+    let functions = if_permitted(rows::<Function>(server, FUNCTIONS_QUERY))?;
+    if !functions.is_empty() {
+        about.facts.insert(FUNCTIONS.into(), serde_json::json!(functions).to_string());
+    }
+    let has_zones =
+        sql(server, ZONES_QUERY)?.trim() == "1" || if_permitted(sql(server, ZONE_NAMES_QUERY))?.trim() == "1";
     about.facts.insert(NAMED_ZONES.into(), if has_zones { "yes" } else { "no" }.into());
     Ok(())
+}
+
+/// A backup needs no right on the database `mysql`. A drill fails if the data needs what was not seen.
+fn if_permitted<T: Default>(answer: Result<T>) -> Result<T> {
+    match answer {
+        Err(WorkloadError::Failed(_)) => Ok(T::default()),
+        answer => answer,
+    }
 }
 
 /// Returns a warning for each thing that this device lacks. A statement that needs it fails later, with its own error.
@@ -45,6 +67,13 @@ pub(super) fn give(copy: &Server, stored: &Stored) -> Result<Vec<String>> {
     if is_replay && is_mariadb(&stored.about.version) {
         for (name, library) in USUAL.into_iter().filter(|usual| !wanted.contains(usual)) {
             failure(install(copy, name, library))?;
+        }
+    }
+    let functions = facts.get(FUNCTIONS).map_or("[]", String::as_str);
+    for function in serde_json::from_str::<Vec<Function>>(functions).map_err(|_| unexpected("mariadb"))? {
+        if let Some(why) = failure(create(copy, &function))? {
+            let name = function.0;
+            warnings.push(format!("the server had the function {name}, which the copy lacks: {why}"));
         }
     }
     // The base of a replay has the server's own tables of zones.
@@ -71,6 +100,18 @@ fn failure(done: Result<()>) -> Result<Option<String>> {
 fn install(copy: &Server, name: &str, library: &str) -> Result<()> {
     let library = quoted(&library.replace('\\', ""), "'");
     sql(copy, &format!(r"install plugin {} soname {library}", quoted(name, "`"))).map(drop)
+}
+
+fn create(copy: &Server, (name, result, library, kind): &Function) -> Result<()> {
+    let result = match result {
+        1 => "real",
+        2 => "integer",
+        4 => "decimal",
+        _ => "string",
+    };
+    let kind = if kind == "aggregate" { "aggregate" } else { "" };
+    let library = quoted(&library.replace('\\', ""), "'");
+    sql(copy, &format!(r"create {kind} function {} returns {result} soname {library}", quoted(name, "`"))).map(drop)
 }
 
 fn load_zones(copy: &Server) -> Result<()> {

@@ -12,6 +12,8 @@ use crate::database::stored::Joined;
 
 /// These errors are the client's own: it has lost its server.
 const CLIENT_ERRORS: std::ops::Range<u32> = 2000..3000;
+/// A copy gets the server's loadable functions first, and the log may create one again.
+const FUNCTION_EXISTS: u32 = 1125;
 /// Names that are kept of one transaction.
 const NAMES_MAX: usize = 1000;
 /// The beginnings of the lines that every transaction has.
@@ -64,6 +66,9 @@ pub(super) fn next_error(complaints: &mut impl BufRead) -> Result<Option<(u64, S
         let Some(rest) = line.strip_prefix("ERROR") else { continue };
         let text = String::from_iter(line.trim_end().chars().take(200));
         let code = rest.split_whitespace().next().and_then(|code| code.parse().ok());
+        if code == Some(FUNCTION_EXISTS) {
+            continue;
+        }
         let at = rest.split_once(r" at line ").and_then(|(_, rest)| rest.split_once(':')?.0.parse().ok());
         return match code.filter(|code| !CLIENT_ERRORS.contains(code)).and(at) {
             Some(at) => Ok(Some((at, text))),

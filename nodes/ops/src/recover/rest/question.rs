@@ -39,6 +39,23 @@ pub(super) fn opens_port(private: &Private) -> bool {
     private.console.as_ref().is_some_and(|console| console["lets_phones_in"] == true)
 }
 
+/// The devices that have backed up a row's code, and did not lose it. The state does not tell who made the newest backup.
+fn other_readers(zone: &Zone, records: &DeviceRecords, row: &Row) -> Vec<String> {
+    let Item::Content(id) = &row.item else { return Vec::new() };
+    if !matches!(row.part, Part::Project | Part::Database | Part::Machine) {
+        return Vec::new();
+    }
+    let mut names = Vec::new();
+    for reader in zone.state().sources.get(id).iter().flat_map(|source| source.grounds.keys()) {
+        match records.loss(*reader) {
+            Some(loss) if loss.sources.contains(id) => {}
+            Some(loss) => names.push(loss.name.clone()),
+            None => names.push(zone.state().label(*reader)),
+        }
+    }
+    names
+}
+
 pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row) -> Wish {
     let (state, name, mut details) = (zone.state(), one_line(&show_path(&row.name)), Vec::new());
     let private = rest.opened.get(&row.lost);
@@ -95,6 +112,10 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
         Part::Program => format!("start and stop the program of the mirrored folder {name}"),
         Part::Mirror => format!("keep a mirror in {name}, and put aside all other files that lie there"),
         _ => format!("back up {name} from now on"),
+    };
+    let text = match other_readers(zone, records, row).join(", ") {
+        devices if devices.is_empty() => text,
+        devices => format!("{text}. Its backup may come from another device: {}", one_line(&devices)),
     };
     Wish { name: show_path(&row.name), text, details }
 }

@@ -1,0 +1,136 @@
+//! `recover --finish`: the person says that they have put the files in their places themselves.
+//!
+//! They may have put an older copy there, and its first backup would hide the newer files. So each folder is compared with its
+//! newest stored state. A difference is always named. Unless the recovery explains it, the folder does not count as back, and
+//! its first backup must pass the checks for a new device.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use zoneward_consensus::model::Source;
+use zoneward_restore::Options;
+use zoneward_restore::recover::not_back::is_held_back;
+use zoneward_restore::recover::{Pending, finish, pending};
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::restore::{Fate, Progress};
+use zoneward_sources::sanity::{note_back, noted_back};
+use zoneward_sources::source_path;
+use zoneward_zone::Zone;
+use zoneward_zone::device_records::DeviceRecords;
+use zoneward_zone::log::dropped;
+
+use super::files::Unheard;
+use super::rest::Heir;
+use crate::errors::{Failure, exit, table, typed};
+use crate::escape::one_line;
+use crate::restore::{Place, Plan, Selection};
+use crate::stored_names::{Reach, view_of};
+use crate::units::{count, show_path};
+use crate::{Voice, moments};
+
+/// The stored files that a folder does not have as they were stored.
+#[derive(Default)]
+struct Differences {
+    missing: u64,
+    changed: u64,
+    first: Option<Vec<u8>>,
+    /// Why some files could not be compared.
+    obstacle: Option<String>,
+}
+
+/// Ends a recovery. [`super::tell_steps`] names what comes next.
+pub fn end(home: &Path, heir: &dyn Heir) -> Result<(), Failure> {
+    let Some(recovery) = pending(home)? else {
+        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
+    };
+    let mut zone = heir.open()?;
+    let records = DeviceRecords::read(home);
+    let restored_in_place = noted_back(home);
+    let mut waiting = Vec::from_iter(zone.state().sources.values().filter(|it| it.is_on(zone.node())).cloned());
+    waiting.retain(|it| !restored_in_place.contains(&it.id) && !is_held_back(&records, zone.node(), it.id));
+    if waiting.iter().any(|source| source.write_only) {
+        match heir.owner_keys(&zone) {
+            Ok(keys) => zone.use_owner_keys(Arc::new(keys)),
+            Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
+            // Each folder that cannot be compared is named below.
+            Err(failure) => heir.warn(&failure.what),
+        }
+    }
+    let mut back = Vec::new();
+    for source in &waiting {
+        if is_back(&zone, source, &recovery, heir)? {
+            back.push(source.id);
+        }
+    }
+    // Without the note, a backup asks about missing files once more.
+    dropped("note that sources are back", note_back(&zone, &back));
+    Ok(finish(home)?)
+}
+
+fn is_back(zone: &Zone, source: &Source, recovery: &Pending, voice: &dyn Voice) -> Result<bool, Failure> {
+    let Some(newest) = zone.state().newest_version(source.id) else { return Ok(true) };
+    if !zone.state().is_folder(source) {
+        return Ok(true);
+    }
+    let name = one_line(&show_path(&source.path));
+    voice.say(&format!("comparing {name} with its newest backup …"));
+    let found = match compare(zone, &[source_path(source)]) {
+        Ok(found) => found,
+        Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
+        Err(failure) => Differences { obstacle: Some(failure.what), ..Differences::default() },
+    };
+    if let Some(why) = &found.obstacle {
+        voice.warn(&format!("{name} may be an older copy, because it cannot be compared with its backup: {why}"));
+    }
+    if let Some(first) = &found.first {
+        voice.warn(&format!(
+            "{name} differs from its newest backup. Missing files: {}. Changed files: {}. The first is {}",
+            count(found.missing),
+            count(found.changed),
+            one_line(&show_path(first))
+        ));
+        // After the next backup, `latest` has the folder as it is now.
+        let stored = if source.continuous { "latest".to_owned() } else { newest.seq.to_string() };
+        let mut command = format!("zoneward restore {stored} {} --in-place", typed(&name));
+        if source.write_only {
+            command += " --with-owner-key";
+        }
+        voice.warn(&format!("if it is an older copy, type now: {command}"));
+    }
+    Ok(match recovery.restored.get(&source.id) {
+        // The person has asked for an older backup.
+        Some(seq) if *seq < newest.seq => true,
+        // They had all files that could be restored, and may have left some out.
+        Some(_) => found.changed == 0,
+        None => found.first.is_none() && found.obstacle.is_none(),
+    })
+}
+
+/// A dry run of a restore in place. It reads only files whose size is right and whose time is not.
+fn compare(own: &Zone, paths: &[PathBuf]) -> Result<Differences, Failure> {
+    let latest = own.state().find_checkpoint("latest")?.id;
+    let view = view_of(own, latest, moments::when(own.state(), "latest", None)?, paths, Reach::One, &Unheard)?;
+    let (zone, checkpoint) = match &view {
+        Some(view) => (&view.zone, view.checkpoint),
+        None => (own, latest),
+    };
+    let selection = Selection::of_paths(zone, checkpoint, paths)?;
+    let options = Options { other_disk: true, ..Options::default() };
+    let plan = Plan::new(zone, checkpoint, selection, Place::Own, options, &Unheard)?;
+    let mut found = Differences::default();
+    plan.foresee(zone, &Progress::default(), &mut |path, fate, wish| {
+        let kind = wish.map_or(Kind::Dir, |wish| wish.entry.meta.kind);
+        match fate {
+            Fate::New if kind != Kind::Dir => found.missing += 1,
+            // A plain copy splits hard links. Their content is compared under its first name.
+            Fate::Replaces { .. } if !matches!(kind, Kind::Dir | Kind::HardLink) => found.changed += 1,
+            Fate::Cannot(why) => {
+                found.obstacle.get_or_insert(why);
+                return;
+            }
+            _ => return,
+        }
+        found.first.get_or_insert_with(|| path.to_vec());
+    })?;
+    Ok(found)
+}
