@@ -151,6 +151,7 @@ pub fn note_loss(here: Here<'_>, device: NodeId, answers: bool) -> Result<(), Zo
         now.is_awaited = !answers && (has_people || !now.mirrors.is_empty() || !now.disks.is_empty());
         // A run that was cut may have taken some of it from the state.
         now.sources.extend(&loss.sources);
+        now.other_readers.extend(loss.other_readers.clone());
         now.mirrors.extend(loss.mirrors.clone());
         now.disks.extend(loss.disks.clone());
         if loss.heir.is_none() && (loss.revision == 0 || here.state.nodes.contains_key(&device)) {

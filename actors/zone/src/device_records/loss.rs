@@ -17,6 +17,9 @@ pub struct Loss {
     /// The device that has taken its place.
     pub heir: Option<NodeId>,
     pub sources: BTreeSet<SourceId>,
+    /// The names of other devices that have backed up one of its workloads.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_readers: BTreeMap<SourceId, BTreeSet<String>>,
     /// Its folders of the sources that have mirrors.
     pub mirrors: BTreeMap<SourceId, LostFolder>,
     /// The size of each of its disks of the store.
@@ -57,6 +60,12 @@ impl Loss {
     /// A device's part in a state.
     pub fn of(state: &State, device: NodeId) -> Self {
         let own = state.sources.values().filter(|source| source.nodes.contains(&device));
+        let mut other_readers: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for source in own.clone().filter(|source| source.workload().is_some()) {
+            for reader in source.grounds.keys().filter(|reader| **reader != device) {
+                other_readers.entry(source.id).or_default().insert(state.label(*reader));
+            }
+        }
         let mirrors = state.sources.values().filter_map(|source| {
             let path = source.mirrors.folders.get(&device)?.path.clone();
             Some((source.id, LostFolder { path, was_live: source.is_live_on(device) }))
@@ -67,6 +76,7 @@ impl Loss {
             revision: state.revision,
             name: state.device_name(device).unwrap_or_default().to_owned(),
             sources: own.map(|source| source.id).collect(),
+            other_readers,
             mirrors: mirrors.collect(),
             disks: disks.filter(|disk| !disk.is_leaving).map(|disk| (disk.path.clone(), disk.size)).collect(),
             names: names.filter_map(|(name, at)| Some((name.clone(), at.nodes.get(&device)?.clone()))).collect(),

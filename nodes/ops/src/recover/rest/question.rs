@@ -1,5 +1,6 @@
 //! All that a person agrees to, before the rest comes back.
 
+use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 
 use zoneward_restore::recover::not_back::{Part, Row, was_allowed};
@@ -40,20 +41,13 @@ pub(super) fn opens_port(private: &Private) -> bool {
 }
 
 /// The devices that have backed up a row's code, and did not lose it. The state does not tell who made the newest backup.
-fn other_readers(zone: &Zone, records: &DeviceRecords, row: &Row) -> Vec<String> {
+fn other_readers(records: &DeviceRecords, row: &Row) -> Vec<String> {
     let Item::Content(id) = &row.item else { return Vec::new() };
     if !matches!(row.part, Part::Project | Part::Database | Part::Machine) {
         return Vec::new();
     }
-    let mut names = Vec::new();
-    for reader in zone.state().sources.get(id).iter().flat_map(|source| source.grounds.keys()) {
-        match records.loss(*reader) {
-            Some(loss) if loss.sources.contains(id) => {}
-            Some(loss) => names.push(loss.name.clone()),
-            None => names.push(zone.state().label(*reader)),
-        }
-    }
-    names
+    let names = records.losses().filter_map(|(_, loss)| loss.other_readers.get(id)).flatten();
+    BTreeSet::from_iter(names).into_iter().cloned().collect()
 }
 
 pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row) -> Wish {
@@ -113,7 +107,7 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &Rest, row: &Row)
         Part::Mirror => format!("keep a mirror in {name}, and put aside all other files that lie there"),
         _ => format!("back up {name} from now on"),
     };
-    let text = match other_readers(zone, records, row).join(", ") {
+    let text = match other_readers(records, row).join(", ") {
         devices if devices.is_empty() => text,
         devices => format!("{text}. Its backup may come from another device: {}", one_line(&devices)),
     };
