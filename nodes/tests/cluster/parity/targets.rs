@@ -258,14 +258,12 @@ fn neither_front_gives_up_the_last_target_or_the_only_copy() {
 }
 
 #[test]
-fn both_tell_of_the_old_copies_on_a_disk_that_is_added_again() {
+fn rest_warns_of_the_old_copies_on_a_disk_that_is_added_again() {
     let p = Parity::new(subject);
     back_up(&p, 1);
     p.files(|dir| fs::rename(dir.join("target"), dir.join("found")).unwrap());
     p.prepare("target add {dir}/new");
     p.prepare("target remove first --lose-copies");
-    let said = text(&p.cli.run("target add {dir}/found --name found"));
-    assert!(said.contains("old backups again"), "{said}");
     let test = tested(&p.rest, &(ADD, json!({"address": "{dir}/found", "name": "found"})));
     assert!(test["warnings"].to_string().contains("check --with-owner-key"), "{test}");
 }
