@@ -6,7 +6,8 @@ needs() { is_root; type getfattr; mount -t tmpfs other m; umount m; }
 # With it, row 11 damages a part of the sector that only a full read meets.
 set_up() { head -c 3500K /dev/urandom >film; }
 tear_down() { if mountpoint -q "$SOURCE"; then umount "$SOURCE"; fi; }
-fill() { tear_down; rm -rf live; letters "$SOURCE" first; cp film "$SOURCE"; }
+# Each row fills it anew. With new times, another device would refuse it as a copy of unknown age.
+fill() { tear_down; rm -rf live; letters "$SOURCE" first; cp film "$SOURCE"; touch -d 2020-01-01 "$SOURCE"/*; }
 add() { zoneward source add "$SOURCE" $CONTINUOUS; }
 look() { look_at "$SOURCE"; }
 change() { echo "$PLAIN $RANDOM" >>"$SOURCE/1"; }
