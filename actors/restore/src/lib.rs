@@ -233,8 +233,8 @@ pub fn restore_by_source(
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }
-        let may_leave_older = request.options.overwrite == Overwrite::Never && report.stayed > 0;
-        if request.to.is_none() && matches!(done, Ok(Some(_))) && report.failed_count == 0 && !may_leave_older {
+        // A file that stayed may be an older copy, whatever its time says.
+        if request.to.is_none() && matches!(done, Ok(Some(_))) && report.failed_count == 0 && report.stayed == 0 {
             let is_whole = |held: &&Held| held.is_all_wanted(request.wanted);
             let back = Vec::from_iter(branch.sources().filter(is_whole).map(|held| held.source));
             dropped("note that sources are back", note_back(zone, &back));

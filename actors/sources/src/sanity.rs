@@ -12,7 +12,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::log::dropped;
 
 use self::arrival::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
-pub use self::arrival::{may_be_older_copy, note_back, noted_back};
+pub use self::arrival::{backup_in_doubt, may_be_older_copy, note_back, noted_back};
 use self::turnover::{Turnover, rewritten_percent};
 use crate::facts::{Facts, Nature, digest};
 use crate::survey::Survey;

@@ -220,6 +220,9 @@ fn the_time_of_an_emptied_journal_is_not_called_covered() {
     zone.fails(NAS, &["check"], 5, "journal");
     assert!(before.is_some() && covered() != before, "{before:?}");
     assert!(zone.ok(NAS, &["status", "--all"]).contains(LOST));
+    let source = state(&zone).sources.into_values().find(|source| source.continuous).unwrap();
+    let versions = zone.ok(NAS, &["versions", &String::from_utf8_lossy(&source.path)]);
+    assert!(versions.contains(LOST) && !versions.contains("covered from"), "{versions}");
     zone.ok(NAS, &["backup"]);
     assert!(!zone.ok(NAS, &["status", "--all"]).contains(LOST));
 }

@@ -1,5 +1,7 @@
 //! A zone that is lost comes back: from one target and the 24 words, on what counts as a new machine.
 
+mod older_copies;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -546,95 +548,4 @@ fn a_person_is_asked_also_when_the_output_goes_into_a_pipe() {
     }
     o.b.write("photos/new", "text");
     o.b.says(4, &["backup"], "ZW-1412");
-}
-
-/// A burnt device, and in `stick` a copy of `src` from before `change` and the last backup.
-fn burnt_with_older_copy(o: Owner, change: &str) -> Owner {
-    o.b.write("src/b", "stays");
-    for name in ["src/a", "src/b", "src/empty"] {
-        fs::File::open(o.b.path(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-    }
-    o.b.expect(0, &["backup"]);
-    copy_all(&o.b.path("src"), &o.b.path("stick"));
-    o.b.write(change, "newer");
-    o.b.expect(0, &["backup"]);
-    o.lose();
-    fs::rename(o.b.path("src"), o.b.path("burnt")).unwrap();
-    o
-}
-
-/// Ends the recovery over an older copy. The backup is refused until the advised restore has run.
-fn finish_and_follow_advice(o: &Owner, differences: &str, refusal: &str) {
-    let said = o.recover(0, &["--finish"]);
-    assert!(said.contains(differences), "{said}");
-    for backup in [&["backup", "src"][..], &["backup", "src", "--full"], &["backup", "src", "--differential"]] {
-        o.b.says(4, backup, refusal);
-    }
-    let advice = said.split_once("type now: zoneward ").unwrap().1.lines().next().unwrap();
-    assert_eq!(o.run_with(&o.words, &Vec::from_iter(advice.split(' '))).0, 0);
-    for name in crate::support::names(&o.b.path("burnt")) {
-        assert_eq!(fs::read(o.b.path("src").join(&name)).unwrap(), fs::read(o.b.path("burnt").join(name)).unwrap());
-    }
-    o.b.expect(0, &["backup", "src"]);
-}
-
-#[test]
-fn an_older_copy_that_is_moved_into_place_is_named_and_not_backed_up() {
-    let o = burnt_with_older_copy(Owner::new(), "src/a");
-    o.recover(0, &["--target", "one", "--to", "out"]);
-    fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    finish_and_follow_advice(&o, "Missing files: 0. Changed files: 1", "older than the stored ones");
-}
-
-#[ignore = "slow"]
-#[test]
-fn an_older_copy_that_only_lacks_the_newest_file_is_not_backed_up() {
-    let o = burnt_with_older_copy(Owner::new(), "src/c");
-    o.recover(0, &["--target", "one", "--state-only"]);
-    fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    finish_and_follow_advice(&o, "Missing files: 1. Changed files: 0", "are not back");
-}
-
-#[ignore = "slow"]
-#[test]
-fn an_older_copy_without_its_times_is_not_backed_up() {
-    let o = burnt_with_older_copy(Owner::new(), "src/a");
-    o.recover(0, &["--target", "one", "--state-only"]);
-    exits(0, std::process::Command::new("cp").args(["-r", "stick", "src"]).current_dir(o.b.path("")));
-    finish_and_follow_advice(&o, "Changed files: 1", "have lost their times");
-}
-
-#[ignore = "slow"]
-#[test]
-fn an_older_copy_that_a_restore_leaves_alone_is_not_backed_up() {
-    let o = burnt_with_older_copy(Owner::new(), "src/a");
-    o.recover(0, &["--target", "one", "--state-only"]);
-    fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    o.b.expect(0, &["restore", "latest", "--in-place", "--overwrite", "never"]);
-    finish_and_follow_advice(&o, "Changed files: 1", "older than the stored ones");
-}
-
-#[ignore = "slow"]
-#[test]
-fn restored_files_are_backed_up_if_the_person_left_one_out_or_chose_an_older_backup() {
-    for checkpoint in ["latest", "2"] {
-        let o = burnt_with_older_copy(Owner::new(), "src/a");
-        o.recover(0, &["--target", "one", "--checkpoint", checkpoint, "--to", "out"]);
-        fs::rename(o.below("out", "src"), o.b.path("src")).unwrap();
-        fs::remove_file(o.b.path("src/b")).unwrap();
-        let said = o.b.says(0, &["recover", "--finish"], "Missing files: 1");
-        assert!(!said.contains("photos differs"), "{said}");
-        o.b.expect(0, &["backup"]);
-    }
-}
-
-#[ignore = "slow"]
-#[test]
-fn an_older_copy_of_a_write_only_folder_is_not_backed_up() {
-    let o = Owner::new();
-    o.b.expect(0, &["source", "set", "src", "--write-only"]);
-    let o = burnt_with_older_copy(o, "src/a");
-    o.recover(0, &["--target", "one", "--state-only"]);
-    fs::rename(o.b.path("stick"), o.b.path("src")).unwrap();
-    finish_and_follow_advice(&o, "Changed files: 1", "only the owner can compare it");
 }

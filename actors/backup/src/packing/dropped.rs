@@ -13,14 +13,23 @@ const SHOWN_LEN_MAX: usize = 150;
 /// How the warning begins that names what is left out now.
 const NO_LONGER: &str = "stored files that are no longer backed up: ";
 
+const MAYBE_OLDER: &str = r"it may be an older copy: ";
+
 /// Whether a warning of a checkpoint is one of these.
 pub fn is_note(warning: &str) -> bool {
-    [NO_LONGER, MOST_GONE, MOST_CHANGED, CUT].iter().any(|start| warning.starts_with(start))
+    [NO_LONGER, MOST_GONE, MOST_CHANGED, MAYBE_OLDER, CUT].iter().any(|start| warning.starts_with(start))
 }
 
 /// The warning that raises the alarm for a dump or an image.
 pub(super) fn most_changed(percent: u64) -> String {
     format!("most stored data has changed or gone: {percent} percent. Earlier backups hold it")
+}
+
+/// The warning for a source that has come to this device in another way than by a restore.
+pub(super) fn maybe_older(seq: u64) -> String {
+    format!(
+        "it may be an older copy: no restore of it is recorded on its new device. Backup {seq} has it as it was before"
+    )
 }
 
 /// The warnings for a source that held `before` files at its last backup.

@@ -12,11 +12,20 @@ use zoneward_zone::errors::ZoneError;
 use super::SourceReport;
 use super::source_report::base_and_result;
 
-/// Has the guards judge a source that is no folder. A folder's survey has told them all.
+/// Has the guards judge a packed source.
 pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport) -> Result<(), ZoneError> {
     let state = zone.state();
-    let source = state.sources.get(&r.source).filter(|source| !state.is_folder(source));
+    let source = state.sources.get(&r.source);
     let Some((checkpoint, source)) = state.checkpoints.get(&checkpoint).zip(source) else { return Ok(()) };
+    if !checkpoint.allow_empty
+        && let Some(seq) = sanity::backup_in_doubt(zone, source, &r.counts)
+    {
+        r.notes.insert(0, super::dropped::maybe_older(seq));
+    }
+    // A folder's survey has told the guards all.
+    if state.is_folder(source) {
+        return Ok(());
+    }
     let reading = Reading { checkpoint, source, facts: r.facts.as_ref(), bytes: r.counts.bytes, has_base: r.has_base };
     let judgement = sanity::judge(zone, reading)?;
     r.ground.mount = judgement.record;

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use zoneward_consensus::model::{Source, Task, TaskState};
+use zoneward_consensus::workloads::Workload;
+use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
+use zoneward_zone::device_records::{DeviceRecords, Item};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
 
@@ -60,6 +63,35 @@ pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     all.extend(sources);
     all.retain(waits);
     Ok(list(zone.home.dir()).store(&all)?)
+}
+
+/// The number of the backup that may be newer than a source which has passed the checks for its new device. Nothing tells
+/// the age of a database or an image, and a clone of an older disk looks like a folder from which files were deleted.
+pub fn backup_in_doubt(zone: &Zone, source: &Source, counts: &Counts) -> Option<u64> {
+    let state = zone.state();
+    if !is_new_here(zone, source) || was_mirror(zone, source) || noted_back(zone.home.dir()).contains(&source.id) {
+        return None;
+    }
+    let is_shared = source.nodes.iter().any(|id| *id != zone.node() && state.nodes.contains_key(id));
+    let may_be_older = match source.workload() {
+        _ if is_shared || source.is_piped() || source.taken_ms.is_some() => false,
+        None if state.is_folder(source) => {
+            let lacks_files = counts.gone > 0 || counts.files < files_of(state, source.id);
+            lacks_files && counts.dropped.is_empty()
+        }
+        // These lie on another computer, which was not replaced.
+        None if !state.is_in_store(source) => false,
+        Some(Workload::Remote(_)) => false,
+        _ => counts.new + counts.changed + counts.gone > 0 && !is_settled(zone, source),
+    };
+    if may_be_older { Some(state.newest_version(source.id)?.seq) } else { None }
+}
+
+/// Whether the list after a loss has brought a source back, or a person has given its content up.
+fn is_settled(zone: &Zone, source: &Source) -> bool {
+    let content = Item::Content(source.id);
+    let records = DeviceRecords::read(zone.home.dir());
+    records.losses().any(|(_, loss)| loss.heir == Some(zone.node()) && loss.settled.contains(&content))
 }
 
 /// Whether a switch or a takeover has made this device's mirror the live folder.

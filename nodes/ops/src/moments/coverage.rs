@@ -6,7 +6,7 @@ use zoneward_backup::journal::survey::has_lost_changes;
 use zoneward_backup::journal::timeline::{Timeline, joined, stored_times};
 use zoneward_consensus::continuous::Span;
 use zoneward_consensus::model::{Source, State};
-use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::following::Following;
 use zoneward_zone::log::dropped;
@@ -17,7 +17,7 @@ use crate::units::{plural, show_path, utc_time};
 use crate::words::next;
 
 /// The warning for a source whose journal is whole on no target.
-pub const JOURNAL_LOST: &str =
+const JOURNAL_LOST: &str =
     "no target has a whole journal of its newest moments. They are safe again after a backup on its device";
 
 /// Each time from one end to the other can be restored.
@@ -33,6 +33,26 @@ pub struct SpanView {
 impl From<Span> for SpanView {
     fn from(span: Span) -> Self {
         Self { from: utc_time(span.from_ms), until: utc_time(span.until_ms) }
+    }
+}
+
+/// The times of a source that count as covered.
+#[derive(Debug)]
+pub struct Covered {
+    /// In order, with a gap between any two.
+    pub spans: Vec<Span>,
+    /// Why recorded times are left out.
+    pub warning: Option<&'static str>,
+}
+
+impl Covered {
+    /// The home may still have the `recorded` times of a journal that the targets have lost. A fire would take them.
+    pub fn of(state: &State, source: SourceId, mut recorded: Vec<Span>) -> Self {
+        if has_lost_changes(state, source) {
+            return Self { spans: stored_times(state, source), warning: Some(JOURNAL_LOST) };
+        }
+        recorded.extend(stored_times(state, source));
+        Self { spans: joined(recorded), warning: None }
     }
 }
 
@@ -69,7 +89,7 @@ pub struct CoverageView {
     #[serde(skip)]
     unsent_why: Option<String>,
     #[serde(skip)]
-    is_journal_lost: bool,
+    warning: Option<&'static str>,
     #[serde(skip)]
     name: Vec<u8>,
 }
@@ -95,12 +115,7 @@ impl CoverageView {
     fn with(mut spans: Vec<Span>, state: &State, me: NodeId, source: &Source, following: &[Following]) -> Self {
         let own = following.iter().filter(|f| f.source == source.id);
         spans.extend(own.clone().filter_map(|f| Some(f.mark?.span)));
-        let is_journal_lost = has_lost_changes(state, source.id);
-        if is_journal_lost {
-            spans.clear();
-        }
-        spans.extend(stored_times(state, source.id));
-        let spans = joined(spans);
+        let Covered { spans, warning } = Covered::of(state, source.id, spans);
         let unsent_why = own.clone().find_map(|f| f.unsent_why.clone());
         let (newest, unsent_since_ms) = (spans.last().copied(), own.filter_map(|f| f.unsent_since_ms).min());
         let name = state.name_on(me, source);
@@ -113,7 +128,7 @@ impl CoverageView {
             newest,
             unsent_since_ms,
             unsent_why,
-            is_journal_lost,
+            warning,
             name,
         }
     }
@@ -122,7 +137,7 @@ impl CoverageView {
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let unsent = self.unsent_since_ms.map(|ms| exact(ms / 1000 * 1000)).zip(self.unsent_why.as_ref());
         let unsent = unsent.map(|(since, why)| format!("but no target has its changes since {since}: {why}"));
-        std::iter::once(self.text()).chain(unsent).chain(self.is_journal_lost.then(|| JOURNAL_LOST.to_owned()))
+        std::iter::once(self.text()).chain(unsent).chain(self.warning.map(str::to_owned))
     }
 
     fn text(&self) -> String {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 21] = [
+pub const FILES: [(&str, &str); 24] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
@@ -13,13 +13,16 @@ pub const FILES: [(&str, &str); 21] = [
     ("drills.txt", include_str!("catalog/drills.txt")),
     ("guards.txt", include_str!("catalog/guards.txt")),
     ("help.txt", include_str!("catalog/help.txt")),
+    ("history.txt", include_str!("catalog/history.txt")),
     ("images.txt", include_str!("catalog/images.txt")),
     ("journals.txt", include_str!("catalog/journals.txt")),
+    ("kept_data.txt", include_str!("catalog/kept_data.txt")),
     ("mirrors.txt", include_str!("catalog/mirrors.txt")),
     ("moments.txt", include_str!("catalog/moments.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
     ("places.txt", include_str!("catalog/places.txt")),
     ("released.txt", include_str!("catalog/released.txt")),
+    ("ruin.txt", include_str!("catalog/ruin.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),
     ("store.txt", include_str!("catalog/store.txt")),
     ("tables.txt", include_str!("catalog/tables.txt")),

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use zoneward_backup::journal::survey::has_lost_changes;
 use zoneward_backup::journal::timeline::joined;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::moments::coverage::{JOURNAL_LOST, SpanView, has_moments, in_seconds};
+use zoneward_ops::moments::coverage::{Covered, SpanView, has_moments, in_seconds};
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::units::{bytes, duration, utc_time};
 use zoneward_ops::words::next;
@@ -65,11 +64,16 @@ pub(super) fn tell(
 ) {
     let sources = sources_around(zone, name);
     let Some((source, timeline)) = sources.first().zip(history.timeline()) else { return };
-    if sources.iter().any(|source| has_lost_changes(zone.state(), source.id)) {
-        out.warn(JOURNAL_LOST);
+    let mut spans = Vec::new();
+    for source in &sources {
+        let covered = Covered::of(zone.state(), source.id, timeline.covered(source.id));
+        if let Some(warning) = covered.warning {
+            out.warn(warning);
+        }
+        spans.extend(covered.spans);
     }
+    let covered = joined(spans);
     let mut end = None;
-    let covered = joined(sources.iter().flat_map(|s| timeline.covered(s.id)).collect());
     for span in covered.iter().copied().map(in_seconds) {
         if let Some(ms) = end.replace(span.until_ms) {
             out.row(format!("a gap of {}", duration((span.from_ms - ms) as f64 / 1000.0)));

@@ -28,6 +28,9 @@ const ZONES_QUERY: &str = r"select convert_tz('2020-01-01', '+00:00', 'UTC') is 
 const ZONE_NAMES_QUERY: &str = r"select exists (select 1 from mysql.time_zone_name)";
 const FUNCTIONS_QUERY: &str = r"select json_array(name, ret + 0, dl, concat(type)) from mysql.func order by name";
 
+/// The server's errors for a missing right on a database, a table and a column, and for a table that it does not have.
+const DENIED: [&str; 4] = [r"ERROR 1044 ", r"ERROR 1142 ", r"ERROR 1143 ", r"ERROR 1146 "];
+
 /// A row of `mysql.func`: the name, the type of the result, the library, and `function` or `aggregate`.
 type Function = (String, u8, String, String);
 
@@ -47,7 +50,7 @@ pub(super) fn describe(server: &Server, about: &mut About) -> Result<()> {
 /// A backup needs no right on the database `mysql`. A drill fails if the data needs what was not seen.
 fn if_permitted<T: Default>(answer: Result<T>) -> Result<T> {
     match answer {
-        Err(WorkloadError::Failed(_)) => Ok(T::default()),
+        Err(WorkloadError::Failed(why)) if DENIED.iter().any(|code| why.contains(code)) => Ok(T::default()),
         answer => answer,
     }
 }
@@ -117,4 +120,17 @@ fn create(copy: &Server, (name, result, library, kind): &Function) -> Result<()>
 fn load_zones(copy: &Server) -> Result<()> {
     let zones = copy.site.find(&["mariadb-tzinfo-to-sql", "mysql_tzinfo_to_sql"])?.arg(ZONE_FILES).output()?;
     client(copy)?.arg("--database=mysql").feed(zones).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_right_is_passed_over() {
+        let answer = |said: &str| if_permitted::<String>(Err(WorkloadError::Failed(said.into())));
+        assert_eq!(answer("mariadb: ERROR 1142 (42000) at line 1: SELECT command denied").unwrap(), "");
+        assert!(answer("mariadb: ERROR 2013 (HY000) at line 1: Lost connection to server").is_err());
+        assert!(answer("mariadb: nothing came for 60 s").is_err());
+    }
 }

@@ -241,6 +241,12 @@ mod tests {
     }
 
     #[test]
+    fn a_function_that_the_copy_has_already_is_no_flaw() {
+        let said = "ERROR 1125 (HY000) at line 2: Function 'f' already exists\nERROR 1146 (42S02) at line 5: no\n";
+        assert_eq!(next_error(&mut said.as_bytes()).unwrap().unwrap().0, 5);
+    }
+
+    #[test]
     fn a_lost_server_is_no_flaw_but_a_failure() {
         assert!(next_error(&mut &b"ERROR 2013 (HY000) at line 2: Lost connection\n"[..]).is_err());
         assert!(next_error(&mut &b"ERROR at line 2: Unknown command\n"[..]).is_err());

@@ -8,7 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_consensus::continuous::Span;
 use zoneward_ops::moments::changes::{ChangeView, Tally};
-use zoneward_ops::moments::coverage::SpanView;
+use zoneward_ops::moments::coverage::{Covered, SpanView};
 use zoneward_ops::units::show_path;
 use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::ids::SourceId;
@@ -48,14 +48,15 @@ pub async fn covered(
     let read = |api: &Api, watch: &Arc<Watch>, (share, id, stretch): (Share, SourceId, Option<Span>)| {
         let zone = share.zone(&api.node)?;
         let history = History::watched(&zone, watch.clone()).with_moments(&zone, &[id])?;
-        let spans = history.timeline().map(|timeline| timeline.covered(id)).unwrap_or_default();
+        let recorded = history.timeline().map(|timeline| timeline.covered(id)).unwrap_or_default();
+        let Covered { spans, warning } = Covered::of(zone.state(), id, recorded);
         let mut changes = Vec::new();
         if let Some((stretch, source)) = stretch.zip(zone.state().source_ever(id)) {
             let mut tally = Tally::new(&spans, stretch);
             history.tolerate(tally.read(&zone, &history, source, watch))?;
             changes = tally.finish();
         }
-        let doubts = history.doubts().iter().map(|why| api.outside(why)).collect();
+        let doubts = history.doubts().iter().map(|why| api.outside(why)).chain(warning.map(str::to_owned)).collect();
         Ok(CoveredView {
             covered: spans.into_iter().map(SpanView::from).collect(),
             changes,
