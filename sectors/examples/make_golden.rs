@@ -115,7 +115,10 @@ impl Making<'_> {
     ) {
         let (path, link) = (path.to_vec(), link.to_vec());
         let unsteady = path == b"unsteady";
-        self.entries.push((Entry { path, meta, xattrs, link, extents: extents.into(), unsteady }, whole));
+        self.entries.push((
+            Entry { path, meta, xattrs, link, extents: extents.into(), unsteady, form: Default::default() },
+            whole,
+        ));
     }
 
     fn member(&mut self, name: &[u8], content: &[u8]) {

@@ -273,8 +273,17 @@ pub struct Difference {
 impl Difference {
     /// Counts as a scan that found `now` would. Both are in path order.
     pub fn between(
+        then: impl Iterator<Item = Result<Entry, CatalogError>>,
+        now: impl Iterator<Item = Result<Entry, CatalogError>>,
+    ) -> Result<Self, CatalogError> {
+        Self::by(then, now, |old, new| old.link == new.link && unchanged(&new.meta, &old.meta, new.meta.kind))
+    }
+
+    /// The same with another test, which gets the old and the new entry of a path.
+    pub fn by(
         mut then: impl Iterator<Item = Result<Entry, CatalogError>>,
         now: impl Iterator<Item = Result<Entry, CatalogError>>,
+        is_same: impl Fn(&Entry, &Entry) -> bool,
     ) -> Result<Self, CatalogError> {
         let (mut found, mut next) = (Self::default(), then.next().transpose()?);
         for entry in now {
@@ -287,7 +296,7 @@ impl Difference {
                 found.new += 1;
                 continue;
             };
-            found.changed += u64::from(old.link != entry.link || !unchanged(&entry.meta, &old.meta, entry.meta.kind));
+            found.changed += u64::from(!is_same(&old, &entry));
             next = then.next().transpose()?;
         }
         found.gone += u64::from(next.is_some()) + then.try_fold(0, |n, old| old.map(|_| n + 1))?;

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::extents::Extents;
+use crate::form::Form;
 
 /// A moment as the file system keeps it: seconds since 1970 (negative before) and 0…999,999,999 nanoseconds after that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -87,9 +88,15 @@ pub struct Entry {
     pub extents: Extents,
     /// The file changed while it was read, so its content may mix two moments.
     pub unsteady: bool,
+    pub form: Form,
 }
 
 impl Entry {
+    /// Whether it is a file that ransomware may have left: empty, garbled, or too short to tell.
+    pub fn looks_odd(&self) -> bool {
+        self.meta.kind == Kind::File && (self.meta.size == 0 || matches!(self.form, Form::Garbled | Form::Unclear))
+    }
+
     /// A further name becomes what it is a name of: `holder` is not there to be linked to.
     pub fn take_over(&mut self, holder: Entry) {
         // All of it: a catalog keeps no device numbers with a further name, and the size must be that of the content.
@@ -144,6 +151,7 @@ mod tests {
             link: Vec::new(),
             extents: Extents::default(),
             unsteady: false,
+            form: Default::default(),
         };
         let device = entry(b"a", meta(Kind::CharDevice, (1, 3), 0));
         let mut name = Entry { link: b"a".to_vec(), ..entry(b"b", meta(Kind::HardLink, (0, 0), 9)) };

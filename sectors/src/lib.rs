@@ -21,6 +21,7 @@ pub mod diff;
 pub mod entry;
 pub mod extents;
 pub mod extract;
+pub mod form;
 pub mod frames;
 pub mod glob;
 pub mod headcode;

@@ -190,6 +190,8 @@ pub struct Settings {
     /// Whether an extent may name a part of an older one, and a file's extents may fill several parts. Both need
     /// feature level 3.
     pub patches: bool,
+    /// Whether each file that is read gets its [`Form`](crate::form::Form). That needs feature level 5.
+    pub forms: bool,
 }
 
 impl Settings {
@@ -209,6 +211,7 @@ impl Settings {
             blocks: None,
             hashing: Hashing::Kept,
             patches: false,
+            forms: false,
         }
     }
 
@@ -264,6 +267,8 @@ pub struct PackReport {
     pub unread: Vec<(Vec<u8>, String)>,
     pub unread_count: u64,
     pub unsteady_count: u64,
+    /// Files that were read, and [look odd](crate::entry::Entry::looks_odd).
+    pub odd: u64,
     /// Paths that vanished between scan and reading.
     pub vanished: u64,
     /// Paths of which these layers hold nothing because they could not be read, all of them; with the bytes of files.

@@ -51,7 +51,15 @@ static SECTOR: LazyLock<Sector> = LazyLock::new(|| {
         let content: Vec<u8> = parts.iter().flat_map(|(_, c)| c.clone()).collect();
         let m = Meta { size: content.len() as u64, ..meta(Kind::File) };
         let extents = parts.iter().map(extent).collect();
-        let e = Entry { path: name.into(), meta: m, xattrs: Vec::new(), link: Vec::new(), extents, unsteady: false };
+        let e = Entry {
+            path: name.into(),
+            meta: m,
+            xattrs: Vec::new(),
+            link: Vec::new(),
+            extents,
+            unsteady: false,
+            form: Default::default(),
+        };
         (e, content)
     };
     for first in (0..SMALL).step_by(usize::from(TOGETHER)) {

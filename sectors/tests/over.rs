@@ -57,7 +57,15 @@ fn entry(path: &str, kind: Kind, mtime: i64) -> Entry {
     let mode = if kind == Kind::Dir { 0o755 } else { 0o644 };
     let m = Meta { mode, uid, gid, nlink: 1, mtime: Stamp { secs: mtime, nanos: 0 }, ..meta(kind) };
     let path = path.as_bytes().to_vec();
-    Entry { path, meta: m, xattrs: Vec::new(), link: Vec::new(), extents: Default::default(), unsteady: false }
+    Entry {
+        path,
+        meta: m,
+        xattrs: Vec::new(),
+        link: Vec::new(),
+        extents: Default::default(),
+        unsteady: false,
+        form: Default::default(),
+    }
 }
 
 fn file(path: &str, content: usize, mtime: i64) -> Entry {

@@ -75,7 +75,15 @@ impl Copy<'_> {
             return Err(ZoneError::Interrupted);
         }
         let (xattrs, link, extents) = Default::default();
-        let mut entry = Entry { path: path.into(), meta: found.meta, xattrs, link, extents, unsteady: false };
+        let mut entry = Entry {
+            path: path.into(),
+            meta: found.meta,
+            xattrs,
+            link,
+            extents,
+            unsteady: false,
+            form: Default::default(),
+        };
         if !self.rights.pass(b"", &mut entry) {
             return Ok(());
         }

@@ -14,6 +14,7 @@ use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use super::SectorTable;
 use crate::entry::{Entry, Extent, Kind, Meta, Stamp, Xattrs, path_cmp};
 use crate::extents::{Builder, Extents};
+use crate::form::Form;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::{
     CATALOG_LINE_MAX, CATALOG_PART_MAX, EXTENTS_PER_LINE, FRAME_TAR_MAX, PATH_LEN_MAX, XATTRS_LEN_MAX,
@@ -128,6 +129,7 @@ struct Raw<'a> {
     s: Option<u64>,
     e: Option<Vec<RawExtent>>,
     w: Option<u8>,
+    z: Option<u8>,
     c: Option<u32>,
     k: Option<u32>,
     sector: Option<SectorId>,
@@ -387,7 +389,7 @@ impl<'a> PartReader<'a> {
             || (!link.is_empty() && !is(&[Kind::Symlink, Kind::HardLink]))
             || (raw.r.is_some() && !is(&[Kind::CharDevice, Kind::BlockDevice]))
             || (raw.n.is_some() && is(&[Kind::Dir]))
-            || ((raw.e.is_some() || raw.w.is_some() || raw.c.is_some()) && !is(&[Kind::File]));
+            || ((raw.e.is_some() || raw.w.is_some() || raw.z.is_some() || raw.c.is_some()) && !is(&[Kind::File]));
         if foreign {
             return Err(self.bad("a field that this type of entry does not have"));
         }
@@ -395,7 +397,15 @@ impl<'a> PartReader<'a> {
         let mut extents = raw.c.map_or_else(|| Ok(self.table.extents()), |lists| self.listed(lists))?;
         self.extents(raw.e.unwrap_or_default(), &mut extents)?;
         let unsteady = raw.w.unwrap_or(0) != 0;
-        let line = Line::Entry(Entry { path, meta, xattrs, link, extents: Extents::default(), unsteady });
+        let line = Line::Entry(Entry {
+            path,
+            meta,
+            xattrs,
+            link,
+            extents: Extents::default(),
+            unsteady,
+            form: Form::of_code(raw.z),
+        });
         Ok(Some(Open { line, extents, is_split: raw.c.is_some() }))
     }
 

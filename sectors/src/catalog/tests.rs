@@ -24,6 +24,7 @@ fn entry(path: &[u8], kind: Kind, extents: Vec<Extent>) -> Entry {
         link,
         extents: extents.into(),
         unsteady: kind == Kind::File,
+        form: Default::default(),
     }
 }
 

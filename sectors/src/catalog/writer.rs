@@ -231,6 +231,9 @@ impl PartWriter {
         if e.unsteady {
             out.extend_from_slice(b",\"w\":1");
         }
+        if let (Kind::File, Some(code)) = (e.meta.kind, e.form.code()) {
+            push_num(out, ",\"z\":", u64::from(code));
+        }
         if lists > 0 {
             push_num(out, ",\"c\":", u64::from(lists));
         }

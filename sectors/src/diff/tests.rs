@@ -15,6 +15,7 @@ fn entry(path: &str, kind: Kind) -> Entry {
         link: Vec::new(),
         extents: Default::default(),
         unsteady: false,
+        form: Default::default(),
     }
 }
 

@@ -93,7 +93,7 @@ pub(super) fn feed<'a>(shared: &'a Shared<'a>, out: &mut Outlet<'a>, disk: Disk)
     let hashes = shared.blocks.as_deref().and_then(|dir| Hashes::open(dir, former.extents.mark()));
     let (prefix, fallback, sparse, budget) = Default::default();
     let tracking = if has_bitmap { Tracking::Grains } else { Tracking::Always };
-    let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking });
+    let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking, form: Default::default() });
     let cutter = Cutter { shared, out, input: blocks, large, mode: Mode::Patches, sparse, budget, sent: 0 };
     let cut = cutter.begin();
     let patcher = Patcher::new(shared, &former, hashes, tracking);

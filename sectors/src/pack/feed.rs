@@ -19,6 +19,7 @@ use crate::catalog::CatalogError;
 use crate::database;
 use crate::diff::{Body, Change, Fetched, Made};
 use crate::entry::Kind;
+use crate::form::Form;
 use crate::limits::SMALL_FILE_MAX;
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
@@ -162,6 +163,7 @@ impl Feed<'_> {
         let (mut doubtful, mut whole_database) = (false, false);
         // The note on this database applied to the previous reading only.
         self.whole.retain(|database| *database != seen.path);
+        let mut form = Form::Unknown;
         let opened = seen.open().and_then(|f| {
             let (mut meta, marked) = self.shared.fresh.meta_of(&f, seen.file_key().0, seen.had_base)?;
             if !seen.is_still(&meta) {
@@ -178,6 +180,9 @@ impl Feed<'_> {
                 Some((image, meta)) => (crate::walk::Opened::new(image, seen.file_key()), meta, true),
                 None => (f, meta, false),
             };
+            if self.shared.settings.forms {
+                form = Form::of_file(&seen.path, &f)?;
+            }
             // A file has any number of spans where it needs no budget. Those beyond the tar's map are found later.
             let (settings, all) = (self.shared.settings, Spans::of(&f, meta.size));
             let most = if settings.patches { SPARSE_MAP_MAX + 1 } else { usize::MAX };
@@ -225,7 +230,7 @@ impl Feed<'_> {
             None if whole => Mode::Whole,
             None => Mode::Extents,
         };
-        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored, tracking });
+        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored, tracking, form });
         let input = Input { file: &file, short: false, error: None };
         let mut cutter = Cutter { shared, out: &mut self.out, input, large, mode, sparse, budget, sent: 0 };
         let mut unfound = None;

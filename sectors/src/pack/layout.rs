@@ -458,6 +458,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             link: Vec::new(),
             extents,
             unsteady: end.unsteady,
+            form: large.form,
         };
         // The same bytes came again, so it was whole as it was. The next scan looks at it again.
         if let Some((was, extents)) = before {
@@ -475,6 +476,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             return self.unread(e.path, TOO_LARGE.into(), fallback.clone());
         }
         self.report.entries += 1;
+        self.report.odd += u64::from(e.looks_odd());
         shared.progress.entries.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

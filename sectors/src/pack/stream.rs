@@ -12,6 +12,7 @@ use super::work::{Large, LargeEnd, Mode, Part, PieceBody};
 use crate::chunk::Sizes;
 use crate::diff::Unsteady;
 use crate::entry::{Meta, Xattrs};
+use crate::form::Form;
 use crate::frames::FrameWriter;
 use crate::walk::Fallback;
 
@@ -44,6 +45,7 @@ pub(super) fn feed(
     let (mut at, mut used, mut cut) = (0, 0, 0);
     let mut is_undecided = origin == Origin::File && !is_named_in_place(path);
     let mut fixed = None;
+    let mut form = Form::Unknown;
     loop {
         let (added, error) = match content.read(&mut buf[used..used + READ_LEN]) {
             Ok(added) => (added, None),
@@ -69,12 +71,15 @@ pub(super) fn feed(
         if cut < PIECE_LEN && !at_end {
             continue;
         }
+        if at == 0 && origin == Origin::File && shared.settings.forms {
+            form = Form::of(path, &buf[..used]);
+        }
         let mut next = shared.buffers.take_full(BUFFER_LEN);
         next[..used - cut].copy_from_slice(&buf[cut..used]);
         // The size of the last piece's record counts.
         let (path, meta, tracking) = (path.to_vec(), Meta { size: at + cut as u64, ..meta }, Tracking::Never);
         let (xattrs, fallback, (prefix, head)) = (xattrs.clone(), fallback.clone(), Default::default());
-        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking });
+        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking, form });
         let unsteady = error.as_ref().and_then(|e| e.get_ref()).is_some_and(|e| e.is::<Unsteady>());
         let end = at_end.then_some(LargeEnd { unsteady, full: true, again: false, error: error.filter(|_| !unsteady) });
         out.send(PieceBody::Large { large, mode: Mode::Stream, at, head, buf, parts, pad: 0, end }, cut as u64 + 4096)?;

@@ -19,6 +19,7 @@ use crate::catalog::Line;
 use crate::diff::{Body, Change, Fetched, Made};
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
 use crate::extents::Extents;
+use crate::form::Form;
 use crate::frames::FrameWriter;
 use crate::fsx;
 use crate::leaves::ChunkHash;
@@ -73,6 +74,7 @@ pub(super) struct Large {
     /// Bytes of its member's content, if it is stored whole.
     pub stored: u64,
     pub tracking: Tracking,
+    pub form: Form,
 }
 
 /// How a large file is stored.
@@ -263,7 +265,7 @@ impl Worker<'_> {
                 Change::Made(Made { path, meta, .. }) => {
                     pax::append_header(&mut tar, &member_name(&self.task.prefix, &path), &meta, b"", &[], 0, None);
                     let (xattrs, link, extents) = Default::default();
-                    News::Entry(Entry { path, meta, xattrs, link, extents, unsteady: false })
+                    News::Entry(Entry { path, meta, xattrs, link, extents, unsteady: false, form: Default::default() })
                 }
                 Change::Put(seen) | Change::Link { seen, .. } if is_too_deep(self.task, &seen) => {
                     failed(&seen, io::Error::other(format!("its path is longer than {WHOLE_PATH_LEN_MAX} bytes")))
@@ -283,7 +285,15 @@ impl Worker<'_> {
     }
 
     fn entry(&self, seen: &Seen, meta: Meta, xattrs: Xattrs) -> Entry {
-        Entry { path: seen.path.clone(), meta, xattrs, link: Vec::new(), extents: Extents::default(), unsteady: false }
+        Entry {
+            path: seen.path.clone(),
+            meta,
+            xattrs,
+            link: Vec::new(),
+            extents: Extents::default(),
+            unsteady: false,
+            form: Default::default(),
+        }
     }
 
     fn link(&self, tar: &mut Vec<u8>, seen: &Seen, holder: Vec<u8>) -> News {
@@ -393,6 +403,9 @@ impl Worker<'_> {
     /// Ends the member that begins at `start` and has its content from `body` on. Known content leaves the tar again.
     fn place(&self, tar: &mut Vec<u8>, start: usize, body: usize, entry: &mut Entry) {
         let (meta, size) = (entry.meta, tar.len() - body);
+        if self.shared.settings.forms {
+            entry.form = Form::of(&entry.path, &tar[body..]);
+        }
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);
             let known = self.known(&fingerprint, size);

@@ -74,7 +74,15 @@ mod tests {
         };
         let names = ["security.capability", "system.posix_acl_access", "trusted.x", "user.x"];
         let xattrs = names.map(|name| (name.into(), vec![1])).to_vec();
-        Entry { path: path.into(), meta, xattrs, link: link.into(), extents: Default::default(), unsteady: false }
+        Entry {
+            path: path.into(),
+            meta,
+            xattrs,
+            link: link.into(),
+            extents: Default::default(),
+            unsteady: false,
+            form: Default::default(),
+        }
     }
 
     #[test]

@@ -51,6 +51,7 @@ fn entry(path: &[u8], kind: Kind, link: &[u8], extents: Vec<Extent>) -> Entry {
         link: link.to_vec(),
         extents: extents.into(),
         unsteady: false,
+        form: Default::default(),
     }
 }
 

@@ -11,7 +11,15 @@ const ATTRIBUTE: &[u8] = b"user.zoneward.moment";
 fn empty(path: Vec<u8>, kind: Kind) -> Entry {
     let (mtime, ctime) = (Stamp::default(), Stamp::default());
     let meta = Meta { kind, mode: 0o700, uid: 0, gid: 0, mtime, ctime, ino: 0, nlink: 1, size: 0, rdev: (0, 0) };
-    Entry { path, meta, xattrs: Vec::new(), link: Vec::new(), extents: Default::default(), unsteady: false }
+    Entry {
+        path,
+        meta,
+        xattrs: Vec::new(),
+        link: Vec::new(),
+        extents: Default::default(),
+        unsteady: false,
+        form: Default::default(),
+    }
 }
 
 fn renamed(mut entry: Entry, rename: impl Fn(&[u8]) -> Vec<u8>) -> Entry {

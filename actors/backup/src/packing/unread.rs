@@ -387,7 +387,7 @@ mod tests {
         let extent = Extent::Data { sector: 0, offset: 0, len: 1, fingerprint: [content; 32] };
         let extents = link.is_empty().then_some(extent).into_iter().collect();
         let (path, link) = (path.into(), link.into());
-        Entry { path, meta, xattrs: Vec::new(), link, extents, unsteady: false }
+        Entry { path, meta, xattrs: Vec::new(), link, extents, unsteady: false, form: Default::default() }
     }
 
     /// The entries added for `b` and `c`, which cannot be read and were further names of `a`.

@@ -282,7 +282,15 @@ impl Last {
         fingerprint.get_mut(..mark.len())?.copy_from_slice(mark);
         let extent = Extent::Data { sector: u32::MAX, offset: 0, len: meta.size, fingerprint };
         let extents = (!mark.is_empty()).then_some(extent).into_iter().collect();
-        Some(Some(Line::Entry(Entry { path: self.path.clone(), meta, xattrs, link: link.to_vec(), extents, unsteady })))
+        Some(Some(Line::Entry(Entry {
+            path: self.path.clone(),
+            meta,
+            xattrs,
+            link: link.to_vec(),
+            extents,
+            unsteady,
+            form: Default::default(),
+        })))
     }
 }
 

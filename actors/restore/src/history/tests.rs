@@ -124,7 +124,7 @@ impl World {
             let data = Extent::Data { sector: self.table.number(SECTOR), offset: 0, len: 5, fingerprint: [n / 2; 32] };
             let extents = if kind == Kind::File { vec![data] } else { Vec::new() };
             let xattrs = if n == 3 { vec![(b"user.a".to_vec(), vec![0, 255])] } else { Vec::new() };
-            Entry { path, meta, xattrs, link, extents: extents.into(), unsteady: n == 4 }
+            Entry { path, meta, xattrs, link, extents: extents.into(), unsteady: n == 4, form: Default::default() }
         };
         found.into_iter().map(entry).collect()
     }

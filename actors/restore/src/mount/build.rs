@@ -134,7 +134,7 @@ impl Builder {
             rdev: (0, 0),
         };
         let (path, xattrs, link, extents) = Default::default();
-        Entry { path, meta, xattrs, link, extents, unsteady: false }
+        Entry { path, meta, xattrs, link, extents, unsteady: false, form: Default::default() }
     }
 
     /// Adds the next entry in path order.

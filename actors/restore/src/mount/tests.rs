@@ -18,7 +18,7 @@ fn entry(path: &str, kind: Kind) -> Entry {
         rdev: (0, 0),
     };
     let (xattrs, link, extents) = Default::default();
-    Entry { path: path.into(), meta, xattrs, link, extents, unsteady: false }
+    Entry { path: path.into(), meta, xattrs, link, extents, unsteady: false, form: Default::default() }
 }
 
 fn made(entries: Vec<Entry>) -> (Table, u64) {

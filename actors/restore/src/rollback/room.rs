@@ -94,6 +94,7 @@ mod tests {
             link: Vec::new(),
             extents: extents.into(),
             unsteady: false,
+            form: Default::default(),
         }
     }
 

@@ -13,7 +13,7 @@ fn entry(path: &str, kind: Kind, size: u64) -> Entry {
     let (mtime, ctime) = (Stamp::default(), Stamp::default());
     let meta = Meta { kind, mode: 0o644, uid: 1, gid: 1, mtime, ctime, ino: 1, nlink: 1, size, rdev: (0, 0) };
     let (xattrs, link, extents) = Default::default();
-    Entry { path: path.into(), meta, xattrs, link, extents, unsteady: false }
+    Entry { path: path.into(), meta, xattrs, link, extents, unsteady: false, form: Default::default() }
 }
 
 fn source(path: &str, excludes: &[&str]) -> Source {

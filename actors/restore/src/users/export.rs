@@ -453,6 +453,11 @@ fn pack(
             // The folders around the source and the names of other users are not this user's to take along.
             let (above, accounts) = Default::default();
             let task = Task { source, layer, prefix, root, above, accounts, clones, still, databases, estimate };
+            // The zone that imports them may have a lower feature level.
+            let lines = lines.map(|line| match line? {
+                Line::Entry(entry) => Ok(Line::Entry(Entry { form: Default::default(), ..entry })),
+                gone => Ok(gone),
+            });
             packer.run_moving(&task, lines, moving, after, progress)?;
         }
         packer.finish()

@@ -46,6 +46,7 @@ pub(super) fn entry_of(path: Vec<u8>, object: Option<&Object>, is_folder: bool) 
         link: Vec::new(),
         extents: Default::default(),
         unsteady: false,
+        form: Default::default(),
     }
 }
 

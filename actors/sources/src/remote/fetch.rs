@@ -101,7 +101,8 @@ impl Fetcher {
     fn fetched(&self, seen: Seen, answer: Option<Answer<Piece>>) -> Fetched {
         let (fallback, meta) = (seen.fallback(), seen.meta);
         let (xattrs, link, extents) = Default::default();
-        let mut entry = Entry { path: seen.path, meta, xattrs, link, extents, unsteady: false };
+        let mut entry =
+            Entry { path: seen.path, meta, xattrs, link, extents, unsteady: false, form: Default::default() };
         let body = answer.map_or(Ok(Body::Short(Vec::new())), |answer| self.body(&mut entry, answer));
         Fetched { entry, body: body.unwrap_or_else(|fault| Body::Failed(error(fault))), fallback }
     }

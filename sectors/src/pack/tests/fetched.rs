@@ -12,7 +12,15 @@ fn only_a_file_that_neither_compresses_nor_changes_in_place_gets_long_chunks_how
         let (first, rest) = content.split_at(first_read);
         let body = Body::Long(Box::new(Cursor::new(first.to_vec()).chain(Cursor::new(rest.to_vec()))));
         let (xattrs, link, extents, fallback) = Default::default();
-        let entry = Entry { path: name.into(), meta: meta_of(content), xattrs, link, extents, unsteady: false };
+        let entry = Entry {
+            path: name.into(),
+            meta: meta_of(content),
+            xattrs,
+            link,
+            extents,
+            unsteady: false,
+            form: Default::default(),
+        };
         let change = Change::Fetched(Fetched { entry, body, fallback }.into());
         Vec::from_iter(pack_one(&mut Shelf::new(26), change, content).0.extents.iter().map(|x| x.unwrap().len()))
     };

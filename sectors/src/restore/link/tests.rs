@@ -40,6 +40,7 @@ fn a_hard_link_on_another_disk_gets_a_copy_with_all_metadata() {
         link: b"first".to_vec(),
         extents: Default::default(),
         unsteady: false,
+        form: Default::default(),
     };
     let root = ExtractRoot::open(Path::new("/")).unwrap();
     let (mut extractor, stop) = (root.worker(), AtomicBool::new(false));
@@ -70,7 +71,8 @@ fn where_a_link_can_be_made_it_is_made() {
     fs::write(top.join("first"), "content").unwrap();
     let meta = attrs::meta_of(fs::File::open(top.join("first")).unwrap()).unwrap();
     let (xattrs, link, extents) = Default::default();
-    let entry = Entry { path: b"second".to_vec(), meta, xattrs, link, extents, unsteady: false };
+    let entry =
+        Entry { path: b"second".to_vec(), meta, xattrs, link, extents, unsteady: false, form: Default::default() };
     let (root, stop) = (ExtractRoot::open(&top).unwrap(), AtomicBool::new(false));
     let lacks = name(&mut root.worker(), &entry, (b"second", b"first"), Stands::Nothing, true, &stop).unwrap();
     assert!(lacks.is_empty(), "{lacks:?}");
