@@ -76,7 +76,11 @@ def remove(by, name, key, version=None):
     keys[by].delete_object(Bucket=name, Key=key, **more)
 
 
-DO = {"bucket": bucket, "versions": versions, "remove": remove}
+def overwrite(name, key):
+    keys["node"].put_object(Bucket=name, Key=key, Body=b"junk")
+
+
+DO = {"bucket": bucket, "versions": versions, "remove": remove, "overwrite": overwrite}
 for line in sys.stdin:
     name, args = json.loads(line)
     try:

@@ -2,6 +2,7 @@
 //!
 //! `clippy.toml` forbids the functions that would break this.
 
+pub mod alarms;
 pub mod already_done;
 pub mod apply;
 pub mod audits;
@@ -15,6 +16,7 @@ pub mod decide;
 pub mod devices;
 pub mod edit_check;
 pub mod export;
+pub mod former_rules;
 pub mod habit;
 pub mod heads;
 pub mod hosts;

@@ -16,6 +16,7 @@ mod store;
 mod target;
 #[cfg(test)]
 mod tests;
+mod undo;
 mod user;
 
 use std::path::PathBuf;
@@ -37,6 +38,7 @@ pub use schedule::*;
 pub use source::*;
 pub use store::*;
 pub use target::*;
+pub use undo::*;
 pub use user::*;
 
 /// Encrypted backups of your own devices, on storage you need not trust.
@@ -136,6 +138,9 @@ pub enum Command {
     /// Put all sources of this device back to how they were in a backup. Replaced files are kept. Changes nothing
     /// without --apply
     Rollback(RollbackArgs),
+    /// After ransomware: give each ruined file its newest good version, and keep later work. Changes nothing without
+    /// --apply or --to
+    Undo(UndoArgs),
     /// Mount backups as a read-only file system, until Ctrl-C
     Mount(MountArgs),
     /// Run a private copy of a stored database server, disk or machine, until Ctrl-C

@@ -42,6 +42,7 @@ mod tidy;
 mod token;
 pub(crate) mod trial;
 mod ui;
+mod undo;
 mod up;
 pub(crate) mod usage;
 mod user;
@@ -251,9 +252,13 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let changed = settings::may_change(&cli.command).then(|| home(&cli.global).ok()).flatten();
     let mender = damage::may_rewrite(&cli.command).then(|| cli.global.clone());
+    let teller = settings::may_be_told(&cli.command).then(|| cli.global.clone());
     let done = dispatch(cli);
     mender.iter().for_each(damage::rewrite_mended);
     let code = done?;
+    if let Some(g) = &teller {
+        notify::after_change(g);
+    }
     if let Some(dir) = changed.filter(|dir| Client::connect(dir).is_err() && !is_expected(dir)) {
         settings::save(&dir);
     }
@@ -267,7 +272,8 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
     if matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_)) {
         warn_of_own_home(g);
     }
-    let reads_long = matches!(cli.command, Command::Restore(_) | Command::Check(_) | Command::Cat(_));
+    let reads_long =
+        matches!(cli.command, Command::Restore(_) | Command::Undo(_) | Command::Check(_) | Command::Cat(_));
     let _reader = if reads_long { zoneward_backup::repack::readers::Reader::in_home(&home(g)?) } else { None };
     match cli.command {
         Command::Init(a) => {
@@ -288,6 +294,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         Command::Cat(a) => browse::cat(g, &a),
         Command::Restore(a) => restore::restore(g, out, &a),
         Command::Rollback(a) => rollback::rollback(g, out, &a),
+        Command::Undo(a) => undo::undo(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
         Command::Start(a) => workloads::start(g, out, &a),
         Command::Recover(a) => recover::recover(g, out, &a),

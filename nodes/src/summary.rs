@@ -5,6 +5,7 @@ use zoneward_backup::packing::dropped;
 use zoneward_backup::repack::rewrite::Rewritten;
 use zoneward_backup::retention::Applied;
 use zoneward_backup::work::checkpoint::{BackupReport, Synthetic};
+use zoneward_consensus::alarms::{AlarmCause, Finding};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, State, TaskState, TaskStats};
 use zoneward_ops::backups::Waiting;
 use zoneward_ops::errors::{Failure, exit, table, typed};
@@ -290,6 +291,15 @@ impl SourceSummary {
         let is_dropped = |w: &&String| dropped::is_note(w);
         out.warn_some(self.warnings.iter().filter(|w| !is_dropped(w)).cloned(), s.unread + s.unsteady + s.hooks_failed);
         self.warnings.iter().filter(is_dropped).for_each(|w| out.warn(format!("{}: {w}", self.name)));
+        let ruined = match s.finding.as_deref() {
+            Some(Finding::Suspect { evidence, .. }) if evidence.cause == AlarmCause::Ruined => evidence.files,
+            Some(Finding::MoreRuin { files }) => *files,
+            _ => 0,
+        };
+        if ruined > 0 {
+            out.warn(format!("{}: files that look ruined, as by ransomware: {}", self.name, count(ruined)));
+            out.warn(format!("to get their good versions: zoneward undo {}", zoneward_ops::errors::typed(&self.name)));
+        }
     }
 
     fn json(&self) -> serde_json::Value {

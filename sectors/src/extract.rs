@@ -43,6 +43,7 @@ pub use extractor::Extractor;
 pub use file::PlacedFile;
 pub use folders::{Entered, Folder};
 pub use link_policy::{Claims, LinkPolicy};
+pub use metadata::UNDER_WAY;
 pub use metadata::{Lack, Warning};
 pub use over::NEW_PREFIX;
 

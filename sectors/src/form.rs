@@ -57,8 +57,10 @@ fn promise(ending: &[u8]) -> Option<Promise> {
         b"txt" | b"md" | b"csv" | b"rtf" | b"tex" | b"eml" | b"vcf" | b"ics" | b"svg" | b"html" | b"htm" | b"xml"
         | b"json" | b"yaml" | b"yml" | b"toml" | b"sql" | b"css" | b"js" | b"py" | b"rs" | b"go" | b"c" | b"h"
         | b"cpp" | b"cs" | b"java" | b"php" | b"sh" => return Some(Promise::Text),
-        b"doc" | b"xls" | b"ppt" | b"msg" | b"pst" | b"mp3" | b"aac" | b"wma" | b"wmv" | b"mpg" | b"mts" | b"bmp"
-        | b"dwg" | b"xcf" | b"tar" | b"sqlite" => return Some(Promise::Document),
+        // Without their signature, these are RTF, HTML or CSV.
+        b"doc" | b"xls" | b"ppt" | b"msg" => return Some(Promise::Text),
+        b"pst" | b"mp3" | b"aac" | b"wma" | b"wmv" | b"mpg" | b"mts" | b"bmp" | b"dwg" | b"xcf" | b"tar"
+        | b"sqlite" => return Some(Promise::Document),
         b"br" | b"lzma" | b"z" | b"zz" => return Some(Promise::Noise),
         _ => return None,
     }
@@ -119,21 +121,20 @@ const SIGNATURES: [&[u8]; 36] = [
 ];
 
 fn has_signature(path: &[u8], head: &[u8]) -> bool {
-    let is_named = |all: &[&str]| {
-        endings(path).next().is_some_and(|it| all.iter().any(|one| it.eq_ignore_ascii_case(one.as_bytes())))
-    };
+    let is_named = |all: &[&str]| endings(path).any(|it| all.iter().any(|one| it.eq_ignore_ascii_case(one.as_bytes())));
     let is_git_object = || matches!(split(path).1.len(), 38 | 62) && split(split(path).0).1.len() == 2;
     match head {
         [0xff, 0xd8, 0xff, 0xc0..=0xff, ..] | [0x1f, 0x8b, 8, 0..=0x1f, ..] => true,
         [b'I', b'D', b'3', 2..=4, ..] | [b'B', b'Z', b'h', b'1'..=b'9', ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
             true
         }
-        [0xff, 0xe2 | 0xe3 | 0xf0..=0xf3 | 0xf8..=0xfb, ..] if is_named(&["mp3", "aac"]) => true,
+        [0xff, 0xe2 | 0xe3 | 0xf0..=0xf3 | 0xf8..=0xfb, 0x10..=0xef, ..] if is_named(&["mp3", "aac"]) => true,
         [0xff, 0x0a, ..] if is_named(&["jxl"]) => true,
         [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..] if is_git_object() => true,
         _ => {
             matches!(head.get(4..8), Some(b"ftyp" | b"moov" | b"mdat" | b"wide" | b"free" | b"JXL "))
                 || SIGNATURES.iter().any(|signature| head.starts_with(signature))
+                || (is_named(&["pdf"]) && head.windows(5).take(1024).any(|part| part == b"%PDF-"))
         }
     }
 }
@@ -154,6 +155,15 @@ fn is_noise(window: &[u8]) -> bool {
     256 * squares / window.len() <= NOISE_CHI2_MAX + window.len()
 }
 
+fn is_base64(window: &[u8]) -> bool {
+    let is_of_it = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/' | b'-' | b'_' | b'=' | b'\n' | b'\r');
+    let is_frequent = |test: fn(&u8) -> bool| window.iter().filter(|b| test(b)).count() > window.len() / 4;
+    window.len() >= TEXT_LEN
+        && window.iter().all(is_of_it)
+        && is_frequent(u8::is_ascii_uppercase)
+        && is_frequent(u8::is_ascii_lowercase)
+}
+
 impl Form {
     /// `content` is the whole file, or at least its first [`HEAD_LEN`] bytes.
     pub fn of(path: &[u8], content: &[u8]) -> Self {
@@ -170,9 +180,10 @@ impl Form {
             return Self::Garbled;
         }
         let is_text = promised == Some(Promise::Text);
-        // Some ransomware begins with a header of its own.
-        let is_renamed = promised.is_none() && endings(path).any(|ending| promise(ending).is_some());
-        if (is_text || is_renamed) && is_noise(&head[head.len().saturating_sub(WINDOW_LEN)..]) {
+        let is_renamed = promised.is_none() && endings(path).nth(1).is_some();
+        // Some ransomware begins with a header of its own, and some writes base64.
+        let last = &head[head.len().saturating_sub(WINDOW_LEN)..];
+        if ((is_text || is_renamed) && is_noise(last)) || (is_renamed && is_base64(last)) {
             return Self::Garbled;
         }
         if is_text && head.iter().all(|b| *b == 0) {
@@ -235,8 +246,14 @@ mod tests {
             ("a.jpg", b"pay us".to_vec(), Form::Garbled),
             ("a.jpg", after(&[0; 4096]), Form::Garbled),
             ("with-password.docx", after(b"\xd0\xcf\x11\xe0"), Form::Sound),
-            ("a.mp3", after(b"\xff\xfb"), Form::Sound),
-            ("a.mp3.x", after(b"\xff\xfb"), Form::Garbled),
+            ("a.mp3", after(b"\xff\xfb\x90"), Form::Sound),
+            ("a.mp3.bak", after(b"\xff\xfb\x90"), Form::Sound),
+            ("a.pdf", after(b"\r\n%PDF-1.4"), Form::Sound),
+            ("a.doc", after(&[0; 40]), Form::Garbled),
+            ("a.gnucash.locked", after(&[0; 40]), Form::Garbled),
+            ("a.txt.locked", b"U2FsdGVkX19k+Qz/7LmWpaB3\n".repeat(9), Form::Garbled),
+            ("a.txt.old", b"100\n101\n".repeat(99), Form::Sound),
+            ("a.x", after(b"\xff\xfb\x90"), Form::Garbled),
             ("a.log.1.gz", after(b"\x1f\x8b\x08\x08"), Form::Sound),
             ("a.js.br", after(b""), Form::Sound),
             ("a.txt.age", after(&[b'k'; 200]), Form::Garbled),

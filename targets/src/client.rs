@@ -24,10 +24,11 @@ use self::link::{Ask, Got, Link, run};
 use self::reader::ServerReader;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
+use crate::kept::Keeper;
 use crate::limits::{ANSWER_LEN_MAX, PAGE_LEN, PROOF_TIME, REPLACED_MAX, REQUEST_TIME};
 use crate::protocol::{
-    Begun, Challenge, Code, Document, Page, Problem, ProofDigest, ROOT, Removed, RemovedList, ReplacedList, STRIPES,
-    SYSTEM, ScrubReport, TURN, VERSION, WRITER, Zones,
+    Begun, Challenge, Code, Document, KeptFile, KeptPage, Page, Problem, ProofDigest, ROOT, Removed, RemovedList,
+    ReplacedList, STRIPES, SYSTEM, ScrubReport, TURN, VERSION, WRITER, Zones,
 };
 use crate::said::{after_colon, in_body, plain};
 use crate::target::{
@@ -166,8 +167,9 @@ impl ServerTarget {
         Ok(self.shared.ask(Op::List, &what, ask)?.json::<RemovedList>(Op::List, &what)?.removed)
     }
 
-    /// Makes a removed sector a sealed one again, before its lock ends.
-    pub fn take_back(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+    /// Makes a removed sector a sealed one again, before its lock ends. Only tests of the server ask for that.
+    #[cfg(test)]
+    pub(crate) fn take_back(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         let ask = Ask::new(Method::POST, format!("{ROOT}/zones/{alias}/removed/{copy}")).once();
         self.shared.ask(Op::TakeBack, &sector(copy), ask).map(drop)
     }
@@ -496,11 +498,36 @@ impl Target for ServerTarget {
     }
 }
 
+impl Keeper for ServerTarget {
+    fn kept_files(&self, alias: ZoneAlias) -> Result<Vec<KeptFile>, TargetError> {
+        let what = format!("the removed sectors of zone {alias}");
+        // The names go into requests and messages.
+        let is_plain =
+            |text: &str| text.len() <= 64 && text.bytes().all(|b| b.is_ascii_alphanumeric() || b".-".contains(&b));
+        let mut all: Vec<KeptFile> = Vec::new();
+        for _ in 0..PAGES_MAX {
+            let path = paged(format!("{ROOT}/zones/{alias}/kept"), all.last().map(KeptFile::path));
+            let page: KeptPage =
+                self.shared.ask(Op::List, &what, Ask::new(Method::GET, path))?.json(Op::List, &what)?;
+            fits_a_page(&what, page.files.len())?;
+            all.extend(page.files.into_iter().filter(|file| is_plain(&file.name) && is_plain(&file.version)));
+            if !page.more {
+                return Ok(all);
+            }
+        }
+        Err(Got::misbehaves(Op::List, &what, "its list has no end"))
+    }
+
+    fn kept_reader(&self, alias: ZoneAlias, file: &KeptFile) -> Result<Box<dyn SectorReader>, TargetError> {
+        Ok(Box::new(ServerReader::of_kept(&self.shared, alias, file)))
+    }
+}
+
 fn object(alias: ZoneAlias, name: ObjectName) -> String {
     format!("zones/{alias}/{}", name.file_name())
 }
 
-fn paged(path: String, last: Option<&CopyId>) -> String {
+fn paged(path: String, last: Option<impl std::fmt::Display>) -> String {
     match last {
         Some(last) => format!("{path}?after={last}"),
         None => path,

@@ -10,6 +10,7 @@
 mod closed;
 mod dir;
 mod incoming;
+mod kept;
 mod marker;
 mod mending;
 mod near;

@@ -72,6 +72,9 @@ pub struct Document {
     /// It takes journals.
     #[serde(default)]
     pub journals: bool,
+    /// It lists and reads removed files without taking them back.
+    #[serde(default)]
+    pub kept: bool,
 }
 
 /// A price as the operator states it. Text, because nothing is computed from it here.
@@ -150,6 +153,32 @@ pub struct Removed {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RemovedList {
     pub removed: Vec<Removed>,
+}
+
+/// One version of a sector, of a piece of a journal, or of a key file.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KeptFile {
+    /// Without its folder.
+    pub name: String,
+    pub version: String,
+    pub len: u64,
+    /// When it was written, by the target's wall clock.
+    pub stored_ms: u64,
+    /// It was removed or replaced.
+    pub deleted: bool,
+}
+
+impl KeptFile {
+    /// Its name in requests. Lists are sorted by it.
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.name, self.version)
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KeptPage {
+    pub files: Vec<KeptFile>,
+    pub more: bool,
 }
 
 /// An object that another took the place of.

@@ -8,6 +8,7 @@
 mod client;
 mod dialect;
 mod guard;
+mod kept;
 mod lock;
 pub mod objects;
 mod store;

@@ -10,6 +10,7 @@
 //! | `copies` | making copies of sectors |
 //! | `heads` | system data and heads |
 //! | `journal` | the journals of continuous sources: writing, sending and reading them |
+//! | `ruin` | finds the files that ransomware has ruined, and their good versions |
 //! | `packing`, `retention`, `repack` | packing sources; forgetting checkpoints; freeing their room |
 //! | `follow` | turns the changes of continuous sources into moments |
 //! | `health` | audits, drills and `check` |
@@ -26,6 +27,7 @@ pub mod journal;
 pub mod packing;
 pub mod repack;
 pub mod retention;
+pub mod ruin;
 pub mod work;
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 pub(crate) mod chunk_index;
 pub mod dropped;
 mod feeding;
+mod finding;
 mod fold;
 pub(crate) mod orphans;
 pub mod patches;
@@ -221,6 +222,10 @@ fn pack_all(
         }
         // If that fails, the alarm stays.
         dropped("compare the content of changed files", sudden::clear_restored(zone, checkpoint, r));
+        let is_resumed = resumed.contains(&r.source);
+        if let Err(e) = finding::judge(zone, checkpoint, r, is_resumed) {
+            r.notes.insert(0, finding::not_judged(&e));
+        }
         // A list that cannot be read raises a warning sooner, and not never.
         dropped("look for new files", feeding::is_fed(zone, checkpoint, r.source).map(|is_fed| r.is_fed = is_fed));
         if let Some(round) = r.round.take() {
@@ -287,7 +292,8 @@ fn pack_group(
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
     let patches = patches::are_allowed(zone, group.iter().map(|p| &p.survey.scanned.counts))?;
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
-    let settings = Settings { meagre, whole_len: time.whole_len(), blocks, patches, ..live };
+    let forms = crate::ruin::notes_forms(zone.state());
+    let settings = Settings { meagre, whole_len: time.whole_len(), blocks, patches, forms, ..live };
     let index = if request.kind == CheckpointKind::Full {
         ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {

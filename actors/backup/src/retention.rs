@@ -10,9 +10,10 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::FOLD;
+pub use zoneward_consensus::former_rules::UNDELETED;
 use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
-use zoneward_consensus::retention_rules::{Hold, Rules, held_back, spared};
+use zoneward_consensus::retention_rules::{Hold, Rules, held_back, held_for_alarms, spared};
 use zoneward_consensus::rotation::held;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Authority;
@@ -34,8 +35,8 @@ struct Period {
     of: fn(&Zoned) -> (i32, i32),
 }
 
-/// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
-pub const UNDELETED: &str = "undeleted";
+/// The reason of a checkpoint that stays only because the owner has not confirmed shorter rules.
+pub const FORMER: &str = "former rules";
 /// The tag of a backup that the zone began by itself, to store lost content again.
 pub const REPAIR: &str = "zoneward-repair";
 /// The most checkpoints that the rules pass over in one go, because only the owner may forget them.
@@ -82,6 +83,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     keep(&mut out, 0, "newest");
     let (pinned, held) = (spared(state), held(state));
     let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
+    let for_alarms = held_for_alarms(state);
     let for_moments = state.for_moments();
     let mut reads: BTreeMap<(SourceId, bool), Vec<usize>> = BTreeMap::new();
     for (i, c) in all.iter().enumerate() {
@@ -90,6 +92,8 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
         }
         if pinned.contains_key(&c.id) {
             keep(&mut out, i, "before a sudden change");
+        } else if for_alarms.contains(&c.id) && i > 0 {
+            keep(&mut out, i, "for an alarm");
         }
         if held.contains(&c.id) && i > 0 {
             keep(&mut out, i, "last on a target");
@@ -216,22 +220,46 @@ fn judge_series(
 
 /// The zone's own rules, as they are applied.
 pub fn own_rules(state: &State) -> Option<Rules> {
-    let mut rules = state.policy.retention.clone()?;
-    rules.tags.insert(UNDELETED.to_owned());
-    Some(rules)
+    state.policy.retention.as_ref().map(as_applied)
 }
 
-/// Checkpoints that the zone's own rules no longer keep, newest first. Without rules, old folds are thinned to one a day.
-pub fn due(state: &State) -> Vec<CheckpointId> {
-    let rules = own_rules(state);
-    let has_rules = rules.is_some();
-    let may_go = |c: &Checkpoint| has_rules || c.tags.iter().eq([FOLD]);
+fn as_applied(rules: &Rules) -> Rules {
+    let mut rules = rules.clone();
+    rules.tags.insert(UNDELETED.to_owned());
+    rules
+}
+
+/// Checkpoints that a zone with these rules does not keep, newest first. Without rules, old folds are thinned to one a day.
+fn due_by(state: &State, rules: Option<&Rules>) -> Vec<CheckpointId> {
+    let may_go = |c: &Checkpoint| rules.is_some() || c.tags.iter().eq([FOLD]);
     if !state.checkpoints.values().any(may_go) {
         return Vec::new();
     }
-    let judged = judge(state, &rules.unwrap_or(Rules { daily: u32::MAX, ..Rules::default() }), &TimeZone::system());
-    let unkept = judged.into_iter().filter(|j| j.reasons.is_empty()).map(|j| j.id);
+    let applied = rules.map_or(Rules { daily: u32::MAX, ..Rules::default() }, as_applied);
+    let unkept = judge(state, &applied, &TimeZone::system()).into_iter().filter(|j| j.reasons.is_empty()).map(|j| j.id);
     unkept.filter(|id| state.checkpoints.get(id).is_some_and(may_go)).collect()
+}
+
+/// Checkpoints that neither the zone's own rules keep, nor former ones that still count. The newest is first.
+pub fn due(state: &State) -> Vec<CheckpointId> {
+    let mut due = due_by(state, state.policy.retention.as_ref());
+    due.retain(|id| !state.policy.former.untagged.contains_key(id));
+    for former in &state.policy.former.rules {
+        let due_before = BTreeSet::from_iter(due_by(state, former.value.as_ref()));
+        due.retain(|id| due_before.contains(id));
+    }
+    due
+}
+
+/// Checkpoints that only former rules keep, newest first.
+pub fn kept_by_former(state: &State) -> Vec<CheckpointId> {
+    if state.policy.former.is_empty() {
+        return Vec::new();
+    }
+    let due = BTreeSet::from_iter(due(state));
+    let mut kept = due_by(state, state.policy.retention.as_ref());
+    kept.retain(|id| !due.contains(id));
+    kept
 }
 
 /// Those of these forgotten checkpoints that the rules would keep if they were taken back.
@@ -357,6 +385,20 @@ mod tests {
             [40, 39],
             "one may have several reasons"
         );
+    }
+
+    #[test]
+    fn only_what_the_former_rules_let_go_too_is_due() {
+        use zoneward_consensus::former_rules::Former;
+        let last = |last| Some(Rules { last, ..Rules::default() });
+        let mut s = steady();
+        s.policy.retention = last(1);
+        s.policy.former.rules = [37, 5].map(|n| Former { value: last(n), until_ms: 1 }).into();
+        s.policy.former.untagged.insert(CheckpointId([2; 16]), 1);
+        assert_eq!(due(&s), [3, 1].map(|n| CheckpointId([n; 16])));
+        assert_eq!(kept_by_former(&s).len(), 37);
+        s.policy.former.rules[1].value = None;
+        assert_eq!(due(&s), []);
     }
 
     /// Three devices with one source each, which checkpoints read in turn.

@@ -28,6 +28,7 @@ mod source_places;
 pub mod stored_files;
 mod strays;
 pub mod tree;
+pub mod undo;
 pub mod users;
 mod way_in;
 pub mod when;
@@ -38,9 +39,11 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use zoneward_backup::ruin::RuinedFile;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_sectors::above::{self, Above};
+use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind, is_at_or_below};
 use zoneward_sectors::extract::{Aside, ExtractRoot, Extractor, Overwrite};
@@ -191,6 +194,18 @@ pub fn restore_by_source(
     each: &mut dyn FnMut(&RestoreReport),
     reached: &mut dyn FnMut(&[SourceId], Stage),
 ) -> Result<(), ZoneError> {
+    restore_over_ruin(zone, request, &[], progress, each, reached)
+}
+
+/// Like [`restore_by_source`]. In an undo of one source, the remains of its `ruined` files are put aside outside of it.
+fn restore_over_ruin(
+    zone: &Zone,
+    request: &RestoreRequest<'_>,
+    ruined: &[RuinedFile],
+    progress: &Progress,
+    each: &mut dyn FnMut(&RestoreReport),
+    reached: &mut dyn FnMut(&[SourceId], Stage),
+) -> Result<(), ZoneError> {
     let opener = zone.opener();
     let plan = Plan::new(zone, &opener, request)?;
     for held in plan.closed.iter().chain(plan.stay.iter().map(|(held, _)| held)) {
@@ -213,7 +228,7 @@ pub fn restore_by_source(
         report.leave_unread(&held.name, chain(e), e.is_damage());
         each(&report);
     }
-    let work = Work::new(zone, request, &opener, &plan);
+    let work = Work { is_undo: !ruined.is_empty(), ..Work::new(zone, request, &opener, &plan) };
     let mut tell = |mut report: RestoreReport| {
         report.bad_copies = opener.take_told();
         for moved in &mut report.put_aside {
@@ -230,6 +245,11 @@ pub fn restore_by_source(
         let sources: Vec<_> = branch.sources().map(|held| held.source).collect();
         reached(&sources, Stage::Begun);
         let done = work.restore(branch, progress, &mut report, &mut ways);
+        if let Ok(Some(place)) = &done
+            && work.is_undo
+        {
+            undo::put_remains_aside(place, &branch.top, ruined, &mut report);
+        }
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }
@@ -276,6 +296,7 @@ struct Work<'a> {
     was_empty: bool,
     /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a home.
     keeps_dir: bool,
+    is_undo: bool,
 }
 
 impl<'a> Work<'a> {
@@ -284,7 +305,7 @@ impl<'a> Work<'a> {
         let was_empty = request.to.is_some() && is_empty_dir(dir);
         let aside = Arc::new(Aside::new(&date(now_ms())));
         let keeps_dir = request.base.is_some() && request.to.is_some() && dir.exists();
-        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir }
+        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir, is_undo: false }
     }
 
     /// The wanted entries of a branch, and the folders above them.
@@ -411,6 +432,7 @@ impl<'a> Work<'a> {
         let place = place.with_link_policy(self.plan.ways.clone());
         match self.request.to {
             Some(_) => place.with_aside(self.aside.clone(), b""),
+            None if self.is_undo => place.with_aside(self.aside.clone(), split(&branch.top).0).with_plain_parents(),
             None => place.with_aside(self.aside.clone(), &branch.top).with_tops(branch.tops()).with_plain_parents(),
         }
     }

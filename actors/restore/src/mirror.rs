@@ -8,6 +8,7 @@
 
 mod build;
 mod compare;
+mod last_good;
 pub mod moving;
 mod place;
 mod trail;
@@ -23,10 +24,8 @@ use std::sync::atomic::AtomicBool;
 use zoneward_consensus::limits::MIRROR_LIST_MAX;
 use zoneward_consensus::mirrors::{Report, Version};
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::Kind;
 use zoneward_sectors::fsx::{self, Locked};
 use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_sectors::kernel::Status;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Scope;
@@ -93,6 +92,8 @@ pub struct Keep {
     pub newest: usize,
     /// Those of checkpoints before this one stay too.
     pub before_seq: u64,
+    /// So does the last good version of an alarm, whichever checkpoint it came from.
+    pub good: Option<LayerId>,
 }
 
 #[derive(Debug)]
@@ -160,7 +161,14 @@ impl Trees {
         }
         (self.intent_log.follows, self.intent_log.current) =
             (true, holds.map(|version| Content { version, is_built: false }));
+        self.intent_log.waits_in_turn = None;
         Ok(self.save()?)
+    }
+
+    /// Notes that only a person may take over in this turn.
+    pub fn wait_for_person(&mut self, turn: u64) -> Result<(), HomeError> {
+        self.intent_log.waits_in_turn = Some(turn);
+        self.save()
     }
 
     /// Ends the updates, before a program writes the folder. Older versions share files with it, so they must go.
@@ -190,18 +198,7 @@ impl Trees {
         let tree = self.followed()?.current()?;
         let differs = || MirrorError::Unfit(format!("the mirror {} differs from its backup", self.path().display()));
         let held = self.intent_log.current.ok_or_else(differs)?;
-        for entry in stored.entries(held.version)?.ok_or_else(differs)? {
-            stored.not_stopped()?;
-            let entry = entry?;
-            let is_as_stored = |now: Status| {
-                now.size == entry.meta.size
-                    && (!held.is_built || now.mtime == (entry.meta.mtime.secs, entry.meta.mtime.nanos))
-            };
-            if entry.meta.kind == Kind::File && !tree.status(&entry.path).is_some_and(is_as_stored) {
-                return Err(differs());
-            }
-        }
-        Ok(())
+        if stored.is_whole(&tree, held)? { Ok(()) } else { Err(differs()) }
     }
 
     fn followed(&self) -> Result<Place, MirrorError> {
@@ -294,16 +291,7 @@ impl Trees {
         let version = request.version;
         let held = self.intent_log.current.unwrap_or(Content { version, is_built: false });
         let aside = &mut updated.put_aside;
-        self.sort_spare(stored, place, aside)?;
-        let built = match build::build(stored, place, held, request, progress) {
-            // The newest files count more than older versions. Those from before a sudden change stay.
-            Err(e) if e.is_no_room() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {
-                self.tidy((stored, place), Keep { newest: 0, ..request.keep }, trail, aside)?;
-                self.sort_spare(stored, place, aside)?;
-                build::build(stored, place, held, request, progress)?
-            }
-            built => built?,
-        };
+        let built = self.build_next((stored, place), request, trail, progress, aside)?;
         let inode = place.next()?.inode()?;
         if let Some((written, step)) = built {
             trail.exchange(place.current()?.inode()?, inode, step);
@@ -329,6 +317,30 @@ impl Trees {
         Ok(())
     }
 
+    /// Builds a version in the next tree. On a full disk the older versions make room, except those from before an alarm.
+    fn build_next(
+        &mut self,
+        (stored, place): (&Stored<'_>, &Place),
+        request: &UpdateRequest,
+        trail: &mut Trail,
+        progress: &Progress,
+        aside: &mut Names,
+    ) -> Result<Option<(RestoreReport, Scope)>, MirrorError> {
+        let held = self.intent_log.current.unwrap_or(Content { version: request.version, is_built: false });
+        let build = |trees: &mut Self, aside: &mut Names| {
+            trees.sort_spare(stored, place, aside)?;
+            let kept = trees.older_with(place, request.version.layer)?;
+            build::build(stored, place, held, kept.as_ref().map(|(_, tree)| tree), request, progress)
+        };
+        match build(self, aside) {
+            Err(e) if e.is_no_room() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {
+                self.tidy((stored, place), Keep { newest: 0, ..request.keep }, trail, aside)?;
+                build(self, aside)
+            }
+            built => built,
+        }
+    }
+
     /// The layers that the trees are judged by.
     fn layers(&self, stored: &Stored<'_>) -> BTreeSet<LayerId> {
         let older = self.intent_log.older.iter().map(|older| older.content);
@@ -336,8 +348,8 @@ impl Trees {
         all.filter_map(|content| stored.layers(content.version)).flatten().copied().collect()
     }
 
-    /// Deletes the older trees of a folder that has become live.
-    pub fn clear(&mut self, zone: &Zone, progress: &Progress) -> Result<(), MirrorError> {
+    /// Deletes the older trees of a folder that has become live. Of the last `good` version, the files that differ stay.
+    pub fn clear(&mut self, zone: &Zone, good: Option<LayerId>, progress: &Progress) -> Result<(), MirrorError> {
         if self.intent_log.follows || self.intent_log.current.is_none() {
             return Ok(());
         }
@@ -345,8 +357,13 @@ impl Trees {
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
         self.sort_spare(&stored, &place, &mut Names::default())?;
         place.remove(NEXT)?;
-        self.tidy((&stored, &place), Keep::default(), &mut Trail::default(), &mut Names::default())?;
-        self.intent_log.current = None;
+        if let Some(good) = good {
+            self.detach_good(&stored, &place, good)?;
+        }
+        self.tidy((&stored, &place), Keep { good, ..Keep::default() }, &mut Trail::default(), &mut Names::default())?;
+        if self.intent_log.older.is_empty() {
+            self.intent_log.current = None;
+        }
         Ok(self.save()?)
     }
 
@@ -390,7 +407,8 @@ impl Trees {
     ) -> Result<(), MirrorError> {
         let (current, mut kept) = (place.current()?, 0);
         for Older { name, content, stage } in self.intent_log.older.clone() {
-            let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq;
+            let is_wanted =
+                kept < keep.newest || content.version.seq < keep.before_seq || Some(content.version.layer) == keep.good;
             let tree = place.older(&name)?;
             let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
             kept += usize::from(stays);

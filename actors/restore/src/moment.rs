@@ -1,7 +1,7 @@
 //! A time as a checkpoint: a private state has one in which each source is as it was then. So all readers of
 //! checkpoints read moments too.
 
-mod private;
+pub(crate) mod private;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -37,6 +37,9 @@ pub struct Taken {
     pub is_moment: bool,
     /// Nine in ten files of that backup are gone in the moment.
     pub is_emptied: bool,
+    /// The files of that backup that look ruined in the moment, if they are enough for an alarm.
+    #[serde(default)]
+    pub ruined: u64,
     /// The source had moved to another device by then. The moment is of the folder that stayed behind.
     #[serde(default)]
     pub is_stray: bool,
@@ -94,7 +97,7 @@ pub fn at(zone: &Zone, sources: &[SourceId], at_ms: u64, stop: &Arc<AtomicBool>)
     let (zone, changes) = open(zone)?;
     let (state, timeline, mut chosen, mut too_early) = (zone.state(), &changes.timeline, Vec::new(), None);
     for source in sources.iter().filter_map(|id| state.source_ever(*id)) {
-        let backups = backups_of(state, source.id);
+        let backups = state.readings(source.id);
         let before = backups.iter().rev().find(|(_, task)| task.as_of_ms <= at_ms);
         match (covering(state, timeline, source.id, at_ms), before) {
             (Some(choice), _) => chosen.push(choice),
@@ -151,14 +154,6 @@ pub(crate) fn open(zone: &Zone) -> Result<(Zone, Changes), ZoneError> {
     Ok((own, changes))
 }
 
-/// The readings of a source, oldest first, each in the first checkpoint that holds it.
-fn backups_of(state: &State, source: SourceId) -> Vec<(&Checkpoint, &Task)> {
-    let tasks = state.complete().into_iter().flat_map(|c| c.tasks.iter().map(move |task| (c, task)));
-    let mut all: Vec<_> = tasks.filter(|(_, task)| task.source == source && !task.layers.is_empty()).collect();
-    all.dedup_by_key(|(_, task)| task.as_of_ms);
-    all
-}
-
 fn of_run<'a>(state: &'a State, run: &'a Run, span: Span) -> Option<Choice<'a>> {
     let (checkpoint, task, _) = state.bases(run.source).into_iter().find(|found| found.2.id == run.base.id)?;
     Some(Choice { checkpoint, task, run: Some((run, span)) })
@@ -202,6 +197,7 @@ fn view(
     let mut doubts = if at_ms.is_none() { changes.timeline.doubts.clone() } else { Vec::new() };
     for Choice { checkpoint, task, run } in chosen {
         let (mut task, mut moment, mut is_emptied) = (task.clone(), None, false);
+        let mut ruined = 0;
         let log = task.base.as_ref().and_then(|base| base.log);
         let mut until_ms = log.map(|log| log.until_ms);
         if let Some((run, span)) = run {
@@ -224,6 +220,9 @@ fn view(
             }
             let gone = replayed.lines.iter().filter(|line| matches!(line, Line::Gone(_))).count() as u64;
             is_emptied = gone > task.stats.files / 2 && is_mostly_gone(zone, &task, &replayed.lines)?;
+            if let Some(source) = zone.state().source_ever(task.source) {
+                ruined = zoneward_backup::ruin::in_moments(zone, source, &task, &replayed.lines)?;
+            }
             private.add_layer(&mut task, changes, replayed.lines, stop)?;
         }
         task.as_of_ms = until_ms.map_or(task.as_of_ms, |until| at_ms.unwrap_or(until));
@@ -233,7 +232,17 @@ fn view(
         count_as_unread(&mut task, late_count, &late);
         let (source, seq, is_moment) = (task.source, checkpoint.seq, until_ms.is_some());
         let is_stray = run.is_some_and(|(run, _)| changes.timeline.is_stray(run, task.as_of_ms));
-        taken.push(Taken { source, at_ms: task.as_of_ms, seq, is_moment, is_emptied, is_stray, late_count, late });
+        taken.push(Taken {
+            source,
+            at_ms: task.as_of_ms,
+            seq,
+            is_moment,
+            is_emptied,
+            ruined,
+            is_stray,
+            late_count,
+            late,
+        });
         tasks.push(task);
     }
     tasks.sort_by_key(|task| task.source);

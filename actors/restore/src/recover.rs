@@ -12,6 +12,7 @@ mod adopt;
 mod alone;
 mod belief;
 mod found;
+mod kept;
 mod new_home;
 mod newest;
 pub mod not_back;
@@ -27,6 +28,7 @@ use zoneward_zone::errors::ZoneError;
 
 pub use alone::{History, Obstacle, WentOn, go_on_alone};
 pub use found::{Doubt, Found, Note};
+pub use kept::{KeptBackup, KeptBackups, kept_backups};
 pub use new_home::{Pending, finish, note_restored, pending, take_over};
 pub use newest::find;
 pub use reunite::Reunited;

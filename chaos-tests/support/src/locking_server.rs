@@ -97,6 +97,11 @@ impl Locking {
         self.ask("remove", json!([by, bucket, key, version])).map(|_| ())
     }
 
+    /// Puts junk over an object, with a node's credentials.
+    pub fn overwrite(&self, bucket: &str, key: &str) {
+        self.ask("overwrite", json!([bucket, key])).unwrap();
+    }
+
     /// Puts a mark before everything in a bucket, as somebody with a node's credentials would.
     pub fn hide_all(&self, bucket: &str) -> usize {
         let all = self.versions(bucket, "");

@@ -25,6 +25,7 @@ TRANSLATED = [
     "README",
     "docs/start",
     "docs/after-a-fire",
+    "docs/ransomware",
     "docs/home-server",
     "docs/install",
     "docs/backup",

@@ -66,6 +66,9 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::Journals { change: crate::journals::Change::Fold { checkpoint, .. } } => {
             state.checkpoints.contains_key(checkpoint)
         }
+        Command::AnswerAlarm { source, until_seq, .. } => {
+            !state.alarms().iter().any(|alarm| alarm.source == *source && alarm.seq <= *until_seq && alarm.stands())
+        }
         // Recording it twice does no harm.
         Command::Drilled { .. } | Command::Drills { .. } | Command::Continuous { .. } | Command::Journals { .. } => {
             false
@@ -109,6 +112,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             checkpoints.iter().all(|id| state.checkpoints.get(id).is_some_and(|c| c.forgotten.is_none()))
         }
         Command::SetTags { checkpoint, tags } => state.checkpoints.get(checkpoint).is_some_and(|c| c.tags == *tags),
+        Command::ConfirmRetention { confirmed, .. } => !state.policy.former.waits_for(confirmed),
         Command::SetRetention { rules } => state.policy.retention == *rules,
         Command::SetAutoPrune { on } => state.policy.auto_prune == *on,
         Command::SetGrace { grace_s, .. } => state.policy.grace_s == *grace_s,

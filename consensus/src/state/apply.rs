@@ -2,12 +2,14 @@
 //! nothing.
 
 mod adopt;
+mod alarms;
 pub(crate) mod authority;
 mod bucket_store;
 pub(crate) mod checkpoints;
 mod continuous;
 mod devices;
 mod forget;
+mod former_rules;
 mod journals;
 mod keyless;
 pub(crate) mod leases;
@@ -306,6 +308,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::Remember { checkpoints } => forget::remember(c, checkpoints),
         Command::SetTags { checkpoint, tags } => forget::set_tags(c, *checkpoint, tags),
         Command::SetRetention { rules } => forget::set_retention(c, rules.as_ref()),
+        Command::ConfirmRetention { confirmed, owner } => former_rules::confirm(c, confirmed, owner),
         Command::SetAutoPrune { on } => forget::set_auto_prune(c, *on),
         Command::SetGrace { grace_s, owner } => forget::set_grace(c, *grace_s, owner.as_ref()),
         Command::Credit { credit_ms } => forget::credit(c, *credit_ms),
@@ -353,6 +356,9 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::KeepMoments { seconds } => continuous::keep_moments(c, *seconds),
         Command::Drilled { source, seq, failure } => workloads::drilled(c, *source, *seq, failure.as_deref()),
         Command::Drills { source, change } => workloads::change_drills(c, *source, change),
+        Command::AnswerAlarm { source, until_seq, is_undone, owner } => {
+            alarms::answer(c, *source, *until_seq, *is_undone, owner.as_ref())
+        }
         Command::Journals { change } => journals::change(c, change),
         Command::Mirror { source, change } => mirrors::change(c, *source, change),
         Command::MoveSources { sources, to, how } => mirrors::move_sources(c, sources, *to, *how),
@@ -416,6 +422,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         overtaken: BTreeSet::new(),
         departure: None,
         reunion: None,
+        alarms: Vec::new(),
         journals: Default::default(),
     });
     c.rows.insert(Row::Zone);

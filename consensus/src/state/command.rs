@@ -570,6 +570,18 @@ pub enum Command {
         source: SourceId,
         change: crate::workloads::DrillsChange,
     },
+    /// Lets shorter rules count alone at once ([`crate::former_rules`]). Needs level 5, and a zone that has it.
+    ConfirmRetention {
+        confirmed: crate::former_rules::Confirmed,
+        owner: OwnerWord,
+    },
+    /// Says "that was me" of a source's alarms, or that its ruin is undone. Needs level 5, and a zone that has it.
+    AnswerAlarm {
+        source: SourceId,
+        until_seq: u64,
+        is_undone: bool,
+        owner: Option<OwnerWord>,
+    },
     /// Changes the records of journals, or folds some ([`crate::journals`]). Needs level 4, and a zone that has it.
     Journals {
         change: crate::journals::Change,

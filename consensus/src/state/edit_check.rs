@@ -12,7 +12,7 @@ use crate::policy::{Conditions, Limit, Policy, Schedule};
 use crate::users::User;
 
 /// Hashes plain values in a fixed order. Their JSON is the same on every node.
-fn digest(settings: &impl Serialize) -> Digest {
+pub(crate) fn digest(settings: &impl Serialize) -> Digest {
     // Values of these kinds always fit into JSON.
     sha256(&[&serde_json::to_vec(settings).unwrap_or_default()])
 }

@@ -147,6 +147,9 @@ pub struct Zone {
     /// The journals of continuous sources. Empty below feature level 4.
     #[serde(default, skip_serializing_if = "Journals::is_empty")]
     pub journals: Journals,
+    /// Oldest first. Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<crate::alarms::Alarm>,
 }
 
 /// A secret that some nodes hold and that is not in use yet.

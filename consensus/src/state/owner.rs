@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_base::crypto::verify_ed25519;
-use zoneward_base::ids::{CheckpointId, NodeId, ZoneId};
+use zoneward_base::ids::{CheckpointId, Digest, NodeId, SourceId, ZoneId};
 
 use crate::model::Zone;
 
@@ -29,6 +29,10 @@ pub enum Act<'a> {
     Grace { grace_s: u32 },
     /// Drops content, however much of it is dead.
     Prune { checkpoint: CheckpointId },
+    /// Says that the changes of a source, in the backups up to this number, were the owner's own.
+    Alarm { source: SourceId, until_seq: u64 },
+    /// Ends the wait of shorter rules, by [`crate::former_rules::Confirmed::digest`].
+    KeepLess { digest: Digest },
 }
 
 /// An [`Act`] as the state keeps it.
@@ -38,6 +42,8 @@ enum Done {
     Forget { checkpoints: Vec<CheckpointId>, now: bool },
     Grace { grace_s: u32 },
     Prune { checkpoint: CheckpointId },
+    Alarm { source: SourceId, until_seq: u64 },
+    KeepLess { digest: Digest },
 }
 
 /// A word that was used, with all that is needed to check it again.
@@ -55,6 +61,8 @@ impl UsedWord {
             Act::Forget { checkpoints, now } => Done::Forget { checkpoints: checkpoints.to_vec(), now },
             Act::Grace { grace_s } => Done::Grace { grace_s },
             Act::Prune { checkpoint } => Done::Prune { checkpoint },
+            Act::Alarm { source, until_seq } => Done::Alarm { source, until_seq },
+            Act::KeepLess { digest } => Done::KeepLess { digest },
         };
         Self { generation, act, word }
     }
@@ -64,6 +72,8 @@ impl UsedWord {
             Done::Forget { checkpoints, now } => Act::Forget { checkpoints, now: *now },
             Done::Grace { grace_s } => Act::Grace { grace_s: *grace_s },
             Done::Prune { checkpoint } => Act::Prune { checkpoint: *checkpoint },
+            Done::Alarm { source, until_seq } => Act::Alarm { source: *source, until_seq: *until_seq },
+            Done::KeepLess { digest } => Act::KeepLess { digest: *digest },
         }
     }
 
@@ -97,6 +107,15 @@ fn numbered(zone: ZoneId, generation: u32, number: u64, act: Act<'_>, expires_ms
         Act::Prune { checkpoint } => {
             out.push(3);
             out.extend_from_slice(&checkpoint.0);
+        }
+        Act::Alarm { source, until_seq } => {
+            out.push(4);
+            out.extend_from_slice(&source.0);
+            out.extend_from_slice(&until_seq.to_le_bytes());
+        }
+        Act::KeepLess { digest } => {
+            out.push(5);
+            out.extend_from_slice(&digest.0);
         }
     }
     out

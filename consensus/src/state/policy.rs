@@ -8,6 +8,7 @@ use zoneward_base::ids::{NodeId, SourceId};
 
 use crate::audits::Audits;
 use crate::bucket_store::BucketStore;
+use crate::former_rules::FormerRules;
 use crate::model::{CheckpointKind, Source};
 use crate::names::Mapped;
 use crate::retention_rules::Rules;
@@ -38,6 +39,9 @@ pub struct Policy {
     /// Seconds for which the moments of continuous sources are kept. `None` is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_moments_s: Option<u32>,
+    /// Settings that kept more, and still count. Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "FormerRules::is_empty")]
+    pub former: FormerRules,
     /// The grace, in seconds of credited time, in which a forgotten checkpoint can be taken back.
     #[serde(default = "grace_s")]
     pub grace_s: u32,
@@ -182,6 +186,7 @@ impl Default for Policy {
             retention: None,
             auto_prune: false,
             keep_moments_s: None,
+            former: FormerRules::default(),
             grace_s: grace_s(),
             maintenance: BTreeMap::new(),
             store: None,

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
+use crate::alarms::{AlarmCause, Evidence, Finding};
 use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState, TaskStats};
 use crate::planted::{Bug, planted};
 
@@ -51,6 +52,8 @@ pub enum Hold {
     Much { gone: u64, of: u64 },
     /// The checkpoint is from before a sudden change of this source, and pinned.
     Pinned(Sudden),
+    /// An alarm of this source holds the checkpoint.
+    Alarm(SourceId),
 }
 
 /// A checkpoint in which most files of a source changed at once. An intruder's encryption looks like that, and so does
@@ -79,7 +82,13 @@ pub const MOST_GONE: &str = "most stored files are gone: ";
 pub const MOST_CHANGED: &str = "most stored data has changed or gone: ";
 
 fn changed(_: &Checkpoint, t: &Task) -> Option<(u64, u64)> {
-    most_changed(&t.stats)
+    match t.stats.finding.as_deref() {
+        Some(Finding::Undone) => None,
+        Some(Finding::Suspect { evidence: Evidence { cause: AlarmCause::Changed, files, of }, .. }) => {
+            Some((*files, *of))
+        }
+        _ => most_changed(&t.stats),
+    }
 }
 
 /// The files that a task found changed, or removed while others were added, and all files; if those are most.
@@ -129,15 +138,28 @@ fn changes(state: &State, figures: impl Fn(&Checkpoint, &Task) -> Option<(u64, u
     all
 }
 
-/// The checkpoints that only the owner may forget, each with its change. Every release must find the same ones, so files
-/// that only vanished pin nothing, and neither do dumps and images.
-pub fn pinned(state: &State) -> BTreeMap<CheckpointId, Sudden> {
-    before(state, changes(state, |c, t| changed(c, t).filter(|_| counts_files(state, t))))
+/// The checkpoints that only the owner may forget, each with its reason. Every release must find the same ones, so without
+/// a record of their alarm, files that only vanished pin nothing, and neither do dumps and images.
+pub fn pinned(state: &State) -> BTreeMap<CheckpointId, Hold> {
+    let mut all = BTreeMap::new();
+    for alarm in state.alarm_records() {
+        all.extend(alarm.held.iter().map(|id| (*id, Hold::Alarm(alarm.source))));
+    }
+    let changes = changes(state, |c, t| if counts_files(state, t) { changed(c, t) } else { None });
+    all.extend(before(state, changes).into_iter().map(|(id, change)| (id, Hold::Pinned(change))));
+    all
 }
 
-/// The checkpoints that every rule keeps, each with its change.
+/// The checkpoints before sudden changes. Every rule keeps them.
 pub fn spared(state: &State) -> BTreeMap<CheckpointId, Sudden> {
     before(state, sudden(state))
+}
+
+/// The further checkpoints that every rule keeps for alarms. A sudden change would end with the checkpoint that shows it.
+pub fn held_for_alarms(state: &State) -> BTreeSet<CheckpointId> {
+    let suspect = BTreeSet::from_iter(sudden(state).iter().map(|change| change.seq));
+    let showing = state.checkpoints.values().filter(|c| suspect.contains(&c.seq)).map(|c| c.id);
+    state.alarm_records().flat_map(|alarm| &alarm.held).copied().chain(showing).collect()
 }
 
 fn before(state: &State, changes: Vec<Sudden>) -> BTreeMap<CheckpointId, Sudden> {
@@ -212,8 +234,8 @@ pub fn held_back(state: &State, ids: &[CheckpointId]) -> Option<Hold> {
     let of = |which: &dyn Fn(&&Checkpoint) -> bool| state.checkpoints.values().filter(which).collect::<Vec<_>>();
     let stays = of(&stays);
     let pinned = pinned(state);
-    if let Some(change) = ids.iter().find_map(|id| pinned.get(id)) {
-        return Some(Hold::Pinned(*change));
+    if let Some(hold) = ids.iter().find_map(|id| pinned.get(id)) {
+        return Some(hold.clone());
     }
     last_verified(state, &of(&goes), &stays).map(Hold::LastVerified).or_else(|| much(state, &stays))
 }

@@ -120,8 +120,10 @@ fn is_a_persons(command: &Command) -> bool {
             | SetWriteOnly { .. }
             | SetTags { .. }
             | SetRetention { .. }
+            | ConfirmRetention { .. }
             | SetAutoPrune { .. }
             | KeepMoments { .. }
+            | AnswerAlarm { .. }
             | Drills { change: crate::workloads::DrillsChange::Switch { .. }, .. }
             | SetGrace { .. }
             | SetAudits { .. }

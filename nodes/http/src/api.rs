@@ -7,6 +7,7 @@
 
 pub(crate) mod actions;
 mod activity;
+mod alarms;
 mod asker;
 mod backups;
 mod browsers;

@@ -16,6 +16,7 @@ macro_rules! say {
 
 mod account;
 mod activity;
+mod alarm;
 mod assets;
 pub mod assistant;
 mod audit_log;
@@ -77,6 +78,7 @@ fn configure(config: &mut ServiceConfig) {
     config.service((browsers::lock, browsers::sign_out));
     config.service((account::show, account::change, account::sign_out, audit_log::show)).configure(people::configure);
     setup::configure(config);
+    config.service((alarm::show, alarm::archive, alarm::that_was_me));
     config.service((moments::show, jobs::begin, jobs::show, jobs::stop));
     config.service((checks::show, checks::act, checks::set_audits, phones::show, phones::let_in, phones::close));
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
@@ -105,6 +107,7 @@ fn examples() -> Vec<Example> {
     let all: [Vec<Example>; _] = [
         // One line for each page.
         account::examples(),
+        alarm::examples::all(),
         browsers::examples(),
         assistant::examples(),
         checks::examples(),

@@ -12,6 +12,7 @@
 //! | [`retention`] | forgetting, taking back and tagging checkpoints, and the rules of what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
 //! | [`restore`], [`workloads`] | restores of files; restores, starts and drills of databases and machines |
+//! | [`alarms`] | the warning of suspect files, and the two answers to it: "undo it" and "that was me" |
 //! | [`init`], [`recover`] | making a zone, and bringing a lost one back |
 //! | [`users`], [`tokens`], [`dfs`] | people, their tokens, and names that lie at different places on different nodes |
 //! | [`check`] | recording what a check has found |
@@ -35,6 +36,7 @@
 
 pub mod activity_log;
 pub mod advice;
+pub mod alarms;
 pub mod backups;
 pub mod bucket_store;
 pub mod channels;

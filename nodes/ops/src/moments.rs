@@ -12,8 +12,8 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_zone::paths::absolute;
 
 use self::typed_time::exact;
-use crate::errors::{Failure, table};
-use crate::units::{show_path, utc_time};
+use crate::errors::{Failure, table, typed};
+use crate::units::{count, show_path, utc_time};
 pub use zoneward_restore::when::When;
 
 /// The state that a checkpoint's name means, alone or with a time.
@@ -44,6 +44,8 @@ pub struct TakenView {
     pub moment: bool,
     #[serde(skip)]
     pub is_emptied: bool,
+    /// Files of that backup that look ruined in the moment, if they are enough for an alarm.
+    pub ruined: u64,
     #[serde(skip)]
     pub is_stray: bool,
     /// Files whose last change the moment lacks, and the first of them.
@@ -66,6 +68,7 @@ impl TakenView {
                 checkpoint: t.seq,
                 moment: t.is_moment,
                 is_emptied: t.is_emptied,
+                ruined: t.ruined,
                 is_stray: t.is_stray,
                 late_count: t.late_count,
                 late,
@@ -94,7 +97,15 @@ impl TakenView {
         let source = &self.source;
         let stray = format!("this moment of {source} is from its former device. Another one had taken over by then");
         let late = self.late.iter().map(|path| format!("this moment lacks the last change of {path}"));
-        self.is_stray.then_some(stray).into_iter().chain(late)
+        let mut all = Vec::from_iter(self.is_stray.then_some(stray));
+        if self.ruined > 0 {
+            all.push(format!(
+                "this moment of {source} has files that look ruined, as by ransomware: {}",
+                count(self.ruined)
+            ));
+            all.push(format!("to get their good versions: zoneward undo {}", typed(source)));
+        }
+        all.into_iter().chain(late)
     }
 }
 

@@ -2,10 +2,11 @@
 //! rules.
 //!
 //! A round has two pure steps. [`cases`] enters the troubles into the state, and [`letters`] finds what each channel is
-//! owed. Nothing is queued: a message that did not arrive is made anew from the state. [`Notifier`] runs the rounds of a
+//! owed. [`changes`] of settings are cases too. No message is queued: a message that did not arrive is made anew from the state. [`Notifier`] runs the rounds of a
 //! daemon, and [`Watch`] those of a target server.
 
 mod cases;
+pub(crate) mod changes;
 mod clock;
 mod letters;
 mod message;
@@ -16,9 +17,10 @@ mod server;
 #[cfg(test)]
 mod tests;
 
+pub use self::changes::has_untold_changes;
 pub use self::letters::test_is_well;
 pub use self::message::{Sender, failure_message, test_message};
 pub use self::notifier::Notifier;
 pub(crate) use self::notifier::sleeps;
-pub use self::round::without_daemon;
+pub use self::round::{changes_without_daemon, without_daemon};
 pub use self::server::Watch;

@@ -10,6 +10,7 @@ mod judge;
 mod moved_in;
 pub mod notes;
 pub mod rest;
+pub mod ruin;
 pub mod slips;
 pub mod target;
 
@@ -182,6 +183,9 @@ pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person
     judge::judge(person, search, is_list, known, &found)?;
     if let Some(checkpoint) = search.gaps_of.and_then(|text| found.state.find_checkpoint(text).ok()) {
         judge::tell_gap(person, &found.state, checkpoint, &found.at_hand);
+        for name in ruin::foretell(person, &found.state, checkpoint) {
+            person.warn(&format!("or keep all later work, and type after the recovery: zoneward undo {name}"));
+        }
     }
     Ok(Seen { target, place, chosen, found })
 }

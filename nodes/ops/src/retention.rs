@@ -1,6 +1,7 @@
 //! The operations that decide which checkpoints stay, and advice on making room.
 
 mod forget;
+pub mod former;
 pub mod freed;
 mod halves;
 mod owner;
@@ -16,10 +17,11 @@ use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use crate::Context;
 use crate::errors::Failure;
+use crate::notices::changes::{self, ChangeKind};
 pub use forget::{Forget, Plan, Selection, forget, plan, undelete};
 pub use owner::{Unlock, owner_word};
 pub use rules::{SetRetention, set};
-pub use tags::{Tags, check_tags, tag};
+pub use tags::{Tags, check_tags, tag, tag_as_owner};
 
 /// The rules that `init` offers.
 pub fn standard() -> Rules {
@@ -62,6 +64,18 @@ fn in_grace(state: &State) -> Vec<CheckpointId> {
     let over = over(state);
     let all = state.complete().into_iter();
     all.filter(|c| c.forgotten.is_some() && !over.contains(&c.id)).map(|c| c.id).collect()
+}
+
+/// Graces and waits count from the credited time, which only a daemon keeps up by itself.
+fn credit_time(cx: &Context) -> Result<(), Failure> {
+    if cx.has_workers() { Ok(()) } else { cx.with_zone(zoneward_backup::work::foreground::credit_time) }
+}
+
+/// Has the channels told of a change to these checkpoints.
+fn tell(cx: &Context, kind: ChangeKind, ids: &[CheckpointId]) {
+    let mut seqs = Vec::from_iter(records(&cx.state(), ids).map(|c| c.seq));
+    seqs.sort_unstable();
+    changes::note(cx, kind, seqs.iter().map(u64::to_string).collect());
 }
 
 /// Proposes commands. The first one counts only while its checkpoint is as it was seen.

@@ -18,6 +18,7 @@ use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 use zoneward_zone::clock::now_ms;
 
 use crate::errors::{Failure, table, typed};
+use crate::notices::changes::{self, ChangeKind};
 use crate::units::show_path;
 use crate::window::{parse_window, show_window};
 use crate::{Context, Outcome};
@@ -79,6 +80,9 @@ pub fn set(cx: &Context, request: SetSchedule) -> Result<Outcome<Option<Schedule
     let command = Command::PutSchedule { name: name.clone(), schedule };
     crate::sources::devices::demand_level(cx, &state, &command, what)?;
     let state = cx.propose_if(seen, command)?;
+    if let Some(old) = &old {
+        tell(cx, &state, &name, old);
+    }
     let mut warnings = old.as_ref().map(|old| dropped_sources(&state, &name, old)).unwrap_or_default();
     warnings.extend(steps);
     if stays_paused {
@@ -91,7 +95,22 @@ pub fn set(cx: &Context, request: SetSchedule) -> Result<Outcome<Option<Schedule
 pub fn remove(cx: &Context, name: &str, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
     let old = known(&cx.state(), name)?.clone();
     let state = cx.propose_if(seen, Command::RemoveSchedule { name: name.to_owned() })?;
+    tell(cx, &state, name, &old);
     Ok(Outcome::with_warnings((), dropped_sources(&state, name, &old)))
+}
+
+/// Has the channels told if a schedule may make fewer backups than it did. One that runs once a year is as good as paused.
+fn tell(cx: &Context, state: &State, name: &str, old: &Schedule) {
+    if !old.makes_backups() {
+        return;
+    }
+    let kind = match state.policy.schedules.get(name).filter(|new| new.makes_backups()) {
+        None => ChangeKind::ScheduleStopped,
+        Some(new) if new.cron != old.cron || new.window != old.window => ChangeKind::ScheduleChanged,
+        Some(new) if state.sources.values().any(|s| old.covers(s) && !new.covers(s)) => ChangeKind::ScheduleChanged,
+        Some(_) => return,
+    };
+    changes::note(cx, kind, vec![name.to_owned()]);
 }
 
 fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {

@@ -42,9 +42,6 @@ pub(crate) use self::store::unsaved_buckets;
 pub use self::view::TroubleView;
 use crate::units::show_path;
 
-/// The tag by which a person says that a checkpoint's sudden changes were their own. It ends the alarm and frees nothing.
-pub(crate) const THAT_WAS_ME: &str = "that-was-me";
-
 /// From the end of a working day to the next morning.
 const NIGHT_MS: u64 = 16 * 3_600_000;
 

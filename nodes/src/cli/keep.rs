@@ -92,8 +92,9 @@ pub enum RetentionCommand {
         /// Time in which `undelete` can bring back forgotten backups [initially: 7d]
         #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
         grace: Option<u32>,
-        /// Confirm as the owner (asks for the passphrase). Needed to make that time shorter
-        #[arg(long, requires = "grace")]
+        /// Confirm as the owner (asks for the passphrase). Needed to make that time shorter. Without the passphrase,
+        /// former rules that keep more still count for 30 days
+        #[arg(long)]
         owner: bool,
     },
     /// Remove the rules. All backups are kept then

@@ -51,6 +51,9 @@ pub enum MirrorCommand {
         /// Go on with the files of this backup [default: the newest that can be fetched]
         #[arg(long, value_name = "BACKUP")]
         checkpoint: Option<String>,
+        /// Go on with the last moment, even if its files look ruined
+        #[arg(long, conflicts_with = "checkpoint")]
+        newest: bool,
         /// Do it. Without this, nothing is changed
         #[arg(long)]
         apply: bool,

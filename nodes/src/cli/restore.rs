@@ -188,6 +188,10 @@ pub struct MountArgs {
     pub allow_other: bool,
 }
 
+/// The options of `recover` that make or change a home, or choose among heads.
+const NOT_WITH_KEPT: [&str; 9] =
+    ["in_place", "state_only", "salvage", "head", "node_name", "finish", "rest", "give_up", "yes"];
+
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     /// Target of the lost zone: a path, file:///path, s3://host/bucket/folder, … Leave it out to continue an
@@ -235,6 +239,13 @@ pub struct RecoverArgs {
     /// Take the files straight from the sectors, and make no home. Use this if the zone's system data is destroyed
     #[arg(long, requires_all = ["target", "to"], conflicts_with_all = ["in_place", "state_only", "list", "only", "checkpoint", "head"])]
     pub salvage: bool,
+    /// List the deleted backups that a target server or a locked bucket still keeps, or restore one with --to. Neither
+    /// the target nor this home is changed
+    #[arg(long, conflicts_with_all = NOT_WITH_KEPT)]
+    pub kept: bool,
+    /// With --kept: take the target as it was at this time, as in 'yesterday 18:00' or '2h ago'
+    #[arg(long, value_name = "TIME", requires = "kept", conflicts_with_all = NOT_WITH_KEPT, value_parser = zoneward_ops::moments::typed_time::parse)]
+    pub at: Option<u64>,
     /// Absolute path to restore in this run, with everything below it (repeatable). Use this for what you need first
     #[arg(long, value_name = "PATH")]
     pub only: Vec<PathBuf>,

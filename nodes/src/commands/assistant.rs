@@ -7,6 +7,7 @@ mod first;
 mod kit;
 mod loss;
 mod rest;
+mod ruin;
 
 use std::ffi::OsStr;
 use std::fs::File;

@@ -27,6 +27,11 @@ fn owner_keys(g: &Global) -> impl Fn(&Zone) -> Result<OwnerKeys, Failure> {
     |zone| Ok(unlock(g, zone)?.keys)
 }
 
+/// Whether [`owner_keys`] would ask no question.
+fn is_at_hand(g: &Global) -> bool {
+    crate::passphrase::is_given(g.passphrase_file.as_deref(), super::keys::VARIABLE)
+}
+
 fn find(state: &State, names: &[String]) -> Result<Vec<CheckpointId>, Failure> {
     let mut out = Vec::new();
     for name in names {

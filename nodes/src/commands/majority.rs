@@ -91,6 +91,7 @@ pub(super) fn changes_the_zone(command: &Command) -> bool {
         Command::Forget(a) => a.apply,
         Command::Prune(a) => a.apply,
         Command::Rollback(a) => a.apply && a.checkpoint.is_some(),
+        Command::Undo(a) => a.that_was_me,
         Command::Undelete(_) | Command::Tag(_) => true,
         Command::Retention(c) => !matches!(c, RetentionCommand::Show),
         Command::Schedule(c) => !matches!(c, ScheduleCommand::Ls),

@@ -12,7 +12,9 @@ use zoneward_consensus::mirrors::{How, Version};
 use zoneward_consensus::model::{Source, State};
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::escape::one_line;
-use zoneward_ops::mirrors::{self, AddMirror, MirrorView, MoveView, Moved, SettingsChange, Takeover, Watch};
+use zoneward_ops::mirrors::{
+    self, AddMirror, FolderState, MirrorView, MoveView, Moved, SettingsChange, Takeover, Watch,
+};
 use zoneward_ops::status::Status;
 use zoneward_ops::units::{bytes, count, local_time, plural, show_path, shown};
 use zoneward_ops::{Context, Outcome};
@@ -65,9 +67,9 @@ pub fn mirror(g: &Global, out: Out, command: MirrorCommand) -> Result<i32, Failu
             let moved = watched(g, zone, |cx, watch| mirrors::switch(cx, (&sources, to, How::Switch), watch))?;
             return Ok(tell_moved(out, zone.state(), &moved, to, true));
         }
-        MirrorCommand::Takeover { sources, checkpoint, apply } => {
+        MirrorCommand::Takeover { sources, checkpoint, newest, apply } => {
             let checkpoint = checkpoint.map(|text| zone.state().find_checkpoint(&text).map(|c| c.id)).transpose()?;
-            let request = Takeover { sources: find_all(zone, &sources)?, checkpoint, apply };
+            let request = Takeover { sources: find_all(zone, &sources)?, checkpoint, newest, apply };
             let moved = watched(g, zone, |cx, watch| mirrors::takeover(cx, &request, watch))?;
             return Ok(tell_moved(out, zone.state(), &moved, zone.node(), apply));
         }
@@ -198,13 +200,33 @@ fn tell_moved(out: Out, state: &State, moved: &[Moved], to: NodeId, applied: boo
             (false, true) => format!("{path} would be live on {device}, as it was at its last moment, {time}"),
         });
         let as_of = zoneward_ops::units::utc_time(as_of_ms);
-        all.push(json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment}));
+        let mut row = json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment});
+        if let Some(suspect) = &one.suspect {
+            let good = suspect.good.map(|good| good.seq);
+            let cause = suspect.alarm.as_ref().map(|alarm| alarm.evidence.cause);
+            row["suspect"] = json!({"alarm": cause, "ruined_in_moments": suspect.ruined_in_moments, "good_seq": good});
+            if !applied {
+                offer_both(out, &typed(&path), good);
+            }
+        }
+        all.push(row);
     }
-    if !applied {
+    if !applied && moved.iter().any(|one| one.suspect.is_some()) {
+        out.say("make sure that the other device is off, then choose");
+    } else if !applied {
         out.say("later work stays on the other device. Make sure that it is off, then add --apply");
     }
     out.json(&json!({"schema": "zoneward.move/1", "applied": applied, "device": device, "sources": all}));
     exit::OK
+}
+
+fn offer_both(out: Out, folder: &str, good: Option<u64>) {
+    if let Some(seq) = good {
+        out.say(format!(
+            "for the last good backup, without later work: zoneward mirror takeover {folder} --checkpoint {seq} --apply"
+        ));
+    }
+    out.say(format!("for the newest files, with the suspect ones: zoneward mirror takeover {folder} --newest --apply"));
 }
 
 fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
@@ -258,7 +280,14 @@ fn list(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
         let note = |text: String| out.answer(format!("  {}", listed(&one_line(&text))));
         folder.why.iter().cloned().for_each(note);
         folder.auto_seconds.iter().for_each(|seconds| note(format!("--auto {seconds}")));
-        folder.kept.iter().for_each(|kept| note(format!("backup {} is kept in {}", kept.seq, typed(&kept.path))));
+        for kept in &folder.kept {
+            note(match folder.state {
+                FolderState::Live => {
+                    format!("the files that were different in backup {} are kept in {}", kept.seq, typed(&kept.path))
+                }
+                _ => format!("backup {} is kept in {}", kept.seq, typed(&kept.path)),
+            });
+        }
         folder.put_aside.iter().for_each(|path| note(format!("in no backup, and put aside: {}", typed(path))));
     }
     for MoveView { source, from, to, at_ms, how, .. } in &moves {

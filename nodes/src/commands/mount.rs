@@ -26,7 +26,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::home::{real, target_around};
 use zoneward_zone::log::chain;
 
-use super::stored_names::{is_for_person, tell_taken, warn_of_moments};
+use super::stored_names::{is_for_person, tell_taken, warn_of_alarms, warn_of_moments};
 use super::{Purpose, damage, open_for};
 use crate::cli::{Global, MountArgs};
 use crate::output::Out;
@@ -115,6 +115,9 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
         }
         None => zone,
     };
+    if let Some(newest) = shown_all.last() {
+        warn_of_alarms(out, &zone, newest.checkpoint, &[], Reach::All)?;
+    }
     for t in zone.unreachable() {
         out.warn(format!("target {} cannot be reached: data that only this target has cannot be read", t.name));
     }

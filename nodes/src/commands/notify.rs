@@ -86,6 +86,27 @@ pub fn after_backup(g: &Global, out: Out, a: &BackupArgs, failure: Option<&Failu
     }
 }
 
+/// Tells of what a command has changed. A daemon sends that itself, but the other devices get it now: it may be stopped next.
+pub fn after_change(g: &Global) {
+    let tell = || -> Result<(), Failure> {
+        let dir = home(g)?;
+        if !notices::has_untold_changes(&DeliveryFile::of_home(&dir).read()?) {
+            return Ok(());
+        }
+        if let Some(daemon) = serving(g) {
+            return daemon.send(Method::POST, "/local/notices", &()).map(drop).map_err(node::client_failed);
+        }
+        let zone = Zone::read_only_without_targets(&dir)?;
+        for (name, why) in notices::changes_without_daemon(&zone, &zoneward_ops::interrupt::stop())? {
+            g.out().warn(format!("a notice did not arrive through {name}: {why}"));
+        }
+        Ok(())
+    };
+    if let Err(f) = tell() {
+        g.out().warn(format!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+    }
+}
+
 /// Who has the channels after an exchange.
 enum Reach {
     NoDaemon,

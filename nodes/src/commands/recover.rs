@@ -1,5 +1,6 @@
 //! `recover`: a zone that was lost comes back on this machine, from one target and the owner's keys.
 
+mod kept;
 mod list;
 pub(super) mod page;
 mod place;
@@ -40,6 +41,15 @@ use crate::output::Out;
 use crate::passphrase;
 
 pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
+    if a.kept {
+        return kept::recover(&Terminal { g, out, a: Some(a) }, a);
+    }
+    let ended = recover_zone(g, out, a);
+    kept::advise(out, a, &ended);
+    ended
+}
+
+fn recover_zone(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     let dir = &home(g)?;
     let person = &Terminal { g, out, a: Some(a) };
     if let Some(names) = &a.rest {
@@ -81,9 +91,12 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         );
         return person.begin(recover::exit_of(recovered.doubt));
     }
-    let options =
-        Options { as_stored: a.as_stored, owners_by_name: a.owners_by_name, verify: a.verify, ..Options::default() };
+    let options = options(a);
     recover::files(recovered, &Files { checkpoint: &a.checkpoint, only: &a.only, to: a.to.as_deref(), options }, person)
+}
+
+fn options(a: &RecoverArgs) -> Options {
+    Options { as_stored: a.as_stored, owners_by_name: a.owners_by_name, verify: a.verify, ..Options::default() }
 }
 
 /// A person at a terminal, or a script.

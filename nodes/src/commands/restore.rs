@@ -234,7 +234,7 @@ fn count(zone: &Zone, plan: &Plan, progress: &Progress, meter: &Meter, ended: &A
 }
 
 /// Shows a path of a report. Paths of a restore in place begin with `/`.
-fn shown(path: &[u8], in_place: bool) -> String {
+pub(super) fn shown(path: &[u8], in_place: bool) -> String {
     if in_place && !path.starts_with(b"/") && split(path).is_none() && !path.starts_with(b"dfs://") {
         show_path(&[b"/", path].concat())
     } else {

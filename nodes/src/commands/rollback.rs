@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, count, show_path};
 use zoneward_ops::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
+use zoneward_ops::{alarms, backups};
 use zoneward_restore::rollback::{self, Done, IntentLog, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_sectors::restore::Progress;
 use zoneward_zone::Zone;
@@ -79,6 +79,10 @@ fn to_checkpoint(
         return if same && apply { go_on(g, out, zone, &mut j, false) } else { Err(refuse_second(&j)) };
     }
     let seen = rollback::outlook(zone, id).map_err(failure)?;
+    let sources = Vec::from_iter(seen.planned.iter().filter_map(|it| zone.state().source_ever(it.swap.source)));
+    for line in alarms::warnings(zone.state(), zone.node(), id, &sources) {
+        out.warn(line);
+    }
     if !apply {
         report::outlook(out, zone, &seen);
         return Ok(0);

@@ -141,6 +141,7 @@ pub fn salvage(g: &Global, out: Out, zone: &Zone, to: &Path) -> Result<i32, Fail
                 code = code.max(then.exit(exit::OK));
                 restore_listed(g, out, then.zone(zone), spot.checkpoint, &source, to)?
             } else {
+                super::stored_names::warn_of_alarms(out, zone, checkpoint.id, &path_of(&source), Reach::One)?;
                 restore_listed(g, out, zone, checkpoint.id, &source, to)?
             };
             code = code.max(ended);

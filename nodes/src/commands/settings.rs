@@ -14,6 +14,7 @@ use crate::cli::{Command, NotifyCommand, SourceCommand, ZoneCommand};
 /// Whether a command may change settings, and does not write system data by itself.
 pub(super) fn may_change(command: &Command) -> bool {
     match command {
+        Command::Undo(a) => a.apply || a.that_was_me,
         Command::Backup(_) | Command::Forget(_) | Command::Prune(_) | Command::Rollback(_) | Command::Undelete(_) => {
             false
         }
@@ -21,6 +22,15 @@ pub(super) fn may_change(command: &Command) -> bool {
         Command::Source(SourceCommand::Allow { .. }) | Command::Zone(ZoneCommand::Upgrade) => true,
         Command::Notify(a) => !matches!(a.command, NotifyCommand::Ls | NotifyCommand::Test { .. }),
         command => changes_the_zone(command),
+    }
+}
+
+/// Whether a command may make a change of which the channels are told.
+pub(super) fn may_be_told(command: &Command) -> bool {
+    match command {
+        Command::Forget(a) => a.apply,
+        Command::Notify(a) if a.data.is_some() => false,
+        command => may_change(command),
     }
 }
 

@@ -205,6 +205,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
         plural(copies, "backup sector", "backup sectors"),
         plural(state.targets.len() as u64, "target", "targets")
     ));
+    out.extend(zoneward_ops::retention::former::lines(state));
     out.extend(look.room.iter().cloned());
     out.extend(zone.borrowed_lines());
     out.extend(alone::older_keys(zone));

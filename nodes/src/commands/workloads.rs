@@ -41,6 +41,12 @@ fn has_no_place(stored: &str) -> bool {
     stored.starts_with("disk://") || stored.starts_with("vm://")
 }
 
+/// Whether a disk's source still reads another image or device, which may hold an older copy.
+fn has_other_disk(source: &zoneward_consensus::model::Source, into: &str) -> bool {
+    let Some(Ok(own)) = source.reading.from.as_ref().map(std::fs::canonicalize) else { return false };
+    source.path.starts_with(b"disk://") && std::fs::canonicalize(into).is_ok_and(|restored| restored != own)
+}
+
 fn name_in(spot: &Spot) -> String {
     spot.path.as_deref().map(|path| path.to_string_lossy().into_owned()).unwrap_or_default()
 }
@@ -75,6 +81,8 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
     let (mut code, mut answer) =
         (then.exit(exit::OK), then.added_to(json!({"schema": "zoneward.load/1", "into": into})));
     let whole = zone.state().sources.values().find(|s| s.path == stored.as_bytes() && a.table.is_none()).map(|s| s.id);
+    let is_beside =
+        whole.and_then(|id| zone.state().sources.get(&id)).is_some_and(|source| has_other_disk(source, into));
     // A machine may fill for hours. Backups go on meanwhile.
     drop((then, zone));
     let (made, users) = match restored? {
@@ -101,7 +109,10 @@ pub fn restore_into(g: &Global, out: Out, mut zone: Zone, a: &RestoreArgs, into:
             (all.into_iter().map(|(name, _)| name).collect(), Vec::new())
         }
     };
-    note_restored(&home(g)?, whole.filter(|_| code == exit::OK && (into == stored || has_no_place(stored))));
+    note_restored(
+        &home(g)?,
+        whole.filter(|_| code == exit::OK && (into == stored || (has_no_place(stored) && !is_beside))),
+    );
     let seconds = started.elapsed().as_secs_f64();
     if !users.is_empty() {
         out.say(format!("these users were missing, and are back: {}", one_line(&users.join(", "))));

@@ -1,6 +1,7 @@
 //! The REST API of a real daemon, over real connections.
 
 mod activity;
+mod alarms;
 mod assistant;
 mod backups;
 mod changes;

@@ -7,7 +7,7 @@ use serde_json::json;
 use zoneward::daemon::client::Client;
 use zoneward_zone::device_records::DeviceRecords;
 
-use crate::support::{Bench, Terminal, Zone, assert_same, fill_round, target_server, text, words_in};
+use crate::support::{Bench, Terminal, Zone, assert_same, fill_round, letters, target_server, text, words_in};
 
 /// Waits until the records on the first device have the consent to so many sources, as they are now.
 fn await_consent(zone: &Zone, sources: usize) {
@@ -148,4 +148,28 @@ fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
     zone.ok(2, &["backup"]);
     crate::support::until("both lists are empty", || [0, 2].iter().all(|i| list(&zone, *i) == json!([])).then_some(()));
     assert_eq!(zone.nodes(0).len(), 2);
+}
+
+#[test]
+fn the_heir_of_a_ruined_device_is_offered_the_undo() {
+    let mut zone = Zone::two("laptop").apart();
+    let folder = zone.path("letters");
+    fs::create_dir(&folder).unwrap();
+    letters::write(&folder);
+    zone.ok(1, &["backup", folder.to_str().unwrap()]);
+    letters::ruin(&folder, 0..30);
+    zone.ok(1, &["backup"]);
+    await_consent(&zone, 1);
+    zone.kill(1);
+    fs::remove_dir_all(&folder).unwrap();
+    zone.ok(0, &["node", "mark-faulty", "laptop"]);
+    let (code, mut invite) = zone.invite(0, "laptop", &["--as", "laptop"]);
+    let mut person = Terminal::start(zone.command(2, &["join", "--restore", &code]));
+    for question in ["allow these commands", "their good versions?"] {
+        person.between(question, "[y/N]");
+        person.type_line("y");
+    }
+    person.between("the alarm has ended", "nothing is left");
+    assert!(person.exit_code() == Some(0) && invite.wait().unwrap().success());
+    assert_eq!(letters::readable(&folder), 100);
 }

@@ -3,6 +3,7 @@
 mod faults;
 mod focus;
 mod moves;
+mod ruin;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -20,6 +20,21 @@ fn hurry(zone: &mut Zone, i: usize) {
     zone.up[i] = Some(first_line(&mut up).0);
 }
 
+#[ignore = "slow"]
+#[test]
+fn another_device_tells_of_a_change_whose_own_device_is_stopped_at_once() {
+    let mut zone = Zone::three();
+    let hook = Recorder::start();
+    zone.ok(0, &["backup", zone.path("own1").to_str().unwrap(), "--allow-empty"]);
+    (0..2).for_each(|i| hurry(&mut zone, i));
+    zone.ok(2, &["notify", "add", "webhook", &hook.url("/")]);
+    zone.ok(2, &["schedule", "set", "noon", "--cron", "0 12 * * *"]);
+    zone.ok(2, &["schedule", "remove", "noon"]);
+    zone.kill(2);
+    let words = "[third] a schedule was paused or removed: noon";
+    until("it is told", || hook.requests().iter().any(|r| r.body.contains(words)).then_some(()));
+}
+
 #[test]
 fn a_zone_tells_once_when_its_sender_dies_and_then_its_majority() {
     let (mut zone, hook) = (Zone::three(), Recorder::start());

@@ -227,7 +227,8 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 12] = [
+const LEFT_OUT: [(&str, &str); 14] = [
+    ("`recover/older_copies.rs` has the fire that this needs, and types its advice", "maybe-older"),
     ("`fire.rs` has the zones that this needs, and types its advice", "not-back"),
     (
         "`store.rs` has the engines that these need, and types the advice of those that a command mends",
@@ -239,6 +240,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
         "`moments.rs` has the continuous sources that these need",
         "moments-need-daemon source-unfollowed moments-stopped moments-unsent source-polled changes-missed files-late",
     ),
+    ("`mirrors/ruin.rs` types its command", "takeover-waits"),
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
     (
         "the tests in `workloads/` have the servers that these need",

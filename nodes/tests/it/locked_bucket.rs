@@ -69,3 +69,20 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
 }
+
+#[ignore = "slow"]
+#[test]
+fn a_locked_bucket_gives_deleted_backups_back() {
+    let Some(server) = Locking::start() else { return };
+    let b = with_bucket(&server);
+    let stored = || json!(server.versions(BUCKET, ""));
+    crate::target_server::kept::deleted_backups_come_back(&b, &server.url(BUCKET), "key", stored);
+    server.overwrite(BUCKET, "zone-one/zoneward-target.json");
+    server.hide_all(BUCKET);
+    b.expect(0, &["recover", "--kept", "--checkpoint", "1", "--to", "hidden"]);
+    assert_same(&b.path("good"), &b.restored("hidden"));
+
+    server.bucket("locked-not", false, false);
+    let plain = ["recover", "--kept", "--target", &server.url("locked-not"), "--credentials-file", "key"];
+    b.says(1, &plain, "only a target server or a bucket with versions");
+}

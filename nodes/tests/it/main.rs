@@ -44,6 +44,7 @@ mod recover;
 mod restore_reports;
 mod retention;
 mod rollback;
+mod ruin;
 mod same_disk;
 mod saved_text;
 mod sealing;

@@ -1,6 +1,7 @@
 //! A zone that is lost comes back: from one target and the 24 words, on what counts as a new machine.
 
 mod older_copies;
+mod ruined;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
 //! The zone's own rules: what was typed stays in force, and storage does not grow without end.
 
+mod unsigned;
+
 use std::fs;
 
 use serde_json::Value;

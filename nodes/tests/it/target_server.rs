@@ -1,5 +1,7 @@
 //! `zoneward target serve` as a real process: killed, started again, ended; and a zone's disk that is served.
 
+pub mod kept;
+
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

@@ -13,6 +13,7 @@ mod fleet;
 mod garage;
 mod json;
 mod lan;
+pub mod letters;
 mod process;
 mod program;
 mod rest;

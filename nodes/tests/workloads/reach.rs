@@ -39,6 +39,7 @@ scripted! {
         a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
         a_daemon_knocks_and_begins_when_it_is_answered,
         a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
+        ruined_files_come_back_as_a_folder,
         a_share_that_wants_encryption_gets_it,
         a_second_client_holds_locks_renames_and_saves_files,
         a_wrong_login_is_refused_and_a_trial_names_no_file,

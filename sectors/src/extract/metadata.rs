@@ -31,7 +31,7 @@ pub use lack::{Lack, Warning};
 pub(super) const NEW_FILE: u32 = 0o600;
 /// The mode of an unfinished file that will get another mode. The sticky bit has no effect on files. It shows a later
 /// run that a restore was interrupted here, so the file is not mistaken for somebody's work.
-pub(super) const UNDER_WAY: u32 = 0o1600;
+pub const UNDER_WAY: u32 = 0o1600;
 /// The mode of an unfinished directory.
 pub(super) const DIR_UNDER_WAY: u32 = 0o1700;
 /// The attribute that changes a mode.

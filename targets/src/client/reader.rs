@@ -8,8 +8,9 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 use super::link::{Ask, Got};
 use super::{RemoteServer, sector};
 use crate::errors::{Op, TargetError};
+use crate::journal::Piece;
 use crate::limits::{ANSWER_LEN_MAX, RANGE_LEN_MAX};
-use crate::protocol::ROOT;
+use crate::protocol::{KeptFile, ROOT};
 use crate::target::{Access, SectorReader, in_range};
 
 pub(super) struct ServerReader {
@@ -17,12 +18,20 @@ pub(super) struct ServerReader {
     path: String,
     what: String,
     len: u64,
+    /// A journal may be longer by now.
+    may_grow: bool,
 }
 
 impl ServerReader {
     pub fn new(shared: &Arc<RemoteServer>, alias: ZoneAlias, copy: CopyId, len: u64) -> Self {
         let path = format!("{ROOT}/zones/{alias}/sectors/{copy}");
-        Self { shared: shared.clone(), path, what: sector(copy), len }
+        Self { shared: shared.clone(), path, what: sector(copy), len, may_grow: false }
+    }
+
+    pub fn of_kept(shared: &Arc<RemoteServer>, alias: ZoneAlias, file: &KeptFile) -> Self {
+        let path = format!("{ROOT}/zones/{alias}/kept/{}", file.path());
+        let may_grow = Piece::parse(alias, &file.name).is_some();
+        Self { shared: shared.clone(), path, what: file.name.clone(), len: file.len, may_grow }
     }
 
     /// One range, which must come exactly as it was asked for.
@@ -44,7 +53,11 @@ impl ServerReader {
             _ => return Err(got.refusal(op, &self.what)),
         }
         let told = got.headers.get("content-range").and_then(|v| v.to_str().ok()).unwrap_or_default();
-        if told != format!("bytes {offset}-{last}/{}", self.len) {
+        let total = match told.rsplit_once('/') {
+            Some((_, total)) if self.may_grow => total.to_owned(),
+            _ => self.len.to_string(),
+        };
+        if told != format!("bytes {offset}-{last}/{total}") {
             let told: String = told.chars().filter(|c| !c.is_control()).take(80).collect();
             return Err(wrong(format!("it sends the range {told:?} for bytes {offset}-{last}/{}", self.len)));
         }

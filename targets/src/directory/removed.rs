@@ -31,11 +31,11 @@ impl Aside {
     }
 
     /// Its name before the removal.
-    fn living_name(self, alias: ZoneAlias) -> String {
+    pub(super) fn living_name(self, alias: ZoneAlias) -> String {
         self.piece_name(alias).unwrap_or_else(|| sector_file(self.copy))
     }
 
-    fn name(self, alias: ZoneAlias) -> String {
+    pub(super) fn name(self, alias: ZoneAlias) -> String {
         format!("{}.{:016x}", self.piece_name(alias).unwrap_or_else(|| self.copy.to_string()), self.mark)
     }
 

@@ -25,9 +25,10 @@ use super::uploads::Key;
 use super::{Server, failed_thread};
 use crate::directory::Replaced;
 use crate::errors::TargetError;
+use crate::kept::Keeper;
 use crate::limits::{APPEND_LEN_MAX, ASK_LEN_MAX, DISK_RESERVE, OBJECT_LEN_MAX, PAGE_LEN, SECTOR_LEN_MAX, WRITER_HOLD};
 use crate::protocol::{
-    AHEAD, Begun, Challenge, Code, Document, PARTIAL_UPLOAD, Page, ProofDigest, ROOT, Removed, RemovedList,
+    AHEAD, Begun, Challenge, Code, Document, KeptPage, PARTIAL_UPLOAD, Page, ProofDigest, ROOT, Removed, RemovedList,
     ReplacedList, ReplacedObject, Role, STRIPES, SYSTEM, TURN, UPLOAD_COMPLETE, UPLOAD_LIMIT, UPLOAD_OFFSET, VERSION,
     WRITER, Zones,
 };
@@ -78,6 +79,8 @@ pub(super) fn app(
                 .route(web::get().to(journals::range))
                 .route(web::delete().to(journals::remove)),
         )
+        .route(&zone("kept"), web::get().to(kept))
+        .route(&zone("kept/{name}/{version}"), web::get().to(kept_range))
         .route(&zone("removed"), web::get().to(removed))
         .service(
             web::resource(zone("removed/{copy}")).route(web::post().to(take_back)).route(web::delete().to(purge_early)),
@@ -236,6 +239,7 @@ async fn document(server: ServerData, req: HttpRequest) -> Reply {
             roles: who.roles.into_iter().collect(),
             objects: ObjectName::ALL.map(|n| n.file_name().to_owned()).into(),
             journals: !s.settings.fixed_sectors,
+            kept: true,
         })
     });
     json(&document.await?)
@@ -405,6 +409,32 @@ async fn remove(server: ServerData, req: HttpRequest) -> Reply {
         on_disk(&server, move |s| Ok(s.target.set_aside(alias, copy, s.now_ms())?)).await?;
     }
     Ok(HttpResponse::NoContent().finish())
+}
+
+async fn kept(server: ServerData, req: HttpRequest) -> Reply {
+    let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
+    if !mine {
+        return json(&KeptPage::default());
+    }
+    let mut files = on_disk(&server, move |s| Ok(s.target.kept_files(alias)?)).await?;
+    if let Some(after) = req.query_string().strip_prefix("after=") {
+        files.retain(|file| file.path().as_str() > after);
+    }
+    let more = files.len() > PAGE_LEN;
+    files.truncate(PAGE_LEN);
+    json(&KeptPage { files, more })
+}
+
+async fn kept_range(server: ServerData, req: HttpRequest) -> Reply {
+    let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
+    if !mine {
+        return Err(Refusal::new(Code::NotFound, "it is not here"));
+    }
+    let name: String = part(&req, "name")?;
+    let version: String = part(&req, "version")?;
+    let asked = asked(&req).ok_or_else(|| bad("a range bytes=first-last is needed"))?;
+    let reader = on_disk(&server, move |s| Ok(s.target.open_version(alias, &name, &version)?)).await?;
+    Ok(ranged(reader, asked))
 }
 
 async fn removed(server: ServerData, req: HttpRequest) -> Reply {

@@ -319,6 +319,39 @@ fn an_account_without_room_can_still_write_what_it_needs_to_forget_something() {
 }
 
 #[test]
+fn kept_files_are_read_while_they_change_and_only_by_their_account() {
+    use crate::kept::{Keeper, KeptTarget};
+
+    let home = Home::new();
+    let token = home.account("ann");
+    let target = home.open(&token).unwrap();
+    let alias = ZoneAlias::random();
+    let copy = put(&target, alias, b"good");
+    let journal = CopyId::random();
+    target.append_journal(alias, journal, 0, b"some").unwrap();
+    let kept = KeptTarget::open(&Url::Server(home.url()), Some(&credentials(&token))).unwrap();
+    assert_eq!(kept.list(alias).unwrap().sectors, [(copy, 4)]);
+    assert!(kept.remove(alias, copy).is_err());
+
+    target.remove(alias, copy).unwrap();
+    target.append_journal(alias, journal, 4, b"more").unwrap();
+    let mut buf = [0; 4];
+    kept.read_at(alias, copy, 0, &mut buf).unwrap();
+    assert_eq!(&buf, b"good");
+    kept.read_journal(alias, journal, 0, &mut buf).unwrap();
+    assert_eq!(&buf, b"some");
+
+    let stranger = home.open(&home.account("bob")).unwrap();
+    assert!(matches!(stranger.kept_files(alias), Err(TargetError::Auth { .. })));
+    for file in target.kept_files(alias).unwrap() {
+        let read = stranger.kept_reader(alias, &file).unwrap().read_at(&mut buf, 0);
+        assert!(matches!(read, Err(TargetError::Auth { .. })), "{read:?}");
+    }
+    let outside = home.server.target.open_version(alias, "../../../server/tokens.json", "present");
+    assert!(outside.is_err_and(|e| e.is_not_found()));
+}
+
+#[test]
 fn a_removed_sector_is_kept_until_its_lock_ends_by_credited_time() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();

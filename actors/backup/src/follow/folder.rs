@@ -3,6 +3,7 @@
 mod late;
 mod patched;
 mod renamed;
+mod suspicion;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -21,9 +22,11 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::following::Following;
+use zoneward_zone::log::dropped;
 
 use self::late::Late;
 use self::patched::Patched;
+use self::suspicion::Suspicion;
 use super::{Follower, Recorder, Wish};
 use crate::journal::changes::of_catalog;
 use crate::journal::spool::FOLD_LEN;
@@ -52,6 +55,7 @@ struct Folder {
     has_news: bool,
     late: Late,
     patched: Patched,
+    suspicion: Suspicion,
     /// When the last look began.
     looked_ms: u64,
     scanned: Instant,
@@ -69,6 +73,7 @@ pub(super) fn follower(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> 
         has_news: false,
         late,
         patched: Patched::default(),
+        suspicion: Suspicion::default(),
         looked_ms: 0,
         scanned: Instant::now(),
         scan,
@@ -111,11 +116,16 @@ impl Follower for Folder {
             if missed > 0 {
                 tracing::info!(source = %source.id, missed, "a scan found changes that raised no event");
             }
+            let has_odd_files = recorded.iter().any(crate::ruin::may_be_ruin);
             self.keep(recorded);
+            if has_odd_files {
+                // The next fold judges them too.
+                dropped("compare two catalogs", self.suspicion.look(zone, source, recorder.base.id, &self.changed));
+            }
             (self.swamped, told.trouble) = (None, None);
             (told.late, told.missed) = (self.late.paths().len() as u64, told.missed + missed as u64);
         }
-        if recorder.needs_backup(zone) {
+        if self.suspicion.is_ruin || recorder.needs_backup(zone) {
             return Ok(Wish::Backup);
         }
         Ok(if self.has_news || self.late.needs_backup() { Wish::Fold } else { Wish::None })
@@ -152,6 +162,7 @@ impl Folder {
             (std::mem::take(&mut self.changed), std::mem::take(&mut self.late), Scope::default());
         self.has_news = false;
         self.patched = Patched::default();
+        self.suspicion = Suspicion::default();
         let before = self.base.take().and_then(|id| zone.state().bases(source.id).into_iter().find(|b| b.2.id == id));
         let Some((_, before, _)) = before else { return Ok(Scope::all()) };
         changed.iter().map(Line::path).chain(late.paths()).for_each(|path| scope.add(path));

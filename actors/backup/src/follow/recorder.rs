@@ -158,7 +158,8 @@ impl Recorder {
         let hashing = if zone.state().knows_journals() { Hashing::Borrowed } else { Hashing::Unused };
         let blocks = Some(files::BLOCKS.path(zone.home.dir()));
         // The fastest level, and one thread: people are working on this machine.
-        let settings = Settings { blocks, hashing, ..Settings::of_live(1, 1, now_ms()) };
+        let forms = crate::ruin::notes_forms(zone.state());
+        let settings = Settings { blocks, hashing, forms, ..Settings::of_live(1, 1, now_ms()) };
         let keys = zone.keys();
         let progress = Progress { stop: self.stop.clone(), ..Progress::default() };
         let mut packer =

@@ -141,6 +141,26 @@ impl Changes {
         Ok(Replayed { moment: last, lines, failure })
     }
 
+    /// Tells of each line of a run in order, with the time of its moment. Unfolded ones still need [`Self::find_in_base`].
+    pub fn each_line(&self, zone: &Zone, run: &Run, each: &mut dyn FnMut(u64, Line)) -> Result<(), ZoneError> {
+        let mut at_ms = 0;
+        for chain in &run.folds {
+            for entry in zone.catalogs(&zone.opener()).entries(chain)? {
+                match entry.and_then(|entry| item_of(run.whole.run, entry)).map_err(of_catalog)? {
+                    Some(Item::Moment(moment)) => at_ms = moment.at_ms,
+                    Some(Item::Line(line)) => each(at_ms, line),
+                    None => {}
+                }
+            }
+        }
+        for recorded in &run.unfolded {
+            for line in self.listed(run.source, recorded).map_err(ZoneError::NoCopy)? {
+                each(recorded.1.at_ms, line);
+            }
+        }
+        Ok(())
+    }
+
     /// Gives content that no record holds its place in the base. A prune may have moved it since it was recorded.
     pub fn find_in_base(&self, zone: &Zone, run: &Run, mut entries: Vec<&mut Entry>) -> Result<(), ZoneError> {
         let key = |extent: &Extent| match extent {

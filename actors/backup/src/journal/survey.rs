@@ -152,7 +152,7 @@ impl Timeline {
     /// The moments of a run that have changes which no backup holds.
     fn waiting_in(&self, run: &Run) -> Vec<LayerId> {
         let newest_ms = self.state.bases(run.source).last().map_or(0, |newest| newest.2.end_ms());
-        let kept_ms = u64::from(self.state.keep_moments_s()) * 1000;
+        let kept_ms = u64::from(self.state.moments_stay_s()) * 1000;
         // Its fold has expired, and its journal is still there.
         let is_over = |moment: &Moment| moment.at_ms <= newest_ms && now_ms().saturating_sub(moment.at_ms) > kept_ms;
         let readable = run.unfolded.iter().take_while(|(at, moment)| self.journals[*at].is_readable(moment));

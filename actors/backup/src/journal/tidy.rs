@@ -50,7 +50,7 @@ fn needs<'s>(state: &'s State, timeline: &Timeline) -> impl Fn(SourceId, &Moment
     let bases: BTreeMap<_, Vec<_>> =
         state.sources.keys().map(|id| (*id, state.bases(*id).iter().map(|found| found.2).collect())).collect();
     let is_pruned = super::room::has_owners_prune(state);
-    let is_old = move |m: &Moment, by_ms: u64| by_ms.saturating_sub(m.at_ms) > u64::from(state.keep_moments_s()) * 1000;
+    let is_old = move |m: &Moment, by_ms: u64| by_ms.saturating_sub(m.at_ms) > u64::from(state.moments_stay_s()) * 1000;
     move |source, m| {
         let mut bases = bases.get(&source).into_iter().flatten();
         let is_spent = folded.get(&m.run).is_some_and(|next| m.number < *next)

@@ -174,6 +174,10 @@ fn take(
     warnings.splice(..0, late);
     let counts = Counts { files: stats.files, gone, ..Counts::default() };
     warnings.extend(dropped::notes(files_of(state, *source), &counts));
+    match super::finding::of_ruin(zone, checkpoint, *source) {
+        Ok(finding) => stats.finding = finding.map(Box::new),
+        Err(e) => warnings.push(super::finding::not_judged(&e)),
+    }
     Ok(TaskStats { new_files: new, changed_files: changed, removed: gone, ..stats })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use zoneward_consensus::alarms::Finding;
 use zoneward_consensus::continuous::Step;
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{SourceMounts, TaskStats};
@@ -52,6 +53,7 @@ pub struct SourceReport {
     pub(super) is_cut: bool,
     /// It expects new or changed files, and had one.
     pub(super) is_fed: bool,
+    pub(super) finding: Option<Finding>,
     /// Its identity and sizes, once it was read.
     pub(super) facts: Option<Facts>,
     /// Whether all unchanged content was taken over from the base.
@@ -127,6 +129,7 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         hooks_failed: failures,
         is_cut,
         is_fed: false,
+        finding: None,
         read: p.source.continuous.then_some(Step::Read { read_ms: p.begun_ms, log }),
         facts: p.ready.facts(),
         has_base: p.compare != Compare::All && p.gone.is_empty() && !p.base.is_empty(),
@@ -178,6 +181,7 @@ fn stats_of(r: &SourceReport) -> TaskStats {
         hooks_failed: r.hooks_failed,
         is_cut: r.is_cut,
         is_fed: r.is_fed,
+        finding: r.finding.map(Box::new),
     }
 }
 

@@ -1,16 +1,18 @@
 //! Judges a packed source: it is refused after all, raises the alarm of a sudden change, or is cleared of that.
 
+use zoneward_consensus::alarms::{self, AlarmCause};
 use zoneward_consensus::model::TaskStats;
 use zoneward_consensus::retention_rules::most_changed;
-use zoneward_sectors::diff::Difference;
-use zoneward_sectors::entry::{Entry, path_cmp};
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::diff::{Difference, is_large};
+use zoneward_sectors::entry::Entry;
+use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sources::sanity::{self, Reading};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
 use super::SourceReport;
 use super::source_report::base_and_result;
+use crate::journal::changes::of_catalog;
 
 /// Has the guards judge a packed source.
 pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport) -> Result<(), ZoneError> {
@@ -21,6 +23,9 @@ pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport)
         && let Some(seq) = sanity::backup_in_doubt(zone, source, &r.counts)
     {
         r.notes.insert(0, super::dropped::maybe_older(seq));
+        if state.feature_level() >= alarms::LEVEL {
+            r.finding = Some(super::finding::suspect(AlarmCause::Unrestored, 0, 0));
+        }
     }
     // A folder's survey has told the guards all.
     if state.is_folder(source) {
@@ -42,20 +47,20 @@ pub(super) fn clear_restored(zone: &Zone, checkpoint: CheckpointId, r: &mut Sour
         return Ok(());
     }
     let (then, now) = base_and_result(zone, checkpoint, r.source)?;
-    let mut then = then.peekable();
-    let mut changed = 0;
-    for new in now {
-        let new = new?;
-        while let Some(old) = then.next_if(|old| !old.as_ref().is_ok_and(|old| path_cmp(&old.path, &new.path).is_gt()))
-        {
-            let old = old?;
-            changed += u64::from(old.path == new.path && !is_same(&old, &new));
-        }
-    }
+    let changed = Difference::by(then, now, is_same).map_err(of_catalog)?.changed;
     if most_changed(&TaskStats { changed_files: changed, ..stats }).is_none() {
         r.whole = Some(Difference { new: stats.new_files, changed, gone: stats.removed });
     }
     Ok(())
+}
+
+/// The entries in which two catalogs have other content.
+pub(super) fn by_content(zone: &Zone, then: &[LayerId], now: &[LayerId]) -> Result<Difference, ZoneError> {
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    // A full backup cuts a patched file at other places.
+    let is_kept = |a: &Entry, b: &Entry| is_same(a, b) || (is_large(a) && a.meta == b.meta);
+    Difference::by(catalogs.entries(then)?, catalogs.entries(now)?, is_kept).map_err(of_catalog)
 }
 
 fn is_same(a: &Entry, b: &Entry) -> bool {

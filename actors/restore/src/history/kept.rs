@@ -89,7 +89,7 @@ fn safe_until(started_ms: u64, reason: &str, rules: &Rules, (now_ms, zone): (u64
     let (day, span) = (at.date(), Span::new());
     let (first, period, count) = match reason {
         "within" => return Some(started_ms.saturating_add(rules.within_s.saturating_mul(1000))),
-        "before a sudden change" => return Some(started_ms.saturating_add(PINNED_MS)),
+        "before a sudden change" | "for an alarm" => return Some(started_ms.saturating_add(PINNED_MS)),
         "hourly" => (day, span.hours(1), rules.hourly),
         "daily" => (day, span.days(1), rules.daily),
         "weekly" => {

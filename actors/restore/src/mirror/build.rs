@@ -20,11 +20,13 @@ use super::tree::{Things, Tree, TreeItem};
 use super::{MirrorError, UpdateRequest};
 
 /// Makes the next tree whole and durable, and returns the paths at which it does not share the folder's files. `None`, with a
-/// tree that may not be whole, if the folder is right as it is.
+/// tree that may not be whole, if the folder is right as it is. `kept` is an older tree of the wanted version: its files
+/// need no target.
 pub(super) fn build(
     stored: &Stored<'_>,
     place: &Place,
     held: Content,
+    kept: Option<&Tree>,
     request: &UpdateRequest,
     progress: &Progress,
 ) -> Result<Option<(RestoreReport, Scope)>, MirrorError> {
@@ -39,6 +41,10 @@ pub(super) fn build(
         in_next: next.things(stored.focus)?,
         current: &current,
         next: &next,
+        kept: match kept {
+            Some(tree) => Some((tree, tree.things(stored.focus)?)),
+            None => None,
+        },
         as_stored: request.as_stored,
         taken: HashSet::new(),
         differs: false,
@@ -87,6 +93,7 @@ struct Linking<'a> {
     in_current: Things,
     next: &'a Tree,
     in_next: Things,
+    kept: Option<(&'a Tree, Things)>,
     as_stored: bool,
     /// The files with several names that were found right by their content. Each can stand for one entry only.
     taken: HashSet<(u64, u64)>,
@@ -194,7 +201,8 @@ impl Linking<'_> {
         }
         match (kind, current) {
             (Kind::Dir, _) => self.next.make_dir(path),
-            (Kind::HardLink, _) | (_, None) => Ok(()),
+            (Kind::HardLink, _) => Ok(()),
+            (_, None) => self.link_kept(entry),
             (_, Some(current)) => {
                 if !self.next.link(self.current, &current)? {
                     self.apart.add_below(path);
@@ -202,6 +210,21 @@ impl Linking<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Takes a file from the kept tree, unless somebody has changed it there.
+    fn link_kept(&mut self, entry: &Entry) -> Result<(), MirrorError> {
+        let Some((tree, things)) = &mut self.kept else { return Ok(()) };
+        let tree = *tree;
+        while things.upcoming().is_some_and(|at| path_cmp(at, &entry.path).is_lt()) {
+            things.next();
+        }
+        if let Some(seen) = seek(things, Some(&entry.path), |_| Ok(()))?
+            && self.is_right(tree, &seen, entry, false)
+        {
+            self.next.link(tree, &seen)?;
+        }
+        Ok(())
     }
 
     /// Whether something is the entry in all respects. `is_built`: an update made it from an equal entry.

@@ -11,6 +11,7 @@ use zoneward_sectors::database;
 use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
 use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::kernel::Status;
 use zoneward_sectors::restore::has_content;
 use zoneward_sectors::walk::{Scope, Seen};
 use zoneward_zone::Zone;
@@ -92,6 +93,23 @@ impl Stored<'_> {
 
     pub fn not_stopped(&self) -> Result<(), MirrorError> {
         if self.stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted.into()) } else { Ok(()) }
+    }
+
+    /// Whether a tree still has each file of its backup, by size and time.
+    pub fn is_whole(&self, tree: &Tree, held: Content) -> Result<bool, MirrorError> {
+        let Some(entries) = self.entries(held.version)? else { return Ok(false) };
+        for entry in entries {
+            self.not_stopped()?;
+            let entry = entry?;
+            let is_as_stored = |now: Status| {
+                now.size == entry.meta.size
+                    && (!held.is_built || now.mtime == (entry.meta.mtime.secs, entry.meta.mtime.nanos))
+            };
+            if entry.meta.kind == Kind::File && !tree.status(&entry.path).is_some_and(is_as_stored) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Whether something on the disk has an entry's content. With `by_time`, a file of its size and time is not read.

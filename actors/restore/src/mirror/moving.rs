@@ -27,11 +27,15 @@ pub struct Readiness {
     pub has_snapshots: bool,
     pub starts: bool,
     pub as_stored: bool,
+    /// `--auto` has left the takeover to a person, because the newest files are suspect.
+    #[serde(default)]
+    pub waits: bool,
 }
 
 impl Readiness {
     pub fn of(home: &Path, source: &Source, folder: &Path) -> Result<Self, HomeError> {
-        let settings = Records::of(home, source.id).settings()?;
+        let records = Records::of(home, source.id);
+        let settings = records.settings()?;
         let demanded =
             Some(source.reading.snapshot).filter(|kind| matches!(kind, SnapshotKind::Btrfs | SnapshotKind::Zfs));
         let allows_commands = allowed::first_not_allowed(home, source.id, &source.reading)?.is_none();
@@ -40,6 +44,7 @@ impl Readiness {
             has_snapshots: demanded.is_none() || demanded == own_kind(folder),
             starts: settings.start.is_some(),
             as_stored: settings.as_stored,
+            waits: source.mirrors.is_challenged && records.intent_log()?.waits_in_turn == Some(source.mirrors.turn),
         })
     }
 }

@@ -148,6 +148,12 @@ impl Place {
         Ok(is_free)
     }
 
+    /// Makes the next tree an older version.
+    pub fn keep_next(&self, name: &str) -> Result<(), MirrorError> {
+        self.work.rename(NEXT.as_bytes(), &self.work, name.as_bytes())?;
+        sync(&self.work, fsync)
+    }
+
     /// Puts the next tree in the folder's place. [`Self::finish_exchange`] must follow.
     pub fn exchange(&self, old_name: &str) -> Result<(), MirrorError> {
         let (path, work, around) = (self.around.path_of(&self.name), self.work.root()?, self.around.root()?);

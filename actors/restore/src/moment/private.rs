@@ -25,7 +25,7 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Staged;
 use zoneward_zone::errors::ZoneError;
 
-pub(super) struct Private<'a> {
+pub(crate) struct Private<'a> {
     zone: &'a Zone,
     checkpoint: CheckpointId,
     state: State,

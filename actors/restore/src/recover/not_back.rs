@@ -40,6 +40,8 @@ pub enum Part {
     Mirror,
     /// Consent that the lost device had not given either.
     NewConsent,
+    /// The good versions of files that came back ruined.
+    Ruined,
     /// A source with content, a mirror, and a disk of the store that no lost device has signed.
     UnsignedSource,
     UnsignedMirror,
@@ -55,7 +57,7 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 20] = {
+    pub const ALL: [Self; 21] = {
         use Part::*;
         [
             People,
@@ -69,6 +71,7 @@ impl Part {
             Program,
             Mirror,
             NewConsent,
+            Ruined,
             UnsignedSource,
             UnsignedMirror,
             UnsignedStoreDisk,
@@ -177,6 +180,39 @@ pub fn note_content(home: &Path, source: SourceId) -> Result<(), ZoneError> {
         DeviceRecords::edit(home, |all| all.settle(&item, |_, loss| waits(loss)))?;
     }
     Ok(())
+}
+
+/// Notes that this device gets ruined files of a source.
+pub fn note_ruined(here: Here<'_>, source: SourceId, now_ms: u64) -> Result<(), ZoneError> {
+    Ok(DeviceRecords::edit(here.home, |all| {
+        for loss in all.0.values_mut().filter_map(|record| record.loss.as_mut()) {
+            if loss.heir == Some(here.node) && loss.sources.contains(&source) {
+                loss.ruined_ms.insert(source, now_ms);
+            }
+        }
+    })?)
+}
+
+/// Notes that those files have their good versions again.
+pub fn note_undone(home: &Path, source: SourceId) -> Result<(), ZoneError> {
+    Ok(DeviceRecords::edit(home, |all| {
+        all.settle(&Item::Ruin(source), |_, loss| loss.ruined_ms.contains_key(&source))
+    })?)
+}
+
+/// Whether a source may still have the ruined files that came back at a time. Ruin from moments has no alarm until the next
+/// backup judges it.
+fn is_still_ruined(state: &State, source: SourceId, back_ms: u64) -> bool {
+    let mut is_answered = false;
+    for alarm in state.alarm_records().filter(|alarm| alarm.source == source && alarm.is_of_ruin()) {
+        match alarm.answer {
+            Some(answer) => is_answered |= answer.at_ms >= back_ms,
+            None if alarm.good.is_none_or(|good| good.at_ms < back_ms) => return true,
+            // Later ruin has nothing to do with the loss.
+            None => {}
+        }
+    }
+    !is_answered && state.readings(source).last().is_some_and(|(_, task)| task.as_of_ms < back_ms)
 }
 
 /// The devices that have left the zone and have no heir, with their names.
@@ -353,6 +389,11 @@ impl<'a> Inheritance<'a> {
             if self.add(all, part, &name, Item::Content(source.id)) && brings_consent {
                 return;
             }
+        }
+        if let Some(back_ms) = self.loss.ruined_ms.get(&source.id)
+            && is_still_ruined(state, source.id, *back_ms)
+        {
+            self.add(all, Part::Ruined, &name, Item::Ruin(source.id));
         }
         // Each device has its own consent to a shared source.
         if !state.can_read(heir, source) {

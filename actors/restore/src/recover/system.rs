@@ -186,7 +186,12 @@ fn each_candidate(
 }
 
 /// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
-fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
+pub(super) fn system_in(
+    header: &Header,
+    reader: &SectorReader,
+    o: &Open,
+    owner: &OwnerKeys,
+) -> Result<System, RecoverError> {
     let (target, alias) = (o.target.id(), o.alias);
     let sealer = header.verify(owner.public().sign_public()).map_err(SectorReadError::from)?.node;
     let bad = |what: &str| RecoverError::State(what.to_owned());

@@ -28,6 +28,9 @@ pub struct Loss {
     pub names: BTreeMap<String, String>,
     /// The targets that did not answer when the zone was recovered.
     pub targets: BTreeSet<TargetId>,
+    /// The sources that came back with ruined files, and when. Only zones of feature level 5 find such files.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ruined_ms: BTreeMap<SourceId, u64>,
     /// The items that are back, or were given up.
     pub settled: BTreeSet<Item>,
 }
@@ -54,6 +57,8 @@ pub enum Item {
     Mirror(SourceId),
     Disk(String),
     Target(TargetId),
+    /// The good versions of a source's ruined files.
+    Ruin(SourceId),
 }
 
 impl Loss {
@@ -91,5 +96,9 @@ impl Loss {
         }
         self.heir = self.heir.max(other.heir);
         self.settled.append(&mut other.settled);
+        for (source, at_ms) in other.ruined_ms {
+            let known_ms = self.ruined_ms.entry(source).or_default();
+            *known_ms = at_ms.max(*known_ms);
+        }
     }
 }

@@ -55,6 +55,9 @@ pub struct IntentLog {
     pub begun: Vec<Subtree>,
     /// Set while the folder changes places with a new tree.
     pub exchange: Option<Exchange>,
+    /// The turn in which `--auto` found suspect files, and left the takeover to a person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_in_turn: Option<u64>,
 }
 
 /// A path in a tree, with all below it.

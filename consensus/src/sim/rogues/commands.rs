@@ -41,6 +41,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::Drilled { source: s::source(1), seq: 1, failure: None },
         Command::Mirror { source: s::source(1), change: mirrors::Change::Hold {} },
         Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::How::Takeover },
+        Command::AnswerAlarm { source: s::source(1), until_seq: 1, is_undone: false, owner: None },
         Command::SetAutoPrune { on: true },
         Command::KeepMoments { seconds: 3600 },
         Command::Continuous {
@@ -120,6 +121,9 @@ impl Zone {
                 owner: Some(s::word(state, &key, Act::Prune { checkpoint })),
             },
         ]);
+        let confirmed = crate::former_rules::Confirmed { rules: true, ..Default::default() };
+        let owner = s::word(state, &key, Act::KeepLess { digest: confirmed.digest(&state.policy) });
+        all.push(Command::ConfirmRetention { confirmed, owner });
         let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
         all.extend(mandate.map(|mandate| Command::GiveMandate { mandate }));
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));

@@ -178,6 +178,7 @@ fn put_backup(c: &mut Change<'_>, backup: &Backup) {
     (adopted.started_ms, adopted.finished_ms) = (adopted.started_ms.min(c.now), adopted.finished_ms.min(Some(c.now)));
     adopted.refused.retain(|r| c.state.sources.contains_key(&r.source));
     store(c, adopted.clone());
+    super::alarms::judge(c, adopted.id);
     if !newer.is_empty() && !planted(Bug::OlderReadingWins) {
         // An older reading is history. The newest checkpoint must have the newest one of each source.
         let newest = |t: &Task| newer.iter().find(|known| known.source == t.source).unwrap_or(t).clone();

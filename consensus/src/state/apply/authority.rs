@@ -33,10 +33,12 @@ table! {
     MemberThenOwner: "a full member, and the owner confirms it", "the sender's role; the owner's next signature"
         => [RemoveNode, WipeNode];
     Signed: "the owner", "the signature in the command"
-        => [ByOwner, Vouch, VouchAnew, RecoverQuorum];
+        => [ByOwner, Vouch, VouchAnew, RecoverQuorum, ConfirmRetention];
     MemberWithinLimits: "a full member; the owner for a shorter grace, or to drop much",
         "the sender's role; the signature in the command"
         => [SetGrace, OpenRewrite];
+    MemberOrOwner: "a full member; only the owner also ends the warnings", "the sender's role; the signature in the command"
+        => [AnswerAlarm];
     AnyWithinLimits: "any node; the owner at once, or beyond the limits", "the signature in the command"
         => [Forget];
     Maker: "whoever makes the store", "there is no zone yet"
@@ -74,6 +76,7 @@ pub(super) fn check(c: &Change<'_>, command: &Command) -> Applied {
         | Who::OwnerForRoles
         | Who::MemberThenOwner
         | Who::MemberWithinLimits
+        | Who::MemberOrOwner
         | Who::MemberWithConsent
         | Who::Member => match c.state.role(c.node) {
             Some(Role::Full) => Ok(()),

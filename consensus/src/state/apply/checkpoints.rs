@@ -369,6 +369,7 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
         x.finished_ms = Some(c.now);
     }
     c.rows.insert(Row::Checkpoint(id));
+    super::alarms::judge(c, id);
     super::forget::collect(c, id);
     Ok(())
 }

@@ -13,6 +13,7 @@ pub fn keep_moments(c: &mut Change<'_>, seconds: u32) -> Applied {
         return Err(Refusal::Range("the time for which moments are kept"));
     }
     c.need_level(LEVEL);
+    super::former_rules::before_moments(c, seconds);
     c.state.policy.keep_moments_s = Some(seconds);
     c.rows.insert(Row::Policy);
     Ok(())
@@ -56,14 +57,15 @@ pub fn step(c: &mut Change<'_>, id: CheckpointId, source: SourceId, step: &Step)
 }
 
 /// Drops the folds that are older than the kept time and the grace, or have lost their bases. Their checkpoints may stay
-/// for years.
+/// for years. Those that an alarm holds may have the last good version of a file.
 pub(super) fn expire(c: &mut Change<'_>) {
     let baseless = c.state.drop_baseless_folds(&[]);
     c.rows.extend(baseless.into_iter().map(Row::Checkpoint));
     let now = c.state.zone.as_ref().map_or(0, |z| z.credit_ms);
-    let life_ms = (u64::from(c.state.keep_moments_s()) + u64::from(c.state.policy.grace_s)) * 1000;
+    let life_ms = (u64::from(c.state.moments_stay_s()) + u64::from(c.state.policy.grace_s)) * 1000;
+    let held = BTreeSet::from_iter(c.state.alarm_records().flat_map(|alarm| &alarm.held).copied());
     for x in c.state.checkpoints.values_mut().filter(|x| x.is_complete() && !x.folds.is_empty()) {
-        if now.saturating_sub(x.credit_ms) > life_ms {
+        if now.saturating_sub(x.credit_ms) > life_ms && !held.contains(&x.id) {
             x.folds.clear();
             c.rows.insert(Row::Checkpoint(x.id));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
-use super::{Applied, Change, Refusal, Row, sectors};
+use super::{Applied, Change, Refusal, Row, former_rules, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use crate::model::{Checkpoint, Forgotten, Node, Standing};
 use crate::owner::{Act, OwnerWord, UsedWord, allows};
@@ -81,9 +81,11 @@ pub(super) fn tags_ok(tags: &BTreeSet<String>) -> Applied {
 
 pub fn set_tags(c: &mut Change<'_>, id: CheckpointId, tags: &BTreeSet<String>) -> Applied {
     tags_ok(tags)?;
+    former_rules::before_tags(c, id, tags);
     let x = c.state.checkpoints.get_mut(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
     x.tags.clone_from(tags);
     c.rows.insert(Row::Checkpoint(id));
+    super::alarms::follow_tag(c, id);
     Ok(())
 }
 
@@ -94,6 +96,7 @@ pub fn set_retention(c: &mut Change<'_>, rules: Option<&Rules>) -> Applied {
             return Err(Refusal::Range("rules that keep nothing"));
         }
     }
+    former_rules::before_rules(c, rules);
     c.state.policy.retention = rules.cloned();
     c.rows.insert(Row::Policy);
     Ok(())
@@ -138,6 +141,7 @@ pub fn credit(c: &mut Change<'_>, credit_ms: u64) -> Applied {
     if let Some(zone) = c.state.zone.as_mut().filter(|z| z.credit_ms < believed) {
         zone.credit_ms = believed;
         c.rows.insert(Row::Zone);
+        former_rules::expire(c, believed);
     }
     Ok(())
 }

@@ -104,6 +104,8 @@ impl Command {
             Self::KeepMoments { .. } => "keep_moments",
             Self::Drilled { .. } => "drilled",
             Self::Drills { .. } => "drills",
+            Self::ConfirmRetention { .. } => "confirm_retention",
+            Self::AnswerAlarm { .. } => "answer_alarm",
             Self::Journals { .. } => "journals",
             Self::Upgrade { .. } => "upgrade",
             Self::Store { .. } => "store",

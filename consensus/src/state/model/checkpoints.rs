@@ -234,6 +234,9 @@ pub struct TaskStats {
     /// A source that expects new or changed files had one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_fed: bool,
+    /// Needs feature level 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finding: Option<Box<crate::alarms::Finding>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

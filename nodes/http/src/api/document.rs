@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, activity, backups, browsers, files, jobs, keep, levels, live, metrics, nodes, reads,
-    recovery, restores, schedules, sources, steps, store, stream, targets, troubles,
+    PROBLEM, Problem, ProblemBody, activity, alarms, backups, browsers, files, jobs, keep, levels, live, metrics,
+    nodes, reads, recovery, restores, schedules, sources, steps, store, stream, targets, troubles,
 };
 
 /// Registers handlers and describes them.
@@ -74,6 +74,10 @@ endpoints!(
     sources::source_databases,
     sources::applications,
     sources::add_application,
+    alarms::alarms,
+    alarms::source_ruin,
+    alarms::good_versions,
+    alarms::that_was_me,
     jobs::begin_job,
     jobs::jobs,
     jobs::job,

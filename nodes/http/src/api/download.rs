@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 
 use actix_web::HttpResponse;
 use actix_web::body::{BodySize, MessageBody};
-use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, HeaderName};
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue};
 use actix_web::web::{Bytes, Data};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
@@ -26,9 +26,10 @@ use zoneward_sources::shared::image::inside::kept::with_image;
 use zoneward_sources::shared::image::inside::{InnerPath, Inside};
 use zoneward_zone::errors::ZoneError;
 
-pub use self::archive::archive;
+pub use self::archive::{archive, good_versions};
 use super::file_jobs::unread;
 use super::names::segment;
+use super::queries::alarms;
 use super::queries::files::{chosen, stored_name};
 use super::share::Share;
 use super::{Api, HttpResult, Problem, pictures};
@@ -93,9 +94,16 @@ fn answer(media_type: &str, header: (HeaderName, String), body: impl MessageBody
     answer.body(body)
 }
 
-pub async fn download(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
-    let saved = (CONTENT_DISPOSITION, attachment(&stored_name("of", of)?));
-    Ok(answer("application/octet-stream", saved, file(reader, of, on).await?))
+pub async fn download((api, share): Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
+    let name = stored_name("of", of)?;
+    let saved = (CONTENT_DISPOSITION, attachment(&name));
+    let mut answer = answer("application/octet-stream", saved, file((api, share), of, on).await?);
+    let on = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
+    for alarm in alarms::around((api, share), on, &[], &[name]) {
+        let page = HeaderValue::from_str(&alarm.page).map_err(|e| Problem::internal(e.to_string()))?;
+        answer.headers_mut().append(HeaderName::from_static("x-zoneward-alarm"), page);
+    }
+    Ok(answer)
 }
 
 /// Opened by itself, a picture gets an origin of its own and no script.

@@ -156,7 +156,8 @@ pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResul
 
 /// The bytes of a file. If they cannot all be read, the connection ends before `Content-Length` is reached.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Content),
-    responses((status = 200, description = "An attachment", content_type = "application/octet-stream", body = String)))]
+    responses((status = 200, description = "An attachment", content_type = "application/octet-stream", body = String,
+        headers(("X-Zoneward-Alarm" = String, description = "Only if this version is suspect: the console's page of the alarm")))))]
 #[get("/api/v1/files/content")]
 pub async fn content(api: web::Data<Api>, q: web::Query<Content>) -> HttpResult {
     download::download((&api, &Share::All), &q.of, q.on.as_deref()).await

@@ -1,4 +1,4 @@
-//! `/jobs`: drills, private copies, loads, and the changes of mirrors. Each node knows only its own.
+//! `/jobs`: drills, private copies, loads, undos, and the changes of mirrors. Each node knows only its own.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, delete, get, post, web};

@@ -7,7 +7,7 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, get, post, put, web};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
-use zoneward_backup::retention::{due, unkept};
+use zoneward_backup::retention::{due, kept_by_former, unkept};
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::{Rules, grace_is_over};
@@ -75,6 +75,8 @@ pub struct RetentionView {
     pub due: Vec<String>,
     /// Why they wait for the owner; `null` if they do not.
     pub needs_owner: Option<String>,
+    /// Checkpoints that only former rules keep. Those count for 30 days after a change that the owner has not signed.
+    pub kept_by_former_rules: Vec<String>,
     /// Checkpoints that are forgotten.
     pub forgotten: Vec<ForgottenView>,
 }
@@ -185,6 +187,7 @@ fn show_retention(req: &HttpRequest, state: &State) -> HttpResult {
         keep_moments_seconds: state.keep_moments_s(),
         due: due(state).iter().map(ToString::to_string).collect(),
         needs_owner: unkept(state).waits.map(|(_, hold)| hold_text(state, &hold)),
+        kept_by_former_rules: kept_by_former(state).iter().map(ToString::to_string).collect(),
         forgotten: gone
             .map(|(c, f)| ForgottenView {
                 id: c.id.to_string(),
@@ -222,7 +225,10 @@ pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Jso
     let grace_s = Some(grace_seconds).filter(|grace_s| *grace_s != state.policy.grace_s);
     let auto_prune = prune.map(|prune| prune == Pruning::Auto);
     let set = move |cx: &Context| {
-        operations::set(cx, SetRetention { rules, grace_s, auto_prune, keep_moments_s, owner: None, seen: Some(seen) })
+        operations::set(
+            cx,
+            SetRetention { rules, grace_s, auto_prune, keep_moments_s, seen: Some(seen), ..Default::default() },
+        )
     };
     operate(&api, Asker::Token(None), set).await?;
     show_retention(&req, &api.now())

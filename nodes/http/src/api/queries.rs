@@ -1,6 +1,7 @@
 //! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
 
 pub mod activity;
+pub mod alarms;
 pub mod browsers;
 pub mod covered;
 pub mod databases;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use zoneward_consensus::levels::Levels;
 use zoneward_consensus::model::State;
 use zoneward_consensus::terms::Outlook;
-use zoneward_ops::troubles::{Brief, Here, Sight, Subject, Trouble, TroubleView, brief, device_name};
+use zoneward_ops::troubles::{Brief, Here, Kind, Sight, Subject, Trouble, TroubleView, brief, device_name};
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::clock::now_ms;
 
@@ -60,8 +60,19 @@ pub fn subject_id(state: &State, subject: &Subject) -> Option<String> {
 
 pub fn view(api: &Api, trouble: &Trouble) -> TroubleView {
     let view = TroubleView::from(trouble);
+    let state = api.node.cluster.view();
+    let subject_id = match trouble.kind {
+        // An alarm outlives the removal of its source.
+        Kind::SuddenChange { .. } | Kind::MaybeOlder { .. } => {
+            let mut sources = state.alarms().into_iter().filter_map(|alarm| state.source_ever(alarm.source));
+            sources
+                .find(|source| Subject::source(&state, source) == trouble.subject)
+                .map(|source| source.id.to_string())
+        }
+        _ => subject_id(&state, &trouble.subject),
+    };
     TroubleView {
-        subject_id: subject_id(&api.node.cluster.view(), &trouble.subject),
+        subject_id,
         text: api.outside(&view.text),
         commands: view.commands.iter().map(|c| api.outside(c)).collect(),
         facts: outside(api, view.facts),

@@ -52,6 +52,7 @@ pub enum Act {
     ShutPhonesOut,
     BeginJob,
     StopJob,
+    ThatWasMe,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

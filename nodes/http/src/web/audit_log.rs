@@ -71,9 +71,10 @@ fn act(v: &Visit, act: Act) -> String {
         Act::ChangeChecks => say!(v, "Changing how often backups are checked", "更改检查频率"),
         Act::BeginJob => say!(
             v,
-            "A drill, a copy or load of a database, or a change of a mirror",
-            "演练、启动或载入数据库，或更改镜像"
+            "An undo, a drill, a copy or load of a database, or a change of a mirror",
+            "撤销毁坏、演练、启动或载入数据库，或更改镜像"
         ),
+        Act::ThatWasMe => say!(v, "Answering an alarm with “That was me”", "以“是我本人操作”答复警报"),
         Act::StopJob => say!(v, "Stopping work on a source", "停止对备份源的操作"),
         Act::LetPhoneIn => say!(v, "Letting a phone in", "允许手机登录"),
         Act::ShutPhonesOut => say!(v, "Closing the console to the network", "停止向网络开放控制台"),

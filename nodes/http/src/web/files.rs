@@ -228,6 +228,7 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
         (_, Some(reading)) => being_read(v, reading),
         (Some(on), None) => {
             let above = html! {
+                (super::alarm::notices(v, &f.alarms))
                 @if let Some(id) = f.database.as_ref().filter(|_| v.is_owner()) {
                     p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Bring back a table or a database", "找回表或数据库")) } }
                 }

@@ -12,7 +12,8 @@ use super::form::Fields;
 use super::front::SignedIn;
 use super::parts::{Tone, callout, figure, gap, name, on_devices, post, state, verdict};
 use super::visit::encoded;
-use super::{Answer, Entry, Page, Visit, days, frame, plain, to_do, work};
+use super::{Answer, Entry, Page, Visit, alarm, days, frame, plain, to_do, work};
+use crate::api::queries::alarms::ruin::shared_source;
 use crate::api::queries::overview::OverviewView;
 use crate::api::views::SourceView;
 use crate::api::{Api, actions, queries};
@@ -27,9 +28,9 @@ const PAID_DAYS: i64 = 120;
 pub async fn home(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> Answer {
     let (mut overview, top) = queries::overview::overview(&api).await?;
     let (state, share) = (api.node.cluster.view(), own.share());
-    overview
-        .sources
-        .retain(|s| s.id.parse().ok().and_then(|id| state.source_ever(id)).is_some_and(|s| share.covers(&state, s)));
+    let is_shared = |id: &str| shared_source(&state, &share, id).is_ok();
+    overview.sources.retain(|source| is_shared(&source.id));
+    overview.alarms.retain(|alarm| alarm.answer.is_none() && is_shared(&alarm.source));
     Ok(frame::show(&api, &v, &top, if v.is_owner() { page(&v, &overview) } else { family_page(&v, &overview) }))
 }
 
@@ -95,7 +96,7 @@ fn search(v: &Visit) -> Markup {
     }
 }
 
-/// For members and viewers. Troubles name other people's files, so it has none. `o.sources` are the visitor's own.
+/// For members and viewers. Troubles name other people's files, so it has none. `o` has only their own sources and alarms.
 fn family_page(v: &Visit, o: &OverviewView) -> Page {
     let second = match o.headline() {
         Headline::Level(..=2) => say!(v, "There is nothing for you to do.", "您无需做任何事。"),
@@ -103,6 +104,7 @@ fn family_page(v: &Visit, o: &OverviewView) -> Page {
     };
     let body = html! {
         (verdict(v, o.headline(), second, html! {}))
+        div #alarms .stack data-live { (alarm::notices(v, &o.alarms)) }
         div #find data-live { @if v.role == Role::Member && !o.empty { (search(v)) } }
         section #days .days data-live {
             @if let Some(at) = &o.last_backup { (days::strip(v, &o.days, false)) div { (say!(v, "Last backup: ", "上次备份：")) (v.moment(at)) } }
@@ -141,7 +143,7 @@ fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
     html! {
         h2 { (say!(v, "Not back yet", "尚未找回")) }
         div.card.stack {
-            ul.stack { @for row in rows { li { (to_do::sentence(v, &to_do::said(v, &row.trouble).0, row.subject.name())) } } }
+            ul.stack { @for row in rows { li { (to_do::sentence(v, &to_do::said(v, &row.trouble).0, row.subject.name())) @if let Some(button) = to_do::button(v, row, true) { div { (button) } } } } }
             p.hush { (say!(v, "The assistant in the menu of programs has this list with a button for each row.", "程序菜单里的助手有同一份清单，每一项都有按钮。")) }
             div { a.button.quiet href=(v.to("safety")) { (say!(v, "See the command for each", "查看每一项的命令")) } }
         }
@@ -151,6 +153,9 @@ fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
 fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
     // Before the first backup, the first lines ask for a target too.
     let is_told = |t: &TroubleView| {
+        if matches!(t.trouble.kind, Kind::SuddenChange { .. } | Kind::MaybeOlder { .. }) {
+            return o.alarms.iter().any(|alarm| Some(&alarm.source) == t.subject_id.as_ref());
+        }
         cured(o).is_some_and(|cured| cured.key == t.key || o.empty && t.trouble.kind == Kind::Level(Cause::NoTargets))
     };
     html! {
@@ -158,6 +163,8 @@ fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
             @let rung = words::rung(v.lang, Ladder::Availability, level.number);
             (callout(Tone::of_level(level.number), html! { p { strong { (to_do::sentence(v, rung.consequence, "")) } } }))
         }
+        // An open alarm is shown also if it was put off, or if other things come first.
+        (alarm::notices(v, &o.alarms))
         @for trouble in o.to_do.iter().filter(|t| !is_told(t)) { (to_do::short(v, trouble, o.may_put_off)) }
         @if o.more_to_do > 0 {
             @let more = v.many(o.more_to_do as u64, "more thing", "more things", "件事");

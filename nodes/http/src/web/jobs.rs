@@ -1,4 +1,4 @@
-//! `jobs/ID`: a drill, a private copy, a load or the change of a mirror, while it runs and afterwards.
+//! `jobs/ID`: a drill, a private copy, a load, an undo or the change of a mirror, while it runs and afterwards.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 
+use super::alarm::{self, undone};
 use super::files::exact;
 use super::form::Fields;
 use super::parts::{self, Progress, Tone, back, callout, command, english_sentence, hero, name, named, state};
@@ -34,10 +35,12 @@ pub async fn begin(api: Data<Api>, v: Visit, source: Path<String>, fields: Field
             server: given("server"),
             new_name: Some(fields.text("new_name")).filter(|name| !name.is_empty()),
         },
+        // An empty name of a folder must not mean "in place".
+        "undo" => Action::Undo { to: fields.has("to").then(|| fields.text("to")) },
         "add_mirror" => Action::AddMirror { to: fields.text("to") },
         "remove_mirror" => Action::RemoveMirror {},
         "switch" => Action::Switch { to: fields.text("to"), with },
-        "takeover" => Action::Takeover { with, apply },
+        "takeover" => Action::Takeover { with, apply, checkpoint: given("checkpoint"), newest: fields.has("newest") },
         "rejoin" => Action::Rejoin { apply },
         _ => return Err(Problem::value("/action", "choose one of those that the page offers")),
     };
@@ -60,6 +63,7 @@ fn title(v: &Visit, action: &Action) -> String {
         Action::Drill {} => say!(v, "Drill", "演练"),
         Action::Start { .. } => say!(v, "Private copy", "私有副本"),
         Action::Load { .. } => say!(v, "Bringing data back", "找回数据"),
+        Action::Undo { .. } => say!(v, "Undo", "撤销毁坏"),
         Action::AddMirror { .. } => say!(v, "New mirror", "新建镜像"),
         Action::RemoveMirror {} => say!(v, "End of the mirror", "停用镜像"),
         Action::Switch { .. } => say!(v, "Switch", "切换"),
@@ -116,6 +120,7 @@ fn verdict(v: &Visit, job: &JobView) -> (Tone, Markup, String) {
                 "内容是{time} 的状态。其他数据库没有任何改动，请从这里复制所需的数据。"
             ),
         ),
+        (_, Action::Undo { to }) => undone::verdict(v, job, to.as_deref()),
         (_, Action::AddMirror { .. }) => good(
             made(say!(v, "@ is a mirror now", "@ 已成为镜像")),
             say!(v, "It fills in the background, and follows each backup.", "它会在后台填充，并跟随每一次备份。"),
@@ -134,7 +139,15 @@ fn verdict(v: &Visit, job: &JobView) -> (Tone, Markup, String) {
         ),
         (_, Action::Takeover { apply: false, .. }) => (
             Tone::Warn,
-            plain(say!(v, "Take over with the files of {time}?", "要用{time} 的文件接管吗？")),
+            if job.result.suspect.is_empty() {
+                plain(say!(v, "Take over with the files of {time}?", "要用{time} 的文件接管吗？"))
+            } else {
+                plain(say!(
+                    v,
+                    "The newest files are suspect. Which ones do you want?",
+                    "最新的文件可疑。您要用哪些文件？"
+                ))
+            },
             say!(
                 v,
                 "Nothing has moved yet. Later work stays on the other device. Make sure that it is off.",
@@ -179,23 +192,47 @@ fn client(source: &str, socket: &str) -> String {
     }
 }
 
+/// The buttons after the preview of a takeover. Suspect files leave a choice.
+fn takeover_buttons(v: &Visit, job: &JobView, with: &[String], chosen: Option<(&str, &str)>) -> Markup {
+    let confirm = |label: String, quiet: bool, version: Option<(&str, &str)>| {
+        let mut fields = vec![("action", "takeover"), ("apply", "on")];
+        fields.extend(with.iter().map(|id| ("with", id.as_str())));
+        fields.extend(version);
+        parts::post(v, &new_address(&job.source), label, quiet, &fields)
+    };
+    if job.result.suspect.is_empty() {
+        return confirm(say!(v, "Take over now", "立即接管"), false, chosen);
+    }
+    html! {
+        @if let Some(good) = &job.result.last_good { div.card {
+            p { (say!(v, "The last good backup was made {at}. It lacks all later work.", "最后一次完好的备份来自{at}，不含此后的工作。", at = v.when(&good.at))) }
+            (confirm(say!(v, "Take over with the last good files", "用最后完好的文件接管"), false, Some(("checkpoint", &good.on))))
+        } }
+        div.card {
+            p { (say!(v, "The newest files have the later work, and the suspect changes too. Ruin can be undone afterwards.", "最新的文件包含此后的工作，也包含可疑的改动。之后可以撤销毁坏。")) }
+            (confirm(say!(v, "Take over with the newest files", "用最新的文件接管"), true, Some(("newest", "on"))))
+        }
+    }
+}
+
 /// The buttons after a job.
 fn next(v: &Visit, job: &JobView) -> Markup {
-    let confirm = |label: String, action, with: &[String]| {
-        let fields = [("action", action), ("apply", "on")].into_iter().chain(with.iter().map(|id| ("with", &**id)));
-        parts::post(v, &new_address(&job.source), label, false, &Vec::from_iter(fields))
-    };
     let link = |to: String, label: String| html! { p { a.button.quiet href=(v.to(to)) { (label) } } };
     match (job.state, &job.request) {
-        (JobState::Done, Action::Takeover { with, apply: false }) => {
-            confirm(say!(v, "Take over now", "立即接管"), "takeover", with)
+        (JobState::Done, Action::Takeover { with, apply: false, checkpoint, .. }) => {
+            takeover_buttons(v, job, with, checkpoint.as_deref().map(|number| ("checkpoint", number)))
+        }
+        (JobState::Done, Action::Takeover { checkpoint: None, .. }) if !job.result.suspect.is_empty() => {
+            html! { @for source in &job.result.suspect { (link(alarm::address(source), alarm::label(v, false))) } }
         }
         (JobState::Done, Action::Rejoin { apply: false }) => {
-            confirm(say!(v, "Put them aside, and follow", "移到一旁并跟随"), "rejoin", &[])
+            let label = say!(v, "Put them aside, and follow", "移到一旁并跟随");
+            parts::post(v, &new_address(&job.source), label, false, &[("action", "rejoin"), ("apply", "on")])
         }
         (JobState::Failed, Action::Load { on: Some(on), .. }) => {
             link(super::setup::load::address(&job.source, on), say!(v, "Choose again", "重新选择"))
         }
+        (_, Action::Undo { to }) => undone::next(v, job, to.as_deref()),
         (_, Action::Drill {} | Action::Start { .. } | Action::Load { .. }) => html! {},
         _ => link(mirrors::address(&job.source), say!(v, "Show the mirrors", "查看镜像")),
     }
@@ -205,13 +242,16 @@ fn page(v: &Visit, job: &JobView) -> Page {
     let (tone, first, second) = verdict(v, job);
     let end = |label: String| parts::post(v, &format!("jobs/{}/stop", job.id), label, true, &[]);
     let body = html! {
-        (back(v, &format!("sources/{}", job.source), name(&job.name)))
+        // An undo may be of a source that was removed, and has no page.
+        @if let Action::Undo { .. } = job.request { (back(v, "", say!(v, "Overview", "概览"))) }
+        @else { (back(v, &format!("sources/{}", job.source), name(&job.name))) }
         (hero(tone, tone.icon(), first, second, html! {}))
         section #job data-live {
             @if let Some(failure) = &job.failure { (callout(Tone::Bad, html! {
                 @for line in [&failure.what].into_iter().chain(&failure.why).chain(&failure.help) { p { (english_sentence(v, line)) } }
                 p.hush translate="no" { "ZW-" (failure.result_code) }
             })) }
+            (alarm::notices(v, &job.alarms))
             @for warning in &job.warnings { (callout(Tone::Warn, html! { p { (english_sentence(v, warning)) } })) }
             @if matches!(job.request, Action::Rejoin { .. }) && job.result.count > 0 {
                 ul.card.paths { @for path in &job.result.names { li { (name(path)) } } }
@@ -223,7 +263,7 @@ fn page(v: &Visit, job: &JobView) -> Page {
                         p.hush { (say!(v, "If this device crashes meanwhile, the new database stays half loaded, and the overview says so.",
                             "如果本设备在此期间崩溃，新数据库会只载入一部分，概览页会提示这一点。")) }
                     }
-                    @let progress = Progress { done: job.bytes, total: None, bytes_per_second: 0, seconds_left: None };
+                    @let progress = Progress { done: job.bytes, total: job.total_bytes, bytes_per_second: 0, seconds_left: None };
                     (parts::running(v, "running", name(&job.name), &progress, end(say!(v, "Stop", "停止"))))
                 },
                 JobState::Ready => {
@@ -250,10 +290,11 @@ pub fn list(v: &Visit, all: &[JobView], source: Option<&str>) -> Markup {
 #[cfg(test)]
 pub fn examples() -> Vec<super::Example> {
     use super::tests::hours_ago;
-    use crate::api::actions::jobs::{JobFailure, JobResult};
+    use crate::api::actions::jobs::{JobFailure, JobResult, UndoneView};
 
     fn job(source: &str, action: Action, state: JobState, made: &str) -> JobView {
-        let result = JobResult { as_of: Some(hours_ago(32.5)), names: vec![made.into()], count: 1 };
+        let result =
+            JobResult { as_of: Some(hours_ago(32.5)), names: vec![made.into()], count: 1, ..JobResult::default() };
         JobView {
             id: "1".into(),
             source: "2".into(),
@@ -278,6 +319,9 @@ pub fn examples() -> Vec<super::Example> {
     fn moved(action: Action) -> JobView {
         job("/srv/shop", action, JobState::Done, "/srv/shop")
     }
+    fn takeover() -> JobView {
+        moved(Action::Takeover { with: Vec::new(), apply: false, checkpoint: None, newest: false })
+    }
     type Draw = fn(&Visit) -> Page;
     let all: [(_, Draw); _] = [
         ("job-busy", |v| page(v, &load(JobState::Running))),
@@ -293,7 +337,18 @@ pub fn examples() -> Vec<super::Example> {
                 ),
             )
         }),
-        ("job-takeover", |v| page(v, &moved(Action::Takeover { with: Vec::new(), apply: false }))),
+        ("job-takeover", |v| page(v, &takeover())),
+        ("job-takeover-suspect", |v| {
+            let mut job = takeover();
+            job.result.suspect.push("2".into());
+            job.result.last_good = alarm::examples::alarm().last_good;
+            page(v, &job)
+        }),
+        ("job-undone", |v| {
+            let kept_in = vec!["/srv/zoneward-kept-2026-12-18".into()];
+            let undone = UndoneView { restored: 412, unjudged: 1, kept_in, alarm_ended: true, ..UndoneView::default() };
+            page(v, &JobView { undone: Some(undone), ..moved(Action::Undo { to: None }) })
+        }),
         ("job-rejoin", |v| {
             page(v, &job("/srv/shop", Action::Rejoin { apply: false }, JobState::Done, "orders/1042.json"))
         }),

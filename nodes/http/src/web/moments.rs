@@ -111,6 +111,7 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
         div #heading .heading data-live[waits] { h1 { (title) } p { (d.summary()) } }
         div #line .stack data-live[waits] {
             @for why in view.doubts.iter().take(3) { (callout(Tone::Warn, html! { p { (english_sentence(v, &doubt_text(why))) } })) }
+            (super::alarm::notices(v, view.alarm.as_slice()))
             (d.line())
             @if let Some(ms) = d.chosen.filter(|_| !waits) { (d.choice(ms)) }
         }
@@ -233,10 +234,13 @@ impl Drawing<'_> {
                 },
             );
         }
+        let good = self.view.alarm.as_ref().and_then(|alarm| alarm.last_good.as_ref());
+        let is_suspect = good.is_some_and(|good| good.at.ms() < ms);
         callout(
-            Tone::Good,
+            if is_suspect { Tone::Warn } else { Tone::Good },
             html! {
                 p { strong { (say!(v, "{when} can be restored", "{when} 可以恢复")) } }
+                @if is_suspect { p { (say!(v, "It lies after the last good time.", "它晚于最后完好的时间。")) } }
                 @if self.view.kind == "folder" {
                     div.row {
                         a.button href=(v.to(format!("files?at={}&on={}", encoded(source), encoded(&time)))) { (say!(v, "Choose files", "选择文件")) }
@@ -314,6 +318,9 @@ pub fn examples() -> Vec<super::Example> {
         ("moments-empty", |v| page(v, &at("25:00"), &of(&[]))),
         ("moments-good", |v| page(v, &at("2026-12-17 18:00"), &of(&DAYS))),
         ("moments-member", |v| page(v, &at("2026-12-17 18:00"), &of(&DAYS))),
+        ("moments-alarm", |v| {
+            page(v, &at("2026-12-17 18:00"), &CoveredView { alarm: Some(super::alarm::examples::alarm()), ..of(&DAYS) })
+        }),
         ("moments-gap", |v| page(v, &at("2026-12-17 03:00"), &of(&DAYS))),
         ("moments-database", |v| {
             let many: Vec<_> = (0..500).rev().map(|n| (f64::from(n) + 0.9, f64::from(n))).collect();

@@ -64,6 +64,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         | Kind::KitInHome { .. }
         | Kind::KitOutdated {}
         | Kind::KitUnproved {}
+        | Kind::MaybeOlder { .. }
         | Kind::NobodyTold {}
         | Kind::NoRoom { .. }
         | Kind::NoSchedule { .. }

@@ -81,6 +81,7 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     let body = html! {
         @if v.is_owner() { (back(v, "activity", say!(v, "Activity", "动态"))) } @else { (back(v, "files", say!(v, "All files", "全部文件"))) }
         (hero(tone, tone.icon(), &first, second, action))
+        div #alarms .stack data-live { (super::alarm::notices(v, &r.alarms)) }
         div #progress data-live { @if r.ended.is_none() { (progress(v, r)) } }
         section #failed data-live { (failures(v, r)) }
         section #facts data-live { (facts(v, r)) (notes(v, r)) (super::moments::warnings(v, &r.taken, &r.doubts)) }
@@ -151,7 +152,8 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
             );
         }
     };
-    (tone, first, html! { (second) })
+    let is_suspect = tone == Tone::Good && !r.alarms.is_empty();
+    (if is_suspect { Tone::Warn } else { tone }, first, html! { (second) })
 }
 
 fn progress(v: &Visit, r: &RestoreView) -> Markup {

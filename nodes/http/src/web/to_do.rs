@@ -2,12 +2,12 @@
 
 use maud::{Markup, html};
 use zoneward_consensus::levels::{Cause, Next};
+use zoneward_ops::recover::rest::Part;
 use zoneward_ops::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView};
 use zoneward_ops::words::{self, Lang, capital};
 
-use super::Visit;
 use super::parts::{Tone, callout, command, gap, name, post, told};
-use super::visit::encoded;
+use super::{Visit, alarm};
 
 /// How the console helps with a trouble.
 enum Cure {
@@ -18,6 +18,7 @@ enum Cure {
 fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
     let open = |page: &str, label| Some(Cure::Open(page.to_owned(), label));
     let add_target = || open("targets/new", say!(v, "Add a target", "添加备份目标"));
+    let open_alarm = |is_of_ruin| open(&alarm::address(t.subject_id.as_ref()?), alarm::label(v, is_of_ruin));
     match &t.trouble.kind {
         // The trouble that hinders its backup has the button.
         _ if t.trouble.hindered_by.is_some() => return None,
@@ -43,6 +44,13 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
             return open("notices", say!(v, "Set up warnings", "设置通知"));
         }
         Kind::NoSchedule { .. } => return open("setup#schedules", say!(v, "Set a time", "设定时间")),
+        Kind::NotBack { part: Part::Ruined, .. } => return open_alarm(true),
+        Kind::TakeoverWaits { .. } => {
+            return open(
+                &super::setup::mirrors::address(t.subject_id.as_ref()?),
+                say!(v, "Show the mirrors", "查看镜像"),
+            );
+        }
         // No page helps with these, and a button would fold their commands away.
         Kind::Rollback { .. }
         | Kind::RollbackUnreadable { .. }
@@ -53,10 +61,8 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         Kind::BackupLate { .. } | Kind::SourceLate { off: None, .. } => {
             return open("activity", say!(v, "See why", "查看原因"));
         }
-        Kind::SuddenChange { .. } => {
-            let page = format!("files?at={}&deleted", encoded(t.subject.name()));
-            return open(&page, say!(v, "See which files", "查看是哪些文件"));
-        }
+        Kind::SuddenChange { ruined, .. } => return open_alarm(*ruined),
+        Kind::MaybeOlder { .. } => return open_alarm(false),
         kind if kind.area() == Area::Kit => return open("recovery#kit", say!(v, "Show me how", "查看方法")),
         _ => {}
     }

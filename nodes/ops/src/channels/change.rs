@@ -1,16 +1,18 @@
 //! Adds, tests and removes channels.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::allowed;
 use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
 
 use super::delivery_state::{DeliveryFile, DeliveryState, Post};
 use super::send::{Message, send};
 use super::{CHANNELS_MAX, Channel, Service, Undelivered, Way};
 use crate::errors::{Failure, table};
+use crate::notices::changes::{self, ChangeKind};
 use crate::notices::{self, Sender};
 use crate::words::Lang;
 
@@ -134,7 +136,8 @@ impl Editor<'_> {
         let mut channel = Channel { name: String::new(), language, device: self.sender.id(), added_ms: now_ms(), way };
         // A trial on a copy, so that no test goes out for a channel that is refused.
         let book = self.shelf.read()?;
-        enter(&mut book.clone(), &mut channel, name)?;
+        let mut trial = book.clone();
+        enter(&mut trial, &mut channel, name)?;
         if let Way::Command { words } = &channel.way {
             let home = self.shelf.home().ok_or_else(|| bad("a target server runs no commands"))?;
             allowed::allow_for_notices(home, words)?;
@@ -144,15 +147,49 @@ impl Editor<'_> {
                 .why(e.why)
                 .help(after_failed_test(&channel.way))
         })?;
+        let goes =
+            |(id, old): &(&str, &Channel)| matches!(trial.channels.get(id), Some(None)) && old.way != channel.way;
+        let replaced = Vec::from_iter(book.live().filter(goes).map(|(id, old)| (id.to_owned(), old.clone())));
+        let told = self.take_leave(&replaced, ChangeKind::ChannelReplaced)?;
         let (id, replaces) = self.shelf.edit(|book| {
             let entered = enter(book, &mut channel, name);
+            if let (Ok((id, _)), Some(key)) = (&entered, &told) {
+                changes::skip(book, id, key, channel.added_ms);
+            }
             entered.inspect(|(id, _)| answer.iter().for_each(|_| book.note(id, true, channel.added_ms)))
         })??;
         Ok(Added { id, channel, replaces, answer })
     }
 
+    /// Tells channels that they go, and all else that they have not heard of. One that is broken can still be removed.
+    /// Returns the key of the change, of which the other channels hear as usual.
+    fn take_leave(&self, going: &[(String, Channel)], kind: ChangeKind) -> Result<Option<String>, Failure> {
+        let Sender::Node { state, me } = self.sender else { return Ok(None) };
+        if going.is_empty() || state.newest().is_none() {
+            return Ok(None);
+        }
+        let names = going.iter().map(|(_, channel)| channel.name.clone()).collect();
+        let key = self.shelf.edit(|book| changes::enter(book, state, me, kind, names, now_ms()))?;
+        let book = self.shelf.read()?;
+        for (id, channel) in going {
+            for message in changes::last_messages(&book, id, channel, self.sender) {
+                if let Err(Undelivered { why, .. }) = send(&channel.way, self.shelf.home(), &message, self.stop) {
+                    tracing::warn!(channel = channel.name, error = why, "a notice did not arrive");
+                    (self.say)(&format!("a notice did not arrive through {}: {why}", channel.name));
+                    break;
+                }
+            }
+        }
+        // Ctrl-C must not remove a channel in silence.
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(ZoneError::Interrupted.into());
+        }
+        Ok(Some(key))
+    }
+
     pub fn remove(&self, name: &str) -> Result<(), Failure> {
         must_keep_data(self.sender)?;
+        self.take_leave(&named(&self.shelf.read()?, name)?, ChangeKind::ChannelRemoved)?;
         self.shelf.edit(|book| {
             named(book, name).map(|all| all.iter().for_each(|(id, _)| book.channels.put(id, None, now_ms())))
         })?

@@ -72,6 +72,8 @@ pub struct DeliveryState {
     pub channels: Entries<Option<Channel>>,
     /// By the key of the trouble.
     pub cases: Entries<Case>,
+    /// The names in each change that waits to be told, by the key of its case.
+    pub changed: Entries<Vec<String>>,
     /// By the id of the channel.
     pub posts: Entries<Post>,
     /// By [`told_key`].
@@ -184,6 +186,8 @@ pub struct Told {
 pub struct Post {
     /// The last few messages that arrived, oldest first. Tests do not count.
     pub sent_ms: Vec<u64>,
+    /// The same for the messages that tell of changes.
+    pub changes_ms: Vec<u64>,
     /// The last arrival of any message.
     pub arrived_ms: Option<u64>,
     /// Tries since then, and the start of the last one.
@@ -229,6 +233,7 @@ impl DeliveryState {
     pub fn merge(&mut self, other: Self) {
         self.channels.merge(other.channels);
         self.cases.merge(other.cases);
+        self.changed.merge(other.changed);
         self.posts.merge(other.posts);
         self.told.merge(other.told);
         self.sleepers.merge(other.sleepers);
@@ -253,6 +258,7 @@ impl DeliveryState {
         if self.live().next().is_none() {
             self.cases.0.clear();
         }
+        self.changed.0.retain(|key, _| self.cases.get(key).is_some_and(|case| case.stage == Stage::Open));
         let is_live = |id: &str| self.channels.get(id).is_some_and(Option::is_some);
         self.posts.0.retain(|id, _| is_live(id));
         self.told

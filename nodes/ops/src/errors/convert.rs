@@ -411,7 +411,14 @@ fn taken(place: &str) -> String {
 
 impl From<NoSuchCheckpoint> for Failure {
     fn from(e: NoSuchCheckpoint) -> Self {
-        Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help("zoneward checkpoints lists them")
+        let help = match e {
+            NoSuchCheckpoint::Unknown(_) => {
+                "zoneward checkpoints lists them. A target server or a locked bucket may still keep a deleted one: \
+                 zoneward recover --kept"
+            }
+            _ => "zoneward checkpoints lists them",
+        };
+        Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help(help)
     }
 }
 

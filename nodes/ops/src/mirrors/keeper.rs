@@ -17,7 +17,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::mirrors::{Change, How, Permit, Vigil};
 use zoneward_consensus::model::{Source, State};
 use zoneward_restore::mirror::{Trail, Trees};
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::ids::{LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::Progress;
 use zoneward_sources::folder::require_present;
 use zoneward_zone::clock::steady_ms;
@@ -27,6 +27,7 @@ use zoneward_zone::log::again;
 
 use super::last_moment::catch_up;
 use super::program::{Commands, running};
+use super::suspect::{alarm_in, last_good};
 use super::{Watch, change, in_brief, known, path_of, require_folder, switch, update};
 use crate::errors::{Failure, exit, table};
 use crate::{Asker, Context};
@@ -184,10 +185,30 @@ impl Post {
         let (mut ready_at, mut checked, mut failed_checks) = (None, Instant::now(), 0);
         let mut trail: Option<Trail> = None;
         let mut compared_ms = steady_ms();
+        let mut good = None;
+        let mut good_at = None;
+        let mut is_good_tried = false;
         self.each_tick(|state, source| {
+            if good_at.replace(state.revision) != good_at {
+                let now = last_good(state, self.id).map(|version| version.layer);
+                if now != good {
+                    good = now;
+                    is_good_tried = false;
+                    is_cleared = false;
+                }
+            }
             let is_started = source.is_live_on(self.me()) && source.mirrors.is_started;
             (is_cleared, failed_checks) = if is_started { (is_cleared, failed_checks) } else { (false, 0) };
             let is_due = steady_ms().saturating_sub(compared_ms) >= self.day_ms;
+            // Once a day is enough: each try on a full disk fetches the files again.
+            if is_due || is_started {
+                is_good_tried = false;
+            } else if good.is_some() && !is_good_tried && ready_at == Some(state.revision) {
+                is_good_tried = self.keep_good().unwrap_or_else(|e| {
+                    warn!(source = %self.id, error = format!("ZW-{}", e.code), "a mirror may lack its last good version: zoneward mirror update says why");
+                    true
+                });
+            }
             if let Some(mirror) = source.mirror_on(self.me()).filter(|_| is_due || ready_at != Some(state.revision)) {
                 let newest = state.newest_version(self.id).filter(|_| is_due || !state.is_ready(source, mirror));
                 let Some(newest) = newest else { return ready_at = Some(state.revision) };
@@ -202,7 +223,7 @@ impl Post {
                     Ok(())
                 });
             } else if is_started && !is_cleared {
-                backoff.run(self, "delete a mirror's older versions", || self.clear().map(|done| is_cleared = done));
+                backoff.run(self, "delete a mirror's older versions", || self.clear(good).map(|done| is_cleared = done));
             }
             if is_started && checked.elapsed() > PROBE {
                 self.check(state, source, &mut failed_checks);
@@ -227,9 +248,15 @@ impl Post {
     }
 
     /// `false` if the trees are busy.
-    fn clear(&self) -> Result<bool, Failure> {
+    fn keep_good(&self) -> Result<bool, Failure> {
+        let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(false) };
+        update::keep_good(&self.context(), &mut trees, self.id, &self.watch()).map(|()| true)
+    }
+
+    /// `false` if the trees are busy.
+    fn clear(&self, good: Option<LayerId>) -> Result<bool, Failure> {
         let (cx, Some(mut trees)) = (self.context(), Trees::try_lock(&self.home, self.id)?) else { return Ok(false) };
-        cx.read_zone(|zone| Ok(trees.clear(zone, &self.progress)?))?;
+        cx.read_zone(|zone| Ok(trees.clear(zone, good, &self.progress)?))?;
         update::tell_aside(&cx, &trees, self.id).map(|()| true)
     }
 
@@ -413,23 +440,41 @@ impl Post {
         Ok(())
     }
 
+    fn wait_for_person(&self, trees: &mut Trees, source: &Source) -> Result<(), Failure> {
+        trees.wait_for_person(source.mirrors.turn)?;
+        warn!(source = %self.id, "not taken over: the newest files are suspect, so a person must choose");
+        Ok(())
+    }
+
     fn take_over(&self, state: &State, source: &Source) -> Result<(), Failure> {
+        if self.records.intent_log()?.waits_in_turn == Some(source.mirrors.turn) {
+            return Ok(());
+        }
         // The challenge began a turn, so the mirror has tried to get the newest backup since. One that still lacks it waits
         // for a person. One that has it needs no target.
         let has_tried = source.mirror_on(self.me()).is_some_and(|mirror| {
             state.is_ready(source, mirror) || (state.is_current(source, mirror) && mirror.report.failure.is_some())
         });
-        let Some(mut trees) = Trees::try_lock(&self.home, self.id)?.filter(|_| has_tried) else { return Ok(()) };
+        let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(()) };
+        if alarm_in(state, self.id, update::newest(state, source)?).is_some() {
+            return self.wait_for_person(&mut trees, source);
+        }
+        if !has_tried {
+            return Ok(());
+        }
         trees.require_present()?;
         if source.mirror_on(self.me()).is_some_and(|mirror| mirror.report.failure.is_some()) {
             // The update may have failed while it mended the folder.
             self.context().read_zone(|zone| Ok(trees.require_whole(zone, &self.node.stop)?))?;
         }
         let Some(backup) = source.mirror_on(self.me()).and_then(|mirror| mirror.report.holds) else { return Ok(()) };
-        let moment = catch_up(&self.context(), (self.id, backup), Some(&mut trees), &self.watch())?;
+        let moment = catch_up(&self.context(), (self.id, backup), false, Some(&mut trees), &self.watch())?;
+        if moment.value.ruined > 0 {
+            return self.wait_for_person(&mut trees, source);
+        }
         let sources = vec![(self.id, source.mirrors.turn)];
         self.context().propose(Command::MoveSources { sources, to: self.me(), how: How::Auto })?;
-        let at = moment.value.map(crate::units::utc_time);
+        let at = moment.value.at_ms.map(crate::units::utc_time);
         warn!(source = %self.id, seq = backup.seq, moment = at, "taken over: the live device is silent");
         if !moment.warnings.is_empty() {
             warn!(source = %self.id, "the folder may lack its last moments: zoneward versions lists them");

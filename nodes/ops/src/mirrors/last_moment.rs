@@ -12,7 +12,16 @@ use super::{Watch, in_brief, known, own_mirror, word};
 use crate::errors::{Failure, exit};
 use crate::moments::typed_time::exact;
 use crate::moments::{TakenView, doubt_text};
+use crate::units::count;
 use crate::{Context, Outcome};
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct LastMoment {
+    /// Its time, if the mirror is brought to it.
+    pub at_ms: Option<u64>,
+    /// The files that look ruined in it.
+    pub ruined: u64,
+}
 
 struct CatchUp<'a, 'c> {
     cx: &'a Context<'c>,
@@ -22,24 +31,27 @@ struct CatchUp<'a, 'c> {
     backup: Version,
     /// The mirror's folder, as a word of a command. After the takeover it is the source's name.
     folder: String,
+    takes_ruin: bool,
+    ruined: u64,
     warnings: Vec<String>,
 }
 
-/// Brings a mirror from a backup to the last moment on the targets, and returns the time of that. Without `trees` it
-/// only tells. Nothing of this may hold up a takeover, so the warnings name what it leaves.
+/// Brings a mirror from a backup to the last moment on the targets; to a ruined one only with `takes_ruin`. Without `trees`
+/// it only tells. Nothing of this may hold up a takeover, so the warnings name what it leaves.
 pub(super) fn catch_up(
     cx: &Context,
     (source, backup): (SourceId, Version),
+    takes_ruin: bool,
     trees: Option<&mut Trees>,
     watch: &Watch,
-) -> Result<Outcome<Option<u64>>, Failure> {
+) -> Result<Outcome<LastMoment>, Failure> {
     let state = cx.newest_state();
     if state.bases(source).is_empty() {
-        return Ok(Outcome::new(None));
+        return Ok(Outcome::new(LastMoment::default()));
     }
     let _reader = Reader::in_home(cx.home());
     let folder = word(&own_mirror(&state, known(&state, source)?, cx.me())?.path);
-    let mut work = CatchUp { cx, watch, source, backup, folder, warnings: Vec::new() };
+    let mut work = CatchUp { cx, watch, source, backup, folder, takes_ruin, ruined: 0, warnings: Vec::new() };
     let at_ms = match cx.read_zone(|zone| work.run(zone, trees)) {
         Ok(at_ms) => at_ms,
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
@@ -49,7 +61,7 @@ pub(super) fn catch_up(
             None
         }
     };
-    Ok(Outcome::with_warnings(at_ms, work.warnings))
+    Ok(Outcome::with_warnings(LastMoment { at_ms, ruined: work.ruined }, work.warnings))
 }
 
 impl CatchUp<'_, '_> {
@@ -60,15 +72,32 @@ impl CatchUp<'_, '_> {
         let Some(view) = moment::newest(zone, &[self.source], &self.watch.progress.stop)? else { return Ok(None) };
         let view = view.beside(zone.state());
         self.warnings.extend(view.doubts.iter().map(|doubt| doubt_text(&doubt.why)));
-        let taken = TakenView::all(zone.state(), zone.node(), &view.taken);
+        let mut taken = TakenView::all(zone.state(), zone.node(), &view.taken);
+        for one in &mut taken {
+            // The usual advice has the name that the source is about to lose.
+            self.ruined += std::mem::take(&mut one.ruined);
+        }
         self.warnings.extend(taken.iter().flat_map(|taken| taken.warnings()));
         let version = view.zone.state().checkpoints.get(&view.checkpoint).and_then(|c| c.version_of(self.source));
         let later = version.filter(|version| version.layer != self.backup.layer);
         let Some((version, at_ms)) = later.zip(view.moment_ms()) else { return Ok(None) };
-        // A dying device or a mistake may have emptied the folder.
-        if taken.iter().any(|taken| taken.is_emptied) {
-            let time = exact(at_ms);
-            self.warnings.push(format!("the moment {time} is left out, because most files are gone in it"));
+        let time = exact(at_ms);
+        let mut left_out = None;
+        if self.ruined > 0 {
+            self.warnings.push(format!(
+                "the last moment of {} has files that look ruined, as by ransomware: {}",
+                self.folder,
+                count(self.ruined)
+            ));
+            if !self.takes_ruin {
+                left_out = Some(format!("so the moment {time} is left out"));
+            }
+        } else if taken.iter().any(|taken| taken.is_emptied) {
+            // A dying device or a mistake may have emptied the folder.
+            left_out = Some(format!("the moment {time} is left out, because most files are gone in it"));
+        }
+        if let Some(why) = left_out {
+            self.warnings.push(why);
             self.warnings.push(format!(
                 "to get it after the takeover: zoneward restore latest:{} --at {time} --to DIR",
                 self.folder

@@ -12,14 +12,15 @@ use zoneward_restore::mirror::{Trail, Trees};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_zone::home::mirrors::{Lock, Records};
 
-use super::last_moment::catch_up;
+use super::last_moment::{LastMoment, catch_up};
 use super::program::{self, Commands};
 use super::setup::refuse_overlap;
+use super::suspect::{Suspect, alarm_in, finding};
 use super::update::{bring, newest, outcome};
 use super::{Watch, change, in_brief, is_heard, known, own_mirror, path_of, refused, travel, word};
 use crate::errors::{Failure, exit, table};
 use crate::units::{plural, show_path};
-use crate::{Context, Outcome};
+use crate::{Context, Outcome, alarms};
 
 /// A mirror may fail for so long before a switch gives up: it may have to wait for a copy on a target that it reaches.
 const FAILING: Duration = Duration::from_secs(30);
@@ -34,6 +35,8 @@ pub struct Moved {
     pub version: Version,
     /// The time of the moment after that backup to which a takeover has brought the folder.
     pub moment_ms: Option<u64>,
+    /// Only a takeover sets it.
+    pub suspect: Option<Suspect>,
 }
 
 impl Moved {
@@ -49,6 +52,8 @@ pub struct Takeover {
     pub sources: Vec<SourceId>,
     /// `None`: the newest that can be had, and the moments after it.
     pub checkpoint: Option<CheckpointId>,
+    /// Takes the moments also if they look ruined.
+    pub newest: bool,
     /// Without it, the result only says what would be done.
     pub apply: bool,
 }
@@ -164,10 +169,51 @@ impl Waiter<'_, '_> {
         })
     }
 
+    /// Waits for the program, and adds the warnings of suspect files. Those may be why it does not start.
+    fn finish(&self, moved: &[Moved], warnings: &mut Vec<String>) -> Result<(), Failure> {
+        let state = self.cx.newest_state();
+        for one in moved {
+            let source = known(&state, one.source)?;
+            warnings.extend(alarms::warnings(&state, self.cx.me(), one.version.checkpoint, &[source]));
+            let advice = format!("to get their good versions: zoneward undo {}", word(&one.path));
+            let has_ruin = one.moment_ms.is_some() && one.suspect.as_ref().is_some_and(|it| it.ruined_in_moments > 0);
+            if has_ruin && !warnings.contains(&advice) {
+                warnings.push(advice);
+            }
+        }
+        let started = self.started();
+        if started.is_err() {
+            for warning in warnings.drain(..) {
+                (self.watch.say)(warning);
+            }
+        }
+        started
+    }
+
+    /// Tells of suspect files before a switch. One that no person has asked for ends there.
+    fn judge(&self, state: &State, how: How) -> Result<(), Failure> {
+        for id in self.sources {
+            let source = known(state, *id)?;
+            let Some(alarm) = alarm_in(state, *id, newest(state, source)?) else { continue };
+            let finding = finding(state, self.cx.me(), source, &alarm);
+            if how == How::Check {
+                return Err(not_moved(finding));
+            }
+            (self.watch.say)(finding);
+        }
+        Ok(())
+    }
+
     fn moved(&self, state: &State) -> Vec<Moved> {
         let one = |id: &SourceId| {
             let mirror = state.sources.get(id)?.mirror_on(self.to)?;
-            Some(Moved { source: *id, path: mirror.path.clone(), version: mirror.report.holds?, moment_ms: None })
+            Some(Moved {
+                source: *id,
+                path: mirror.path.clone(),
+                version: mirror.report.holds?,
+                moment_ms: None,
+                suspect: None,
+            })
         };
         self.sources.iter().filter_map(one).collect()
     }
@@ -209,7 +255,7 @@ pub fn switch(
     // The slow steps come while the program still runs. Nobody can end those of a daemon.
     let patience = (how == How::Check).then(|| Instant::now() + program::LIMIT);
     (watch.say)(format!("bringing the mirror on {name} up to date"));
-    waiter.back_up(patience)?;
+    waiter.judge(&waiter.back_up(patience)?.0, how)?;
     waiter.mirrors(patience)?;
 
     let lock_trees =
@@ -255,7 +301,7 @@ pub fn switch(
         e.help("unless the source has moved, the daemon starts the program here again; zoneward mirror ls shows that")
     })?;
     drop(programs);
-    waiter.started()?;
+    waiter.finish(&moved, &mut warnings)?;
     Ok(Outcome::with_warnings(moved, warnings))
 }
 
@@ -317,15 +363,21 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         // The live device is lost, so nothing of this may hold the takeover up.
         let ready = Readiness::of(cx.home(), source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(travel::obstacle(&state, source, me, ready));
-        planned.push(Moved { source: *id, path, version, moment_ms: None });
+        planned.push(Moved { source: *id, path, version, moment_ms: None, suspect: None });
         turns.push((*id, source.mirrors.turn));
     }
     let go_on = |one: &mut Moved, trees: Option<&mut Trees>| -> Result<Vec<String>, Failure> {
-        if request.checkpoint.is_some() {
-            return Ok(Vec::new());
+        let mut done = match request.checkpoint {
+            Some(_) => Outcome::new(LastMoment::default()),
+            None => catch_up(cx, (one.source, one.version), request.newest, trees, watch)?,
+        };
+        one.moment_ms = done.value.at_ms;
+        one.suspect = Suspect::of(&state, one.source, one.version, done.value.ruined);
+        if !request.apply
+            && let Some(Suspect { alarm: Some(alarm), .. }) = &one.suspect
+        {
+            done.warnings.push(finding(&state, me, known(&state, one.source)?, alarm));
         }
-        let done = catch_up(cx, (one.source, one.version), trees, watch)?;
-        one.moment_ms = done.value;
         Ok(done.warnings)
     };
     if !request.apply {
@@ -367,7 +419,7 @@ pub fn takeover(cx: &Context, request: &Takeover, watch: &Watch) -> Result<Outco
         _ => e,
     })?;
     drop(locked);
-    waiter.started()?;
+    waiter.finish(&moved, &mut warnings)?;
     // Until the next backup, `latest` and the other mirrors would have the files that were turned down.
     if request.checkpoint.is_some() {
         let failure = waiter.back_up(Some(Instant::now() + program::LIMIT)).err();

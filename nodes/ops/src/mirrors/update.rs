@@ -5,7 +5,6 @@ use std::path::Path;
 use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::mirrors::{Change, Folder, Report, Version};
 use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::retention_rules::sudden;
 use zoneward_restore::mirror::{self, Divergence, Keep, Trail, Trees, UpdateRequest, Updated};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
@@ -13,11 +12,11 @@ use zoneward_zone::home::mirrors::{Lock, Program, Records};
 
 use super::program::Commands;
 use super::setup::refuse_overlap;
+use super::suspect::last_good;
 use super::{Watch, change, in_brief, known, own_mirror, path_of, refused, require_folder, word};
 use crate::errors::{Failure, exit, table};
-use crate::troubles::THAT_WAS_ME;
 use crate::units::show_path;
-use crate::{Context, Outcome};
+use crate::{Context, Outcome, alarms};
 
 pub(super) fn newest(state: &State, source: &Source) -> Result<Version, Failure> {
     state.newest_version(source.id).ok_or_else(|| {
@@ -26,10 +25,9 @@ pub(super) fn newest(state: &State, source: &Source) -> Result<Version, Failure>
     })
 }
 
-/// The number of the first checkpoint with a sudden change that nobody has confirmed; 0 if there is none.
+/// The number of the first checkpoint that an alarm doubts; 0 if there is none.
 fn first_sudden(state: &State, source: SourceId) -> u64 {
-    let is_confirmed = |seq| state.checkpoints.values().any(|c| c.seq == seq && c.tags.contains(THAT_WAS_ME));
-    sudden(state).iter().find(|change| change.source == source && !is_confirmed(change.seq)).map_or(0, |c| c.seq)
+    state.alarm_of(source).map_or(0, |alarm| alarm.good.map_or(alarm.seq, |good| good.seq + 1))
 }
 
 /// Brings the mirror to the newest backup, and repairs what somebody changed in it. For the live folder the result is
@@ -45,14 +43,32 @@ pub fn update(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<Optio
     if is_live {
         return tell_aside(cx, &trees, id).map(|()| Outcome::new(None));
     }
-    let Outcome { value, warnings } = outcome(bring(cx, &mut trees, id, None, &mut Trail::default(), watch)?);
+    let Outcome { value, mut warnings } = outcome(bring(cx, &mut trees, id, None, &mut Trail::default(), watch)?);
+    warnings.extend(alarms::warnings(&cx.state(), cx.me(), value.0.checkpoint, &[source]));
+    match keep_good(cx, &mut trees, id, watch) {
+        Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
+        Err(e) => warnings.push(format!("the last good version may be missing beside the mirror: {}", in_brief(&e))),
+        Ok(()) => {}
+    }
     Ok(Outcome::with_warnings(Some(value), warnings))
 }
 
+/// Puts the last good version beside the mirror, if an alarm stands. A move does not do this, because it may take long.
+pub(super) fn keep_good(cx: &Context, trees: &mut Trees, id: SourceId, watch: &Watch) -> Result<(), Failure> {
+    let _reader = Reader::in_home(cx.home());
+    let Some(good) = last_good(&cx.newest_state(), id) else { return Ok(()) };
+    let kept = cx.read_zone(|zone| Ok(trees.keep_beside(zone, &request(cx, zone, id, good)?, watch.progress)?));
+    kept.and(tell_aside(cx, trees, id))
+}
+
+/// Tells the zone what lies beside the folder.
 pub(super) fn tell_aside(cx: &Context, trees: &Trees, id: SourceId) -> Result<(), Failure> {
-    let (state, Report { put_aside, .. }) = (cx.state(), trees.report());
-    if known(&state, id)?.mirrors.folders.get(&cx.me()).is_some_and(|own| own.report.put_aside != put_aside) {
-        change(cx, id, Change::Report { report: Report { put_aside, ..Report::default() } })?;
+    let state = cx.newest_state();
+    let Some(own) = known(&state, id)?.mirrors.folders.get(&cx.me()) else { return Ok(()) };
+    let Report { kept, put_aside, .. } = trees.report();
+    let report = Report { kept, put_aside, ..own.report.clone() };
+    if report != own.report {
+        change(cx, id, Change::Report { report })?;
     }
     Ok(())
 }
@@ -69,7 +85,8 @@ pub(super) fn outcome((version, updated, told): Brought) -> Outcome<(Version, Up
 /// An update to a version, with the mirror's settings.
 pub(super) fn request(cx: &Context, zone: &Zone, id: SourceId, version: Version) -> Result<UpdateRequest, Failure> {
     let settings = Records::of(cx.home(), id).settings()?;
-    let keep = Keep { newest: settings.keep.into(), before_seq: first_sudden(zone.state(), id) };
+    let good = last_good(zone.state(), id).map(|good| good.layer);
+    let keep = Keep { newest: settings.keep.into(), before_seq: first_sudden(zone.state(), id), good };
     let threads = zone.pace().threads(crate::machine::threads());
     Ok(UpdateRequest { version, keep, as_stored: settings.as_stored, threads })
 }
@@ -137,7 +154,8 @@ pub fn divergence(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<D
     let (folder, newest) = (apart(source, cx.me())?, newest(&state, source)?);
     check_rejoin(cx, &state, source, path_of(folder))?;
     let versions = (parted_at(&state, source, cx.me()).unwrap_or(newest), newest);
-    cx.read_zone(|zone| Ok(Outcome::new(mirror::divergence(zone, id, path_of(folder), versions, watch.progress)?)))
+    let found = cx.read_zone(|zone| Ok(mirror::divergence(zone, id, path_of(folder), versions, watch.progress)?))?;
+    Ok(Outcome::with_warnings(found, alarms::warnings(&state, cx.me(), newest.checkpoint, &[source])))
 }
 
 /// Makes a folder that is apart a mirror. Its own changes are put aside.
@@ -155,5 +173,7 @@ pub fn rejoin(cx: &Context, id: SourceId, watch: &Watch) -> Result<Outcome<(Vers
     let mut trees = watch.lock(|| Trees::try_lock(cx.home(), id))?;
     trees.follow(path, parted_at(&state, source, cx.me()))?;
     change(cx, id, Change::Rejoin {})?;
-    bring(cx, &mut trees, id, None, &mut Trail::default(), watch).map(outcome)
+    let mut done = outcome(bring(cx, &mut trees, id, None, &mut Trail::default(), watch)?);
+    done.warnings.extend(alarms::warnings(&cx.state(), cx.me(), done.value.0.checkpoint, &[source]));
+    Ok(done)
 }

@@ -7,7 +7,7 @@ use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
-use super::pace;
+use super::{changes, pace};
 use crate::channels::delivery_state::{Case, DeliveryState, Line, Repeat, Stage};
 use crate::troubles::{Kind, Severity, Trouble, device_name};
 use crate::words::{self, Lang};
@@ -89,7 +89,9 @@ pub fn judge(book: &mut DeliveryState, view: &View<'_>, clock: &Clock) {
             book.cases.put(&t.key, case, now_ms);
         }
     }
-    let absent = book.cases.iter().filter(|(key, case)| !present.contains(key) && view.judges(key, case.owner));
+    changes::close(book, view.me, now_ms);
+    let of_troubles = book.cases.iter().filter(|(key, _)| !changes::is_change(key));
+    let absent = of_troubles.filter(|(key, case)| !present.contains(key) && view.judges(key, case.owner));
     let ended = |(key, case): (&str, &Case)| {
         let stage = match case.stage {
             Stage::Waiting | Stage::Gathering(_) | Stage::Open if view.explains(key) => case.stage,

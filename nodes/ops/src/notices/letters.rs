@@ -3,6 +3,7 @@
 use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
 
 use super::cases::{NO_MAJORITY, View};
+use super::changes::{self, is_change};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use crate::channels::delivery_state::{Case, DeliveryState, Post, Repeat, Stage, Told, told_key};
 use crate::channels::{Channel, Way};
@@ -35,6 +36,10 @@ pub struct Letter {
 }
 
 impl Letter {
+    pub fn is_of_changes(&self) -> bool {
+        self.cases.iter().any(|(_, key, _)| is_change(key))
+    }
+
     pub fn has_new_error(&self) -> bool {
         self.cases.iter().any(|(news, _, case)| *news == News::New && case.line.is_error())
     }
@@ -90,7 +95,7 @@ pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> boo
         post.well != Some(false) && now_ms < last_ms + PING_MISSED_MS
     };
     book.live().filter(|(_, known)| known.leads_where(channel)).all(is_calm)
-        && !book.cases.iter().any(|(_, case)| fails_pings(case, &clock))
+        && !book.cases.iter().any(|(key, case)| !is_change(key) && fails_pings(case, &clock))
 }
 
 /// The letter that this device is to send through a channel now.
@@ -99,8 +104,11 @@ pub fn owed(book: &DeliveryState, id: &str, view: &View<'_>, clock: &Clock) -> O
     if !has_turn(view, channel, &post) || !may_try(&post, clock) {
         return None;
     }
+    if let Some(letter) = changes::owed(book, id, channel, clock) {
+        return Some(letter);
+    }
     let (mut letter, mut is_due) = (Letter { well: true, ..Letter::default() }, false);
-    for (key, case) in book.cases.iter().filter(|(key, _)| !cut_off || *key == NO_MAJORITY) {
+    for (key, case) in book.cases.iter().filter(|(key, _)| !is_change(key) && (!cut_off || *key == NO_MAJORITY)) {
         let told = told(book, id, key, case, clock.now_ms);
         letter.well &= !fails_pings(case, clock);
         let (news, due) = match (case.stage, told) {
@@ -140,8 +148,12 @@ pub fn begin(book: &mut DeliveryState, id: &str, now_ms: u64) {
 pub fn arrived(book: &mut DeliveryState, id: &str, letter: &Letter, now_ms: u64) {
     book.note(id, true, now_ms);
     let mut post = book.post(id);
-    post.sent_ms.push(now_ms);
-    post.sent_ms.drain(..post.sent_ms.len().saturating_sub(A_DAY_MAX));
+    let (sent_ms, most) = match letter.is_of_changes() {
+        true => (&mut post.changes_ms, changes::A_DAY_MAX),
+        false => (&mut post.sent_ms, A_DAY_MAX),
+    };
+    sent_ms.push(now_ms);
+    sent_ms.drain(..sent_ms.len().saturating_sub(most));
     post.well = Some(letter.well);
     if letter.proof {
         post.proof_ms = now_ms;

@@ -11,7 +11,7 @@ use crate::channels::delivery_state::{Case, Line, Stage};
 use crate::channels::send::{Message, Urgency};
 use crate::escape::one_line;
 use crate::troubles::{Kind, Subject, Trouble, device_name};
-use crate::units::utc_time;
+use crate::units::{local_time, utc_time};
 use crate::words::notices as words;
 use crate::words::{Lang, troubles::on_device};
 
@@ -104,7 +104,7 @@ impl From<'_> {
         state.nodes.values().filter_map(device).chain([all]).collect::<Vec<_>>().join("\n")
     }
 
-    fn paragraph(self, news: News, case: &Case) -> String {
+    fn paragraph(self, news: News, key: &str, case: &Case) -> String {
         let (what, advice) = if self.lang == Lang::Zh { &case.line.zh } else { &case.line.en };
         // Such a sentence says "here" or "this node".
         let seen_by = case.owner.map(|id| format!("[{}] ", self.sender.name_of(id))).unwrap_or_default();
@@ -113,6 +113,7 @@ impl From<'_> {
             (_, Stage::Over(ms)) => {
                 return one_line(&words::resolved(self.lang, ms.saturating_sub(case.since_ms), &what));
             }
+            _ if super::changes::is_change(key) => vec![format!("{} {what}", local_time(case.since_ms))],
             (News::New, _) => vec![words::new(self.lang, case.since_ms, &what)],
             _ => vec![words::still(self.lang, self.now_ms.saturating_sub(case.since_ms), &what)],
         };
@@ -134,8 +135,8 @@ pub fn of_letter(letter: &Letter, from: From<'_>) -> Message {
     let count = |which| letter.cases.iter().filter(|(news, ..)| *news == which).count();
     let (new, still) = (count(News::New), count(News::Still));
     let (mut paragraphs, mut len) = (Vec::new(), 0);
-    for (news, _, case) in &letter.cases {
-        let paragraph = from.paragraph(*news, case);
+    for (news, key, case) in &letter.cases {
+        let paragraph = from.paragraph(*news, key, case);
         len += paragraph.len() + 2;
         if len > TROUBLES_LEN_MAX {
             paragraphs.push(words::more(from.lang, letter.cases.len() - paragraphs.len()));
@@ -151,7 +152,10 @@ pub fn of_letter(letter: &Letter, from: From<'_>) -> Message {
         0 => Urgency::Low,
         _ => Urgency::Usual,
     };
-    let summary = words::summary(from.lang, new, still, count(News::Resolved));
+    let summary = match letter.is_of_changes() {
+        true => words::summary_of_changes(from.lang),
+        false => words::summary(from.lang, new, still, count(News::Resolved)),
+    };
     let troubles =
         letter.cases.iter().map(|(news, key, case)| line_json(*news, key, &case.line, case.since_ms)).collect();
     let message = from.message(if letter.proof { "proof" } else { "troubles" }, &summary, paragraphs, troubles);

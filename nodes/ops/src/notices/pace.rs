@@ -61,7 +61,10 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         // The list has waited two days already.
         Kind::KitUnproved {} => (0, Monthly),
 
-        Kind::SuddenChange { .. } | Kind::TargetRolledBack { .. } | Kind::StateRepaired { .. } => (0, Event),
+        Kind::SuddenChange { ruined: false, .. }
+        | Kind::MaybeOlder { .. }
+        | Kind::TargetRolledBack { .. }
+        | Kind::StateRepaired { .. } => (0, Event),
         _ => (0, Often),
     })
 }

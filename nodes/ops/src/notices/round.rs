@@ -8,11 +8,12 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 
 use super::cases::{View, judge};
+use super::changes;
 use super::clock::{Clock, HOUR_MS};
-use super::letters;
+use super::letters::{self, Letter};
 use super::message::{From, Sender, of_letter};
 use crate::channels::Undelivered;
-use crate::channels::delivery_state::{DeliveryFile, DeliveryStateError};
+use crate::channels::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 use crate::channels::send::send;
 use crate::troubles::Trouble;
 
@@ -27,35 +28,63 @@ pub(super) fn deliver(
     clock: &Clock,
     stop: &AtomicBool,
 ) -> Result<Vec<(String, String)>, DeliveryStateError> {
-    let (now_ms, mut failed) = (clock.now_ms, Vec::new());
-    for (id, channel) in shelf.read()?.live().take_while(|_| !stop.load(Ordering::Relaxed)) {
-        // If the state cannot be written, nothing is sent: it would be sent again in every round.
-        let begun =
-            shelf.edit(|book| letters::owed(book, id, view, clock).inspect(|_| letters::begin(book, id, now_ms)));
-        let Some(letter) = begun? else { continue };
-        let message = of_letter(&letter, From { sender, lang: channel.lang(), now_ms });
-        match send(&channel.way, shelf.home(), &message, stop) {
-            Ok(_) => {
-                shelf.edit(|book| letters::arrived(book, id, &letter, now_ms))?;
-                info!(channel = channel.name, troubles = letter.cases.len(), "notice sent");
-            }
-            Err(_) if stop.load(Ordering::Relaxed) => {}
-            Err(Undelivered { why, in_part }) => {
-                shelf.edit(|book| match in_part {
-                    // Those who got it must not get it again and again.
-                    true => {
-                        let failing_ms = book.post(id).failing_ms;
-                        letters::arrived(book, id, &letter, now_ms);
-                        book.note_in_part(id, failing_ms, now_ms);
+    deliver_by(shelf, sender, clock.now_ms, stop, |book, id| letters::owed(book, id, view, clock))
+}
+
+fn deliver_by(
+    shelf: &DeliveryFile,
+    sender: Sender<'_>,
+    now_ms: u64,
+    stop: &AtomicBool,
+    owed: impl Fn(&DeliveryState, &str) -> Option<Letter>,
+) -> Result<Vec<(String, String)>, DeliveryStateError> {
+    let mut failed = Vec::new();
+    for (id, channel) in shelf.read()?.live() {
+        // The letters of changes come first, up to their daily limit.
+        while !stop.load(Ordering::Relaxed) {
+            // If the state cannot be written, nothing is sent: it would be sent again in every round.
+            let begun = shelf.edit(|book| owed(book, id).inspect(|_| letters::begin(book, id, now_ms)));
+            let Some(letter) = begun? else { break };
+            let message = of_letter(&letter, From { sender, lang: channel.lang(), now_ms });
+            match send(&channel.way, shelf.home(), &message, stop) {
+                Ok(_) => {
+                    shelf.edit(|book| letters::arrived(book, id, &letter, now_ms))?;
+                    info!(channel = channel.name, troubles = letter.cases.len(), "notice sent");
+                    if letter.is_of_changes() {
+                        continue;
                     }
-                    false => book.note(id, false, now_ms),
-                })?;
-                warn!(channel = channel.name, error = why, "a notice did not arrive");
-                failed.push((channel.name.clone(), why));
+                }
+                Err(_) if stop.load(Ordering::Relaxed) => {}
+                Err(Undelivered { why, in_part }) => {
+                    shelf.edit(|book| match in_part {
+                        // Those who got it must not get it again and again.
+                        true => {
+                            let failing_ms = book.post(id).failing_ms;
+                            letters::arrived(book, id, &letter, now_ms);
+                            book.note_in_part(id, failing_ms, now_ms);
+                        }
+                        false => book.note(id, false, now_ms),
+                    })?;
+                    warn!(channel = channel.name, error = why, "a notice did not arrive");
+                    failed.push((channel.name.clone(), why));
+                }
             }
+            break;
         }
     }
+    shelf.edit(|book| changes::close(book, sender.id(), now_ms))?;
     Ok(failed)
+}
+
+/// Tells of changes, and of no trouble. Returns the channels that failed, with the causes.
+pub fn changes_without_daemon(zone: &Zone, stop: &AtomicBool) -> Result<Vec<(String, String)>, DeliveryStateError> {
+    let clock = Clock { early_ms: TIMER_SLACK_MS, ..Clock::at(now_ms()) };
+    let state = zone.state();
+    let me = zone.node();
+    let view = View { state, troubles: &[], me, heard: &[me], ready: vec![me] };
+    deliver_by(&DeliveryFile::of_home(zone.home.dir()), Sender::Node { state, me }, clock.now_ms, stop, |book, id| {
+        letters::owed(book, id, &view, &clock).filter(Letter::is_of_changes)
+    })
 }
 
 /// One round for a zone of one device that runs no daemon. Returns the channels that failed, with the causes.

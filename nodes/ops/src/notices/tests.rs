@@ -5,6 +5,7 @@ use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::RefusedSource;
 
 use super::cases::{self, View};
+use super::changes::{self, ChangeKind};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use super::letters;
 use super::message::{From, Sender, of_letter};
@@ -122,6 +123,12 @@ impl World {
             self.step();
             self.now_ms += self.step_ms;
         }
+    }
+
+    fn change(&mut self, kind: ChangeKind, name: &str) {
+        let book = &mut self.books[usize::from(NAS)];
+        changes::enter(book, &self.house.state, node(NAS), kind, vec![name.into()], self.now_ms);
+        self.pass(STEP_MS);
     }
 
     fn sleeps(&mut self, n: u8) {
@@ -366,7 +373,7 @@ fn a_ping_is_daily_reports_each_change_and_is_never_well_without_a_majority() {
 #[test]
 fn an_event_is_repeated_once_and_never_resolved() {
     let mut w = World::new();
-    let kind = Kind::SuddenChange { checkpoint: 2, before: Some(1), files: 9, of: 10 };
+    let kind = Kind::SuddenChange { checkpoint: 2, before: Some(1), files: 9, of: 10, ruined: false };
     w.more.push((None, Trouble::new(kind, Subject::Zone)));
     w.step_ms = HOUR_MS;
     w.pass(9 * DAY_MS);
@@ -467,4 +474,43 @@ fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
     w.pass(HOUR_MS);
     assert!(!format!("{:?}", w.sent).contains("planted"));
     assert_eq!(w.told(), ["0: new source-refused//photos"]);
+}
+
+#[test]
+fn changes_wait_for_a_channel_that_fails_and_are_told_once() {
+    let mut w = World::new();
+    w.unheard = vec![DESK, NAS, LAPTOP];
+    w.change(ChangeKind::TargetRemoved, "usb");
+    w.change(ChangeKind::TargetRemoved, "cloud");
+    w.step_ms = HOUR_MS;
+    w.pass(3 * HOUR_MS);
+    w.unheard.clear();
+    w.pass(2 * DAY_MS);
+    assert_eq!(w.sent.len(), 1);
+    assert!(w.sent[0].1.text.contains("a target was removed: usb, cloud"), "{}", w.sent[0].1.text);
+    assert!(w.books.iter().all(|book| book.changed.iter().next().is_none()));
+}
+
+#[test]
+fn a_flood_of_changes_hides_neither_a_deletion_nor_a_trouble() {
+    let mut w = World::new();
+    for n in 0..20 {
+        w.change(ChangeKind::ScheduleStopped, &n.to_string());
+    }
+    assert_eq!(w.told().len(), 6);
+    w.change(ChangeKind::Forgotten, "7");
+    assert_eq!(w.sent.pop().unwrap().1.json["troubles"][0]["commands"][0], "zoneward undelete 7");
+    w.more.push((None, full("usb")));
+    w.pass(HOUR_MS);
+    assert_eq!(w.told(), ["1: new target-full/usb"]);
+}
+
+#[test]
+fn only_unsigned_shorter_rules_fail_a_ping_and_only_once() {
+    let mut w = World::with(Way::Ping);
+    for kind in [ChangeKind::Forgotten, ChangeKind::ShortenedByOwner, ChangeKind::RulesShortened] {
+        w.change(kind, "1");
+        w.pass(HOUR_MS);
+    }
+    assert_eq!(Vec::from_iter(w.sent.iter().map(|(_, message)| message.well)), [true, false, true]);
 }

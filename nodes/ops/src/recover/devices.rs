@@ -12,7 +12,7 @@ use crate::troubles::Subject;
 
 /// The lost device whose place this one takes. `None` takes the place of all, which works if no sources clash. A person
 /// is asked, unless the files only go into a folder and none clash.
-pub(super) fn replaced(
+pub fn replaced(
     state: &State,
     named: Option<&str>,
     in_place: bool,
@@ -48,7 +48,7 @@ pub fn readers(state: &State) -> Vec<NodeId> {
 /// The steps after the files are back, in their order.
 pub fn tell_steps(person: &dyn Person, zone: &Zone) {
     let list = rest::list(zone);
-    if list.is_empty() {
+    if list.is_empty() && zone.state().sources.keys().all(|id| zone.state().alarm_of(*id).is_none()) {
         person.say("the zone works as before from now on, with this device alone");
     }
     rest::tell(person, zone, &list);

@@ -5,17 +5,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use zoneward_backup::copies::keyless::closed;
+use zoneward_restore::recover::not_back::is_held_back;
 use zoneward_restore::recover::{Doubt, finish, note_restored};
 use zoneward_restore::{Options, sources_of};
+use zoneward_sources::{Here, admit};
 use zoneward_zone::Zone;
+use zoneward_zone::device_records::DeviceRecords;
 
 use super::rest::{self, Rest};
-use super::{Person, Recovered, devices, exit_of, judge};
+use super::{Person, Recovered, devices, exit_of, judge, ruin};
 use crate::Voice;
 use crate::errors::{Failure, table};
 use crate::moments;
 use crate::restore::{Place, Plan, Selection, exit_code, missing, only_by_itself};
-use crate::stored_names::{Reach, view_of};
+use crate::stored_names::{Reach, touched, view_of};
 use crate::units::show_path;
 
 pub struct Files<'a> {
@@ -72,6 +75,14 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     if let Some(bucket) = plan.buckets.first() {
         return Err(Failure::new(table::WORKLOAD_UNFIT, only_by_itself(bucket)));
     }
+    let reach = if request.to.is_none() { Reach::InPlace } else { Reach::One };
+    let mut sources = touched(&own, when, request.only, reach)?;
+    if request.to.is_none() && request.only.is_empty() {
+        let records = DeviceRecords::read(own.home.dir());
+        sources.retain(|source| !is_held_back(&records, own.node(), source.id));
+    }
+    let mut to_undo = ruin::announce(person, &own, checkpoint.id, view.as_ref(), &sources)?;
+    to_undo.retain(|source| is_all && request.to.is_none() && ruin::wants_undo(person, &own, source));
     let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan)?));
     // A recovery writes nothing to a target.
     crate::check::tell_mended(&own, zoneward_targets::ParityWork::Look, person);
@@ -87,11 +98,21 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     if code != 0 || !is_all || request.to.is_some() {
         note_restored(own.home.dir(), &chosen, checkpoint.seq)?;
         tell_next(person, request, is_all, code);
+        for source in &to_undo {
+            let name = crate::words::next::path(&source.path);
+            person.warn(&format!("the ruin is not undone yet. After the recovery: zoneward undo {name}"));
+        }
         drop(own);
         return person.begin(code);
     }
     finish(own.home.dir())?;
-    let code = rest.iter().try_fold(code, |_, rest| rest::run(&mut own, rest, person))?;
+    // Applications start on the good files. But a folder with commands may be read only once the rest has allowed them.
+    let (first, last): (Vec<_>, Vec<_>) = to_undo.into_iter().partition(|it| admit(Here::of(&own), it).is_ok());
+    let mut code = ruin::undo(person, &mut own, &first)?;
+    if let Some(rest) = &rest {
+        code = code.max(rest::run(&mut own, rest, person)?);
+    }
+    code = code.max(ruin::undo(person, &mut own, &last)?);
     drop(own);
     let mut code = person.begin(code)?;
     let mut own = person.open()?;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use zoneward_consensus::model::Source;
 use zoneward_restore::recover::not_back;
 pub use zoneward_restore::recover::not_back::{Part, Row};
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::restore::RestoreReport;
+use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_sources::Here;
 use zoneward_sources::allowed::permit;
 use zoneward_zone::Zone;
@@ -20,14 +20,15 @@ use zoneward_zone::errors::ZoneError;
 
 pub use self::question::Wish;
 pub use self::steps::run;
-use crate::Voice;
+use crate::alarms::{self, Undo};
 use crate::errors::{Failure, table};
-use crate::restore::Plan;
+use crate::restore::{Plan, exit_code};
 use crate::status::Status;
-use crate::troubles::{Trouble, of_row};
+use crate::troubles::{Kind, Subject, Trouble, of_row};
 use crate::units::show_path;
 use crate::words::troubles::not_back_lines;
 use crate::workloads::Watch;
+use crate::{Context, Voice};
 
 /// The front of the device that takes a lost one's place.
 pub trait Heir: Voice {
@@ -45,6 +46,21 @@ pub trait Heir: Voice {
     fn daemon(&self) -> Option<Status>;
     /// Hears that a row stays, and why. The others are still tried.
     fn hear_of_failure(&self, failure: &Failure);
+
+    /// Whether the ruined files of a folder get their good versions as soon as it is back.
+    fn agrees_to_undo(&self, _folder: &str) -> bool {
+        false
+    }
+
+    /// Gives those files back in place. Returns the exit code.
+    fn undo(&self, zone: &mut Zone, found: &Undo) -> Result<i32, Failure> {
+        let progress = Progress { stop: crate::interrupt::stop(), ..Progress::default() };
+        let mut report = RestoreReport::default();
+        for warning in alarms::undo(&Context::of_zone(zone, || None), found, None, &progress, &mut report)?.warnings {
+            self.warn(&warning);
+        }
+        Ok(exit_code(&report))
+    }
 }
 
 /// Rows that this device is to bring back.
@@ -69,7 +85,22 @@ pub fn list(zone: &Zone) -> Vec<Trouble> {
     rows(zone).iter().map(|row| of_row(zone.state(), row)).collect()
 }
 
+/// Tells the list, and the alarms that stand and have no row in it.
 pub fn tell(voice: &dyn Voice, zone: &Zone, list: &[Trouble]) {
+    let state = zone.state();
+    for source in state.sources.values() {
+        let is_its_row = |row: &Trouble| {
+            matches!(row.kind, Kind::NotBack { part: Part::Ruined, .. })
+                && row.subject == Subject::source(state, source)
+        };
+        if let Some(alarm) = state.alarm_of(source.id)
+            && !list.iter().any(is_its_row)
+        {
+            for line in alarms::warning(state, zone.node(), source, &alarm) {
+                voice.warn(&line);
+            }
+        }
+    }
     not_back_lines(crate::words::spoken(), list, &zone.state().label(zone.node()))
         .iter()
         .for_each(|line| voice.say(line));
@@ -203,9 +234,14 @@ pub fn give_up(zone: &Zone, names: &[String]) -> Result<Vec<Row>, Failure> {
 }
 
 /// Takes the row of a stream, a bucket or a workload off the list, after a restore of all of it.
-pub fn note_restored(home: &std::path::Path, source: Option<zoneward_sectors::ids::SourceId>) {
+pub fn note_restored(home: &std::path::Path, source: Option<SourceId>) {
     zoneward_zone::log::dropped(
         "note that a source is back",
         source.map_or(Ok(()), |id| not_back::note_content(home, id)),
     );
+}
+
+/// Takes the row of a source's ruined files off the list.
+pub fn note_undone(home: &std::path::Path, source: SourceId) {
+    zoneward_zone::log::dropped("note that a source is back", not_back::note_undone(home, source));
 }

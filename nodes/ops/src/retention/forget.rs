@@ -1,8 +1,7 @@
 //! Chooses checkpoints to forget, forgets them, and takes that back.
 
 use jiff::tz::TimeZone;
-use zoneward_backup::retention::{Judged, UNDELETED, judge, own_rules, would_keep};
-use zoneward_backup::work::foreground::credit_time;
+use zoneward_backup::retention::{FORMER, Judged, UNDELETED, judge, kept_by_former, own_rules, would_keep};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::Act;
@@ -11,8 +10,9 @@ use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use super::owner::{Unlock, ask_owner};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
-use super::{as_conflict, halves, in_grace, numbers, propose_in_order, records};
+use super::{as_conflict, credit_time, halves, in_grace, numbers, propose_in_order, records, tell};
 use crate::errors::{Failure, table};
+use crate::notices::changes::ChangeKind;
 use crate::words::holds::hold_text;
 use crate::{Context, Outcome};
 
@@ -58,12 +58,16 @@ pub fn plan(cx: &Context, selection: Selection, now: bool) -> Result<Outcome<Pla
 }
 
 fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>, Vec<Judged>), Failure> {
+    let by_former = if given.keep_something() { Vec::new() } else { kept_by_former(state) };
     let rules = Some(given).filter(Rules::keep_something).or_else(|| own_rules(state)).ok_or_else(|| {
         Failure::new(table::BAD_FORGET_RULES, "neither backups nor rules were given")
             .why("rules that keep nothing would forget everything")
             .help("name backups, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
     })?;
-    let judged = judge(state, &rules, &TimeZone::system());
+    let mut judged = judge(state, &rules, &TimeZone::system());
+    for kept in judged.iter_mut().filter(|j| by_former.contains(&j.id)) {
+        kept.reasons.push(FORMER);
+    }
     let mut ids: Vec<CheckpointId> = judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect();
     if now {
         let waiting = in_grace(state);
@@ -120,11 +124,12 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
     }
     let act = Act::Forget { checkpoints: &checkpoints, now };
     let owner = owner.map(|unlock| ask_owner(cx, unlock, act)).transpose()?;
-    // The grace counts from the credited time, which only a daemon keeps up by itself.
-    if !cx.has_workers() {
-        cx.with_zone(credit_time)?;
+    let is_signed = owner.is_some();
+    credit_time(cx)?;
+    cx.propose_if(seen, Command::Forget { checkpoints: checkpoints.clone(), now, owner })?;
+    if !is_signed {
+        tell(cx, ChangeKind::Forgotten, &checkpoints);
     }
-    cx.propose_if(seen, Command::Forget { checkpoints, now, owner })?;
     Ok(Outcome::new(()))
 }
 

@@ -22,6 +22,15 @@ pub(super) fn ask_owner(cx: &Context, unlock: Unlock<'_>, act: Act<'_>) -> Resul
     cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), act))
 }
 
+/// The keys by a passphrase that is at hand. A wrong one only adds a warning: the change needs none.
+pub(super) fn keys_at_hand(cx: &Context, unlock: Option<Unlock<'_>>, warnings: &mut Vec<String>) -> Option<OwnerKeys> {
+    cx.read_zone(unlock?).map_err(|failure| warnings.push(unsigned(&failure))).ok()
+}
+
+pub(super) fn unsigned(failure: &Failure) -> String {
+    format!("the change counts as made without the passphrase: {}", failure.what)
+}
+
 pub fn owner_word(keys: &OwnerKeys, state: &State, act: Act<'_>) -> Result<OwnerWord, Failure> {
     let record = state.zone.as_ref().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
     // The zone's time may be ahead of this machine's.

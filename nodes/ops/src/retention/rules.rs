@@ -4,16 +4,18 @@ use zoneward_backup::retention::would_keep;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::KEEP_RANGE_S;
 use zoneward_consensus::edit_check::of_retention;
+use zoneward_consensus::former_rules::{Confirmed, is_shorter};
 use zoneward_consensus::limits::{GRACE_S_MAX, TAGS_MAX};
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::Act;
 use zoneward_consensus::retention_rules::Rules;
 use zoneward_sectors::ids::Digest;
 
-use super::owner::{Unlock, ask_owner};
+use super::owner::{Unlock, keys_at_hand, owner_word};
 use super::tags::{check_tags, unused_tag_warnings};
-use super::{in_grace, numbers};
+use super::{credit_time, former, in_grace, numbers};
 use crate::errors::{Failure, table};
+use crate::notices::changes::{self, ChangeKind};
 use crate::sources::devices::demand_level;
 use crate::units::{show_path, span};
 use crate::{Context, Outcome};
@@ -26,33 +28,63 @@ pub struct SetRetention<'a> {
     pub grace_s: Option<u32>,
     pub auto_prune: Option<bool>,
     pub keep_moments_s: Option<u32>,
-    /// Needed for a shorter grace, and asked only then.
+    /// Needed for a shorter grace. It also lets shorter rules count alone at once, and is asked for nothing else.
     pub owner: Option<Unlock<'a>>,
+    /// A passphrase that needs no question. It signs shorter rules, but no grace.
+    pub at_hand: Option<Unlock<'a>>,
     /// The settings that the change was made from.
     pub seen: Option<Digest>,
 }
 
 /// Changes the retention. All values are checked before the owner is asked and the first command is proposed.
 pub fn set(cx: &Context, request: SetRetention<'_>) -> Result<Outcome<()>, Failure> {
-    let SetRetention { rules, grace_s, auto_prune, keep_moments_s, owner, mut seen } = request;
+    let SetRetention { rules, grace_s, auto_prune, keep_moments_s, owner, at_hand, mut seen } = request;
     let state = cx.state();
+    let confirmed = Confirmed { rules: rules.is_some(), moments: keep_moments_s.is_some(), ..Confirmed::default() };
     rules.iter().flatten().try_for_each(check_rules)?;
-    let unlock = grace_s.map(|grace_s| check_grace(&state, grace_s, owner)).transpose()?.flatten();
+    let cuts_grace = match grace_s {
+        Some(grace_s) => check_grace(&state, grace_s, owner.is_some())?,
+        None => false,
+    };
     let switch = auto_prune.filter(|on| *on != state.policy.auto_prune);
     let switch = switch.map(|on| prune_switch(cx, &state, on)).transpose()?;
     let keep_moments_s = keep_moments_s.filter(|seconds| *seconds != state.keep_moments_s());
     let keep_moments = keep_moments_s.map(|seconds| keep_moments(cx, &state, seconds)).transpose()?;
 
+    let old_rules = state.policy.retention.as_ref();
+    let cuts_rules = rules.as_ref().is_some_and(|new| is_shorter(new.as_ref(), old_rules));
+    let cuts_moments = keep_moments_s.is_some_and(|seconds| seconds < state.keep_moments_s());
+    let cuts_history = (cuts_rules || cuts_moments) && state.newest().is_some();
+    let may_sign = cuts_history || state.policy.former.waits_for(&confirmed);
+    let mut warnings = Vec::new();
+    let keys = match owner {
+        Some(unlock) if cuts_grace || may_sign => Some(cx.read_zone(unlock)?),
+        None if may_sign => keys_at_hand(cx, at_hand, &mut warnings),
+        _ => None,
+    };
+    if cuts_history {
+        credit_time(cx)?;
+    }
+    let tell =
+        |kind, undo| changes::note(cx, if keys.is_some() { ChangeKind::ShortenedByOwner } else { kind }, vec![undo]);
+
     // The harmless command comes first. Each is based on the settings that the ones before should have left.
-    let (mut expected, mut warnings) = (state.policy.clone(), Vec::new());
+    let mut expected = state.policy.clone();
     if let Some(grace_s) = grace_s {
-        let owner = unlock.map(|unlock| ask_owner(cx, unlock, Act::Grace { grace_s })).transpose()?;
+        let owner = match &keys {
+            Some(keys) if cuts_grace => Some(owner_word(keys, &cx.state(), Act::Grace { grace_s })?),
+            _ => None,
+        };
         cx.propose_if(seen, Command::SetGrace { grace_s, owner })?;
         expected.grace_s = grace_s;
         seen = seen.map(|_| of_retention(&expected));
     }
     if let Some(rules) = rules {
         let state = cx.propose_if(seen, Command::SetRetention { rules: rules.clone() })?;
+        if cuts_rules {
+            let first = state.policy.former.rules.first().map_or(old_rules, |first| first.value.as_ref());
+            tell(ChangeKind::RulesShortened, former::rules_command(first));
+        }
         warnings.extend(rules.iter().flat_map(|rules| unused_tag_warnings(&state, &rules.tags)));
         warnings.extend(forgotten_warning(&state, rules.as_ref()));
         expected.retention = rules;
@@ -60,8 +92,14 @@ pub fn set(cx: &Context, request: SetRetention<'_>) -> Result<Outcome<()>, Failu
     }
     if let Some(command) = keep_moments {
         cx.propose_if(seen, command)?;
+        if cuts_moments {
+            tell(ChangeKind::MomentsShortened, former::moments_command(state.moments_stay_s()));
+        }
         expected.keep_moments_s = keep_moments_s;
         seen = seen.map(|_| of_retention(&expected));
+    }
+    if let Some(keys) = &keys {
+        former::confirm(cx, keys, confirmed, &expected)?;
     }
     switch.map(|command| cx.propose_if(seen, command)).transpose()?;
     if auto_prune == Some(true) {
@@ -86,21 +124,21 @@ fn check_rules(rules: &Rules) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the way to the owner if this grace needs their word.
-fn check_grace<'a>(state: &State, grace_s: u32, owner: Option<Unlock<'a>>) -> Result<Option<Unlock<'a>>, Failure> {
+/// Returns whether this grace needs the owner's word.
+fn check_grace(state: &State, grace_s: u32, has_owner: bool) -> Result<bool, Failure> {
     if grace_s > GRACE_S_MAX {
         return Err(Failure::new(table::CHANGE_REFUSED, "the grace may be ten years at most")
             .at("/grace_seconds", format!("0 … {GRACE_S_MAX}")));
     }
     let is_shorter = grace_s < state.policy.grace_s;
-    if is_shorter && owner.is_none() {
+    if is_shorter && !has_owner {
         let why = "otherwise anyone who controls a device could delete backups at once";
         return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
             .why(why)
             .help("confirm with the owner's passphrase: add --owner")
             .for_owner(why, format!("zoneward retention set --grace {grace_s}s --owner")));
     }
-    Ok(owner.filter(|_| is_shorter))
+    Ok(is_shorter)
 }
 
 /// The command that turns pruning on or off. Fails if a device might not understand it.

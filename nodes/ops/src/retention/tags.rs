@@ -3,13 +3,17 @@
 use std::collections::BTreeSet;
 
 use zoneward_backup::retention::own_rules;
+use zoneward_consensus::alarms::{AlarmAnswer, THAT_WAS_ME, Verdict};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::former_rules::Confirmed;
 use zoneward_consensus::limits::{TAG_LEN_MAX, TAGS_MAX};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
-use super::{as_conflict, propose_in_order, records};
+use super::owner::{Unlock, keys_at_hand, unsigned};
+use super::{as_conflict, credit_time, former, propose_in_order, records, tell};
 use crate::errors::{Failure, table, typed};
+use crate::notices::changes::ChangeKind;
 use crate::{Context, Outcome};
 
 /// Refuses invalid tags. Commas are reserved for lists. `field` is the list's place in the request.
@@ -50,6 +54,17 @@ pub fn tag(
     tags: &Tags,
     seen: Option<Digest>,
 ) -> Result<Outcome<Vec<CheckpointId>>, Failure> {
+    tag_as_owner(cx, ids, tags, seen, None)
+}
+
+/// Like [`tag`]. A passphrase that is at hand signs the loss of a kept tag, and the answer to an alarm.
+pub fn tag_as_owner(
+    cx: &Context,
+    ids: &[CheckpointId],
+    tags: &Tags,
+    seen: Option<Digest>,
+    at_hand: Option<Unlock<'_>>,
+) -> Result<Outcome<Vec<CheckpointId>>, Failure> {
     let state = cx.state();
     let (added, removed): (Vec<&String>, &[String]) = match tags {
         Tags::Exactly(all) => (all.iter().collect(), &[]),
@@ -79,8 +94,42 @@ pub fn tag(
             warnings.push(format!("backup {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
         }
     }
+    let untagged =
+        Vec::from_iter(records(&state, ids).filter(|c| state.loses_kept_tag(c.id, &tags.of(c))).map(|c| c.id));
+    if !untagged.is_empty() {
+        credit_time(cx)?;
+    }
     propose_in_order(cx, seen, commands)?;
+    if !untagged.is_empty() {
+        match keys_at_hand(cx, at_hand, &mut warnings) {
+            Some(keys) => {
+                let confirmed = Confirmed { untagged: untagged.into_iter().collect(), ..Confirmed::default() };
+                former::confirm(cx, &keys, confirmed, &state.policy)?;
+            }
+            None => tell(cx, ChangeKind::Untagged, &untagged),
+        }
+    }
+    if let Some(unlock) = at_hand
+        && added.iter().any(|tag| *tag == THAT_WAS_ME)
+        && let Err(failure) = sign_answers(cx, ids, &state, unlock)
+    {
+        warnings.push(unsigned(&failure));
+    }
     Ok(Outcome::with_warnings(back, warnings))
+}
+
+/// Signs the answers that the tags of these checkpoints have given, now or earlier.
+fn sign_answers(cx: &Context, ids: &[CheckpointId], before: &State, unlock: Unlock<'_>) -> Result<(), Failure> {
+    let state = cx.state();
+    for alarm in state.alarm_records() {
+        let Some(AlarmAnswer { verdict: Verdict::Tagged, until_seq, .. }) = alarm.answer else { continue };
+        let was_open =
+            before.alarm_records().any(|old| old.source == alarm.source && old.seq == alarm.seq && old.is_open());
+        if was_open || records(&state, ids).any(|c| c.seq == alarm.seq_to_tag(&state)) {
+            crate::alarms::that_was_me(cx, alarm.source, until_seq, Some(unlock))?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn tags_command(c: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {

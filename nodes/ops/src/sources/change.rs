@@ -18,6 +18,7 @@ use super::settings::{Settings, checked_readers};
 use super::typed_patterns::Notes;
 use super::{choice, continuous, drills, known, remote, workload};
 use crate::errors::{Failure, table};
+use crate::notices::changes::{self, ChangeKind};
 use crate::units::show_path;
 use crate::{Asker, Context, Outcome};
 
@@ -94,6 +95,7 @@ pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcom
     let before = cx.state();
     let source = known(&before, id)?;
     cx.propose_if(seen, Command::RemoveSource { source: id })?;
+    changes::note(cx, ChangeKind::SourceRemoved, vec![show_path(&before.full_name(source))]);
     if let Some(consent) = cx.consent(&before).filter(|_| source.write_only && source.is_on(cx.me()))
         && cx.asker.is_of_this_device(consent)?
     {

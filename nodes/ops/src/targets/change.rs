@@ -16,6 +16,7 @@ use super::code::merged;
 use super::place::{check_place, parse_url};
 use super::{check_domain, check_name, known, unusable_credentials};
 use crate::errors::{Failure, table};
+use crate::notices::changes::{self, ChangeKind};
 use crate::sources::choice::before_leaving;
 use crate::sources::devices::demand_level;
 use crate::terms::{self, Said};
@@ -144,6 +145,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
     if url.is_some() {
         let edit = Edit { name, url, credentials, domain, leaving };
         cx.with_zone(move |zone| edit_target(zone, target, edit))?;
+        if known(&cx.state(), target)?.url != old.url {
+            changes::note(cx, ChangeKind::TargetMoved, vec![old.name.clone()]);
+        }
         seen = renewed(seen)?;
     } else {
         if let Some(credentials) = credentials {
@@ -154,6 +158,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
             cx.propose_if(seen, Command::EditTarget { target, name, url: None, domain, leaving })?;
             seen = renewed(seen)?;
         }
+    }
+    if leaving == Some(true) && !old.leaving {
+        changes::note(cx, ChangeKind::TargetStopped, vec![old.name.clone()]);
     }
     if edits_terms {
         // The command replaces all terms, so it must never undo another person's change.
@@ -172,6 +179,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
     }
     if paused.is_some() {
         cx.propose_if(seen, Command::SetTarget { target, paused, owner_key_hash: None })?;
+    }
+    if paused == Some(true) && !old.paused {
+        changes::note(cx, ChangeKind::TargetStopped, vec![old.name.clone()]);
     }
     Ok(Outcome::with_warnings((), warnings.into_iter().chain(unbound).collect()))
 }
@@ -249,6 +259,10 @@ pub fn remove(cx: &Context, target: TargetId, copies: Copies, seen: Option<Diges
                 .help("add another one first: zoneward target add URL");
             Err(Failure { fault: refusal.fault, ..last })
         }
-        done => done.map(|_| Outcome::new(())),
+        Err(failure) => Err(failure),
+        Ok(_) => {
+            changes::note(cx, ChangeKind::TargetRemoved, vec![name.clone()]);
+            Ok(Outcome::new(()))
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! The commands that mend a trouble, or that show more where no command can mend it.
 
+use zoneward_consensus::alarms::THAT_WAS_ME;
 use zoneward_restore::rollback::Phase;
 
-use super::{Kind, THAT_WAS_ME, Trouble};
+use super::{Kind, Trouble};
 use crate::errors::typed;
 use crate::homes::{OWN, SERVICE};
 use crate::retention::{FORGET_NOW, prune_command};
@@ -104,6 +105,7 @@ impl Trouble {
                 ];
             }
             Kind::MirrorBehind { path, .. } => format!("zoneward mirror update {}", typed(path)),
+            Kind::TakeoverWaits { path } => format!("zoneward mirror takeover {}", typed(path)),
             Kind::MirrorApart { path } => format!("zoneward mirror rejoin {}", typed(path)),
             Kind::MomentsNeedDaemon {} => "zoneward up".into(),
             Kind::MomentsUnsent { .. } => "zoneward target ls".into(),
@@ -143,7 +145,10 @@ impl Trouble {
             Kind::ProjectUncovered { source } | Kind::MachineUncovered { source } => {
                 format!("zoneward source add {}", typed(source))
             }
-            Kind::SuddenChange { checkpoint, before, .. } => {
+            Kind::SuddenChange { ruined: true, .. } => {
+                return vec![format!("zoneward undo {name}"), format!("zoneward undo {name} --that-was-me")];
+            }
+            Kind::SuddenChange { checkpoint, before, .. } | Kind::MaybeOlder { checkpoint, before } => {
                 let look = match before {
                     Some(before) => format!("zoneward diff {before} {checkpoint}"),
                     None => format!("zoneward ls {checkpoint}"),

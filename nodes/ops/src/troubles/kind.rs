@@ -117,6 +117,7 @@ kinds! {
     DrillNotRun { path: String, why: String } = "drill-not-run", Warning, Source;
     DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
     MirrorBehind { path: String, why: String } = "mirror-behind", Warning, Source;
+    TakeoverWaits { path: String } = "takeover-waits", Error, Source;
     MirrorApart { path: String } = "mirror-apart", Warning, Source;
     MirrorPutAside { path: String, aside: String } = "mirror-put-aside", Warning, Source;
     ProgramFailed { path: String, why: String } = "program-failed", Error, Source;
@@ -128,7 +129,8 @@ kinds! {
     ChangesMissed { path: String, changes: u64 } = "changes-missed", Info, Source;
     FilesLate { path: String, files: u64 } = "files-late", Info, Source;
     DatabaseInFolder { folder: String, source: String, from: String } = "database-in-folder", Warning, Source;
-    SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
+    SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64, ruined: bool } = "sudden-change", Error, Source;
+    MaybeOlder { checkpoint: u64, before: Option<u64> } = "maybe-older", Warning, Source;
 
     StoreObjectsLost { objects: Vec<String> } = "store-objects-lost", Error, Store;
     BucketEmptied { bucket: String, objects: u64 } = "bucket-emptied", Error, Store;

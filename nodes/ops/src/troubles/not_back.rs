@@ -3,6 +3,7 @@
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::State;
 use zoneward_restore::recover::not_back::{Part, Row};
+use zoneward_zone::device_records::Item;
 
 use super::{Kind, Subject, Trouble, device_name};
 use crate::errors::typed;
@@ -20,11 +21,17 @@ pub fn of_row(state: &State, row: &Row) -> Trouble {
     Trouble::new(kind, subject).part(part).on(row.device.map(|id| device_name(state, id)))
 }
 
+/// Whether the trouble of an open alarm says the same as a row. That one stays, because it is an error and has both answers.
+pub(super) fn repeats_alarm(state: &State, row: &Row) -> bool {
+    state.alarm_records().any(|alarm| row.item == Item::Ruin(alarm.source) && alarm.is_open() && alarm.is_of_ruin())
+}
+
 /// The one command of a row.
 pub(super) fn command(part: Part, name: &str) -> String {
     let (stored, name) = (typed(&format!("latest:{name}")), typed(name));
     match part {
         Part::NewConsent | Part::UnsignedSource => format!("zoneward source allow {name}"),
+        Part::Ruined => format!("zoneward undo {name}"),
         Part::UnsignedMirror => format!("zoneward mirror add SOURCE --to {name}"),
         Part::UnsignedStoreDisk => format!("zoneward store disk add {name} --size SIZE"),
         Part::QemuMachine => format!("zoneward restore {stored} --into vm://NAME"),
@@ -39,6 +46,9 @@ pub(super) fn command(part: Part, name: &str) -> String {
 
 /// Whether a trouble only follows from a row.
 pub(super) fn explains(row: &Trouble, effect: &Trouble) -> bool {
+    if matches!(row.kind, Kind::NotBack { part: Part::Ruined, .. }) {
+        return false;
+    }
     match &effect.kind {
         Kind::Level(Cause::OriginalGone { node, .. } | Cause::SourceWaits { node, .. })
             if row.subject == Subject::Device(node.clone()) =>

@@ -9,6 +9,7 @@ use zoneward_actors::services::garage::Count;
 use zoneward_backup::health::mending::SUSPECT_MS;
 use zoneward_backup::health::smart::FailingDisk;
 use zoneward_backup::retention::unkept;
+use zoneward_consensus::alarms::{AlarmCause, Evidence};
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::continuous::FOLD;
 use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
@@ -23,7 +24,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::database::log_archive::NEEDS_ROWS;
 
 use super::here::Rollback;
-use super::{Kind, Severity, Sight, Subject, THAT_WAS_ME, Trouble, device_name, reader};
+use super::{Kind, Severity, Sight, Subject, Trouble, device_name, reader};
 use crate::kit::proof::Proof;
 use crate::mirrors::{FolderState, MirrorView, behind_since};
 use crate::sources::devices;
@@ -45,6 +46,7 @@ const KIT_MS: u64 = 2 * DAY_MS;
 pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     // Nothing else comes back before the files.
     let rows = sight.here.not_back.iter().filter(|_| sight.here.recovery.is_none());
+    let rows = rows.filter(|row| !super::not_back::repeats_alarm(sight.state, row));
     let mut all = Vec::from_iter(rows.map(|row| super::of_row(sight.state, row)));
     sight.state.targets.values().for_each(|t| sight.of_target(t, &mut all));
     sight.of_daemon(&mut all);
@@ -347,6 +349,10 @@ impl Sight<'_> {
                 (_, Some(why)) => late().map(|since| about(Kind::MirrorBehind { path: folder(), why }).since(since)),
                 (_, None) => None,
             });
+            let readiness = self.reports.get(node).and_then(|report| report.mirrors.get(&s.id));
+            if s.mirrors.is_challenged && readiness.is_some_and(|it| it.waits) {
+                all.push(about(Kind::TakeoverWaits { path: folder() }));
+            }
             let aside = record.report.put_aside.first().cloned();
             all.extend(aside.map(|aside| about(Kind::MirrorPutAside { path: folder(), aside })));
         }
@@ -356,16 +362,33 @@ impl Sight<'_> {
         let complete = || self.state.checkpoints.values().filter(|c| c.is_complete());
         // Folds come each hour. Those of one day are one trouble, which the tag on the newest ends.
         let mut of_folds = BTreeMap::new();
-        for Sudden { source, seq, files, of } in sudden(self.state) {
+        let mut changes = sudden(self.state);
+        for alarm in self.state.alarm_records().filter(|alarm| alarm.is_open()) {
+            let Evidence { cause, files, of } = alarm.evidence;
+            let checkpoint = alarm.seq_to_tag(self.state);
+            let before = crate::alarms::last_good(self.state, alarm).map(|good| good.seq);
+            let kind = match cause {
+                AlarmCause::Changed if changes.iter().any(|it| it.source == alarm.source && it.seq == alarm.seq) => {
+                    continue;
+                }
+                AlarmCause::Unrestored => Kind::MaybeOlder { checkpoint, before },
+                _ => Kind::SuddenChange { checkpoint, before, files, of, ruined: alarm.is_of_ruin() },
+            };
+            if alarm.is_of_ruin() {
+                changes.retain(|change| change.source != alarm.source);
+            }
+            all.push(self.on_source(alarm.source, kind).since(alarm.since_ms).part(alarm.seq));
+        }
+        for change @ Sudden { source, seq, files, of } in changes {
             let before = complete().map(|c| c.seq).filter(|n| *n < seq).max();
             let Some(c) = complete().find(|c| c.seq == seq) else { continue };
             let day = c.tags.contains(FOLD).then_some((source, c.started_ms / DAY_MS));
             let earlier = day.and_then(|day| of_folds.remove(&day));
-            if c.tags.contains(THAT_WAS_ME) {
+            if self.state.is_answered(&change) {
                 continue;
             }
             let first @ (before, since_ms) = earlier.map_or((before, c.started_ms), |(first, _)| first);
-            let kind = Kind::SuddenChange { checkpoint: seq, before, files, of };
+            let kind = Kind::SuddenChange { checkpoint: seq, before, files, of, ruined: false };
             let trouble = self.on_source(source, kind).since(since_ms);
             match day {
                 Some(day) => drop(of_folds.insert(day, (first, trouble.part(format_args!("day-{}", day.1))))),

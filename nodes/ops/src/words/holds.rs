@@ -37,6 +37,7 @@ pub fn hold_text(state: &State, hold: &Hold) -> String {
                 sudden_text(&path(*source), *seq, *files, *of)
             )
         }
+        Hold::Alarm(source) => format!("an alarm of {} holds it", path(*source)),
         Hold::Much { gone, of } => format!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
     }
 }

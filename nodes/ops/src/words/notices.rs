@@ -1,8 +1,10 @@
 //! The words of notices around the sentences of their troubles.
 
+use zoneward_consensus::former_rules::WAIT_MS;
 use zoneward_consensus::levels::DAY_MS;
 
 use super::{Lang, en, zh};
+use crate::notices::changes::ChangeKind;
 use crate::units::{bytes, local_time, plural};
 
 fn either(lang: Lang, english: String, chinese: String) -> String {
@@ -24,6 +26,59 @@ pub fn summary(lang: Lang, new: usize, still: usize, resolved: usize) -> String 
         true => either(lang, "all is well".into(), "一切正常".into()),
         false => either(lang, parts.join(", "), parts.join("，")),
     }
+}
+
+pub fn summary_of_changes(lang: Lang) -> String {
+    either(lang, "something was changed. Was that you?".into(), "有内容被更改，是您本人操作的吗？".into())
+}
+
+/// What was changed, and the advice. `waits` is true in a zone in which former rules go on counting.
+pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, waits: bool) -> (String, Option<String>) {
+    use ChangeKind as K;
+    let (english, chinese) = match kind {
+        K::Forgotten => ("backups were forgotten without the passphrase", "有备份在未提供口令的情况下被遗忘"),
+        K::Untagged => ("backups have lost the tag that kept them", "有备份失去了使其得以保留的标签"),
+        K::RulesShortened => (
+            "rules that keep fewer backups were set without the passphrase",
+            "有人未提供口令就设置了保留更少备份的规则",
+        ),
+        K::MomentsShortened => (
+            "the time for which moments are kept was shortened without the passphrase",
+            "有人未提供口令就缩短了时刻的保留时间",
+        ),
+        K::ShortenedByOwner => {
+            ("rules that keep less were set with the passphrase", "有人凭口令设置了保留更少内容的规则")
+        }
+        K::TargetRemoved => ("a target was removed", "有备份目标被移除"),
+        K::TargetStopped => ("a target was paused, or is being emptied", "有备份目标被暂停或正在清空"),
+        K::TargetMoved => ("a target has another address now", "有备份目标的地址被更换"),
+        K::SourceRemoved => ("a source is no longer backed up", "有备份源不再备份"),
+        K::ScheduleStopped => ("a schedule was paused or removed", "有计划被暂停或移除"),
+        K::ScheduleChanged => ("a schedule has other times, or fewer sources", "有计划的时间被更改，或备份源被减少"),
+        K::ChannelRemoved => ("a channel was removed, and gets no more notices", "有通知渠道被移除，不会再收到通知"),
+        K::ChannelReplaced => ("a channel has another address or login now", "有通知渠道的地址或登录信息被更换"),
+    };
+    let what = match kind {
+        K::RulesShortened | K::MomentsShortened | K::ShortenedByOwner => either(lang, english.into(), chinese.into()),
+        _ => either(lang, format!("{english}: {names}"), format!("{chinese}：{names}")),
+    };
+    let undo_within = |ms| {
+        let english = format!("if that was not you, undo it within {}", en::age(ms));
+        either(lang, english, format!("如果不是您本人操作，请在 {}内撤销", zh::age(ms)))
+    };
+    let advice = match kind {
+        K::Untagged | K::RulesShortened | K::MomentsShortened if waits => undo_within(WAIT_MS),
+        K::MomentsShortened => {
+            either(lang, "if that was not you, undo it now".into(), "如果不是您本人操作，请立即撤销".into())
+        }
+        K::Forgotten | K::Untagged | K::RulesShortened => undo_within(u64::from(grace_s) * 1000),
+        _ => either(
+            lang,
+            "if that was not you, somebody else controls this device".into(),
+            "如果不是您本人操作，说明该设备已被他人控制".into(),
+        ),
+    };
+    (what, Some(advice))
 }
 
 pub fn new(lang: Lang, since_ms: u64, what: &str) -> String {

@@ -1,12 +1,14 @@
 //! A recovery in place, after a look at what it would bring back.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 use zoneward_http::api::Problem;
+use zoneward_http::api::queries::alarms::AlarmView;
 use zoneward_http::api::queries::setup::disks;
 use zoneward_http::web::assistant::loss::{Found, Return};
 use zoneward_http::web::assistant::{Fields, Retry, Visit, loss as pages, respond};
@@ -25,7 +27,7 @@ use zoneward_ops::units::show_path;
 use zoneward_ops::workloads::Watch;
 use zoneward_restore::moment::View;
 use zoneward_restore::recover::{Note, pending};
-use zoneward_sectors::ids::Digest;
+use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::code::TargetCode;
@@ -36,7 +38,7 @@ use super::{Answer, Desk, ask, begin, problem, task};
 use crate::commands::recover::page;
 use crate::commands::recover::rest::take_people;
 use crate::commands::stored_names::tell_taken;
-use crate::commands::{restore, serving};
+use crate::commands::{Purpose, open_for, restore, serving};
 use crate::output::warnings;
 
 /// All that opens the backups.
@@ -150,6 +152,7 @@ pub struct Board {
     way: Mutex<Option<Arc<Way>>>,
     course: Mutex<Option<Arc<Course>>>,
     end: Mutex<Option<Result<bool, Failure>>>,
+    has_ruin: AtomicBool,
 }
 
 pub fn pages(config: &mut ServiceConfig) {
@@ -175,7 +178,15 @@ fn open(desk: &Desk, way: Way) -> Result<Found, Failure> {
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();
     computers.sort();
-    Ok(Found { newest_ms: state.complete().last().map(|c| c.started_ms), fingerprint, computers, away })
+    let newest = state.complete().pop();
+    let mut alarms = Vec::new();
+    for alarm in newest.map(|newest| state.alarms_in(newest)).unwrap_or_default() {
+        if let Some(source) = state.source_ever(alarm.source) {
+            // This computer is none of the zone's yet.
+            alarms.push(AlarmView::of(&state, NodeId::default(), source, &alarm));
+        }
+    }
+    Ok(Found { newest_ms: newest.map(|c| c.started_ms), fingerprint, computers, away, alarms })
 }
 
 #[post("/open")]
@@ -212,6 +223,8 @@ fn bring(person: &Browser<'_>, replaces: Option<&str>) -> Result<bool, Failure> 
     let recovered = recover::state(&desk.home, &request, person)?;
     desk.rest.keep_keys(recovered.owner.clone());
     recover::files(recovered, &all, person)?;
+    let has_ruin = !super::ruin::folders(&open_for(&desk.g, Purpose::Read)?).is_empty();
+    desk.loss.has_ruin.store(has_ruin, Ordering::SeqCst);
     Ok(pending(&desk.home)?.is_none())
 }
 
@@ -236,7 +249,8 @@ async fn bring_back(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
 async fn follow(desk: Data<Desk>, v: Visit) -> Answer {
     let is_busy = desk.is_busy();
     let (files, end) = (desk.loss.course.lock().as_ref().map(|course| course.now()), desk.loss.end.lock().clone());
-    let now = (is_busy || end.is_some()).then_some(Return { files, end });
+    let has_ruin = desk.loss.has_ruin.load(Ordering::SeqCst);
+    let now = (is_busy || end.is_some()).then_some(Return { files, end, has_ruin });
     if now.is_none() && !ask(&desk, |desk| Ok(pending(&desk.home)?.is_some())).await? {
         return Ok(v.redirect(""));
     }

@@ -6,7 +6,7 @@ use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
-use zoneward_http::web::assistant::rest::List;
+use zoneward_http::web::assistant::rest::{List, UndoneView};
 use zoneward_http::web::assistant::{Fields, Retry, Visit, respond, rest as pages, untrimmed};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::recover::rest::{self, Rest};
@@ -14,7 +14,7 @@ use zoneward_ops::troubles::of_row;
 use zoneward_sectors::owner::OwnerKeys;
 
 use super::loss::Browser;
-use super::{Answer, Desk, ask, begin, first, task};
+use super::{Answer, Desk, ask, begin, first, ruin, task};
 use crate::commands::recover::rest::run;
 use crate::commands::{Purpose, open, open_for};
 use crate::output::warnings;
@@ -28,6 +28,7 @@ pub struct Board {
     /// The thing that is being brought back.
     now: Mutex<Option<String>>,
     failures: Mutex<Vec<Failure>>,
+    undone: Mutex<Option<UndoneView>>,
 }
 
 impl Board {
@@ -44,13 +45,17 @@ impl Board {
         *self.now.lock() = Some(name.into());
     }
 
+    pub fn show_undone(&self, undone: UndoneView) {
+        *self.undone.lock() = Some(undone);
+    }
+
     pub fn failed(&self, failure: Failure) {
         self.failures.lock().push(failure);
     }
 }
 
 pub fn pages(config: &mut ServiceConfig) {
-    config.service((show, unlock, agree, follow, give_up, remove));
+    config.service((show, unlock, agree, follow, give_up, remove, undo, that_was_me));
 }
 
 fn list(desk: &Desk) -> Result<List, Failure> {
@@ -61,11 +66,18 @@ fn list(desk: &Desk) -> Result<List, Failure> {
         own => Some(own?),
     };
     board.keys.lock().take_if(|_| own.as_ref().is_some_and(Rest::is_empty));
-    let rows = rest::rows(&zone);
+    let mut rows = rest::rows(&zone);
+    rows.retain(|row| ruin::folder_of(&zone, row).is_none());
     let others = rows.iter().filter(|row| !rest::is_for(&zone, row)).map(|row| of_row(zone.state(), row)).collect();
     let wishes = own.as_ref().map(|own| own.wishes.clone());
     *board.shown.lock() = own;
-    Ok(List { wishes, others, failures: board.failures.lock().clone() })
+    Ok(List {
+        wishes,
+        others,
+        ruined: ruin::folders(&zone),
+        failures: board.failures.lock().clone(),
+        undone: board.undone.lock().clone(),
+    })
 }
 
 async fn page(desk: &Data<Desk>, v: &Visit, retry: &Retry) -> Answer {
@@ -126,12 +138,27 @@ fn bring_back(desk: &Desk, rest: &Rest) -> Result<(), Failure> {
 async fn agree(desk: Data<Desk>, v: Visit) -> Answer {
     // Without it, this is a second click.
     let Some(shown) = desk.rest.shown.lock().take() else { return Ok(v.redirect("rest")) };
+    work(&desk, &v, move |desk| bring_back(desk, &shown))
+}
+
+#[post("/rest/undo")]
+async fn undo(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    work(&desk, &v, move |desk| ruin::undo(desk, &fields.text("source")))
+}
+
+#[post("/rest/that-was-me")]
+async fn that_was_me(desk: Data<Desk>, v: Visit, fields: Fields) -> Answer {
+    change(desk, v, move |desk| ruin::that_was_me(desk, &fields.text("source"))).await
+}
+
+/// Begins a long step, and leads to its progress.
+fn work(desk: &Data<Desk>, v: &Visit, call: impl FnOnce(&Desk) -> Result<(), Failure> + Send + 'static) -> Answer {
     let prepare = || {
         desk.rest.failures.lock().clear();
         desk.rest.works_on("");
     };
-    begin(&desk, prepare, move |desk| {
-        bring_back(desk, &shown).unwrap_or_else(|failure| desk.rest.failed(failure));
+    begin(desk, prepare, move |desk| {
+        call(desk).unwrap_or_else(|failure| desk.rest.failed(failure));
         *desk.rest.now.lock() = None;
     })?;
     Ok(v.redirect("rest/work"))

@@ -10,7 +10,7 @@ use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::moments::doubt_text;
 use zoneward_ops::moments::typed_time::exact;
 use zoneward_ops::sources::paths::other_names;
-use zoneward_ops::stored_names::{FIND, one_name};
+use zoneward_ops::stored_names::{FIND, Reach, one_name};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_ops::words::next;
 use zoneward_restore::history::{Detail, History, Item, Kept, Moment, Saved, Step, Version, followed};
@@ -22,7 +22,7 @@ use zoneward_zone::paths::is_within;
 use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{Global, VersionsArgs};
 use crate::columns::{left, listed, right, word};
-use crate::commands::stored_names::{is_for_person, tell_doubts, versions_of};
+use crate::commands::stored_names::{is_for_person, tell_doubts, versions_of, warn_of_alarms};
 use crate::output::Out;
 
 /// The saves that `--moments` lists one by one. Older ones are grouped.
@@ -40,6 +40,9 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
     let zone = to_look(g)?;
     let checkpoints: Vec<_> = zone.state().complete().iter().map(|c| c.id).collect();
     let typed = one_name(&zone, &checkpoints, &a.path)?;
+    if let Some(newest) = checkpoints.last() {
+        warn_of_alarms(out, &zone, *newest, std::slice::from_ref(&a.path), Reach::One)?;
+    }
     let found = versions_of(&zone, &typed)?;
     let stored = found.all.iter().rev().find_map(|v| v.item.as_ref());
     let name = &stored.map_or_else(|| name_in_moments(&zone, &typed), |item| item.name.clone());

@@ -1,14 +1,15 @@
 //! `retention`: the zone's own rules, their grace, and whether it prunes by itself.
 
-use zoneward_backup::retention::{due, unkept};
+use zoneward_backup::retention::{due, kept_by_former, unkept};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules::{Rules, grace_is_over};
-use zoneward_ops::errors::{Failure, typed};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::retention::former::{self, counts, options};
 use zoneward_ops::retention::{SetRetention, Unlock, set};
 use zoneward_ops::units::span;
 use zoneward_ops::words::holds::{hold_text, way_on};
 
-use super::owner_keys;
+use super::{is_at_hand, owner_keys};
 use crate::cli::{Global, KeepArgs, Pruning, RetentionCommand};
 use crate::columns::{left, listed, word};
 use crate::commands::{open, operate};
@@ -28,11 +29,6 @@ pub(super) fn of(a: &KeepArgs) -> Rules {
     }
 }
 
-fn counts(r: &Rules) -> impl Iterator<Item = (u32, &'static str)> {
-    let all = [r.last, r.hourly, r.daily, r.weekly, r.monthly, r.yearly];
-    all.into_iter().zip(["last", "hourly", "daily", "weekly", "monthly", "yearly"]).filter(|(n, _)| *n > 0)
-}
-
 fn text(r: &Rules) -> String {
     let mut all: Vec<String> = counts(r).map(|(n, what)| format!("{n} {what}")).collect();
     if r.within_s > 0 {
@@ -40,16 +36,6 @@ fn text(r: &Rules) -> String {
     }
     all.extend(r.tags.iter().map(|t| format!("tag {t}")));
     all.join(", ")
-}
-
-/// The rules as options of a command line.
-fn options(r: &Rules) -> String {
-    let mut all: Vec<String> = counts(r).map(|(n, what)| format!("--keep-{what} {n}")).collect();
-    if r.within_s > 0 {
-        all.push(format!("--keep-within {}", span(r.within_s).replace(' ', "")));
-    }
-    all.extend(r.tags.iter().map(|t| format!("--keep-tag={}", typed(t))));
-    all.join(" ")
 }
 
 /// The old rules that a command line does not name.
@@ -87,6 +73,7 @@ pub fn retention(g: &Global, out: Out, command: RetentionCommand) -> Result<i32,
                 keep_moments_s: keep_moments,
                 auto_prune: prune.map(|p| p == Pruning::Auto),
                 owner: owner.then_some::<Unlock<'_>>(&keys),
+                at_hand: is_at_hand(g).then_some::<Unlock<'_>>(&keys),
                 seen: None,
             };
             operate(g, &mut zone, |cx| set(cx, request))?;
@@ -123,6 +110,7 @@ fn show(out: Out, state: &State) {
         "schema": "zoneward.retention/1", "rules": policy.retention, "grace_s": policy.grace_s,
         "prune": if policy.auto_prune { "auto" } else { "off" }, "keep_moments_s": state.keep_moments_s(),
         "forgotten": forgotten.iter().map(|c| c.id).collect::<Vec<_>>(), "due": due(state),
+        "kept_by_former_rules": kept_by_former(state),
         "needs_owner": waits.as_ref().map(|(_, hold)| hold_text(state, hold)),
     }));
     let row = |label: &str, text: &str| out.advise(left(&word(label), 11) + &listed(text));
@@ -139,5 +127,8 @@ fn show(out: Out, state: &State) {
     row("forgotten", &format!("{} ({over} of them leave with the next backup)", forgotten.len()));
     if let Some((count, hold)) = waits {
         row("waiting", &format!("{count} for the owner ({}): {}", way_on(&hold), hold_text(state, &hold)));
+    }
+    for line in former::lines(state) {
+        out.say(line);
     }
 }

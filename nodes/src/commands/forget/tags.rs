@@ -1,11 +1,11 @@
 //! `tag`, and the tags of `backup --tag`.
 
 use zoneward_ops::errors::Failure;
-use zoneward_ops::retention::{self, Tags, check_tags, records};
+use zoneward_ops::retention::{self, Tags, Unlock, check_tags, records};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 
-use super::{find, line};
+use super::{find, is_at_hand, line, owner_keys};
 use crate::cli::{Global, TagArgs};
 use crate::commands::{open, operate};
 use crate::output::Out;
@@ -15,7 +15,9 @@ pub fn tag(g: &Global, out: Out, a: &TagArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let (ids, tags) =
         (find(zone.state(), &a.checkpoints)?, Tags::Edit { add: a.add.clone(), remove: a.remove.clone() });
-    let back = operate(g, &mut zone, |cx| retention::tag(cx, &ids, &tags, None))?;
+    let keys = owner_keys(g);
+    let at_hand = is_at_hand(g).then_some::<Unlock<'_>>(&keys);
+    let back = operate(g, &mut zone, |cx| retention::tag_as_owner(cx, &ids, &tags, None, at_hand))?;
     let mut told = Vec::new();
     for c in records(zone.state(), &ids) {
         told.push(serde_json::json!({"id": c.id, "tags": c.tags, "forgotten": c.forgotten.is_some()}));

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use hyper::Method;
 use zoneward_actors::calls::device_records::exchange;
 use zoneward_backup::repack::readers::Reader;
+use zoneward_ops::alarms::Undo;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::escape::one_line;
-use zoneward_ops::recover::refuse_while_pending;
 use zoneward_ops::recover::rest::{self, Heir, Rest, Wish};
+use zoneward_ops::recover::{Person, refuse_while_pending};
 use zoneward_ops::restore::Plan;
 use zoneward_ops::status::Status;
 use zoneward_ops::troubles::TroubleView;
@@ -26,9 +27,9 @@ use zoneward_zone::log::{chain, dropped};
 
 use super::Terminal;
 use crate::cli::Global;
-use crate::commands::node::{client_failed, is_at_terminal, is_watched};
+use crate::commands::node::{client_failed, has_keyboard, is_at_terminal, is_watched};
 use crate::commands::question::{agrees, show_at_keyboard};
-use crate::commands::{damage, home, keys, open, restore, serving, workloads};
+use crate::commands::{damage, home, keys, open, restore, serving, undo, workloads};
 use crate::daemon::client::ClientError;
 use crate::daemon::patience::blink;
 use crate::daemon::{Daemon, Settings};
@@ -84,6 +85,20 @@ impl Heir for Terminal<'_> {
 
     fn hear_of_failure(&self, failure: &Failure) {
         show_failure(failure, false);
+    }
+
+    fn agrees_to_undo(&self, folder: &str) -> bool {
+        // A script that recovers without a question gets no new one.
+        let is_asked = match self.a {
+            Some(a) if a.yes => false,
+            Some(a) if a.in_place => self.is_asked(),
+            _ => has_keyboard(self.out),
+        };
+        is_asked && agrees(&format!("Give the ruined files of {folder} their good versions? Nothing is deleted. [y/N]"))
+    }
+
+    fn undo(&self, zone: &mut Zone, found: &Undo) -> Result<i32, Failure> {
+        undo::give_back(self.g, self.out, zone, found, None)
     }
 }
 

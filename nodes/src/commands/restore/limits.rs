@@ -105,7 +105,7 @@ fn line(limit: &Limit, is_root: bool, path: &dyn Fn(&[u8]) -> String) -> String 
 }
 
 /// One line for each kind.
-pub(super) fn tell(out: Out, r: &RestoreReport, in_place: bool) {
+pub(in crate::commands) fn tell(out: Out, r: &RestoreReport, in_place: bool) {
     tell_by(out, r, &|path| shown(path, in_place));
 }
 

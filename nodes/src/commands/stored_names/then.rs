@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::moments::{self, TakenView, When};
-use zoneward_ops::stored_names::{Reach, view_of};
+use zoneward_ops::stored_names::{Reach, touched, view_of};
 use zoneward_restore::history::History;
 use zoneward_restore::moment::View;
+use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 use zoneward_zone::paths::is_within;
 
@@ -38,6 +39,24 @@ pub fn tell_doubts(out: Out, history: &History) {
     out.warn_some(doubts.iter().map(|why| moments::doubt_text(why)), doubts.len() as u64);
 }
 
+/// Warns if these typed paths may have suspect files in a checkpoint.
+pub fn warn_of_alarms(
+    out: Out,
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    paths: &[PathBuf],
+    reach: Reach,
+) -> Result<(), Failure> {
+    if zone.state().alarms().is_empty() {
+        return Ok(());
+    }
+    let sources = touched(zone, When::Checkpoint, paths, reach)?;
+    for line in zoneward_ops::alarms::warnings(zone.state(), zone.node(), checkpoint, &sources) {
+        out.warn(line);
+    }
+    Ok(())
+}
+
 impl Spot {
     /// Moves to a time, or from `latest` to the newest moment, and says so. `more` are the paths besides its own.
     pub fn go_to(
@@ -50,7 +69,11 @@ impl Spot {
     ) -> Result<Then, Failure> {
         let when = moments::when(zone.state(), &self.text, at_ms)?;
         let paths = [self.path.as_slice(), more].concat();
-        let Some(view) = view_of(zone, self.checkpoint, when, &paths, reach, &out)? else { return Ok(Then(None)) };
+        let Some(view) = view_of(zone, self.checkpoint, when, &paths, reach, &out)? else {
+            warn_of_alarms(out, zone, self.checkpoint, &paths, reach)?;
+            return Ok(Then(None));
+        };
+        warn_of_alarms(out, &view.zone, view.checkpoint, &paths, reach)?;
         self.checkpoint = view.checkpoint;
         self.moment_ms = view.moment_ms();
         if self.moment_ms.is_none() {
@@ -101,7 +124,8 @@ pub fn tell_taken(out: Out, zone: &Zone, view: &View, when: When) {
                 tell("note: where the continuous source around it has newer files, those are taken");
             }
         }
-        out.warn_some(taken.warnings(), taken.late_count + u64::from(taken.is_stray));
+        let unnamed = taken.late_count.saturating_sub(taken.late.len() as u64);
+        out.warn_some(taken.warnings(), taken.warnings().count() as u64 + unnamed);
     }
     out.warn_some(view.doubts.iter().map(|doubt| moments::doubt_text(&doubt.why)), view.doubts.len() as u64);
 }

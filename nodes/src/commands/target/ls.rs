@@ -2,6 +2,7 @@
 
 use zoneward_backup::copies::bucket_locks::Guard;
 use zoneward_consensus::levels::Place;
+use zoneward_ops::errors::typed;
 use zoneward_ops::status::Status;
 use zoneward_ops::terms;
 use zoneward_ops::units::{bytes, local_time, plural, span, utc_time};
@@ -55,6 +56,10 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
         out.answer(format!("{name} {n}  {used:>9}  {}  {}", t.url, listed(&state)));
         for line in guard.iter().flat_map(guard_lines) {
             out.row(format!("{:<12} {line}", ""));
+        }
+        if guard.as_ref().is_some_and(|g| g.kept_days.is_some() || g.versions == Some(true)) {
+            let line = format!("to get deleted backups back: zoneward recover --kept --target {}", typed(&t.name));
+            out.advise(format!("{:<12} {}", "", listed(&line)));
         }
         if let Some(device) = through {
             let line = format!("this device uses it through {device}");

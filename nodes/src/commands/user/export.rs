@@ -9,9 +9,9 @@ use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::users::User;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::moments;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_ops::users::{find_user, path_of, refuse_locked};
+use zoneward_ops::{alarms, moments};
 use zoneward_restore::moment::View;
 use zoneward_restore::users::UserError;
 use zoneward_restore::users::export::{Exported, Wish, export as write_export, held, newest};
@@ -55,6 +55,9 @@ pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> 
     view.iter().for_each(|view| tell_taken(out, &zone, view, when));
     let checkpoint = view.as_ref().and_then(dated).unwrap_or_else(|| backup.clone());
     let then = view.as_ref().map_or(&zone, |view| &view.zone);
+    for line in alarms::warnings(then.state(), zone.node(), checkpoint.id, &sources) {
+        out.warn(line);
+    }
     let tags = BTreeSet::from([format!("as of {}", utc_time(checkpoint.content_ms()))]);
     let when = view.is_some().then_some(when);
     let wish = Wish { user: &user, checkpoint: checkpoint.id, when, place: &place, tags, threads: threads() };

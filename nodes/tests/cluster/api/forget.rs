@@ -110,6 +110,10 @@ fn tags_and_retention_are_settings_and_the_grace_grows_only() {
     let set = set.ok(200);
     assert_eq!((&set["rules"]["last"], &set["rules"]["daily"]), (&json!(1), &json!(0)));
     assert_eq!((&set["rules"]["tags"], &set["grace_seconds"]), (&json!(["keep"]), &json!(grace + 60)));
+    // A token cannot sign, so the former rules still count.
+    assert_eq!((&set["due"], set["kept_by_former_rules"].as_array().unwrap().len()), (&json!([]), 2), "{set}");
+    assert!(d.run(&["retention", "set", "--keep-last", "1", "--keep-tag", "keep"]).status.success());
+    let set = d.get(&t, path).ok(200);
     // The newest and the one with the tag stay; the third takes much with it.
     assert_eq!(set["due"].as_array().unwrap().len(), 2, "{set}");
     assert!(set["needs_owner"].as_str().is_some_and(|w| w.contains("MiB")), "{set}");
@@ -139,6 +143,7 @@ fn pruning_stays_as_it_is_unless_named_and_what_is_taken_back_stays() {
     let body = json!({"rules": {"last": 2, "tags": ["keep"]}, "grace_seconds": 604_800});
     put(json!({"rules": null, "grace_seconds": 604_800, "prune": "auto"}));
     assert_eq!(put(body)["prune"], "auto");
+    assert!(d.run(&["retention", "set", "--keep-last", "2", "--keep-tag", "keep"]).status.success());
     until("the rules forget two", || {
         (d.get(&t, path).ok(200)["forgotten"].as_array().unwrap().len() == 2).then_some(())
     });
@@ -148,4 +153,20 @@ fn pruning_stays_as_it_is_unless_named_and_what_is_taken_back_stays() {
     d.change("PUT", &t, &format!("{}/tags", all[1]), &d.etag(&t, &all[1]), Some(&json!({"tags": ["keep"]}))).ok(200);
     let now = d.get(&t, path).ok(200);
     assert_eq!((&now["forgotten"], &now["due"]), (&json!([]), &json!([])));
+}
+
+#[test]
+fn a_channel_hears_of_a_tokens_changes_even_if_it_is_removed_at_once() {
+    let (d, t) = Daemon::with_token(&["admin"]);
+    let second = &four(&d, &t)[1];
+    let hook = crate::notices::servers::Recorder::start();
+    assert!(d.run(&["notify", "add", "webhook", &hook.url("/")]).status.success());
+    d.change("POST", &t, &format!("{second}/forget"), &d.etag(&t, second), None).ok(200);
+    let path = "/api/v1/retention";
+    d.change("PUT", &t, path, &d.etag(&t, path), Some(&json!({"rules": {"last": 1}, "grace_seconds": 604_800})))
+        .ok(200);
+    assert!(d.run(&["notify", "remove", "webhook"]).status.success());
+    for words in ["zoneward undelete 2", "zoneward retention clear", "channel-removed"] {
+        assert!(hook.requests().iter().any(|r| r.body.contains(words)), "{words}: {:#?}", hook.requests());
+    }
 }

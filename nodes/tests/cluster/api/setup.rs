@@ -9,7 +9,7 @@ use super::Daemon;
 use crate::support::{Bench, ends, files_below, last_json, target_server, text, until};
 
 impl Daemon {
-    fn setup_token(&self) -> String {
+    pub(super) fn setup_token(&self) -> String {
         let made = self.run(&["--json", "token", "create", "--label", "setup", "--scope", "admin", "--setup"]);
         last_json(&made)["token"].as_str().unwrap().to_owned()
     }

@@ -33,7 +33,7 @@ fn status_the_api_and_the_metrics_report_the_same_troubles() {
     let same = || Some(served(&d, &token)).filter(|all| keys(all) == shown());
     let all = until_or_tell("the same list", same, || format!("{:?}", shown()));
     let sudden = all.iter().find(|t| t["key"] == format!("sudden-change/{c}#2")).unwrap();
-    assert_eq!(sudden["facts"], json!({"checkpoint": 2, "before": 1, "files": 30, "of": 31}));
+    assert_eq!(sudden["facts"], json!({"checkpoint": 2, "before": 1, "files": 30, "of": 31, "ruined": false}));
     let commands = json!(["zoneward diff 1 2", "zoneward tag 2 --add that-was-me"]);
     assert_eq!((&sudden["severity"], &sudden["commands"]), (&json!("error"), &commands));
     let whole = json!(all).to_string();

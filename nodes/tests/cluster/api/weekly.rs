@@ -80,6 +80,11 @@ fn rules_are_shown_before_they_are_saved_and_spare_a_backup_that_is_kept_for_goo
     let seen = d.seen_on(&cookie, &format!("/rules?{rules}"));
     d.takes(&cookie, "/rules", &format!("{rules}&{seen}"));
     assert_eq!(d.form(&cookie, "/rules", &format!("keep=all&{seen}")).status, 412);
+    for page in [&preview, &d.page(&cookie, "/rules")] {
+        assert!(says(page, "The former rules still count for 30 days"), "{}", body(page));
+    }
+    assert_eq!(d.answer_of(&["retention", "show"])["kept_by_former_rules"], json!([ids[1]]));
+    d.ok(&["retention", "set", "--keep-last", "2", "--owner"]);
     until("the rules count", || (forgotten() == json!([ids[1]])).then_some(()));
     d.takes(&cookie, &format!("/activity/{}", ids[1]), "do=undelete");
     assert_eq!(forgotten(), json!([]));

@@ -295,3 +295,27 @@ a_file_that_is_held_locked_and_replaced_meanwhile_comes_whole() {
     zoneward -q backup
     is_equal
 }
+
+ruined_files_come_back_as_a_folder() {
+    for n in {1..20}; do seq "$n" 500 >"$files/$n.txt"; done
+    seq 900000 >$files/1.txt
+    settle
+    add
+    relay
+    zoneward -q backup
+    mkdir good
+    for n in {1..5}; do
+        mv "$files/$n.txt" good
+        noise "$(stat -c %s "good/$n.txt")" >"$files/$n.txt.locked"
+    done
+    zoneward -q backup
+    status '.troubles | any(.facts.ruined == true)'
+    not zoneward undo --apply
+    zoneward undo --to out
+    diff -r good out
+    cp out/* $files
+    rm $files/*.locked
+    zoneward -q backup
+    zoneward undo --apply
+    not has_trouble sudden-change
+}

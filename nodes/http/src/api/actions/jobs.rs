@@ -1,8 +1,9 @@
-//! Work on one source that outlasts its request: drills, private copies, loads, and the changes of mirrors (decision 0361).
+//! Work on one source that outlasts its request: drills, private copies, loads, undos, and the changes of mirrors (decision 0361).
 
 mod databases;
 mod mirrors;
 mod shapes;
+mod undo;
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,15 +15,18 @@ use actix_web::web::Data;
 use parking_lot::{Condvar, Mutex};
 use zoneward_consensus::model::Source;
 use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::mirrors::Takeover;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_ops::workloads::Watch;
 use zoneward_ops::{Asker, Context, Outcome};
 use zoneward_sectors::ids::CopyId;
 use zoneward_zone::clock::now_ms;
 
-pub use self::shapes::{Action, JobFailure, JobResult, JobState, JobView};
+pub use self::shapes::{Action, JobFailure, JobResult, JobState, JobView, UndoneView};
 use crate::api::changes::operate;
+use crate::api::queries::alarms::ruin::shared_source;
 use crate::api::queries::setup::known_source;
+use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
 /// Jobs that run at once, and that are kept.
@@ -73,6 +77,7 @@ impl Job {
     fn end(&self, api: &Api, done: Result<JobResult, Failure>) {
         let mut view = self.view.lock();
         view.state = match &done {
+            Ok(_) if view.undone.as_ref().is_some_and(|it| it.failed > 0 || it.more) => JobState::Incomplete,
             Ok(_) => JobState::Done,
             Err(e) if e.exit == exit::INTERRUPTED => JobState::Stopped,
             Err(_) => JobState::Failed,
@@ -126,17 +131,30 @@ pub async fn stop(api: &Data<Api>, by: Asker, id: &str) -> Result<JobView, Probl
 pub async fn begin(api: &Data<Api>, by: Asker, source: &str, action: Action) -> Result<JobView, Problem> {
     operate(api, by, |cx| cx.require_setup()).await?;
     let state = api.now();
-    let source = known_source(&state, source)?;
+    let source = match action {
+        Action::Undo { .. } => shared_source(&state, &Share::All, source)?,
+        _ => known_source(&state, source)?,
+    };
     let work = match action.clone() {
         Action::Drill {} => databases::drill(source),
         Action::Start { on } => databases::start(api, source, on),
         Action::Load { on, database, table, server, new_name } => {
             databases::load(api, source, on, databases::Load { database, table, server, new_name })
         }
+        Action::Undo { to } => Ok(undo::undo(api, to)),
         Action::AddMirror { to } => mirrors::add(&to),
         Action::RemoveMirror {} => Ok(mirrors::remove()),
         Action::Switch { to, with } => mirrors::switch(&state, mirrors::together(&state, source, &with)?, &to),
-        Action::Takeover { with, apply } => Ok(mirrors::takeover(mirrors::together(&state, source, &with)?, apply)),
+        Action::Takeover { with, apply, checkpoint, newest } => {
+            let found = checkpoint.map(|text| state.find_checkpoint(&text)).transpose();
+            let checkpoint = found.map_err(|e| Problem::value("/checkpoint", e.to_string()))?.map(|c| c.id);
+            mirrors::takeover(Takeover {
+                sources: mirrors::together(&state, source, &with)?,
+                checkpoint,
+                newest,
+                apply,
+            })
+        }
         Action::Rejoin { apply } => Ok(mirrors::rejoin(apply)),
     }?;
     let mut all = api.jobs.0.lock();

@@ -1,4 +1,4 @@
-//! Which backups stay: the zone's rules, and the fate of a single backup.
+//! Which backups stay: the zone's rules, the fate of a single backup, and the answer to an alarm that holds some.
 
 use actix_web::web::Data;
 use zoneward_backup::retention::UNDELETED;
@@ -8,8 +8,10 @@ use zoneward_ops::retention::{self, Forget, SetRetention, Tags};
 
 use super::Basis;
 use crate::api::changes::operate;
+use crate::api::queries::alarms::ruin::shared_source;
 use crate::api::queries::rules::Choice;
 use crate::api::reads::id;
+use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
 pub async fn set_rules(api: &Data<Api>, basis: Basis<'_>, Choice { rules, auto_prune }: Choice) -> Result<(), Problem> {
@@ -46,4 +48,17 @@ pub async fn decide(api: &Data<Api>, backup: &str, fate: Fate) -> Result<(), Pro
         }
     })
     .await
+}
+
+/// Ends the trouble of a source's alarms up to a backup. The owner's key never goes over HTTP, so nobody signs.
+pub async fn that_was_me(api: &Data<Api>, by: Asker, source: &str, until_seq: u64) -> Result<(), Problem> {
+    let state = api.now();
+    let source = shared_source(&state, &Share::All, source)?.id;
+    if until_seq == 0 || state.newest().is_none_or(|newest| newest.seq < until_seq) {
+        return Err(Problem::value("/checkpoint", "no backup has this number"));
+    }
+    if state.alarms().iter().any(|alarm| alarm.source == source && alarm.is_open() && alarm.seq <= until_seq) {
+        operate(api, by, move |cx| zoneward_ops::alarms::that_was_me(cx, source, until_seq, None).map(drop)).await?;
+    }
+    Ok(())
 }

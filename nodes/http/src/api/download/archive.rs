@@ -9,7 +9,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use actix_web::http::header::CONTENT_DISPOSITION;
-use actix_web::web::Bytes;
+use actix_web::web::{Bytes, Data};
 use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
@@ -23,6 +23,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::{AHEAD_LEN, Piece, Reader, answer, attachment, begin, missing};
 use crate::api::file_jobs::unread;
+use crate::api::queries::alarms::ruin::{examine, shared_source};
 use crate::api::queries::files::{chosen, stored_name};
 use crate::api::{Api, HttpResult, Problem};
 
@@ -38,14 +39,45 @@ const LARGE_LEN: u64 = 0xffff_0000;
 pub async fn archive((api, share): Reader<'_>, of: &str, on: Option<&str>, note: String) -> HttpResult {
     let name = stored_name("of", of)?;
     let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
+    let share = share.clone();
+    let names = [name.clone()];
+    let open = move |api: &Api| {
+        let view = share.zone(&api.node).and_then(|zone| when.open(zone, checkpoint, &names, &api.node.stop));
+        view.map_err(|e| unread(api, e))
+    };
+    send(api, name, note, open).await
+}
+
+/// The good versions of a source's ruined files, and no other file.
+pub async fn good_versions((api, share): Reader<'_>, source: &str) -> HttpResult {
+    let state = api.now();
+    let name = state.name_on(api.node.id(), shared_source(&state, share, source)?);
+    let share = share.clone();
+    let source = source.to_owned();
+    let open = move |api: &Api| {
+        let found = examine(api, &share, &source, &api.node.stop)?;
+        match found.ruin.files.len() as u64 {
+            0 => Err(Problem::not_found("no ruined file was found")),
+            ENTRIES_MAX.. => Err(Problem::conflict("these are too many files for an archive: put them into a folder")),
+            _ => found.view(&api.node.stop).map_err(|e| unread(api, e)),
+        }
+    };
+    // It has no links, so nothing is left out.
+    send(api, name, String::new(), open).await
+}
+
+/// Sends a folder of the view that `open` gives.
+async fn send(
+    api: &Data<Api>,
+    name: Vec<u8>,
+    note: String,
+    open: impl FnOnce(&Api) -> Result<View, Problem> + Send + 'static,
+) -> HttpResult {
     let top = safe_name(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
     let saved = (CONTENT_DISPOSITION, attachment(format!("{top}.zip").as_bytes()));
-    let share = share.clone();
     let read = move |api: &Api, to: &mpsc::Sender<Piece>| {
         let failed = |e: ZoneError| unread(api, e);
-        let zone = share.zone(&api.node).map_err(failed)?;
-        let View { zone, checkpoint, .. } =
-            when.open(zone, checkpoint, std::slice::from_ref(&name), &api.node.stop).map_err(failed)?;
+        let View { zone, checkpoint, .. } = open(api)?;
         check(&zone, checkpoint, &name).map_err(failed)??;
         match write(&zone, (checkpoint, &name), (&top, &note), to) {
             Ok(()) => {

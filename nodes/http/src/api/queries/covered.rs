@@ -14,8 +14,10 @@ use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::ids::SourceId;
 
 use crate::api::file_jobs::{Lane, Pending, run_job_once};
+use crate::api::queries::alarms::AlarmView;
+use crate::api::queries::alarms::ruin::shared_source;
 use crate::api::share::Share;
-use crate::api::{Api, Problem, reads};
+use crate::api::{Api, Problem};
 
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 #[schema(as = Covered)]
@@ -33,6 +35,8 @@ pub struct CoveredView {
     pub changes: Vec<ChangeView>,
     /// Why further moments may exist that cannot be read.
     pub doubts: Vec<String>,
+    /// The times after its `last_good` are suspect.
+    pub alarm: Option<AlarmView>,
 }
 
 /// With a stretch, the changes in it are read too.
@@ -43,8 +47,7 @@ pub async fn covered(
     patience: Duration,
 ) -> Result<CoveredView, Problem> {
     let state = api.now();
-    let source = state.source_ever(reads::id(id)?).filter(|source| share.covers(&state, source));
-    let source = source.ok_or_else(|| Problem::not_found("no source has this id"))?;
+    let source = shared_source(&state, share, id)?;
     let read = |api: &Api, watch: &Arc<Watch>, (share, id, stretch): (Share, SourceId, Option<Span>)| {
         let zone = share.zone(&api.node)?;
         let history = History::watched(&zone, watch.clone()).with_moments(&zone, &[id])?;
@@ -67,5 +70,6 @@ pub async fn covered(
     let found = run_job_once(api, (Lane::History, patience), (share.clone(), source.id, stretch), read).await?;
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let (name, kind) = (show_path(&state.name_on(api.node.id(), source)), state.kind_name(source).into());
-    Ok(CoveredView { id: source.id.to_string(), name, kind, ..found })
+    let alarm = state.alarm_of(source.id).map(|alarm| AlarmView::of(&state, api.node.id(), source, &alarm));
+    Ok(CoveredView { id: source.id.to_string(), name, kind, alarm, ..found })
 }

@@ -17,6 +17,7 @@ use zoneward_sources::database::stored::Stored;
 use super::files::chosen;
 use super::setup::known_source;
 use crate::api::file_jobs::{Lane, Pending, run_job_at};
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
@@ -30,6 +31,8 @@ pub struct DatabasesView {
     pub reading: Option<Pending>,
     /// The tables of each database. A continuous source has no list of tables, and names the databases of its last backup.
     pub databases: BTreeMap<String, BTreeSet<String>>,
+    /// Not empty if this state is suspect.
+    pub alarms: Vec<AlarmView>,
 }
 
 pub fn no_database() -> Problem {
@@ -74,10 +77,13 @@ pub async fn databases(
         };
         let stored = Stored::open(&view.zone, checkpoint, source, Default::default())?;
         let as_of = checkpoint.content_of(id).map(|task| utc_time(task.as_of_ms));
-        Ok(DatabasesView { as_of, reading: None, databases: stored.databases().map_err(|e| e.of(&source.path))? })
+        let databases = stored.databases().map_err(|e| e.of(&source.path))?;
+        Ok(DatabasesView { as_of, databases, ..DatabasesView::default() })
     };
     let names = vec![state.name_on(api.node.id(), source)];
+    let alarms = alarms::around((api, &Share::All), (checkpoint, when), &[], &names);
     let found =
         run_job_at((api, &Share::All), (Lane::Folder, patience), (checkpoint, when, names), source.id, read).await?;
-    Ok(found.unwrap_or_else(|reading| DatabasesView { reading: Some(reading), ..DatabasesView::default() }))
+    let found = found.unwrap_or_else(|reading| DatabasesView { reading: Some(reading), ..DatabasesView::default() });
+    Ok(DatabasesView { alarms, ..found })
 }

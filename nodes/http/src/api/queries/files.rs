@@ -34,6 +34,7 @@ use zoneward_zone::paths::is_within;
 pub use crate::api::file_jobs::Pending;
 use crate::api::file_jobs::{Lane, run_job, run_job_at};
 use crate::api::names::unescaped;
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
@@ -139,6 +140,8 @@ pub struct FilesView {
     pub moments: bool,
     /// Why versions may be missing.
     pub doubts: Vec<String>,
+    /// The sources that may have suspect files here.
+    pub alarms: Vec<AlarmView>,
     /// The ids and names of the continuous sources in and around the folder.
     #[serde(skip)]
     pub continuous: Vec<(String, String)>,
@@ -340,6 +343,13 @@ async fn fill(
     Ok(FilesView { this, owner_only, items, next, more, taken, doubts, counting, lacking, ..view })
 }
 
+impl FilesView {
+    fn with_alarms(self, api: &Api, share: &Share, (on, when): (Moment, When), names: &[Vec<u8>]) -> Self {
+        let when = if self.moments { When::Newest } else { when };
+        Self { alarms: alarms::around((api, share), (on.checkpoint, when), &self.taken, names), ..self }
+    }
+}
+
 #[derive(Debug)]
 struct Folder {
     checkpoint: CheckpointId,
@@ -393,9 +403,10 @@ pub async fn folder(
         only_deleted: manner.only_deleted,
         stops,
     };
+    let warned = |view: FilesView| view.with_alarms(api, &manner.share, (on, when), &names);
     if has_moments {
         let found = run_job((api, &manner.share), (Lane::Folder, manner.patience.0), sources, question, list).await?;
-        return fill(api, view, found, manner).await;
+        return fill(api, view, found, manner).await.map(warned);
     }
     let work = |view: &View, history: &History, q: Folder| {
         let list = if InnerPath::parse(&q.at).is_some() { in_image::list } else { list };
@@ -404,16 +415,16 @@ pub async fn folder(
     match run_job_at(
         (api, &manner.share),
         (Lane::Folder, manner.patience.0),
-        (on.checkpoint, when, names),
+        (on.checkpoint, when, names.clone()),
         question,
         work,
     )
     .await?
     {
         Ok(FilesView { this, items, next, taken, .. }) if is_image => {
-            Ok(FilesView { this, items, next, taken, ..view })
+            Ok(warned(FilesView { this, items, next, taken, ..view }))
         }
-        found => fill(api, view, found, manner).await,
+        found => fill(api, view, found, manner).await.map(warned),
     }
 }
 
@@ -526,7 +537,9 @@ pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<File
         true => run_job(reader, lane, followed, question, find).await?,
         false => run_job_at(reader, lane, (on.checkpoint, when, Vec::new()), question, find_in_view).await?,
     };
-    fill(api, view, found, manner).await
+    let view = fill(api, view, found, manner).await?;
+    let hits = view.items.iter().map(|hit| stored_name("path", &hit.path)).collect::<Result<Vec<_>, _>>()?;
+    Ok(if hits.is_empty() { view } else { view.with_alarms(api, &manner.share, (on, when), &hits) })
 }
 
 #[derive(Debug)]

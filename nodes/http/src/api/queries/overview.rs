@@ -11,6 +11,7 @@ use zoneward_ops::troubles::{Headline, TroubleView};
 use zoneward_ops::units::utc_time;
 
 use super::activity::{self, DayView, RunningView};
+use super::alarms::{self, AlarmView};
 use super::top::Top;
 use crate::api::levels::{LevelView, LevelsView};
 use crate::api::queries::restores::RestoreView;
@@ -38,6 +39,8 @@ pub struct OverviewView {
     pub on_trust: Vec<String>,
     /// All that was lost with a device or in a fire, and is not back yet.
     pub not_back: Vec<TroubleView>,
+    /// The sources that may still have suspect files.
+    pub alarms: Vec<AlarmView>,
     /// At most three things to do, the worst first.
     pub to_do: Vec<TroubleView>,
     /// Further things to do, those that were put off included.
@@ -147,6 +150,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         on_trust: super::setup::on_trust(api, &state),
         not_back: brief.not_back.iter().map(|t| troubles::view(api, t)).collect(),
         to_do: brief.to_do.iter().map(|t| troubles::view(api, t)).collect(),
+        alarms: alarms::standing(&state, api.node.id()),
         more_to_do: brief.more,
         may_put_off: brief.may_put_off,
         can_back_up: !state.sources.is_empty() && !state.targets.is_empty(),

@@ -8,12 +8,15 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::restorer::put_back::{self, Call, Reply};
 use zoneward_actors::roles::restorer::{Job, Stage};
-use zoneward_ops::moments::TakenView;
+use zoneward_consensus::devices::meet;
+use zoneward_consensus::model::Source;
+use zoneward_ops::moments::{TakenView, When};
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::ids::NodeId;
 
 use crate::api::changes::aside;
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::reads::id;
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
@@ -47,6 +50,8 @@ pub struct RestoreView {
     pub taken: Vec<TakenView>,
     /// Why newer moments may exist that could not be read.
     pub doubts: Vec<String>,
+    /// The sources that may have suspect files here.
+    pub alarms: Vec<AlarmView>,
     pub paths: Vec<String>,
     pub to: String,
     /// The files go back to their own place, and `to` is the folder around them.
@@ -110,6 +115,14 @@ pub struct RestoreView {
 
 impl RestoreView {
     pub fn of(api: &Api, j: &Job) -> Self {
+        Self::for_share(api, &Share::All, j, &j.ask.paths)
+    }
+
+    /// `names` are the job's paths as this device shows them.
+    fn for_share(api: &Api, share: &Share, j: &Job, names: &[Vec<u8>]) -> Self {
+        let taken = TakenView::all(&api.node.cluster.view(), api.node.id(), &j.taken);
+        // A restore of the newest state that has taken no moment has its checkpoint.
+        let when = if j.ended_ms.is_some() { When::Checkpoint } else { j.ask.when };
         let (f, step) = (&j.figures, j.step());
         let state = match j.stage {
             Stage::Waiting => "waiting",
@@ -130,7 +143,8 @@ impl RestoreView {
                 .get(&j.ask.checkpoint)
                 .map(|c| utc_time(c.started_ms)),
             at: j.ask.when.at_ms().map(utc_time),
-            taken: TakenView::all(&api.node.cluster.view(), api.node.id(), &j.taken),
+            alarms: alarms::around((api, share), (j.ask.checkpoint, when), &taken, names),
+            taken,
             doubts: j.doubts.iter().map(|why| api.outside(why)).collect(),
             paths: j.ask.paths.iter().map(|p| show_path(p)).collect(),
             to: show_path(j.ask.to.as_os_str().as_bytes()),
@@ -190,7 +204,7 @@ pub async fn on_device((api, share): (&Data<Api>, &Share), device: NodeId, call:
         let problem = Problem::conflict(why);
         Problem::new(problem.status, problem.failure.help(help))
     };
-    let view = |job: Job| RestoreView::of(api, &share.narrowed(&api.now(), job));
+    let view = |job: Job| narrowed(api, share, device, job);
     match aside(move || put_back::call(&node, device, call)).await? {
         Ok(Reply::Job(job)) if !share.has_restore(&api.now(), device, &job.ask) => Err(no_restore()),
         Ok(Reply::Job(job)) if device == api.node.id() => Ok(view(*job)),
@@ -210,7 +224,17 @@ pub async fn on_device((api, share): (&Data<Api>, &Share), device: NodeId, call:
 /// Like [`one`], for somebody who may not see all.
 pub fn shared(api: &Api, share: &Share, text: &str) -> Result<RestoreView, Problem> {
     let job = Some(job(api, text)?).filter(|job| share.has_restore(&api.now(), api.node.id(), &job.ask));
-    Ok(RestoreView::of(api, &share.narrowed(&api.now(), job.ok_or_else(no_restore)?)))
+    Ok(narrowed(api, share, api.node.id(), job.ok_or_else(no_restore)?))
+}
+
+fn narrowed(api: &Api, share: &Share, device: NodeId, job: Job) -> RestoreView {
+    let state = api.now();
+    let mut names = job.ask.paths.clone();
+    if device != api.node.id() {
+        let is_touched = |s: &&Source| s.is_on(device) && job.ask.paths.iter().any(|path| meet(path, &s.path));
+        names = state.sources_ever().filter(is_touched).map(|s| state.name_on(api.node.id(), s)).collect();
+    }
+    RestoreView::for_share(api, share, &share.narrowed(&state, job), &names)
 }
 
 fn no_restore() -> Problem {

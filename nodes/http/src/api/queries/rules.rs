@@ -5,9 +5,11 @@ use std::time::Duration;
 use actix_web::web::Data;
 use zoneward_backup::retention::{due, unkept};
 use zoneward_consensus::edit_check::of_retention;
+use zoneward_consensus::former_rules::{LEVEL, WAIT_MS, is_shorter};
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::Rules;
 use zoneward_ops::activity_log::devices_of;
+use zoneward_ops::retention::former::left_s;
 use zoneward_ops::retention::freed::freed_by;
 use zoneward_ops::retention::records;
 use zoneward_ops::units::show_path;
@@ -32,6 +34,8 @@ pub struct RulesView {
     /// The choice that the rest is about.
     pub tried: Choice,
     pub grace_s: u32,
+    /// For so long former rules go on counting, unless the owner confirms these.
+    pub former_s: u64,
     pub staying: u64,
     /// The newest first.
     pub going: Vec<Going>,
@@ -65,6 +69,12 @@ pub async fn rules(api: &Data<Api>, tried: Option<Choice>) -> Result<RulesView, 
         let set = Choice { rules: state.policy.retention.clone(), auto_prune: state.policy.auto_prune };
         let (tried, mut then) = (tried.unwrap_or_else(|| set.clone()), State::clone(&state));
         (then.policy.retention, then.policy.auto_prune) = (tried.rules.clone(), tried.auto_prune);
+        let mut former = std::mem::take(&mut then.policy.former.rules);
+        former.retain(|former| is_shorter(tried.rules.as_ref(), former.value.as_ref()));
+        let former_s = match state.feature_level() >= LEVEL && is_shorter(tried.rules.as_ref(), set.rules.as_ref()) {
+            true => WAIT_MS / 1000,
+            false => former.last().map_or(0, |last| left_s(&state, last.until_ms)),
+        };
         let ids = due(&then);
         let going = records(&then, &ids).map(|c| Going {
             id: c.id,
@@ -75,6 +85,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<Choice>) -> Result<RulesView, 
         let kept = then.complete().iter().filter(|c| c.forgotten.is_none()).count();
         RulesView {
             staying: kept.saturating_sub(ids.len()) as u64,
+            former_s,
             going: going.collect(),
             waiting: unkept(&then).waits.map(|(count, hold)| (count as u64, hold_text(&then, &hold))),
             grace_s: state.policy.grace_s,

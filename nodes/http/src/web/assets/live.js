@@ -44,7 +44,7 @@
       if (focus) controls(document.getElementById(id)).get(focus)?.focus({ preventScroll: true });
     }
     document.title = page.title;
-    body.toggleAttribute('data-busy', page.body.hasAttribute('data-busy'));
+    for (const mark of ['data-busy', 'data-follow']) body.toggleAttribute(mark, page.body.hasAttribute(mark));
   }
 
   // No reload, which would send a form again, and not while the answer to a form is on its way.

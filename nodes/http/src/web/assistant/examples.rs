@@ -4,8 +4,9 @@ use zoneward_ops::recover::rest::Wish;
 
 use super::computers::{self, Invitation, Joining};
 use super::loss::{self, Found, Return};
-use super::rest::{self, List};
+use super::rest::{self, List, RuinedFolder};
 use super::{Computer, Retry, closed, first, kit, stranger, tasks, welcome};
+use crate::web::alarm::examples::alarm;
 use crate::web::{Example, disks};
 
 fn computer() -> Computer {
@@ -58,6 +59,7 @@ pub fn all() -> Vec<Example> {
                     fingerprint: ["5551 8a4b"; 8].join(" "),
                     computers,
                     away: vec!["usb".into()],
+                    alarms: vec![alarm()],
                 },
                 &[],
             )
@@ -77,8 +79,18 @@ pub fn all() -> Vec<Example> {
                 ),
                 wish("/home/ann", "back up /home/ann from now on", &[("--before", "/usr/local/bin/export-mail")]),
             ];
-            let list = List { wishes: Some(wishes), others: rest::example_rows(), failures: Vec::new() };
+            let list = List { wishes: Some(wishes), others: rest::example_rows(), ..List::default() };
             rest::list(v, &computer(), &list, &[], &Retry::default())
+        }),
+        one("assistant-rest-ruined", |v| {
+            let ruined = vec![RuinedFolder { source: "1".into(), name: alarm().name, alarm: Some(alarm()) }];
+            rest::list(
+                v,
+                &computer(),
+                &List { wishes: Some(Vec::new()), ruined, ..List::default() },
+                &[],
+                &Retry::default(),
+            )
         }),
         one("assistant-rest-locked", |v| rest::list(v, &computer(), &List::default(), &[], &Retry::default())),
         one("assistant-rest-working", |v| rest::working(v, Some("postgres://cloud"))),

@@ -1,15 +1,17 @@
 //! After all computers are lost: where the backups are, what they hold, and the files that come back.
 
 use maud::html;
+use zoneward_consensus::alarms::AlarmCause;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::recover::course::Recovering;
 use zoneward_ops::targets::disks::Disk;
 
 use super::{Page, Retry, Visit, button, encoded, failure, live, page, start, warnings};
-use crate::web::disks;
+use crate::api::queries::alarms::AlarmView;
 use crate::web::form::Field;
-use crate::web::parts::{self, Icon, Tone, back, command, heading, hero, name, named};
+use crate::web::parts::{self, Icon, Tone, back, callout, command, heading, hero, name, named};
 use crate::web::recovery::running;
+use crate::web::{alarm, disks};
 
 /// The backups that the 24 words have opened.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +23,8 @@ pub struct Found {
     pub computers: Vec<(String, Vec<String>)>,
     /// The other targets that do not answer.
     pub away: Vec<String>,
+    /// The sources that are suspect in the newest backup.
+    pub alarms: Vec<AlarmView>,
 }
 
 #[derive(Clone, Default)]
@@ -28,6 +32,8 @@ pub struct Return {
     pub files: Option<Recovering>,
     /// `true`: all files are back, and backups run again.
     pub end: Option<Result<bool, Failure>>,
+    /// Some of them came back ruined.
+    pub has_ruin: bool,
 }
 
 pub fn place(v: &Visit, all: &Result<Vec<Disk>, String>) -> Page {
@@ -79,6 +85,14 @@ pub fn found(v: &Visit, found: &Found, warned: &[String]) -> Page {
         (heading(&title, second))
         p { (say!(v, "The second sheet must have this fingerprint. If it differs, stop: ", "第二页上必须是这个指纹。如果不一致，请停下：")) code { (name(&found.fingerprint)) } }
         (warnings(v, warned))
+        @for suspect in &found.alarms { (callout(Tone::Warn, html! {
+            (alarm::sentences(v, suspect))
+            @if suspect.cause == AlarmCause::Ruined {
+                p { (say!(v, "Bring the files back first. Then you are offered the good versions of the ruined ones.", "请先找回文件。之后您可以把被毁坏的文件换成完好的版本。")) }
+            } @else {
+                p { (say!(v, "The newest state comes back. Afterwards, the overview leads to the last good backup.", "恢复的是最新的状态。之后可以从概览页前往最后一次完好的备份。")) }
+            }
+        })) }
         @if !found.away.is_empty() { p.hush { (named(say!(v, "There were backups on @ too. If that still exists, plug it in and go back: it may have newer ones.", "@ 上原来也有备份。如果它还在，请插上后返回重试：那里可能有更新的备份。"), &[&found.away.join(", ")])) } }
         @if found.newest_ms.is_some() { form.card method="post" action=(v.to("return")) {
             fieldset.stack {
@@ -109,6 +123,13 @@ pub fn returning(v: &Visit, r: Option<&Return>, warned: &[String]) -> Page {
             );
             hero(Tone::Plain, Icon::Clock, say!(v, "Your files are coming back", "正在找回您的文件"), second, html! {})
         }
+        Some(Ok(true)) if r.is_some_and(|r| r.has_ruin) => hero(
+            Tone::Warn,
+            Icon::Triangle,
+            say!(v, "Your files are back, but some are ruined", "您的文件已恢复，但有些已被毁坏"),
+            say!(v, "The next step gives them their good versions.", "下一步会把它们换成完好的版本。"),
+            button(v, "rest", say!(v, "Go on", "继续")),
+        ),
         Some(Ok(true)) => {
             let second = say!(v, "Next comes all else that was lost.", "接下来找回其他丢失的内容。");
             hero(

@@ -6,8 +6,10 @@ use zoneward_ops::recover::rest::{Part, Wish};
 use zoneward_ops::troubles::{Kind, Trouble};
 
 use super::{Computer, Page, Retry, Visit, button, encoded, failure, live, page, secret, start, warnings};
+pub use crate::api::actions::jobs::UndoneView;
+use crate::api::queries::alarms::AlarmView;
 use crate::web::parts::{self, Icon, Tone, english_sentence, heading, hero, name, named};
-use crate::web::to_do;
+use crate::web::{alarm, to_do};
 
 #[derive(Clone, Default)]
 pub struct List {
@@ -15,8 +17,43 @@ pub struct List {
     pub wishes: Option<Vec<Wish>>,
     /// The rows that need a choice, or another computer.
     pub others: Vec<Trouble>,
+    pub ruined: Vec<RuinedFolder>,
     /// Of the last try.
     pub failures: Vec<Failure>,
+    pub undone: Option<UndoneView>,
+}
+
+/// A folder that came back to this computer with ruined files.
+#[derive(Clone)]
+pub struct RuinedFolder {
+    pub source: String,
+    pub name: String,
+    /// `None` if only its last moments were ruined.
+    pub alarm: Option<AlarmView>,
+}
+
+fn ruined(v: &Visit, c: &Computer, folder: &RuinedFolder) -> Markup {
+    let source = [("source", folder.source.as_str())];
+    html! {
+        section.card.stack {
+            h2 { span { (named(say!(v, "Undo the ruin in @?", "要撤销 @ 中的毁坏吗？"), &[&folder.name])) } }
+            @if let Some(found) = &folder.alarm { (alarm::sentences(v, found)) }
+            p { (say!(v, "The ruined files came back as they were stored. Each gets its newest good version, and all other files stay as they are.",
+                "被毁坏的文件也按保存时的样子恢复了。撤销后它们会变回各自最新的完好版本，其他文件保持不变。")) }
+            div.row {
+                (parts::post(v, "rest/undo", say!(v, "Undo it", "撤销毁坏"), false, &source))
+                @if c.runs { a.button.quiet href=(v.to(format!("console?next={}", alarm::address(&folder.source)))) { (alarm::label(v, true)) } }
+                (parts::post(v, "rest/that-was-me", say!(v, "That was me", "是我本人操作"), true, &source))
+            }
+        }
+    }
+}
+
+fn undone(v: &Visit, list: &List) -> Markup {
+    html! { @if let Some(undone) = &list.undone { div.card {
+        p { strong { (say!(v, "{files} back.", "已找回 {files}。", files = v.many(undone.restored, "good file is", "good files are", "个完好的文件"))) } }
+        (alarm::undone::notes(v, undone))
+    } } }
 }
 
 /// A step that cannot be undone shows its cost before its button.
@@ -73,11 +110,14 @@ fn row(v: &Visit, me: &str, t: &Trouble) -> Markup {
 }
 
 pub fn list(v: &Visit, c: &Computer, list: &List, warned: &[String], retry: &Retry) -> Page {
-    if list.wishes.as_ref().is_some_and(Vec::is_empty) && list.others.is_empty() {
+    if list.wishes.as_ref().is_some_and(Vec::is_empty) && list.others.is_empty() && list.ruined.is_empty() {
         let title = say!(v, "Everything is back", "全部都已找回");
         let second = say!(v, "Backups go on as before.", "备份会像以前一样继续。");
         let done = button(v, "", say!(v, "Done", "完成"));
-        return page(&title, html! { (hero(Tone::Good, Icon::Tick, &title, second, done)) (warnings(v, warned)) });
+        return page(
+            &title,
+            html! { (hero(Tone::Good, Icon::Tick, &title, second, done)) (undone(v, list)) (warnings(v, warned)) },
+        );
     }
     let title = say!(v, "This is not back yet", "这些还没有找回");
     let body = html! {
@@ -86,6 +126,8 @@ pub fn list(v: &Visit, c: &Computer, list: &List, warned: &[String], retry: &Ret
         (retry.notice(v, &["secret"]))
         @for why in &list.failures { (failure(v, why)) }
         (warnings(v, warned))
+        (undone(v, list))
+        @for folder in &list.ruined { (ruined(v, c, folder)) }
         @match &list.wishes {
             None => form.card method="post" action=(v.to("rest")) autocomplete="off" {
                 p { (say!(v, "Some settings of the lost computer open only for the owner.", "丢失的电脑上有些设置只有所有者才能打开。")) }

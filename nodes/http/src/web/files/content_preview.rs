@@ -58,6 +58,7 @@ pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
         (heading(name(last), second))
         (put_back_form(v, &format!("path={}", encoded(&g.path))))
         div.stack {
+            (crate::web::alarm::notices(v, &g.alarms))
             div.row {
                 @if g.put_back_on.is_some() { (put_back_button(v, &g.on, false)) }
                 a.button.quiet href=(v.to(versions::download_address(&g.path, &g.on))) { (say!(v, "Download", "下载")) }

@@ -80,7 +80,15 @@ fn preview(v: &Visit, name: &str, content: Content) -> Page {
         %3Cpath fill='%2379b0ff' d='M0 0h1600v900H0z'/%3E%3Cpath fill='%232a7d5b' d='M0 900l600-600 1000 600z'/%3E%3C/svg%3E";
     content_preview::page(
         v,
-        &ContentPreview { path, on: "40".into(), at: hours_ago(7.5), size: 412_880, content, put_back_on },
+        &ContentPreview {
+            path,
+            on: "40".into(),
+            at: hours_ago(7.5),
+            size: 412_880,
+            content,
+            alarms: Vec::new(),
+            put_back_on,
+        },
         photo,
     )
 }

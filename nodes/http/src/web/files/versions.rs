@@ -79,6 +79,7 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
             (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}", "有 {backups}中的名称只有所有者密钥才能打开"),
                 &format!("zoneward --with-owner-key versions {}", typed(&f.path))))
         }
+        (crate::web::alarm::notices(v, &f.alarms))
         (crate::web::moments::warnings(v, &[], &f.doubts))
         @if !rows.is_empty() {
             table.versions {
@@ -128,6 +129,7 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
                 span.hush.narrow { (say!(v, "In the backups: ", "所在的备份：")) (span) }
                 span.hush.narrow { (kept(v, f, version)) }
                 (earlier(v, f, version))
+                @if version.suspect { div { (state(Tone::Warn, say!(v, "After the last good time", "晚于最后完好的时间"))) } }
                 @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete", "备份时文件正在改动，可能不完整")) } }
             }
             td.wide { (span) div.hush { (kept(v, f, version)) } }

@@ -118,6 +118,7 @@ fn good() -> OverviewView {
         empty: false,
         no_sources: false,
         needs_attention: false,
+        alarms: Vec::new(),
         reliability: level(1, Cause::AllSurvives),
         availability: None,
         on_trust: Vec::new(),
@@ -220,9 +221,15 @@ fn after_a_fire() -> OverviewView {
     OverviewView { needs_attention: true, not_back, ..good() }
 }
 
+fn alarmed() -> OverviewView {
+    OverviewView { needs_attention: true, alarms: vec![crate::web::alarm::examples::alarm()], ..good() }
+}
+
 pub fn all() -> Vec<Example> {
     vec![
         Example { name: "home-not-back", draw: |v| page(v, &after_a_fire()) },
+        Example { name: "home-alarm", draw: |v| page(v, &alarmed()) },
+        Example { name: "home-alarm-member", draw: |v| family_page(v, &alarmed()) },
         Example { name: "home-empty", draw: |v| page(v, &empty()) },
         Example { name: "home-no-target", draw: |v| page(v, &without_target()) },
         Example { name: "home-no-sources", draw: |v| page(v, &without_sources()) },

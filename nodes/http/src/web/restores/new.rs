@@ -174,6 +174,7 @@ fn sentence(v: &Visit, text: &str) -> Markup {
 
 fn warnings(v: &Visit, p: &PreviewView) -> Markup {
     html! {
+        (crate::web::alarm::notices(v, &p.alarms))
         @if let Some(free) = p.free_bytes.filter(|free| *free < p.bytes && v.is_owner()) {
             (callout(Tone::Warn, html! { p {
                 (say!(v, "The disk of ", "")) (name(parted(&p.to).0))

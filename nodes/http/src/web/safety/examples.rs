@@ -89,7 +89,7 @@ fn others() -> Vec<Kind> {
         Kind::SourcePassed { node: "laptop".into(), why: denied() },
         Kind::CommandFailed { path: path(), failures: 1 },
         Kind::SourceUnfed { path: path(), age_ms: 8 * 86_400_000 },
-        Kind::SuddenChange { checkpoint: 41, before: Some(40), files: 3900, of: 4100 },
+        Kind::SuddenChange { checkpoint: 41, before: Some(40), files: 3900, of: 4100, ruined: false },
         Kind::KitInHome { path: "/var/lib/zoneward/recovery-kit.html".into() },
         Kind::KitUnproved {},
         Kind::KitOutdated {},

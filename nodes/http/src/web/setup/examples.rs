@@ -294,6 +294,7 @@ fn tried_rules(v: &Visit) -> RulesView {
         tried,
         freed: Some(Freed { bytes: 37 << 30, may_be_more: false }),
         grace_s: 604_800,
+        former_s: 2_592_000,
         staying: 24,
         going: [12, 13, 15].map(going).into(),
         ..Default::default()
@@ -401,7 +402,7 @@ pub fn examples() -> Vec<Example> {
         one("load-data", |v| {
             let setup = with_workload("postgres://main");
             let databases = [("postgres".into(), [].into()), ("shop".into(), ["public.orders".into()].into())].into();
-            let view = DatabasesView { as_of: Some(hours_ago(32.5)), reading: None, databases };
+            let view = DatabasesView { as_of: Some(hours_ago(32.5)), reading: None, databases, alarms: Vec::new() };
             load::data_page(v, &setup, &setup.sources[1], ("83", None), &view)
         }),
         one("mirrors-live", |v| mirrors_on(v, "nas")),

@@ -103,6 +103,7 @@ pub fn data_page(
         (back(v, &format!("sources/{}/load", s.id), say!(v, "Another time", "选择其他时间")))
         div #heading .heading data-live[waits] { h1 { (first) } p { (second) } }
         section #load data-live[waits] { @if !waits {
+            (crate::web::alarm::notices(v, &view.alarms))
             @if servers.is_empty() {
                 p.card { (say!(v, "This device has no server of that kind to load into. Use the console of one that has.", "本设备上没有可供载入的同类服务器。请使用有这类服务器的设备的控制台。")) }
             } @else {

@@ -4,6 +4,7 @@ use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_consensus::retention_rules::Rules;
+use zoneward_ops::retention::former::rules_command;
 use zoneward_ops::retention::standard;
 use zoneward_ops::units::bytes;
 
@@ -134,7 +135,10 @@ fn effect(v: &Visit, r: &RulesView) -> Markup {
     html! {
         section #effect {
             h2 { (say!(v, "Would go: {going}. Would stay: {staying}.", "将删除 {going}，保留 {staying}。", going = backups(r.going.len() as u64), staying = backups(r.staying))) }
-            @if let Some((n, why)) = &r.waiting { (callout(Tone::Warn, html! {
+            @if r.former_s > 0 && !r.going.is_empty() { (callout(Tone::Plain, html! {
+                p { (say!(v, "The former rules still count for {span}, in case an intruder has changed them. The passphrase ends that wait:", "为防规则是入侵者更改的，原规则在 {span}内仍然有效。提供口令可以结束等待：", span = v.span(r.former_s))) }
+                (command(v, &format!("{} --owner", rules_command(r.tried.rules.as_ref()))))
+            })) } @else if let Some((n, why)) = &r.waiting { (callout(Tone::Warn, html! {
                 p { (say!(v, "Without the owner's passphrase, {n} cannot go.", "没有所有者口令，其中 {n}不会被删除。", n = backups(*n))) }
                 p { (english_sentence(v, why)) }
                 (command(v, "zoneward forget --apply --owner"))
@@ -156,7 +160,7 @@ fn effect(v: &Visit, r: &RulesView) -> Markup {
 }
 
 fn freed(v: &Visit, r: &RulesView) -> Markup {
-    let grace = v.span(r.grace_s.into());
+    let grace = v.span(r.former_s + u64::from(r.grace_s));
     let room = bytes(r.freed.map_or(0, |freed| freed.bytes));
     html! {
         @match r.freed {

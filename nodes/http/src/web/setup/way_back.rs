@@ -7,7 +7,7 @@ use zoneward_ops::errors::typed;
 use crate::api::views::SourceView;
 use crate::web::parts::{self, command};
 use crate::web::visit::encoded;
-use crate::web::{Visit, jobs};
+use crate::web::{Visit, alarm, jobs};
 
 pub fn section(v: &Visit, s: &SourceView) -> Markup {
     let link = |to: String, label: String| html! { a.button.quiet href=(v.to(to)) { (label) } };
@@ -38,7 +38,10 @@ pub fn section(v: &Visit, s: &SourceView) -> Markup {
                 (restore(say!(v, "This brings all its volumes back, under a new name:", "此命令会以新名称找回它的所有卷："), &format!("{path}2")))
             },
             Some(Workload::Stream) => (command(v, &format!("zoneward cat latest {path}"))),
-            Some(Workload::Remote(_)) | None => p { (files(say!(v, "Open its files", "打开它的文件"))) },
+            Some(Workload::Remote(_)) | None => div.row {
+                (files(say!(v, "Open its files", "打开它的文件")))
+                (alarm::search_button(v, &s.id))
+            },
         }
         @if let Some(Workload::Database(_) | Workload::Vm) = s.workload() {
             p.hush { (say!(v, "A drill starts the newest backup apart from the live one, to prove that it works.", "演练会单独启动最新的备份，以证明它可用。")) }

@@ -29,6 +29,7 @@ use super::{Heir, Rest, is_for, rows, settle};
 use crate::bucket_store::{self, DiskRequest, NewDisk};
 use crate::errors::{Failure, exit, table, typed};
 use crate::escape::one_line;
+use crate::recover::ruin;
 use crate::restore::{Place, Plan, Selection, exit_code};
 use crate::sources::consent::{Allow, allow};
 use crate::sources::no_source;
@@ -47,13 +48,15 @@ struct Steps<'a> {
     heir: &'a dyn Heir,
     /// The worst exit code so far.
     code: i32,
+    /// The folder of this step, if its ruin is to be undone.
+    to_undo: Vec<Source>,
 }
 
 /// Takes the steps that a person has agreed to. Returns the exit code.
 pub fn run(zone: &mut Zone, rest: &Rest, heir: &dyn Heir) -> Result<i32, Failure> {
     crate::recover::refuse_while_pending(zone.home.dir())?;
     rest.owner.iter().for_each(|keys| zone.use_owner_keys(keys.clone()));
-    let mut steps = Steps { zone, rest, heir, code: exit::OK };
+    let mut steps = Steps { zone, rest, heir, code: exit::OK, to_undo: Vec::new() };
     for row in &rest.rows {
         let open = rows(steps.zone);
         // A project loads the databases that run in it.
@@ -178,6 +181,7 @@ impl Steps<'_> {
     }
 
     fn take(&mut self, row: &Row) -> Result<(), Failure> {
+        self.to_undo.clear();
         let is_back = match row.part {
             Part::People => {
                 self.rest.opened.get(&row.lost).map_or(Ok(()), |it| take_people(it, self.heir)).map(|()| true)?
@@ -191,7 +195,11 @@ impl Steps<'_> {
             Part::Program | Part::Mirror => self.mirror(row)?,
             _ => true,
         };
-        if is_back { self.finish(row) } else { Ok(()) }
+        if is_back {
+            self.finish(row)?;
+            self.code = self.code.max(ruin::undo(self.heir, self.zone, &self.to_undo)?);
+        }
+        Ok(())
     }
 
     /// Only now may a backup read the source.
@@ -231,6 +239,8 @@ impl Steps<'_> {
             view.doubts.iter().for_each(|doubt| self.heir.warn(&moments::doubt_text(&doubt.why)));
         }
         self.code = self.code.max(moments::exit_code(view.as_ref(), exit::OK));
+        self.to_undo = ruin::announce(self.heir, self.zone, checkpoint, view.as_ref(), &[&source_of(self.zone, row)?])?;
+        self.to_undo.retain(|source| ruin::wants_undo(self.heir, self.zone, source));
         Ok(Newest(view, checkpoint))
     }
 
@@ -295,7 +305,9 @@ impl Steps<'_> {
     }
 
     fn project(&mut self, row: &Row) -> Result<(), Failure> {
-        let id = source_of(self.zone, row)?.id;
+        let source = source_of(self.zone, row)?;
+        let id = source.id;
+        ruin::announce(self.heir, self.zone, self.zone.state().find_checkpoint("latest")?.id, None, &[&source])?;
         for item in [Item::Volumes(id), Item::Containers(id)] {
             if DeviceRecords::read(self.zone.home.dir()).loss(row.lost).is_some_and(|loss| loss.settled.contains(&item))
             {

@@ -234,6 +234,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::FilesLate { files, .. } => {
             format!("the newest moment of {name} lacks the last change of {}", plural(*files, "file", "files"))
         }
+        Kind::TakeoverWaits { path } => {
+            format!("the mirror {path} waits for you to take over, because the newest files are suspect")
+        }
         Kind::MirrorApart { path } => {
             format!("another device has taken over from {path}, which may have work that is in no backup")
         }
@@ -300,8 +303,14 @@ pub fn text(t: &Trouble) -> String {
         Kind::DatabaseUncovered { from, .. } => format!("no source covers the database server at {from}"),
         Kind::MachineUncovered { source } => format!("no source covers the virtual machine {source}"),
         Kind::ProjectUncovered { source } => format!("no source covers the Compose project {source}"),
+        Kind::SuddenChange { files, of, ruined: true, .. } => format!(
+            "{files} of {of} files of {name} look ruined, as by ransomware. Their good versions are kept until you answer"
+        ),
+        Kind::MaybeOlder { checkpoint, .. } => format!(
+            "{name} came to its new device without a restore, so backup {checkpoint} may have an older copy. The backup before is kept until you answer"
+        ),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
-            "{}: was that you? The earlier files are kept for 30 days, unless the owner forgets them",
+            "{}: was that you? The earlier files are kept for at least 30 days, unless the owner forgets them",
             holds::sudden_text(name, *checkpoint, *files, *of)
         ),
         Kind::KitInHome { path } => {
@@ -406,6 +415,7 @@ fn not_back(part: Part, name: &str) -> String {
         Part::Program => format!("the program of the mirrored folder {name} is not set up again yet"),
         Part::Mirror => format!("the mirror in {name} is not back yet"),
         Part::Disk => format!("the stored disk {name} is on no disk or machine yet"),
+        Part::Ruined => format!("{name} came back with files that look ruined, as by ransomware"),
         Part::Stream => format!("the stored output {name} is not back yet"),
         Part::Takeover => format!("the live folder is lost, and its mirror {name} has not taken over yet"),
         Part::Device => {

@@ -65,7 +65,12 @@ pub fn of(lang: Lang, kind: &Kind) -> Option<Ways> {
             ["put the files in their places", "end the recovery, if they are there already"],
             ["把文件放回原处", "直接结束恢复（仅当文件已在原处）"],
         ),
-        Kind::SuddenChange { .. } => both(
+        Kind::SuddenChange { ruined: true, .. } => both(
+            lang,
+            ["see the ruined files, and get them back", "end this alarm, if it was you"],
+            ["查看被毁坏的文件并找回它们", "解除这条警报（仅当确实是您本人操作）"],
+        ),
+        Kind::SuddenChange { .. } | Kind::MaybeOlder { .. } => both(
             lang,
             ["see what changed", "end this alarm, if it was you"],
             ["查看哪些文件变了", "解除这条警报（仅当确实是您本人操作）"],

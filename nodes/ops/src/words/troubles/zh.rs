@@ -184,6 +184,7 @@ pub fn text(t: &Trouble) -> String {
             format!("{name} 中有 {changes} 处更改是事后扫描才发现的，因此部分时刻的内容偏旧")
         }
         Kind::FilesLate { files, .. } => format!("{name} 的最新时刻缺少 {files} 个文件的最近更改"),
+        Kind::TakeoverWaits { path } => format!("最新的文件可疑，因此镜像 {path} 在等您来接管"),
         Kind::MirrorApart { path } => format!("另一台设备已接管 {path}，其中可能有尚未备份的内容"),
         Kind::MirrorPutAside { path, aside } => {
             format!("{path} 中有文件不在任何备份里，已被移到一旁：请从 {aside} 取回需要的内容")
@@ -235,13 +236,23 @@ pub fn text(t: &Trouble) -> String {
         Kind::DatabaseUncovered { from, .. } => format!("位于 {from} 的数据库服务器不在任何备份源中"),
         Kind::MachineUncovered { source } => format!("虚拟机 {source} 不在任何备份源中"),
         Kind::ProjectUncovered { source } => format!("Compose 项目 {source} 不在任何备份源中"),
+        Kind::SuddenChange { files, of, ruined: true, .. } => {
+            format!(
+                "{name} 的 {of} 个文件里有 {files} 个看起来已被毁坏，像是勒索软件所为。在您答复之前，它们完好的版本会一直保留"
+            )
+        }
+        Kind::MaybeOlder { checkpoint, .. } => {
+            format!(
+                "{name} 未经恢复就到了新设备上，所以备份 {checkpoint} 里可能是较旧的副本。在您答复之前，先前的备份会一直保留"
+            )
+        }
         Kind::SuddenChange { checkpoint, files, .. } if crate::words::holds::is_measured_in_percent(name) => format!(
             "在备份 {checkpoint} 中，{name} 有 {files}% 的数据同时改变或消失：是您本人操作的吗？\
-             之前的数据会保留 30 天，除非所有者将其删除"
+             之前的数据至少保留 30 天，除非所有者将其删除"
         ),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
             "在备份 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
-             之前的文件会保留 30 天，除非所有者将其删除"
+             之前的文件至少保留 30 天，除非所有者将其删除"
         ),
         Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
         Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入套件上的 24 个恢复单词".into(),
@@ -318,6 +329,7 @@ fn not_back(part: Part, name: &str) -> String {
         Part::Program => format!("带镜像的文件夹 {name} 的程序尚未重新设置"),
         Part::Mirror => format!("{name} 中的镜像尚未找回"),
         Part::Disk => format!("已备份的磁盘 {name} 还没有写到任何磁盘或虚拟机上"),
+        Part::Ruined => format!("找回的 {name} 中有文件看起来已被毁坏，像是勒索软件所为"),
         Part::Stream => format!("已备份的输出 {name} 尚未找回"),
         Part::Takeover => format!("正本文件夹已丢失，它的镜像 {name} 尚未接管"),
         Part::Device => format!("设备 {name} 尚未找回，它原有的文件夹、镜像和人员也是如此"),

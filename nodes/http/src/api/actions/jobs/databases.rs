@@ -8,7 +8,7 @@ use zoneward_backup::health::drill::Chooser;
 use zoneward_backup::repack::readers::Reader;
 use zoneward_consensus::model::{Checkpoint, Source};
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::moments::{When, doubt_text};
+use zoneward_ops::moments::{TakenView, When, doubt_text};
 use zoneward_ops::recover::rest::note_restored;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_ops::workloads::{self, RestoreInto, Restored, Room, Running};
@@ -18,8 +18,10 @@ use zoneward_sources::shared::lookout::with_lookout;
 use zoneward_zone::errors::WorkloadError;
 
 use super::{Job, JobResult, JobState, Work};
+use crate::api::queries::alarms;
 use crate::api::queries::databases::{no_database, state_of};
 use crate::api::queries::setup::known_source;
+use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
 /// A private copy that nobody has ended is removed after this time: it lies on a disk, unencrypted.
@@ -40,7 +42,7 @@ pub fn drill(source: &Source) -> Result<Work, Problem> {
         let failed =
             |why| Failure::new(table::DRILL_FAILED, format!("the drill of {name} in backup {seq} failed")).why(why);
         let as_of = as_of(cx.state().checkpoints.values().find(|c| c.seq == seq), &job.source);
-        Ok(JobResult { as_of, count: finding.map_err(failed)? as u64, names: Vec::new() })
+        Ok(JobResult { as_of, count: finding.map_err(failed)? as u64, ..JobResult::default() })
     }))
 }
 
@@ -51,8 +53,10 @@ fn then<T>(
     operation: impl FnOnce(&Context, CheckpointId) -> Result<T, Failure>,
 ) -> Result<(T, Option<String>), Failure> {
     let _reader = Reader::in_home(cx.home());
-    let name = cx.state().name_on(cx.me(), &job.source);
-    let mut view = when.open(api.node.zone(None)?, checkpoint, &[name], &job.watch.files.stop)?;
+    let names = [cx.state().name_on(cx.me(), &job.source)];
+    let mut view = when.open(api.node.zone(None)?, checkpoint, &names, &job.watch.files.stop)?;
+    let taken = TakenView::all(view.zone.state(), cx.me(), &view.taken);
+    job.view.lock().alarms = alarms::around((api, &Share::All), (checkpoint, when), &taken, &names);
     job.value(Outcome::with_warnings((), view.doubts.iter().map(|doubt| doubt_text(&doubt.why)).collect()));
     let as_of = as_of(view.zone.state().checkpoints.get(&view.checkpoint), &job.source);
     let mut earlier = Context::of_zone(&mut view.zone, || None);
@@ -70,7 +74,7 @@ pub fn start(api: &Data<Api>, source: &Source, on: Option<String>) -> Result<Wor
         let Running::Server(copy) = job.value(started) else { return Err(*no_database().failure) };
         {
             let mut view = job.view.lock();
-            view.result = JobResult { as_of: as_of.clone(), names: vec![copy.socket().into()], count: 0 };
+            view.result = JobResult { as_of: as_of.clone(), names: vec![copy.socket().into()], ..JobResult::default() };
             view.state = JobState::Ready;
         }
         let since = Instant::now();
@@ -121,7 +125,7 @@ pub fn load(api: &Data<Api>, source: &Source, on: Option<String>, load: Load) ->
             .then(|| format!("these users were missing, and are back: {}", loaded.users.join(", ")));
         note_restored(cx.home(), is_whole_in_place.then_some(job.source.id));
         Ok(job.value(Outcome::with_warnings(
-            JobResult { as_of, names: loaded.made, count: 0 },
+            JobResult { as_of, names: loaded.made, ..JobResult::default() },
             users.into_iter().collect(),
         )))
     }))

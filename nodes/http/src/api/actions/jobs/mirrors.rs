@@ -14,6 +14,7 @@ use zoneward_sectors::ids::SourceId;
 use super::{Job, JobResult, LINES_MAX, Work};
 use crate::api::Problem;
 use crate::api::actions::sources::path_of;
+use crate::api::queries::alarms::GoodView;
 use crate::api::queries::setup::known_source;
 
 fn watched<T>(job: &Job, operation: impl FnOnce(&Watch) -> Result<Outcome<T>, Failure>) -> Result<T, Failure> {
@@ -44,7 +45,7 @@ pub fn remove() -> Work {
 
 fn of_move(state: &State, moved: &[Moved]) -> JobResult {
     let as_of = moved.iter().map(|one| one.as_of_ms(state)).min().map(utc_time);
-    JobResult { as_of, names: moved.iter().map(|one| show_path(&one.path)).collect(), count: 0 }
+    JobResult { as_of, names: moved.iter().map(|one| show_path(&one.path)).collect(), ..JobResult::default() }
 }
 
 pub fn switch(state: &State, sources: Vec<SourceId>, to: &str) -> Result<Work, Problem> {
@@ -56,11 +57,26 @@ pub fn switch(state: &State, sources: Vec<SourceId>, to: &str) -> Result<Work, P
     }))
 }
 
-pub fn takeover(sources: Vec<SourceId>, apply: bool) -> Work {
-    Box::new(move |cx, job| {
-        let moved = watched(job, |watch| mirrors::takeover(cx, &Takeover { sources, checkpoint: None, apply }, watch))?;
-        Ok(of_move(&cx.state(), &moved))
-    })
+pub fn takeover(request: Takeover) -> Result<Work, Problem> {
+    if request.newest && request.checkpoint.is_some() {
+        return Err(Problem::value("/newest", "it does not go with a backup's number"));
+    }
+    Ok(Box::new(move |cx, job| {
+        let moved = watched(job, |watch| mirrors::takeover(cx, &request, watch))?;
+        let state = cx.state();
+        let mut result = of_move(&state, &moved);
+        let mut good = Vec::new();
+        for one in &moved {
+            if let Some(suspect) = &one.suspect {
+                result.suspect.push(one.source.to_string());
+                good.push(suspect.good.as_ref().and_then(|good| state.checkpoints.get(&good.checkpoint)));
+            }
+        }
+        // A source without a good backup sorts first.
+        let oldest = good.into_iter().min_by_key(|backup| backup.map(|c| c.seq)).flatten();
+        result.last_good = oldest.map(|c| GoodView { at: utc_time(c.started_ms), on: c.seq.to_string() });
+        Ok(result)
+    }))
 }
 
 pub fn rejoin(apply: bool) -> Work {
@@ -72,6 +88,6 @@ pub fn rejoin(apply: bool) -> Work {
             vec![found.both, found.here]
         };
         let names = lists.iter().flat_map(|list| &list.first).take(LINES_MAX).map(|path| show_path(path)).collect();
-        Ok(JobResult { as_of: None, names, count: lists.iter().map(|list| list.count).sum() })
+        Ok(JobResult { names, count: lists.iter().map(|list| list.count).sum(), ..JobResult::default() })
     })
 }

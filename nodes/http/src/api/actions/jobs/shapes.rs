@@ -2,6 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use zoneward_ops::alarms::{Undo, kept_folders};
+use zoneward_ops::moments::doubt_text;
+use zoneward_ops::units::show_path;
+use zoneward_sectors::restore::RestoreReport;
+
+use crate::api::queries::alarms::{AlarmView, GoodView};
 
 /// The work of a job. It is done on the answering device. `on` is a checkpoint's number or id, or a time; without it the
 /// newest state is taken.
@@ -22,6 +28,9 @@ pub enum Action {
         server: Option<String>,
         new_name: Option<String>,
     },
+    /// Gives each ruined file its newest good version: in place, or in the new folder `to`. Once the source itself has no
+    /// ruined file left, its alarm ends.
+    Undo { to: Option<String> },
     /// Makes a new or empty folder follow the source.
     AddMirror { to: String },
     /// Ends this device's mirror. Its files stay.
@@ -39,6 +48,12 @@ pub enum Action {
         with: Vec<String>,
         #[serde(default)]
         apply: bool,
+        /// The number or id of the backup to take, such as `last_good.on` of the result.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checkpoint: Option<String>,
+        /// The last moments are applied even if they look ruined.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        newest: bool,
     },
     /// Makes a folder that is apart a mirror. Without `apply`, the result only names the files that differ.
     Rejoin {
@@ -54,6 +69,8 @@ pub enum JobState {
     /// A private copy answers.
     Ready,
     Done,
+    /// An undo has ended, and some files may still be ruined. `warnings` say why.
+    Incomplete,
     Failed,
     Stopped,
 }
@@ -77,10 +94,16 @@ pub struct JobView {
     pub started: String,
     /// Bytes that were loaded or written.
     pub bytes: u64,
+    /// The bytes of an undo, once they are known.
+    pub total_bytes: Option<u64>,
     /// The long steps that have begun.
     pub steps: Vec<String>,
     pub warnings: Vec<String>,
+    /// Not empty if the data that it takes is suspect.
+    pub alarms: Vec<AlarmView>,
     pub result: JobResult,
+    /// What an undo has done, also if it has failed or was stopped.
+    pub undone: Option<UndoneView>,
     pub failure: Option<JobFailure>,
 }
 
@@ -94,9 +117,12 @@ impl JobView {
             state: JobState::Running,
             started: String::new(),
             bytes: 0,
+            total_bytes: None,
             steps: Vec::new(),
             warnings: Vec::new(),
+            alarms: Vec::new(),
             result: JobResult::default(),
+            undone: None,
             failure: None,
         }
     }
@@ -112,6 +138,9 @@ pub struct JobResult {
     pub names: Vec<String>,
     /// `drill`: the tables or disks that were found. `rejoin`: the number of all those files.
     pub count: u64,
+    /// `takeover`: the ids of the sources whose newest files are suspect, and the last backup that is good for all.
+    pub suspect: Vec<String>,
+    pub last_good: Option<GoodView>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -121,4 +150,38 @@ pub struct JobFailure {
     pub what: String,
     pub why: Option<String>,
     pub help: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Undone)]
+pub struct UndoneView {
+    /// The files that have their good version, and those that did not get it.
+    pub restored: u64,
+    pub failed: u64,
+    /// Files that look odd, have no good version, and stay as they are.
+    pub unjudged: u64,
+    /// Not all files or backups could be searched.
+    pub more: bool,
+    /// The folders that hold the files which were replaced.
+    pub kept_in: Vec<String>,
+    pub alarm_ended: bool,
+}
+
+impl UndoneView {
+    /// The result of an undo, and its first warnings.
+    pub fn of(found: &Undo, report: &RestoreReport, alarm_ended: bool) -> (Self, Vec<String>) {
+        let ruin = &found.ruin;
+        let faults =
+            report.failed.iter().chain(&report.warnings).map(|(path, why)| format!("{}: {why}", show_path(path)));
+        let warnings = ruin.doubts.iter().map(|why| doubt_text(why)).chain(faults).take(super::LINES_MAX).collect();
+        let view = Self {
+            restored: report.files + report.others,
+            failed: report.failed_count,
+            unjudged: ruin.unjudged.len() as u64,
+            more: ruin.is_cut || !ruin.doubts.is_empty(),
+            kept_in: kept_folders(report).into_iter().collect(),
+            alarm_ended,
+        };
+        (view, warnings)
+    }
 }

@@ -7,6 +7,7 @@ use zoneward_pictures::{Format, Size};
 
 use super::{chosen, put_back_on, stored_name};
 use crate::api::download::beginning;
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem, pictures};
 
@@ -34,6 +35,7 @@ pub struct ContentPreview {
     pub at: String,
     pub size: u64,
     pub content: Content,
+    pub alarms: Vec<AlarmView>,
     pub put_back_on: Option<String>,
 }
 
@@ -59,6 +61,7 @@ pub async fn content_preview(
         at: utc_time(when.at_ms().unwrap_or(checkpoint.date_ms())),
         size,
         content,
+        alarms: alarms::around((api, share), (checkpoint.id, when), &[], std::slice::from_ref(&name)),
         put_back_on: put_back_on(api, share, &[name]),
     })
 }

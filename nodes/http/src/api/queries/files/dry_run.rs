@@ -13,8 +13,10 @@ use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::restore::Fate;
 use zoneward_zone::errors::ZoneError;
 
-use super::all_held;
+use super::{all_held, taken};
 use crate::api::file_jobs::{Lane, run_job_once};
+use crate::api::queries::alarms::{self, AlarmView};
+use crate::api::share::Share;
 use crate::api::{Api, PAGE_MAX, Problem};
 
 /// How long a request waits for the answer.
@@ -38,6 +40,8 @@ pub struct DryRunView {
     pub items: Vec<FateView>,
     /// Folders in which a restore that was cut has put files aside.
     pub left_by_cut: Vec<String>,
+    /// The sources that may have suspect files here.
+    pub alarms: Vec<AlarmView>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -81,6 +85,7 @@ fn compare(api: &Api, watch: &std::sync::Arc<Watch>, ask: Ask) -> Result<Result<
         }
     })?;
     Ok(Ok(DryRunView {
+        alarms: alarms::around((api, &Share::All), (ask.checkpoint, ask.when), &taken(&view), &ask.paths),
         entries: sums.entries,
         bytes: sums.bytes,
         put_aside_count: sums.put_aside,

@@ -27,6 +27,7 @@ use super::{MomentView, Pending, Shut, all_held, checkpoint, chosen, put_back_on
 use crate::api::changes::ask_zone;
 use crate::api::file_jobs::{Lane, run_job_at};
 use crate::api::names::on_this_device;
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
@@ -43,6 +44,8 @@ pub struct PreviewView {
     pub is_newest: bool,
     /// With a time, or `latest` of a continuous source: the state of each source.
     pub taken: Vec<TakenView>,
+    /// The sources that may have suspect files here.
+    pub alarms: Vec<AlarmView>,
     pub paths: Vec<String>,
     /// The name of the answering node, and the folder there.
     pub device: String,
@@ -115,6 +118,7 @@ pub async fn preview(
         device: device_name(&state, api.node.id()),
         to: show_path(ask.to.as_os_str().as_bytes()),
         free_bytes,
+        alarms: alarms::around((api, share), (ask.checkpoint, ask.when), &counted.taken, &ask.paths),
         put_back_on: put_back_on(api, share, &ask.paths),
         ..counted
     })

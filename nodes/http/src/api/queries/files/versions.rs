@@ -13,8 +13,9 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::is_within;
 
-use super::{FileView, MomentView, Pending, put_back_on, stored_name};
+use super::{FileView, MomentView, Pending, chosen, put_back_on, stored_name};
 use crate::api::file_jobs::{Lane, run_job};
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
@@ -35,6 +36,8 @@ pub struct VersionView {
     pub kept_until: Option<String>,
     /// It changed while it was read.
     pub unsteady: bool,
+    /// It is younger than the last good state of an alarm.
+    pub suspect: bool,
     /// The reason why this node cannot read its content now: `away`, `lost` or `owner_only`.
     pub hindrance: Option<&'static str>,
     /// The targets that are `away`.
@@ -76,6 +79,8 @@ pub struct VersionsView {
     pub next: Option<String>,
     /// Why versions may be missing.
     pub doubts: Vec<String>,
+    /// The sources that may have suspect files here.
+    pub alarms: Vec<AlarmView>,
     /// For how many seconds moments are kept, if the list includes them.
     #[serde(skip)]
     pub moments_kept_s: Option<u32>,
@@ -147,16 +152,36 @@ pub async fn versions(
         moments_kept_s: (!followed.is_empty()).then(|| zone.state().keep_moments_s()),
         ..VersionsView::default()
     };
-    let question = Question { name, before, limit, hindered: hindered(&zone) };
+    let question = Question { name: name.clone(), before, limit, hindered: hindered(&zone) };
     match run_job((api, share), (Lane::History, patience), followed, question, list).await? {
         Err(reading) => Ok(VersionsView { reading: Some(reading), ..frame }),
         Ok(view) if view.versions + view.closed + view.doubts.len() == 0 => {
             Err(Problem::not_found("no backup holds this path"))
         }
-        Ok(view) => {
+        Ok(mut view) => {
+            mark_suspect(api, share, &[name], &mut view);
             let doubts = view.doubts.iter().map(|why| api.outside(why)).collect();
             let VersionsView { path, put_back_on, moments_kept_s, .. } = frame;
             Ok(VersionsView { path, put_back_on, moments_kept_s, doubts, ..view })
+        }
+    }
+}
+
+/// Marks the versions that an alarm doubts. A file that went at such a time gets the alarm too: it may have a new name.
+fn mark_suspect(api: &Api, share: &Share, names: &[Vec<u8>], view: &mut VersionsView) {
+    let state = api.node.cluster.view();
+    if state.alarms().is_empty() {
+        return;
+    }
+    for version in &mut view.items {
+        let on = version.moment.as_ref().map_or(&version.first.id, |moment| &moment.at);
+        // The backup was deleted meanwhile.
+        let Ok((checkpoint, when)) = chosen(&state, Some(on)) else { continue };
+        for alarm in alarms::around((api, share), (checkpoint.id, when), &[], names) {
+            version.suspect = true;
+            if !view.alarms.iter().any(|known| known.source == alarm.source) {
+                view.alarms.push(alarm);
+            }
         }
     }
 }

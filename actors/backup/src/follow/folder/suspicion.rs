@@ -1,0 +1,40 @@
+//! Moments do not pass the zone's log, so they raise no alarm. A follower that records ruin asks for a backup, which does.
+
+use zoneward_consensus::model::Source;
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use crate::ruin;
+
+/// The odd files in the moments of one run.
+#[derive(Default)]
+pub(super) struct Suspicion {
+    /// Their number at the last comparison with the base.
+    compared: usize,
+    pub is_ruin: bool,
+}
+
+impl Suspicion {
+    /// `changed` is the difference to the base. It is compared again only after the odd files have grown by a quarter.
+    pub fn look(
+        &mut self,
+        zone: &Zone,
+        source: &Source,
+        base: CheckpointId,
+        changed: &[Line],
+    ) -> Result<(), ZoneError> {
+        let state = zone.state();
+        let odd = changed.iter().filter(|line| ruin::may_be_ruin(line)).count();
+        let is_known = state.alarm_records().any(|it| it.source == source.id && it.is_open() && it.is_of_ruin());
+        if self.is_ruin || is_known || odd <= self.compared + self.compared / 4 {
+            return Ok(());
+        }
+        self.compared = odd;
+        if let Some((_, task, _)) = state.bases(source.id).into_iter().find(|found| found.2.id == base) {
+            self.is_ruin = ruin::in_moments(zone, source, task, changed)? > 0;
+        }
+        Ok(())
+    }
+}

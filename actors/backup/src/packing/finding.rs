@@ -1,0 +1,205 @@
+//! Decides whether a packed source raises an alarm (decision 0390). A backup without odd files reads no catalog for that.
+
+use zoneward_consensus::alarms::{AlarmCause, Evidence, Finding, LastGood, Verdict};
+use zoneward_consensus::model::{CheckpointKind, Source, State, TaskStats};
+use zoneward_consensus::retention_rules::{PINNED_MS, most_changed};
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::{chain, dropped};
+
+use super::SourceReport;
+use super::sudden::by_content;
+use crate::journal::changes::{Changes, of_catalog};
+use crate::journal::timeline::Timeline;
+use crate::ruin::{self, Point, Ruin};
+
+/// Ruin adds up over this time. The usual grace is as long, so the backup before it can still be taken back.
+const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+/// So many changes are compared in memory.
+const CHANGES_MAX: u64 = 20_000;
+
+pub(super) fn suspect(cause: AlarmCause, files: u64, of: u64) -> Finding {
+    Finding::Suspect { evidence: Evidence { cause, files, of }, good: None, good_moment_ms: None }
+}
+
+/// The note for a comparison that failed. The backup itself is good.
+pub(super) fn not_judged(e: &ZoneError) -> String {
+    format!("it could not be searched for ruined files: {}", chain(e))
+}
+
+/// A source with files, and its catalog in a running checkpoint.
+fn packed(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Option<(&Source, &[LayerId])> {
+    let task = zone.state().checkpoints.get(&checkpoint)?.tasks.iter().find(|task| task.source == source)?;
+    let source = zone.state().sources.get(&source).filter(|source| ruin::has_files(source))?;
+    Some((source, &task.layers))
+}
+
+/// `is_resumed`: the report tells only of a part of the changes.
+pub(super) fn judge(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    r: &mut SourceReport,
+    is_resumed: bool,
+) -> Result<(), ZoneError> {
+    let state = zone.state();
+    let Some((source, layers)) = packed(zone, checkpoint, r.source) else { return Ok(()) };
+    let last = state.base_chain(source.id, CheckpointKind::Incremental);
+    let is_only_added = r.has_base && r.counts.changed + r.counts.again + r.counts.gone == 0;
+    if is_resumed || (r.packed.odd > 0 && !is_only_added) || just_undone(state, source).is_some() {
+        match of_ruin(zone, checkpoint, source.id)? {
+            None => {}
+            Some(hint @ Finding::Hint { .. }) => r.finding = r.finding.or(Some(hint)),
+            ruin => {
+                r.finding = ruin;
+                return Ok(());
+            }
+        }
+    }
+    if last.is_empty() || last == layers {
+        return Ok(());
+    }
+    let stats = r.stats();
+    let most_differ_from = |base: &[LayerId]| -> Result<_, ZoneError> {
+        let found = by_content(zone, base, layers)?;
+        Ok(most_changed(&TaskStats {
+            new_files: found.new,
+            changed_files: found.changed,
+            removed: found.gone,
+            ..stats.clone()
+        }))
+    };
+    // A full backup counts all files as new.
+    let is_full = state.checkpoints.get(&checkpoint).is_some_and(|c| c.kind == CheckpointKind::Full);
+    let changed = if is_full && is_readable(zone, &last) { most_differ_from(&last)? } else { most_changed(&stats) };
+    let Some((files, of)) = changed else { return Ok(()) };
+    if let Some(good) = state.alarm_records().rfind(|alarm| alarm.source == source.id).and_then(|alarm| alarm.good)
+        && let Some((_, task)) = ruin::backups_since(state, source, good.seq).first()
+        && is_readable(zone, &task.layers)
+        && most_differ_from(&task.layers)?.is_none()
+    {
+        r.finding = Some(Finding::Undone);
+    } else if is_full && ruin::notes_forms(state) {
+        r.finding = Some(suspect(AlarmCause::Changed, files, of));
+    } else if is_full {
+        r.notes.insert(0, super::dropped::most_changed(files * 100 / of));
+    }
+    Ok(())
+}
+
+/// A catalog that is closed or lost has a note of its own.
+fn is_readable(zone: &Zone, layers: &[LayerId]) -> bool {
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    catalogs.are_open(layers) && catalogs.are_readable(layers, &zone.state().gone_under(layers))
+}
+
+pub(super) fn of_ruin(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<Option<Finding>, ZoneError> {
+    let state = zone.state();
+    let Some((source, layers)) = packed(zone, checkpoint, source) else { return Ok(None) };
+    let Some(last) = state.readings(source.id).pop() else { return Ok(None) };
+    if !ruin::notes_forms(state) || !is_readable(zone, &last.1.layers) {
+        return Ok(None);
+    }
+    let fresh = since_last_backup(zone, last, layers)?;
+    let files = fresh.evidence().count() as u64;
+    if state.alarm_records().any(|alarm| alarm.source == source.id && alarm.is_open() && alarm.is_of_ruin()) {
+        return Ok(if fresh.files.is_empty() { None } else { Some(Finding::MoreRuin { files }) });
+    }
+    let of = last.1.stats.files;
+    let threshold = ruin::alarm_threshold(of);
+    let hint = if files > 0 { Some(Finding::Hint { files }) } else { None };
+    let undone = just_undone(state, source);
+    // Files that came after the last backup have their good versions only in moments.
+    let may_be_in_moments = source.continuous && fresh.unjudged.len() as u64 >= threshold;
+    let adds_up = files > 0 && files + hints_of_a_week(state, source) >= threshold;
+    if !adds_up && !may_be_in_moments && undone.is_none() {
+        return Ok(hint);
+    }
+    // The alarm must hold all that an undo finds, so it looks back as far.
+    let first_seq = ruin::seq_before(state, PINNED_MS).min(undone.map_or(u64::MAX, |good| good.seq));
+    match search(zone, source, layers, of, first_seq.max(claimed_seq(state, source))) {
+        Ok(Some(finding)) => Ok(Some(finding)),
+        // An older catalog may be out of reach.
+        other if files >= threshold => {
+            dropped("compare two catalogs", other);
+            Ok(Some(suspect(AlarmCause::Ruined, files, of)))
+        }
+        other => Ok(other?.or(hint)),
+    }
+}
+
+/// The last good backup of ruin that was undone since the newest one. The ransomware may have struck again meanwhile, and
+/// the newest backup cannot show that: it has the ruined files too.
+fn just_undone(state: &State, source: &Source) -> Option<LastGood> {
+    let alarm = state.alarm_records().rfind(|alarm| alarm.source == source.id)?;
+    let answer = alarm.answer?;
+    let (newest, _) = state.readings(source.id).pop()?;
+    if answer.verdict == Verdict::Undone && newest.seq <= answer.until_seq { alarm.good } else { None }
+}
+
+/// The last backup of whose ruin somebody has said "that was me".
+fn claimed_seq(state: &State, source: &Source) -> u64 {
+    let alarms = state.alarm_records().filter(|alarm| alarm.source == source.id && alarm.is_of_ruin());
+    let claims = alarms.filter_map(|alarm| alarm.answer).filter(|answer| answer.verdict != Verdict::Undone);
+    claims.map(|answer| answer.until_seq).max().unwrap_or(0)
+}
+
+/// An upper bound for the files that the last week has ruined. Some may be mended, or counted twice.
+fn hints_of_a_week(state: &State, source: &Source) -> u64 {
+    let mut sum = 0u64;
+    for (_, task) in ruin::backups_since(state, source, ruin::seq_before(state, WEEK_MS)) {
+        if let Some(Finding::Hint { files }) = task.stats.finding.as_deref() {
+            sum = sum.saturating_add(*files);
+        }
+    }
+    sum.min(u32::MAX.into())
+}
+
+fn since_last_backup(zone: &Zone, last: ruin::StoredSource<'_>, layers: &[LayerId]) -> Result<Ruin, ZoneError> {
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    if let Some(added) = layers.strip_prefix(&last.1.layers[..]) {
+        let parts = added.iter().filter_map(|id| zone.state().layers.get(id)).flat_map(|layer| &layer.parts);
+        if parts.map(|part| part.entries).sum::<u64>() <= CHANGES_MAX {
+            let changes: Result<Vec<Line>, _> = catalogs.entries(added)?.lines().collect();
+            return ruin::in_changes(zone, &last.1.layers, &changes.map_err(of_catalog)?);
+        }
+    }
+    ruin::in_history(zone, &[last], None, &mut catalogs.entries(layers)?)
+}
+
+/// Judges a new catalog by all backups and moments from `first_seq` on.
+fn search(
+    zone: &Zone,
+    source: &Source,
+    layers: &[LayerId],
+    of: u64,
+    first_seq: u64,
+) -> Result<Option<Finding>, ZoneError> {
+    let mut backups = ruin::backups_since(zone.state(), source, first_seq);
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    backups.retain(|(_, task)| catalogs.are_open(&task.layers));
+    let mut moments = None;
+    if source.continuous && !zone.is_aside() {
+        moments = Some(Changes::new(zone, Timeline::with_marks(zone, &[])));
+    }
+    let found = ruin::in_history(zone, &backups, moments.as_ref(), &mut catalogs.entries(layers)?)?;
+    let files = found.evidence().count() as u64;
+    let Some(first) = found.evidence().map(|file| file.ruined_at).min() else { return Ok(None) };
+    if files < ruin::alarm_threshold(of) {
+        return Ok(None);
+    }
+    let good = match first.moment_ms {
+        Some(ms) => Point { backup: first.backup, moment_ms: ms.checked_sub(1) },
+        None => Point { backup: first.backup.saturating_sub(1), moment_ms: None },
+    };
+    let covered = moments.map(|moments| moments.timeline.covered(source.id)).unwrap_or_default();
+    Ok(Some(Finding::Suspect {
+        evidence: Evidence { cause: AlarmCause::Ruined, files, of: of.max(files) },
+        good: backups.get(good.backup).map(|(c, _)| c.id),
+        good_moment_ms: good.moment_ms.filter(|ms| covered.iter().any(|span| span.holds(*ms))),
+    }))
+}

@@ -1,0 +1,86 @@
+use zoneward_sectors::entry::{Extent, Stamp};
+
+use super::*;
+
+/// `NAME:SIZE` is a sound file, `NAME!SIZE` a garbled one, and `NAME?SIZE` one that nobody has looked at.
+fn file(word: &str) -> Entry {
+    let (path, size) = word.split_once([':', '!', '?']).unwrap();
+    let size: u64 = size.parse().unwrap();
+    let form = match word.as_bytes()[path.len()] {
+        b':' if size > 0 => Form::Sound,
+        b'!' => Form::Garbled,
+        _ => Form::Unknown,
+    };
+    let time = Stamp::default();
+    let meta = Meta {
+        kind: Kind::File,
+        mode: 0,
+        uid: 0,
+        gid: 0,
+        mtime: time,
+        ctime: time,
+        ino: 1,
+        nlink: 1,
+        size,
+        rdev: (0, 0),
+    };
+    let extents = vec![Extent::Data { sector: 0, offset: 0, len: size, fingerprint: [form as u8; 32] }].into();
+    Entry { path: path.into(), meta, xattrs: Vec::new(), link: Vec::new(), extents, unsteady: false, form }
+}
+
+/// Judges the last of these states. Gives the good versions, in brackets if they are no evidence, and the unjudged names.
+fn judged(history: &str) -> String {
+    let mut states = Vec::from_iter(history.split('|').map(|state| Vec::from_iter(state.split_whitespace().map(file))));
+    let now = states.pop().unwrap();
+    let mut inquiry = Inquiry::new(&mut states[0].iter().cloned().map(Ok), &mut now.into_iter().map(Ok)).unwrap();
+    for (backup, state) in states.iter().enumerate() {
+        let at = Point { backup, moment_ms: None };
+        for entry in state {
+            inquiry.see(at, Line::Entry(entry.clone()));
+        }
+        inquiry.end_whole_catalog(at);
+    }
+    let ruin = inquiry.finish(Point { backup: states.len(), moment_ms: None });
+    let mut words = Vec::new();
+    for file in &ruin.files {
+        let word = format!("{}:{}", file.good.path.escape_ascii(), file.good.meta.size);
+        words.push(if file.is_evidence { word } else { format!("({word})") });
+    }
+    words.extend(ruin.unjudged.iter().map(|path| format!("{}?", path.escape_ascii())));
+    words.join(" ")
+}
+
+#[test]
+fn a_ruined_file_gets_its_newest_good_version() {
+    for (history, expected) in [
+        ("a.txt:10 | a.txt:20 | a.txt!20 | a.txt!36", "a.txt:20"),
+        (" | a.txt:10 | a.txt:0", "a.txt:10"),
+        ("a.txt?10 b?10 | a.txt!10 b!10", "a.txt:10 b?"),
+        ("a.txt:10 | a.txt!10 | a.txt.locked!10", "a.txt:10"),
+        ("a.txt:10 | a.txt:10 a.txt.lock!10 | a.txt.lock!10", "a.txt:10"),
+        ("a.txt:10 | a.txt.x!26 | a.txt.x!26 | a.txt.x.y!42", "a.txt:10"),
+        ("geocache/a.txt:10 | geocache/a.txt!10", "geocache/a.txt:10"),
+        ("a.gpg!10 | a.gpg.locked!26", "(a.gpg:10)"),
+        ("a.jpg:9000 b.jpg:5000 notes:20 | x!5016 y!9016 z!36", "a.jpg:9000 b.jpg:5000 (notes:20)"),
+        ("a.txt:10 b.txt:12 | x!12", "a.txt:10 (b.txt:12)"),
+    ] {
+        assert_eq!(judged(history), expected, "{history}");
+    }
+}
+
+#[test]
+fn good_work_is_no_ruin() {
+    for (history, expected) in [
+        ("a.txt:10 | a.txt!10 | a.txt:30", ""),
+        ("a.gpg!10 | a.gpg!20", "a.gpg?"),
+        ("a.gpg!10 | a.gpg.old!10", ""),
+        ("a.txt:10 | a.txt:10 a.txt.gpg!50", "a.txt.gpg?"),
+        ("a.txt:10 | | | x!10", "x?"),
+        ("a.jpg:500 | b/a.jpg:500 x!510", "x?"),
+        ("a.log:10 db-wal:10 | a.log:0 db-wal:0", ""),
+        ("cache2/a:10 | cache2/b!10", ""),
+        ("a.txt:10 todo.txt:10 | a.txt!10 todo.txt:0", "a.txt:10 todo.txt?"),
+    ] {
+        assert_eq!(judged(history), expected, "{history}");
+    }
+}

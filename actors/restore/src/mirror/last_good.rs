@@ -1,0 +1,105 @@
+//! Keeps the last good version of a source beside its mirror while an alarm stands.
+//!
+//! Slow ruin is noticed days after the mirror has dropped that version, so it is built again. The targets may be lost with the
+//! live device, so its files also outlast a takeover with the suspect ones.
+
+use zoneward_sectors::entry::Kind;
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::restore::Progress;
+use zoneward_zone::Zone;
+use zoneward_zone::home::mirrors::{Content, Older, Stage};
+
+use super::compare::Stored;
+use super::place::{NEXT, Place};
+use super::tree::{Tree, TreeItem};
+use super::{MirrorError, Names, Trail, Trees, UpdateRequest};
+
+impl Trees {
+    /// The first older tree that was built with this content.
+    pub(super) fn older_with(&self, place: &Place, layer: LayerId) -> Result<Option<(Older, Tree)>, MirrorError> {
+        for older in &self.intent_log.older {
+            if older.content.is_built
+                && older.content.version.layer == layer
+                && let Some(tree) = place.older(&older.name)?
+            {
+                return Ok(Some((older.clone(), tree)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn holds(&self, layer: LayerId) -> bool {
+        self.intent_log.current.is_some_and(|held| held.version.layer == layer)
+    }
+
+    /// Builds the requested version beside the folder, unless it is there and whole. The folder stays as it is.
+    pub fn keep_beside(
+        &mut self,
+        zone: &Zone,
+        request: &UpdateRequest,
+        progress: &Progress,
+    ) -> Result<(), MirrorError> {
+        let place = self.followed()?;
+        self.settle(&place)?;
+        let version = request.version;
+        if self.holds(version.layer) {
+            return Ok(());
+        }
+        let opener = zone.opener();
+        let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
+        let content = Content { version, is_built: true };
+        // A write into a file of the mirror also changes each version that shares the file.
+        if let Some((older, tree)) = self.older_with(&place, version.layer)?
+            && older.stage != Stage::Leaving
+            && stored.is_whole(&tree, content)?
+        {
+            return Ok(());
+        }
+        zone.catalogs(&opener).keep(stored.layers(version).unwrap_or_default())?;
+        let trail = &mut Trail::default();
+        let aside = &mut Names::default();
+        match self.build_next((&stored, &place), request, trail, progress, aside) {
+            Ok(Some(_)) => {}
+            Ok(None) => return Ok(()),
+            Err(e) => {
+                // The mirror needs the room to go on. A spare tree may still have somebody's files.
+                if e.is_no_room() && self.intent_log.spare.is_none() {
+                    place.remove(NEXT)?;
+                }
+                return Err(e);
+            }
+        }
+        let name = place.free_name(&version.seq.to_string());
+        let all = &mut self.intent_log.older;
+        let at = all.iter().take_while(|older| older.content.version.seq > version.seq).count();
+        all.insert(at, Older { name: name.clone(), content, stage: Stage::Unsorted });
+        // After a crash, a record without its tree is dropped. A tree without a record would stay for ever.
+        self.save()?;
+        place.keep_next(&name)?;
+        for older in &mut self.intent_log.older {
+            if older.content.version.layer == version.layer && older.name != name {
+                older.stage = Stage::Leaving;
+            }
+        }
+        self.tidy((&stored, &place), request.keep, trail, aside)
+    }
+
+    /// Lets the good version stay beside a live folder. It loses the files that the two share, because a program writes those.
+    pub(super) fn detach_good(&mut self, stored: &Stored<'_>, place: &Place, good: LayerId) -> Result<(), MirrorError> {
+        let Some((older, tree)) = self.older_with(place, good)? else { return Ok(()) };
+        if self.holds(good) || older.stage == Stage::Kept {
+            return Ok(());
+        }
+        let live = place.current()?;
+        for (path, item) in tree.things(None)? {
+            stored.not_stopped()?;
+            if let TreeItem::Entry(seen) = item
+                && seen.meta.kind != Kind::Dir
+                && live.shares(&seen)
+            {
+                tree.remove(&path)?;
+            }
+        }
+        Ok(self.set_stage(&older.name, Some(Stage::Kept))?)
+    }
+}

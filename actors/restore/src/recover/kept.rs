@@ -1,0 +1,128 @@
+//! Finds deleted backups in the earlier states that a target still keeps.
+//!
+//! An intruder on a device can sign heads and states, with any date. So no head is read, and the states are ordered by
+//! the time at which the target got them. Each backup is taken from the first state that has it whole.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use zoneward_consensus::model::{Checkpoint, CopyState};
+use zoneward_consensus::rotation::Within;
+use zoneward_sectors::ids::{CheckpointId, CopyId, ZoneAlias};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_targets::{KeptTarget, Target};
+use zoneward_zone::copy_reader::Targets;
+
+use super::adopt::adopt;
+use super::system::{Open, Opened, System, any_sector, keys_of, system_in};
+use super::{Found, RecoverError};
+
+pub struct KeptBackup {
+    pub checkpoint: Checkpoint,
+    /// When the target got the state that this backup is taken from.
+    pub stored_ms: u64,
+    /// The target has each of its sectors.
+    pub is_whole: bool,
+    /// The system sector to restore it from.
+    system: CopyId,
+}
+
+pub struct KeptBackups {
+    /// In the order in which the target got them.
+    pub backups: Vec<KeptBackup>,
+    /// Sectors that could not be read. They may hold further backups.
+    pub unread: u64,
+}
+
+/// Opens every sector, and lists the backups of all states.
+pub fn kept_backups(
+    target: &Arc<KeptTarget>,
+    alias: ZoneAlias,
+    owner: &OwnerKeys,
+) -> Result<KeptBackups, RecoverError> {
+    let open = Open::new(target.describe(), alias, target.clone());
+    let mut listed = target.sectors(alias)?;
+    // An intruder's junk comes last, and so cannot use up the time for the true sectors.
+    listed.sort_by_key(|sector| sector.stored_ms);
+    let mut sectors = BTreeSet::new();
+    let mut states = BTreeSet::new();
+    let mut unread = 0;
+    for sector in listed {
+        let Some((_, _, reader)) = any_sector(&open, sector.copy, owner, false) else {
+            unread += 1;
+            continue;
+        };
+        let trailer = reader.trailer();
+        sectors.insert(trailer.sector);
+        if trailer.system {
+            // A bucket tells only seconds. Within one, the sector's own time counts.
+            let second_ms = sector.stored_ms.saturating_add(999);
+            states.insert((trailer.created_ms.clamp(sector.stored_ms, second_ms), sector.copy));
+        }
+    }
+    let mut backups = BTreeMap::<CheckpointId, KeptBackup>::new();
+    for (stored_ms, system) in states {
+        let state = match read_state(target, alias, system, owner) {
+            Ok(read) if read.is_by_member() => read.state,
+            _ => {
+                unread += 1;
+                continue;
+            }
+        };
+        let mut within = Within::new(&state, sectors.clone());
+        for checkpoint in state.complete() {
+            let first = || KeptBackup { checkpoint: checkpoint.clone(), stored_ms, is_whole: false, system };
+            let backup = backups.entry(checkpoint.id).or_insert_with(first);
+            if !backup.is_whole && checkpoint.tasks.iter().all(|task| within.holds(&task.layers)) {
+                *backup = KeptBackup { checkpoint: checkpoint.clone(), stored_ms, is_whole: true, system };
+            }
+        }
+    }
+    let mut backups = Vec::from_iter(backups.into_values());
+    backups.sort_by_key(|backup| (backup.stored_ms, backup.checkpoint.seq));
+    Ok(KeptBackups { backups, unread })
+}
+
+fn read_state(
+    target: &Arc<KeptTarget>,
+    alias: ZoneAlias,
+    copy: CopyId,
+    owner: &OwnerKeys,
+) -> Result<System, RecoverError> {
+    let open = Open::new(target.describe(), alias, target.clone());
+    let (header, _, reader) = any_sector(&open, copy, owner, true).ok_or(RecoverError::NothingFound)?;
+    system_in(&header, &reader, &open, owner)
+}
+
+impl KeptBackup {
+    /// The zone's state with this backup. Only this target is at hand.
+    pub fn state(&self, target: &Arc<KeptTarget>, alias: ZoneAlias, owner: &OwnerKeys) -> Result<Found, RecoverError> {
+        let mut system = read_state(target, alias, self.system, owner)?;
+        let target: Arc<dyn Target> = target.clone();
+        let opened = Opened::from([(target.id(), Open::new(target.describe(), alias, target.clone()))]);
+        let keys = keys_of(&system)?;
+        adopt(&mut system.state, &opened, owner, &keys);
+        // Otherwise a restore would try the other targets first, and warn of each copy there.
+        let here = system.state.sectors_on(|id| id == target.id());
+        for copy in system.state.copies.values_mut() {
+            if copy.is_stored() && copy.target != target.id() && here.contains(&copy.sector) {
+                copy.state = CopyState::Lost;
+            }
+        }
+        Ok(Found {
+            exported_user: system.exported_user().map(str::to_owned),
+            state: system.state,
+            head: None,
+            time_ms: system.time_ms,
+            notes: Vec::new(),
+            notices: None,
+            lone_signer: None,
+            side_backups: Vec::new(),
+            at_hand: BTreeSet::from([target.id()]),
+            devices: system.devices,
+            head_text: None,
+            secret: system.secret,
+            targets: Targets::from([(target.id(), target)]),
+        })
+    }
+}

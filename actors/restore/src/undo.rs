@@ -1,0 +1,217 @@
+//! Gives each ruined file of a source its newest good version, and leaves all other files alone (decision 0390).
+//!
+//! Ransomware goes on after the last backup, so a folder of this device is judged as it is now. The good versions become a
+//! private checkpoint, which the usual restore reads. The remains of a file go aside only once its good version is there,
+//! so an undo that was cut can be typed again.
+
+mod earlier;
+mod present;
+
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_backup::journal::changes::Changes;
+use zoneward_backup::ruin;
+pub use zoneward_backup::ruin::{Harm, Ruin, RuinedFile};
+use zoneward_consensus::alarms::{LastGood, Verdict};
+use zoneward_consensus::model::{Checkpoint, Source, State, TaskStats};
+use zoneward_consensus::retention_rules::PINNED_MS;
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::entry::path_cmp;
+use zoneward_sectors::extract::ExtractRoot;
+use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_sectors::shown::show_path;
+use zoneward_sources::{Here, admit, live_path};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::paths::absolute;
+
+use self::earlier::OldName;
+use crate::moment::private::Private;
+use crate::moment::{self, View};
+use crate::tree::join;
+use crate::{Options, RestoreRequest, restore_over_ruin};
+
+/// The ruined files of one source. Nothing is changed until [`Self::run`].
+pub struct Undo {
+    pub source: Source,
+    /// The source's name as this device shows it.
+    pub name: Vec<u8>,
+    /// Its files are in the order of their old paths.
+    pub ruin: Ruin,
+    /// Files that were deleted since the last good backup. They stay so.
+    pub gone: Vec<Vec<u8>>,
+    /// The folder on this device was judged, and can be mended in place. If not, the newest stored state was.
+    pub is_live: bool,
+    /// The number of the zone's newest backup.
+    pub until_seq: u64,
+    backups: Vec<LastGood>,
+    zone: Zone,
+    moments: Changes,
+}
+
+fn no_backup() -> ZoneError {
+    ZoneError::Sector("there is no finished backup yet".into())
+}
+
+/// The backup at which the search begins: 30 days ago, or before an older alarm. Changes that the owner has signed stay.
+fn first_seq(state: &State, source: &Source) -> u64 {
+    let mut first = ruin::seq_before(state, PINNED_MS);
+    let mut signed = 0;
+    for alarm in state.alarm_records().filter(|alarm| alarm.source == source.id && alarm.is_of_ruin()) {
+        match alarm.answer {
+            Some(answer) if answer.verdict == Verdict::Signed => signed = signed.max(answer.until_seq),
+            _ => first = first.min(alarm.good.map_or(0, |good| good.seq)),
+        }
+    }
+    first.max(signed)
+}
+
+impl Undo {
+    pub fn examine(own: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
+        let (zone, moments) = moment::open(own)?;
+        let state = zone.shared_state();
+        let name = state.name_on(zone.node(), source);
+        let backups = ruin::backups_since(&state, source, first_seq(&state, source));
+        let (_, newest) = backups.last().ok_or_else(no_backup)?;
+        let opener = zone.opener();
+        if !backups.iter().all(|(_, task)| zone.catalogs(&opener).are_open(&task.layers)) {
+            return Err(ZoneError::OwnerOnly(vec![show_path(&name)]));
+        }
+        let is_own = state.is_folder(source) && state.sources.contains_key(&source.id) && source.is_on(zone.node());
+        let place = live_path(&state, zone.node(), &source.path).filter(|path| is_own && path.exists());
+        let is_live = place.is_some();
+        let mut found = if is_live {
+            let mut folder = present::LiveFolder::scan(&zone, &admit(Here::of(own), source)?, &newest.layers, stop)?;
+            let found = ruin::in_history(&zone, &backups, Some(&moments), &mut folder);
+            folder.finish(found)?
+        } else {
+            ruin::in_history(&zone, &backups, Some(&moments), &mut present::stored(&zone, &moments, newest)?)?
+        };
+        let mut gone = Vec::new();
+        if let Some(alarm) = state.alarm_of(source.id).filter(|alarm| alarm.is_of_ruin()) {
+            earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
+            gone = earlier::gone(&zone, &alarm, &backups, &found)?;
+        }
+        place_content(&zone, source, &moments, &mut found)?;
+        if source.continuous {
+            found.doubts.extend(moments.timeline.doubts.iter().map(|doubt| doubt.why.clone()));
+        }
+        found.files.sort_by(|a, b| path_cmp(&a.good.path, &b.good.path));
+        Ok(Self {
+            source: source.clone(),
+            name,
+            ruin: found,
+            gone,
+            is_live,
+            until_seq: state.newest().map_or(0, |newest| newest.seq),
+            backups: backups
+                .iter()
+                .map(|(c, task)| LastGood { seq: c.seq, at_ms: task.as_of_ms, is_moment: false })
+                .collect(),
+            zone,
+            moments,
+        })
+    }
+
+    /// A backup or a moment that has a file's good version.
+    pub fn origin(&self, file: &RuinedFile) -> LastGood {
+        let backup = self.backups[file.good_at.backup];
+        match file.good_at.moment_ms {
+            Some(at_ms) => LastGood { seq: backup.seq, at_ms, is_moment: true },
+            None => backup,
+        }
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.ruin.files.iter().map(|file| file.good.meta.size).sum()
+    }
+
+    /// A checkpoint that has only the good versions, and the folders above them.
+    pub fn view(&self, stop: &Arc<AtomicBool>) -> Result<View, ZoneError> {
+        let mut lines = Vec::new();
+        let mut folders = HashSet::new();
+        for file in &self.ruin.files {
+            lines.push(Line::Entry(file.good.clone()));
+            let mut folder = split(&file.good.path).0;
+            while folders.insert(folder) {
+                lines.extend(self.ruin.folders.get(folder).cloned().map(Line::Entry));
+                folder = split(folder).0;
+            }
+        }
+        lines.sort_by(|a, b| path_cmp(a.path(), b.path()));
+        let (newest, task) = self.zone.state().readings(self.source.id).pop().ok_or_else(no_backup)?;
+        let stored_layers = task.layers.len();
+        let mut task = task.clone();
+        let mut private = Private::new(&self.zone, newest.id);
+        private.add_layer(&mut task, &self.moments, lines, stop)?;
+        task.layers.drain(..stored_layers);
+        task.stats = TaskStats { files: self.ruin.files.len() as u64, bytes: self.bytes(), ..TaskStats::default() };
+        task.warnings.clear();
+        let zone = private.finish(Checkpoint { tasks: vec![task], ..newest.clone() })?;
+        Ok(View { zone, checkpoint: newest.id, taken: Vec::new(), doubts: Vec::new() })
+    }
+
+    /// Writes the good versions in place, or into a folder that stands for the source. The report grows also if that fails.
+    pub fn run(
+        &self,
+        to: Option<PathBuf>,
+        threads: usize,
+        progress: &Progress,
+        report: &mut RestoreReport,
+    ) -> Result<(), ZoneError> {
+        if to.is_none() && !self.is_live {
+            let why =
+                "this device does not have it as a folder now, so its files can only go into another folder: --to DIR";
+            return Err(WorkloadError::Unfit(why.into()).of(&self.name));
+        }
+        if self.ruin.files.is_empty() {
+            return Ok(());
+        }
+        let view = self.view(&progress.stop)?;
+        let names: HashSet<_> = self.ruin.files.iter().map(|file| absolute(&self.name, &file.good.path)).collect();
+        let in_place = if to.is_none() { &self.ruin.files[..] } else { &[] };
+        let is_one_file = names.contains(&self.name);
+        let request = RestoreRequest {
+            checkpoint: view.checkpoint,
+            to,
+            base: Some(if is_one_file { split(&self.name).0 } else { &self.name }),
+            within: std::slice::from_ref(&self.name),
+            wanted: &|name, _| names.contains(name),
+            options: Options { keep_replaced: true, ..Options::default() },
+            threads,
+        };
+        restore_over_ruin(&view.zone, &request, in_place, progress, &mut |more| report.add(more), &mut |_, _| {})
+    }
+}
+
+/// A version in a journal may share content with its base, which a prune may have moved since.
+fn place_content(zone: &Zone, source: &Source, moments: &Changes, found: &mut Ruin) -> Result<(), ZoneError> {
+    for run in moments.timeline.runs(source.id) {
+        let times: HashSet<_> = run.unfolded.iter().map(|(_, moment)| Some(moment.at_ms)).collect();
+        let of_run = found.files.iter_mut().filter(|file| times.contains(&file.good_at.moment_ms));
+        moments.find_in_base(zone, run, of_run.map(|file| &mut file.good).collect())?;
+    }
+    Ok(())
+}
+
+/// Puts the remains aside that have another name than their good version. `top` is the source's place below `/`.
+pub(crate) fn put_remains_aside(place: &ExtractRoot, top: &[u8], files: &[RuinedFile], report: &mut RestoreReport) {
+    let mut extractor = place.worker();
+    let folder = Path::new("/").join(OsStr::from_bytes(top));
+    for file in files {
+        let Some(remains) = file.remains.as_ref().filter(|path| **path != file.good.path) else { continue };
+        let remains = join(top, remains);
+        if OldName::of(&folder, &file.good) == OldName::Restored
+            && let Err(e) = extractor.put_aside(&remains)
+        {
+            report.leave_out(&remains, e.to_string());
+        }
+    }
+    report.tell_aside(place);
+}

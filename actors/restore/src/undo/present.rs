@@ -1,0 +1,103 @@
+//! The present state of a source, as the entries of a catalog.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use zoneward_backup::journal::changes::{Changes, of_catalog};
+use zoneward_backup::ruin::Ruin;
+use zoneward_consensus::model::Task;
+use zoneward_sectors::catalog::{CatalogError, Merge};
+use zoneward_sectors::diff::Change;
+use zoneward_sectors::entry::{Entry, Kind, Meta};
+use zoneward_sectors::extract::UNDER_WAY;
+use zoneward_sectors::form::Form;
+use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::walk::Seen;
+use zoneward_sources::ready::{self, Ready};
+use zoneward_sources::survey::{Base, Compare, Scanned};
+use zoneward_sources::{Admitted, Pass, Purpose, prepare};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+const SCAN_THREADS: usize = 2;
+
+/// The newest backup of a source, with its newest moment.
+pub(super) fn stored(zone: &Zone, moments: &Changes, newest: &Task) -> Result<Merge, ZoneError> {
+    let opener = zone.opener();
+    let catalogs = zone.catalogs(&opener);
+    let Some(run) = newest.base.as_deref().and_then(|base| moments.timeline.newest_run(newest.source, base)) else {
+        return Ok(catalogs.entries(&newest.layers)?);
+    };
+    let changes = moments.replay(zone, run, &mut |_| true)?.lines;
+    Merge::new(vec![Box::new(catalogs.entries(&run.layers)?.lines()), Box::new(changes.into_iter().map(Ok))])
+        .map_err(of_catalog)
+}
+
+/// A scan of a folder. Only the first bytes of changed files are read, so their entries have no extents.
+pub(super) struct LiveFolder {
+    changes: ready::Changes,
+    scanned: Arc<OnceLock<Scanned>>,
+    unread: Vec<Vec<u8>>,
+    stop: Arc<AtomicBool>,
+    _folder: Ready,
+}
+
+impl LiveFolder {
+    pub fn scan(zone: &Zone, source: &Admitted, base: &[LayerId], stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
+        let mut folder = prepare(Pass { zone, purpose: Purpose::Backlog, allow_empty: false, stop }, source)?;
+        let entries = zone.catalogs(&zone.opener()).entries(base)?;
+        let base = Base { entries, gone: Arc::default(), compare: Compare::WholeCatalog };
+        let (changes, scanned) = folder.scan_again(base, SCAN_THREADS)?;
+        Ok(Self { changes, scanned, unread: Vec::new(), stop: stop.clone(), _folder: folder })
+    }
+
+    /// Adds the paths that could not be read to the result of the search.
+    pub fn finish(self, found: Result<Ruin, ZoneError>) -> Result<Ruin, ZoneError> {
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(ZoneError::Interrupted);
+        }
+        let mut found = found?;
+        found.unjudged.extend(self.unread);
+        found.unjudged.extend(self.scanned.get().iter().flat_map(|it| &it.unseen).map(|unseen| unseen.path.clone()));
+        Ok(found)
+    }
+
+    fn entry(&mut self, seen: Seen, kind: Kind, link: Vec<u8>) -> Entry {
+        let mut form = Form::Unknown;
+        if kind == Kind::File {
+            match seen.open().and_then(|file| Form::of_file(&seen.path, &file)) {
+                Ok(read) => form = read,
+                Err(_) => self.unread.push(seen.path.clone()),
+            }
+        }
+        let meta = Meta { kind, ..seen.meta };
+        Entry { path: seen.path, meta, xattrs: Vec::new(), link, extents: Default::default(), unsteady: false, form }
+    }
+}
+
+fn is_unfinished(meta: &Meta) -> bool {
+    meta.kind == Kind::File && meta.mode == UNDER_WAY
+}
+
+impl Iterator for LiveFolder {
+    type Item = Result<Entry, CatalogError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.stop.load(Ordering::Relaxed) {
+            match self.changes.next()? {
+                // An undo that was cut has left it unfinished.
+                Ok(Change::Put(Seen { meta, .. }) | Change::Keep(Entry { meta, .. })) if is_unfinished(&meta) => {}
+                Ok(Change::Keep(entry)) => return Some(Ok(entry)),
+                Ok(Change::Link { seen, holder }) => return Some(Ok(self.entry(seen, Kind::HardLink, holder))),
+                Ok(Change::Put(seen)) => {
+                    let kind = seen.meta.kind;
+                    return Some(Ok(self.entry(seen, kind, Vec::new())));
+                }
+                Ok(_) => {}
+                Err(e) => return Some(Err(e)),
+            }
+        }
+        Some(Err(io::Error::from(io::ErrorKind::Interrupted).into()))
+    }
+}

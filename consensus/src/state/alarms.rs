@@ -1,0 +1,215 @@
+//! A backup also stores what ransomware has left, and the rules would then delete the good files (decision 0390).
+//!
+//! So a suspect backup raises an alarm, which is a record of its own. It holds the source's last good backup until a person
+//! answers, and for 30 days more. An intruder can answer too, so an answer without the owner's signature ends no warning.
+//! Below [`LEVEL`] a zone has no such records, and an alarm is read from the figures of its backup for 30 days.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, SourceId};
+
+use crate::model::{Checkpoint, State, Task, TaskState};
+use crate::retention_rules::{PINNED_MS, Sudden, sudden};
+
+pub const LEVEL: u32 = 5;
+/// The tag by which a person says that the changes in a checkpoint were their own.
+pub const THAT_WAS_ME: &str = "that-was-me";
+
+/// The reason for an alarm, the weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlarmCause {
+    /// The source came to a new device without a restore, and may be an older copy.
+    Unrestored,
+    /// Most of the source has changed or gone at once.
+    Changed,
+    /// Files are no longer what their names say.
+    Ruined,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evidence {
+    pub cause: AlarmCause,
+    /// The suspect files, and all files. A dump or an image has 100 in all: percent.
+    pub files: u64,
+    pub of: u64,
+}
+
+/// The packer's verdict on one source in one backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Finding {
+    /// Raises an alarm. Without `good`, the backup before is the last good one.
+    Suspect { evidence: Evidence, good: Option<CheckpointId>, good_moment_ms: Option<u64> },
+    /// Too few files were ruined for an alarm. Those of a week add up.
+    Hint { files: u64 },
+    /// Further files were ruined while an alarm was open.
+    MoreRuin { files: u64 },
+    /// Most files changed back to what they were before an alarm.
+    Undone,
+}
+
+/// The last state of a source before the suspect changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastGood {
+    pub seq: u64,
+    pub at_ms: u64,
+    /// `at_ms` is a moment after that backup.
+    pub is_moment: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// "That was me", by the tag. Taking the tag off opens the alarm again.
+    Tagged,
+    /// "That was me", without a signature.
+    Claimed,
+    /// "That was me", signed by the owner.
+    Signed,
+    /// The ruined files have their good versions again.
+    Undone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlarmAnswer {
+    pub verdict: Verdict,
+    /// It speaks of the backups up to this number.
+    pub until_seq: u64,
+    pub at_ms: u64,
+    pub credit_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alarm {
+    pub source: SourceId,
+    pub evidence: Evidence,
+    /// The number and the time of the backup that raised it.
+    pub seq: u64,
+    pub since_ms: u64,
+    /// `None` if no earlier backup was left.
+    pub good: Option<LastGood>,
+    /// Only the owner may forget these, and their moments stay.
+    pub held: BTreeSet<CheckpointId>,
+    pub answer: Option<AlarmAnswer>,
+}
+
+impl Alarm {
+    /// The alarm that backup `seq` raises. It holds the source's backups from the last good one until that one.
+    pub(crate) fn new(
+        state: &State,
+        source: SourceId,
+        seq: u64,
+        evidence: Evidence,
+        good: Option<CheckpointId>,
+    ) -> Self {
+        let mut earlier = state.readings(source);
+        earlier.retain(|(c, _)| c.seq < seq);
+        let first = earlier.iter().position(|(c, _)| Some(c.id) == good).unwrap_or(earlier.len().saturating_sub(1));
+        let suspect = state.checkpoints.values().find(|c| c.is_complete() && c.seq == seq);
+        Self {
+            source,
+            evidence,
+            seq,
+            since_ms: suspect.map_or(0, |c| c.started_ms),
+            good: earlier.get(first).map(|(c, task)| LastGood { seq: c.seq, at_ms: task.as_of_ms, is_moment: false }),
+            held: earlier.iter().skip(first).map(|(c, _)| *c).chain(suspect).map(|c| c.id).collect(),
+            answer: None,
+        }
+    }
+
+    pub(crate) fn of_change(state: &State, change: Sudden) -> Self {
+        let evidence = Evidence { cause: AlarmCause::Changed, files: change.files, of: change.of };
+        Self::new(state, change.source, change.seq, evidence, None)
+    }
+
+    /// The backup whose tag answers it: its own, or the next one if the owner has deleted that.
+    pub fn seq_to_tag(&self, state: &State) -> u64 {
+        let later = state.checkpoints.values().filter(|c| c.is_complete() && c.seq >= self.seq);
+        later.map(|c| c.seq).min().unwrap_or(self.seq)
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.answer.is_none()
+    }
+
+    pub fn is_of_ruin(&self) -> bool {
+        self.evidence.cause == AlarmCause::Ruined
+    }
+
+    /// Whether the source may still have the suspect files. Anybody can say "that was me".
+    pub fn stands(&self) -> bool {
+        self.answer.is_none_or(|answer| matches!(answer.verdict, Verdict::Tagged | Verdict::Claimed))
+    }
+
+    pub(crate) fn has_expired(&self, credit_ms: u64) -> bool {
+        self.answer.is_some_and(|answer| credit_ms.saturating_sub(answer.credit_ms) >= PINNED_MS)
+    }
+
+    /// Whether the source's content of this time, in or after backup `seq`, may have suspect files.
+    fn doubts(&self, seq: u64, as_of_ms: u64) -> bool {
+        match self.answer {
+            Some(AlarmAnswer { verdict: Verdict::Signed, .. }) => false,
+            Some(AlarmAnswer { verdict: Verdict::Undone, at_ms, .. }) if as_of_ms > at_ms => false,
+            _ => seq >= self.seq || self.good.is_some_and(|good| seq >= good.seq && as_of_ms > good.at_ms),
+        }
+    }
+}
+
+impl State {
+    /// The different contents of a source, oldest first, each in the first checkpoint that holds it.
+    pub fn readings(&self, source: SourceId) -> Vec<(&Checkpoint, &Task)> {
+        let tasks = self.complete().into_iter().flat_map(|c| c.tasks.iter().map(move |task| (c, task)));
+        let mut all = Vec::from_iter(tasks.filter(|(_, task)| task.source == source && !task.layers.is_empty()));
+        all.dedup_by(|(_, next), (_, task)| next.as_of_ms == task.as_of_ms && next.state == TaskState::Carried);
+        all
+    }
+
+    /// The records that still hold backups, oldest first.
+    pub fn alarm_records(&self) -> impl DoubleEndedIterator<Item = &Alarm> {
+        self.zone.iter().flat_map(|zone| zone.alarms.iter().filter(|alarm| !alarm.has_expired(zone.credit_ms)))
+    }
+
+    /// The sudden changes of the last 30 days that nobody has answered, oldest first.
+    pub fn unanswered_changes(&self) -> Vec<Sudden> {
+        let mut all = sudden(self);
+        all.retain(|change| !self.is_answered(change));
+        all
+    }
+
+    pub fn is_answered(&self, change: &Sudden) -> bool {
+        let mut answers = self.alarm_records().filter(|it| it.source == change.source).filter_map(|it| it.answer);
+        answers.any(|answer| answer.until_seq >= change.seq)
+            || self.checkpoints.values().any(|c| c.seq == change.seq && c.tags.contains(THAT_WAS_ME))
+    }
+
+    /// All alarms, at any feature level. A source has at most one that is open.
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let mut all = Vec::from_iter(self.alarm_records().cloned());
+        for change in self.unanswered_changes() {
+            if !all.iter().any(|alarm| alarm.source == change.source && alarm.is_open()) {
+                all.push(Alarm::of_change(self, change));
+            }
+        }
+        all
+    }
+
+    /// The gravest alarm of a source that [stands](Alarm::stands). Of two such, the older one has the better backup.
+    pub fn alarm_of(&self, source: SourceId) -> Option<Alarm> {
+        gravest(self.alarms().iter().filter(|alarm| alarm.source == source && alarm.stands()))
+    }
+
+    /// For each source that may have suspect files in this checkpoint, its gravest alarm. Every way back asks this.
+    pub fn alarms_in(&self, checkpoint: &Checkpoint) -> Vec<Alarm> {
+        let all = self.alarms();
+        let of_task = |task: &Task| {
+            gravest(all.iter().filter(|it| it.source == task.source && it.doubts(checkpoint.seq, task.as_of_ms)))
+        };
+        checkpoint.tasks.iter().filter_map(of_task).collect()
+    }
+}
+
+fn gravest<'a>(all: impl Iterator<Item = &'a Alarm>) -> Option<Alarm> {
+    all.min_by_key(|alarm| (std::cmp::Reverse(alarm.evidence.cause), alarm.seq)).cloned()
+}

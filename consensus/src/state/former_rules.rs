@@ -1,0 +1,98 @@
+//! Anybody at a device can set rules that keep fewer backups, and so can an intruder (decision 0391).
+//!
+//! So the settings from before such a change go on counting for 30 days of credited time, beside the new ones. Only the
+//! owner's signature ends that sooner. No later change shortens the wait of an earlier one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, Digest};
+
+use crate::edit_check::{digest, of_retention};
+use crate::model::State;
+use crate::retention_rules::Rules;
+
+pub const LEVEL: u32 = 5;
+pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
+/// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
+pub const UNDELETED: &str = "undeleted";
+/// Each costs a pass over all checkpoints. With more, every backup is kept.
+pub(crate) const RULES_MAX: usize = 4;
+
+/// A former setting, and the credited time at which it stops counting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Former<T> {
+    pub value: T,
+    pub until_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FormerRules {
+    /// Oldest first. `None` keeps every backup.
+    pub rules: Vec<Former<Option<Rules>>>,
+    pub moments_s: Option<Former<u32>>,
+    /// Checkpoints that have lost a tag which kept them, and the credited time until which they stay.
+    pub untagged: BTreeMap<CheckpointId, u64>,
+}
+
+/// The changes that one signature confirms. The owner may not know of the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Confirmed {
+    pub rules: bool,
+    pub moments: bool,
+    pub untagged: BTreeSet<CheckpointId>,
+}
+
+impl Confirmed {
+    /// The hash that the owner signs. It covers the settings, so it confirms no change that came in between.
+    pub fn digest(&self, policy: &crate::policy::Policy) -> Digest {
+        digest(&("confirmed", self, of_retention(policy)))
+    }
+}
+
+impl FormerRules {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether this signature would end a wait.
+    pub fn waits_for(&self, confirmed: &Confirmed) -> bool {
+        (confirmed.rules && !self.rules.is_empty())
+            || (confirmed.moments && self.moments_s.is_some())
+            || confirmed.untagged.iter().any(|id| self.untagged.contains_key(id))
+    }
+}
+
+/// Whether the `new` rules may let a backup go that the `old` ones keep.
+pub fn is_shorter(new: Option<&Rules>, old: Option<&Rules>) -> bool {
+    let Some(new) = new else { return false };
+    let Some(Rules { last, hourly, daily, weekly, monthly, yearly, within_s, tags }) = old else { return true };
+    new.last < *last
+        || new.hourly < *hourly
+        || new.daily < *daily
+        || new.weekly < *weekly
+        || new.monthly < *monthly
+        || new.yearly < *yearly
+        || new.within_s < *within_s
+        || !new.tags.is_superset(tags)
+}
+
+impl State {
+    /// The seconds for which moments stay: the setting, or a longer one that still counts.
+    pub fn moments_stay_s(&self) -> u32 {
+        match &self.policy.former.moments_s {
+            Some(former) => former.value.max(self.keep_moments_s()),
+            None => self.keep_moments_s(),
+        }
+    }
+
+    /// Whether some rules keep a checkpoint for a tag, and would not with these tags.
+    pub fn loses_kept_tag(&self, id: CheckpointId, tags: &BTreeSet<String>) -> bool {
+        let Some(checkpoint) = self.checkpoints.get(&id) else { return false };
+        let keeps = |rules: &Rules, tags: &BTreeSet<String>| tags.contains(UNDELETED) || !tags.is_disjoint(&rules.tags);
+        let former = self.policy.former.rules.iter().flat_map(|former| &former.value);
+        self.policy.retention.iter().chain(former).any(|rules| keeps(rules, &checkpoint.tags) && !keeps(rules, tags))
+    }
+}

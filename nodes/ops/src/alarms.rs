@@ -1,0 +1,184 @@
+//! The warning for whoever gets suspect files, and the two answers to an alarm: "undo it" and "that was me".
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_backup::ruin::{has_files, notes_forms};
+use zoneward_consensus::alarms::{Alarm, AlarmCause, LEVEL, LastGood, THAT_WAS_ME};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::owner::Act;
+use zoneward_consensus::workloads::Workload;
+pub use zoneward_restore::undo::Undo;
+use zoneward_sectors::extract::KEPT_PREFIX;
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_zone::Zone;
+
+use crate::errors::{Failure, table};
+use crate::moments::typed_time::exact;
+use crate::retention::{self, Tags, Unlock, owner_word};
+use crate::units::{count, show_path, shown};
+use crate::words::next;
+use crate::{Context, Outcome};
+
+/// The warnings for whoever gets these sources from a checkpoint. That may be the one of a moment's view.
+pub fn warnings(state: &State, me: NodeId, checkpoint: CheckpointId, sources: &[&Source]) -> Vec<String> {
+    let Some(checkpoint) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
+    let mut all = Vec::new();
+    for alarm in state.alarms_in(checkpoint) {
+        if let Some(source) = sources.iter().find(|source| source.id == alarm.source) {
+            all.extend(warning(state, me, source, &alarm));
+        }
+    }
+    all
+}
+
+/// What is suspect, and the way to the good files.
+pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec<String> {
+    let name = state.name_on(me, source);
+    let shown = show_path(&name);
+    let seq = alarm.seq;
+    let mut lines = vec![match alarm.evidence.cause {
+        AlarmCause::Ruined => {
+            format!(
+                "{shown} has files that look ruined, as by ransomware: {} since backup {seq}",
+                count(alarm.evidence.files)
+            )
+        }
+        AlarmCause::Changed => format!("{shown} is suspect: most of it changed at once in backup {seq}"),
+        AlarmCause::Unrestored => format!("{shown} may be an older copy since backup {seq}"),
+    }];
+    if alarm.is_of_ruin() {
+        lines.push(format!("to get their good versions: zoneward undo {}", next::path(&name)));
+    } else {
+        lines.extend(rollback_advice(state, me, source, alarm));
+    }
+    lines
+}
+
+/// The last good state of an alarm, unless the owner has deleted it.
+pub fn last_good(state: &State, alarm: &Alarm) -> Option<LastGood> {
+    alarm.good.filter(|good| state.checkpoints.values().any(|c| c.seq == good.seq && c.is_complete()))
+}
+
+/// The command that gives all of a source as it was before an alarm. Words in capitals are for the reader to fill in.
+pub fn rollback_command(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<String> {
+    let good = last_good(state, alarm)?;
+    let backup = if good.is_moment { "latest".to_owned() } else { good.seq.to_string() };
+    let stored = next::path(&[backup.as_bytes(), b":", &state.name_on(me, source)].concat());
+    let place = match source.workload() {
+        None if source.is_on(me) => "--in-place --delete",
+        None | Some(Workload::Remote(_) | Workload::Stream) => "--to DIR",
+        Some(_) => "--into DESTINATION",
+    };
+    let time = if good.is_moment { format!(" --at {}", exact(good.at_ms)) } else { String::new() };
+    let key = if source.write_only { " --with-owner-key" } else { "" };
+    Some(format!("zoneward restore {stored}{time} {place}{key}"))
+}
+
+pub fn rollback_advice(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<String> {
+    Some(format!("to get all of it as it was before: {}", rollback_command(state, me, source, alarm)?))
+}
+
+/// Finds the ruined files of a source, with or without an alarm. Changes nothing.
+pub fn examine(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Undo, Failure> {
+    let state = zone.state();
+    let why = if !has_files(source) {
+        "it is not stored file by file"
+    } else if !notes_forms(state) {
+        "backups tell ruined files from good ones only from feature level 5 on"
+    } else {
+        return Ok(Undo::examine(zone, source, stop)?);
+    };
+    let advice = state.alarm_of(source.id).and_then(|alarm| rollback_advice(state, zone.node(), source, &alarm));
+    let name = show_path(&state.name_on(zone.node(), source));
+    Err(Failure::new(table::WORKLOAD_UNFIT, format!("{name} can only go back as a whole"))
+        .why(why)
+        .help(advice.unwrap_or_else(|| "zoneward checkpoints lists the backups".to_owned())))
+}
+
+/// Gives the files back, in place or into a folder. The report grows also if that fails. Returns whether this has ended an
+/// alarm: the source itself has no known ruin left.
+pub fn undo(
+    cx: &Context,
+    found: &Undo,
+    to: Option<&Path>,
+    progress: &Progress,
+    report: &mut RestoreReport,
+) -> Result<Outcome<bool>, Failure> {
+    let ruin = &found.ruin;
+    if !ruin.files.is_empty() {
+        found.run(to.map(crate::stored_names::absolute).transpose()?, crate::machine::threads(), progress, report)?;
+    }
+    let is_mended = ruin.files.is_empty() || (to.is_none() && report.failed_count == 0);
+    let state = cx.state();
+    let Some(alarm) = state.alarm_of(found.source.id).filter(|it| it.is_of_ruin() && it.seq <= found.until_seq) else {
+        return Ok(Outcome::new(false));
+    };
+    let mut outcome = Outcome::new(false);
+    if !found.gone.is_empty() {
+        outcome.warnings.push(format!(
+            "files that were deleted since the last good backup, and stay so: {}",
+            count(found.gone.len() as u64)
+        ));
+    }
+    if !is_mended || ruin.is_cut {
+        return Ok(outcome);
+    }
+    // Without the last good backup, ruined files look as if they had always been encrypted.
+    if ruin.has_many_unjudged() || !ruin.doubts.is_empty() || last_good(&state, &alarm).is_none() {
+        outcome.warnings.push(format!(
+            "the alarm stays open, because not all files could be judged. If they are well: zoneward undo {} --that-was-me",
+            next::path(&found.name)
+        ));
+        return Ok(outcome);
+    }
+    let answer =
+        Command::AnswerAlarm { source: found.source.id, until_seq: found.until_seq, is_undone: true, owner: None };
+    // The files are back, also if the other devices are still switched off.
+    match cx.propose(answer) {
+        Ok(_) => outcome.value = true,
+        Err(failure) => outcome.warnings.push(format!("the alarm stays open: {}", failure.what)),
+    }
+    Ok(outcome)
+}
+
+/// The folders that hold the files which an undo has replaced.
+pub fn kept_folders(report: &RestoreReport) -> BTreeSet<String> {
+    let mut all = BTreeSet::from_iter(report.left_by_cut.iter().map(|folder| show_path(folder)));
+    for moved in &report.put_aside {
+        let is_kept =
+            |folder: &&Path| folder.file_name().is_some_and(|name| name.as_bytes().starts_with(KEPT_PREFIX.as_bytes()));
+        all.extend(Path::new(OsStr::from_bytes(&moved.to)).ancestors().find(is_kept).map(shown));
+    }
+    all
+}
+
+/// Ends the trouble of a source's alarms, up to the backup that the person has seen. With `unlock`, the owner signs.
+pub fn that_was_me(
+    cx: &Context,
+    source: SourceId,
+    until_seq: u64,
+    unlock: Option<Unlock<'_>>,
+) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    if state.feature_level() < LEVEL {
+        let changes = state.unanswered_changes();
+        let is_meant = |seq: u64| seq <= until_seq && changes.iter().any(|it| it.source == source && it.seq == seq);
+        let ids = Vec::from_iter(state.complete().into_iter().filter(|c| is_meant(c.seq)).map(|c| c.id));
+        let tagged =
+            retention::tag(cx, &ids, &Tags::Edit { add: vec![THAT_WAS_ME.to_owned()], remove: Vec::new() }, None)?;
+        return Ok(Outcome::with_warnings((), tagged.warnings));
+    }
+    let mut owner = None;
+    if let Some(unlock) = unlock {
+        owner = Some(cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), Act::Alarm { source, until_seq }))?);
+    }
+    cx.propose(Command::AnswerAlarm { source, until_seq, is_undone: false, owner })?;
+    Ok(Outcome::new(()))
+}

@@ -1,0 +1,52 @@
+//! A mirror follows ransomware's work too. So each move asks whether its files are suspect, and which ones were good.
+
+use zoneward_consensus::alarms::{Alarm, AlarmCause};
+use zoneward_consensus::mirrors::Version;
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use crate::alarms;
+
+/// Why the files that a takeover was asked for are suspect.
+#[derive(Clone, Debug)]
+pub struct Suspect {
+    /// The alarm that doubts the backup.
+    pub alarm: Option<Alarm>,
+    /// The files of that backup that look ruined in the moments after it.
+    pub ruined_in_moments: u64,
+    /// The last good backup, unless it was deleted.
+    pub good: Option<Version>,
+}
+
+impl Suspect {
+    pub(super) fn of(state: &State, source: SourceId, backup: Version, ruined_in_moments: u64) -> Option<Self> {
+        let alarm = alarm_in(state, source, backup);
+        let good = match &alarm {
+            Some(alarm) => version_before(state, alarm),
+            None if ruined_in_moments > 0 => Some(backup),
+            None => return None,
+        };
+        Some(Self { alarm, ruined_in_moments, good })
+    }
+}
+
+/// The alarm of ruin or of a sudden change that doubts a version.
+pub(super) fn alarm_in(state: &State, source: SourceId, version: Version) -> Option<Alarm> {
+    let all = state.alarms_in(state.checkpoints.get(&version.checkpoint)?);
+    all.into_iter().find(|alarm| alarm.source == source && alarm.evidence.cause >= AlarmCause::Changed)
+}
+
+fn version_before(state: &State, alarm: &Alarm) -> Option<Version> {
+    let seq = alarm.good?.seq;
+    state.checkpoints.values().filter(|c| c.seq == seq).find_map(|c| c.version_of(alarm.source))
+}
+
+/// The version that stays beside a mirror while such an alarm stands.
+pub(super) fn last_good(state: &State, source: SourceId) -> Option<Version> {
+    version_before(state, &state.alarm_of(source).filter(|alarm| alarm.evidence.cause >= AlarmCause::Changed)?)
+}
+
+/// The sentence of an alarm without its advice, which would be wrong once the source has moved.
+pub(super) fn finding(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> String {
+    alarms::warning(state, me, source, alarm).into_iter().next().unwrap_or_default()
+}

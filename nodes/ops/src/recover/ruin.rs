@@ -1,0 +1,92 @@
+//! A computer is often wiped because of ransomware, and its newest backup then has the ruined files.
+//!
+//! An alarm may be false, so a recovery still brings the newest files. But it warns, puts a row on the list of what is not back,
+//! and offers the undo. It asks before the files come, because they may take a night.
+
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_restore::moment::View;
+use zoneward_restore::recover::not_back::note_ruined;
+use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_sources::Here;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+
+use super::rest::{Heir, note_undone};
+use crate::errors::{Failure, exit};
+use crate::escape::one_line;
+use crate::units::show_path;
+use crate::words::next;
+use crate::{Voice, alarms};
+
+/// Warns of a backup's alarms where there is no home yet. Returns the ruined sources, as words of a command.
+pub fn foretell(voice: &dyn Voice, state: &State, checkpoint: &Checkpoint) -> Vec<String> {
+    let mut ruined = Vec::new();
+    for alarm in state.alarms_in(checkpoint) {
+        let Some(source) = state.source_ever(alarm.source) else { continue };
+        let device = source.nodes.first().copied().unwrap_or(NodeId([0; 16]));
+        if let Some(finding) = alarms::warning(state, device, source, &alarm).first() {
+            voice.warn(finding);
+        }
+        if let Some(good) = alarms::last_good(state, &alarm) {
+            voice.warn(&format!("for its last good backup, recover with --checkpoint {}", good.seq));
+            if alarm.is_of_ruin() {
+                ruined.push(next::path(&state.name_on(device, source)));
+            }
+        }
+    }
+    ruined
+}
+
+/// Warns of the alarms of sources that are about to come back. Returns the ruined ones, which are on the list from now on.
+/// Whoever tells of the `view` warns of the ruin in its moments.
+pub(super) fn announce(
+    voice: &dyn Voice,
+    own: &Zone,
+    backup: CheckpointId,
+    view: Option<&View>,
+    sources: &[&Source],
+) -> Result<Vec<Source>, Failure> {
+    let (state, checkpoint, taken) = match view {
+        Some(view) => (view.zone.state(), view.checkpoint, &view.taken[..]),
+        None => (own.state(), backup, &[][..]),
+    };
+    for line in alarms::warnings(state, own.node(), checkpoint, sources) {
+        voice.warn(&line);
+    }
+    let alarms = state.checkpoints.get(&checkpoint).map(|c| state.alarms_in(c)).unwrap_or_default();
+    let mut ruined = Vec::new();
+    for &source in sources {
+        if alarms.iter().any(|alarm| alarm.source == source.id && alarm.is_of_ruin())
+            || taken.iter().any(|taken| taken.source == source.id && taken.ruined > 0)
+        {
+            note_ruined(Here::of(own), source.id, now_ms())?;
+            ruined.push(source.clone());
+        }
+    }
+    Ok(ruined)
+}
+
+/// Asks whether to undo the ruin of a source, if that can be done in place.
+pub(super) fn wants_undo(heir: &dyn Heir, zone: &Zone, source: &Source) -> bool {
+    source.is_on(zone.node())
+        && zone.state().is_folder(source)
+        && heir.agrees_to_undo(&one_line(&show_path(&source.path)))
+}
+
+/// Returns the exit code. An undo that fails leaves its row on the list, and the recovery goes on.
+pub(super) fn undo(heir: &dyn Heir, zone: &mut Zone, sources: &[Source]) -> Result<i32, Failure> {
+    let mut code = exit::OK;
+    for source in sources {
+        let found = alarms::examine(zone, source, &crate::interrupt::stop());
+        match found.and_then(|found| heir.undo(zone, &found)) {
+            Ok(exit::OK) => note_undone(zone.home.dir(), source.id),
+            Ok(other) => code = code.max(other),
+            Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
+            Err(failure) => {
+                heir.hear_of_failure(&failure);
+                code = code.max(exit::INCOMPLETE);
+            }
+        }
+    }
+    Ok(code)
+}

@@ -1,0 +1,86 @@
+//! Says what former rules still keep, and ends their wait with the owner's signature (decision 0391).
+
+use zoneward_backup::retention::kept_by_former;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::former_rules::Confirmed;
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::model::State;
+use zoneward_consensus::owner::Act;
+use zoneward_consensus::policy::Policy;
+use zoneward_consensus::retention_rules::Rules;
+use zoneward_sectors::owner::OwnerKeys;
+
+use super::{numbers, owner_word};
+use crate::Context;
+use crate::errors::{Failure, typed};
+use crate::units::span;
+
+pub fn counts(r: &Rules) -> impl Iterator<Item = (u32, &'static str)> {
+    let all = [r.last, r.hourly, r.daily, r.weekly, r.monthly, r.yearly];
+    all.into_iter().zip(["last", "hourly", "daily", "weekly", "monthly", "yearly"]).filter(|(n, _)| *n > 0)
+}
+
+/// The rules as options of a command line.
+pub fn options(r: &Rules) -> String {
+    let mut all: Vec<String> = counts(r).map(|(n, what)| format!("--keep-{what} {n}")).collect();
+    if r.within_s > 0 {
+        all.push(format!("--keep-within {}", span(r.within_s).replace(' ', "")));
+    }
+    all.extend(r.tags.iter().map(|t| format!("--keep-tag={}", typed(t))));
+    all.join(" ")
+}
+
+pub fn rules_command(rules: Option<&Rules>) -> String {
+    match rules {
+        Some(rules) => format!("zoneward retention set {}", options(rules)),
+        None => "zoneward retention clear".into(),
+    }
+}
+
+pub(super) fn moments_command(seconds: u32) -> String {
+    format!("zoneward retention set --keep-moments {}", span(seconds.into()).replace(' ', ""))
+}
+
+/// Ends the waits, if there are any. The zone refuses that unless it has the settings that the owner `meant`.
+pub(super) fn confirm(cx: &Context, keys: &OwnerKeys, confirmed: Confirmed, meant: &Policy) -> Result<(), Failure> {
+    let state = cx.state();
+    if state.policy.former.waits_for(&confirmed) {
+        let owner = owner_word(keys, &state, Act::KeepLess { digest: confirmed.digest(meant) })?;
+        cx.propose(Command::ConfirmRetention { confirmed, owner })?;
+    }
+    Ok(())
+}
+
+/// The whole days until a credited time, in seconds.
+pub fn left_s(state: &State, until_ms: u64) -> u64 {
+    let credit_ms = state.zone.as_ref().map_or(0, |zone| zone.credit_ms);
+    until_ms.saturating_sub(credit_ms).next_multiple_of(DAY_MS) / 1000
+}
+
+/// The changes that wait, each with the commands that confirm and undo it.
+pub fn lines(state: &State) -> Vec<String> {
+    let former = &state.policy.former;
+    let left = |until_ms| span(left_s(state, until_ms));
+    let ways = |new: String, old: String| [format!("if that was you: {new} --owner"), format!("if it was not: {old}")];
+    let mut all = Vec::new();
+    if let Some(first) = former.rules.first() {
+        let left = left(first.until_ms);
+        all.push(format!("shorter rules were set without the passphrase, so the former ones still count for {left}"));
+        all.extend(ways(rules_command(state.policy.retention.as_ref()), rules_command(first.value.as_ref())));
+    }
+    if let Some(moments) = &former.moments_s {
+        let left = left(moments.until_ms);
+        all.push(format!(
+            "--keep-moments was shortened without the passphrase, so the former time still counts for {left}"
+        ));
+        all.extend(ways(moments_command(state.keep_moments_s()), moments_command(moments.value)));
+    }
+    let mut untagged = kept_by_former(state);
+    untagged.retain(|id| former.untagged.contains_key(id));
+    if let Some(until_ms) = untagged.iter().filter_map(|id| former.untagged.get(id)).min() {
+        let seqs = numbers(state, &untagged);
+        all.push(format!("backups lost a kept tag without the passphrase, so they still stay for {}", left(*until_ms)));
+        all.extend(ways(format!("zoneward forget {seqs} --apply"), format!("zoneward tag {seqs} --add undeleted")));
+    }
+    all
+}

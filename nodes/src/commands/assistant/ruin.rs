@@ -1,0 +1,71 @@
+//! The two answers for a folder that a recovery has brought back with ruined files.
+
+use zoneward_backup::repack::readers::Reader;
+use zoneward_consensus::model::Source;
+use zoneward_http::api::queries::alarms::AlarmView;
+use zoneward_http::web::assistant::rest::{RuinedFolder, UndoneView};
+use zoneward_ops::alarms;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::interrupt::stop;
+use zoneward_ops::recover::rest;
+use zoneward_ops::units::show_path;
+use zoneward_restore::recover::not_back::Row;
+use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_zone::Zone;
+use zoneward_zone::device_records::Item;
+
+use super::{Desk, first};
+use crate::commands::{open, operate};
+
+/// The source of a row of ruin, if this computer can mend it in place.
+pub fn folder_of<'a>(zone: &'a Zone, row: &Row) -> Option<&'a Source> {
+    let Item::Ruin(id) = &row.item else { return None };
+    zone.state().sources.get(id).filter(|source| source.is_on(zone.node()) && zone.state().is_folder(source))
+}
+
+pub fn folders(zone: &Zone) -> Vec<RuinedFolder> {
+    let state = zone.state();
+    let view = |source: &Source| RuinedFolder {
+        source: source.id.to_string(),
+        name: show_path(&source.path),
+        alarm: state.alarm_of(source.id).map(|alarm| AlarmView::of(state, zone.node(), source, &alarm)),
+    };
+    rest::rows(zone).iter().filter_map(|row| folder_of(zone, row)).map(view).collect()
+}
+
+/// `None` after a second click: the row has ended.
+fn listed(zone: &Zone, id: &str) -> Option<Source> {
+    rest::rows(zone).iter().filter_map(|row| folder_of(zone, row)).find(|source| source.id.to_string() == id).cloned()
+}
+
+pub fn undo(desk: &Desk, id: &str) -> Result<(), Failure> {
+    let _reader = Reader::in_home(&desk.home);
+    let mut zone = open(&desk.g)?;
+    let Some(source) = listed(&zone, id) else { return Ok(()) };
+    desk.rest.works_on(&show_path(&source.path));
+    let found = alarms::examine(&zone, &source, &stop())?;
+    let progress = Progress { stop: stop(), ..Progress::default() };
+    let mut report = RestoreReport::default();
+    let has_ended = operate(&desk.g, &mut zone, |cx| alarms::undo(cx, &found, None, &progress, &mut report));
+    let (undone, warnings) = UndoneView::of(&found, &report, matches!(has_ended, Ok(true)));
+    for line in warnings {
+        desk.g.out().warn(line);
+    }
+    desk.rest.show_undone(undone);
+    report.is_told();
+    has_ended?;
+    // Both hold the home's lock.
+    drop((found, zone));
+    first::back_up(desk)
+}
+
+pub fn that_was_me(desk: &Desk, id: &str) -> Result<(), Failure> {
+    let mut zone = open(&desk.g)?;
+    let Some(source) = listed(&zone, id) else { return Ok(()) };
+    if let Some(alarm) = zone.state().alarm_of(source.id) {
+        let until_seq = zone.state().newest().map_or(alarm.seq, |newest| newest.seq);
+        operate(&desk.g, &mut zone, |cx| alarms::that_was_me(cx, source.id, until_seq, None))?;
+    }
+    rest::note_undone(&desk.home, source.id);
+    Ok(())
+}

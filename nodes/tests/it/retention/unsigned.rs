@@ -1,0 +1,132 @@
+//! Without the passphrase, history is not lost sooner than the owner can hear of it.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{follow, kept};
+use crate::support::{Bench, exits, text};
+
+/// A zone with three backups, of which anybody may forget the older ones, and a channel that writes to `heard`.
+fn watched(init: &[&str]) -> Bench {
+    let b = Bench::new();
+    b.expect(0, &[&["init", "--target", "target", "--sector-min", "1MiB"], init].concat());
+    for _ in 0..3 {
+        b.expect(0, &["backup", "src"]);
+    }
+    listen(&b, "one", "heard");
+    b
+}
+
+fn listen(b: &Bench, name: &str, file: &str) {
+    b.write(file, "");
+    b.expect(0, &["notify", "add", "command", "--name", name, "/bin/sh", "--", "-c", r#"cat >> "$0""#, &b.arg(file)]);
+}
+
+#[track_caller]
+fn stranger(b: &Bench, line: &str) -> String {
+    let done = b.command(&Vec::from_iter(line.split(' '))).env_remove("ZONEWARD_PASSPHRASE").output().unwrap();
+    assert!(done.status.success(), "{line}: {}", text(&done));
+    text(&done)
+}
+
+/// Expects these changes since the last call. Returns their commands.
+#[track_caller]
+fn hears(b: &Bench, file: &str, kinds: &[&str]) -> String {
+    let mut all = Vec::new();
+    for line in fs::read_to_string(b.path(file)).unwrap().lines() {
+        all.extend(serde_json::from_str::<Value>(line).unwrap()["troubles"].as_array().unwrap().clone());
+    }
+    b.write(file, "");
+    all.retain(|it| it["key"].as_str().unwrap().starts_with("change#"));
+    assert_eq!(Vec::from_iter(all.iter().map(|it| it["kind"].as_str().unwrap())), kinds);
+    Vec::from_iter(all.iter().map(|it| it["commands"][0].as_str().unwrap())).join("\n")
+}
+
+#[ignore = "slow"]
+#[test]
+fn shorter_rules_are_told_and_delete_nothing_until_the_owner_signs_them() {
+    let b = watched(&[]);
+    let code = b.run(&["status"]).status.code().unwrap();
+    stranger(&b, "retention set --keep-last 2");
+    exits(0, b.command(&["retention", "set", "--keep-last", "1"]).env("ZONEWARD_PASSPHRASE", "wrong"));
+    assert_eq!(hears(&b, "heard", &["rules-shortened"; 2]), ["zoneward retention clear"; 2].join("\n"));
+    // The owner signs only what they type.
+    b.expect(0, &["retention", "set", "--keep-moments", "1d"]);
+    hears(&b, "heard", &["shortened-by-owner"]);
+    b.expect(0, &["backup"]);
+    b.says(0, &["forget", "--apply"], "former rules");
+    assert_eq!(kept(&b), [1, 2, 3, 4]);
+
+    follow(&b, &b.says(code, &["status"], "still count for 30 d"), "if that was you: ");
+    b.expect(0, &["backup"]);
+    assert!(!kept(&b).contains(&2));
+    hears(&b, "heard", &[]);
+}
+
+#[ignore = "slow"]
+#[test]
+fn the_command_in_a_notice_undoes_the_change() {
+    let b = watched(&[]);
+    stranger(&b, "forget 2 1 --apply");
+    follow(&b, &hears(&b, "heard", &["backups-forgotten"]), "");
+    stranger(&b, "retention set --keep-moments 1h");
+    assert!(!follow(&b, &hears(&b, "heard", &["moments-shortened"]), "").contains("still count"));
+
+    b.expect(0, &["tag", "1", "2", "--add", "tax"]);
+    b.expect(0, &["retention", "set", "--keep-last", "1", "--keep-tag", "tax"]);
+    b.expect(0, &["tag", "2", "--remove", "tax"]);
+    hears(&b, "heard", &["shortened-by-owner"]);
+    stranger(&b, "tag 1 --remove tax");
+    b.expect(0, &["backup"]);
+    assert!(kept(&b).contains(&1) && !kept(&b).contains(&2));
+    follow(&b, &hears(&b, "heard", &["backups-untagged"]), "");
+    assert_eq!(b.json(&["retention", "show"])["kept_by_former_rules"], json!([]));
+}
+
+#[ignore = "slow"]
+#[test]
+fn changes_are_told_through_the_channels_as_they_were_also_in_an_older_zone() {
+    let b = watched(&["--feature-level", "4"]);
+    assert!(!stranger(&b, "retention set --keep-last 9").contains("still count"));
+    assert!(fs::read_to_string(b.path("heard")).unwrap().contains("within 7 days"));
+    hears(&b, "heard", &["rules-shortened"]);
+    b.expect(0, &["target", "add", "spare", "--name", "spare"]);
+    for (line, kinds) in [
+        ("retention set --keep-last 10", &[][..]),
+        ("schedule set --pause", &["schedule-stopped"]),
+        ("schedule set --resume", &[]),
+        ("schedule set --window 01:00-01:01", &["schedule-changed"]),
+        ("schedule remove daily", &["schedule-stopped"]),
+        ("target pause spare", &["target-stopped"]),
+        ("target remove spare", &["target-removed"]),
+        ("source remove src", &[]),
+    ] {
+        stranger(&b, line);
+        hears(&b, "heard", kinds);
+    }
+    // The day's messages are used up, but a channel that goes hears everything.
+    listen(&b, "one", "elsewhere");
+    hears(&b, "heard", &["source-removed", "channel-replaced"]);
+    hears(&b, "elsewhere", &["source-removed"]);
+    listen(&b, "two", "other");
+    stranger(&b, "notify remove one");
+    hears(&b, "elsewhere", &["channel-removed"]);
+    hears(&b, "other", &["channel-removed"]);
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_passphrase_at_hand_signs_the_tag_that_answers_an_alarm() {
+    let b = Bench::with_zone();
+    for content in ["plain", "sorted anew"] {
+        (0..30).for_each(|i| b.write(&format!("src/{i}"), content));
+        b.expect(0, &["backup", "src"]);
+    }
+    let warns = || zoneward_zone::Zone::read_only(&b.path("zone")).unwrap().state().alarms()[0].stands();
+    let tag = ["tag", "2", "--add", "that-was-me"];
+    exits(0, b.command(&tag).env("ZONEWARD_PASSPHRASE", "wrong"));
+    assert!(warns());
+    b.expect(0, &tag);
+    assert!(!warns());
+}

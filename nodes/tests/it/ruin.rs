@@ -1,0 +1,220 @@
+//! Ransomware: the alarm, the warnings and the undo. `chaos-tests/system/ruin.py` has the patterns and the everyday changes.
+
+use std::fs;
+use std::ops::Range;
+
+use serde_json::Value;
+
+use crate::support::{Bench, daemon, exits, files_below, kept_folders, names, set_mode, until};
+
+const WARNING: &str = "look ruined";
+
+fn letter(n: u32) -> String {
+    format!("letter {n}\n").repeat(40)
+}
+
+/// A zone with one backup of 30 letters.
+fn letters(init: &[&str], source: &[&str]) -> Bench {
+    let b = Bench::new();
+    for n in 0..30 {
+        b.write(&format!("src/{n}.txt"), letter(n));
+    }
+    b.expect(0, &[&["init", "--target", "target", "--sector-min", "1MiB"], init].concat());
+    b.expect(0, &[&["source", "add", "src"], source].concat());
+    b.expect(0, &["backup"]);
+    b
+}
+
+fn ruin(b: &Bench, numbers: Range<u32>, ending: &str) {
+    for n in numbers {
+        let path = format!("src/{n}.txt");
+        let noise = (0..20).flat_map(|block| zoneward_sectors::crypto::sha256(&[path.as_bytes(), &[block]]).0);
+        b.write(&path, Vec::from_iter(noise));
+        fs::rename(b.path(&path), b.path(&format!("{path}{ending}"))).unwrap();
+    }
+}
+
+fn alarms(b: &Bench) -> Vec<Value> {
+    let mut all = b.status()["troubles"].as_array().unwrap().clone();
+    all.retain(|trouble| trouble["kind"] == "sudden-change");
+    all
+}
+
+#[track_caller]
+fn assert_whole(b: &Bench, numbers: Range<u32>) {
+    for n in numbers {
+        assert_eq!(fs::read(b.path(&format!("src/{n}.txt"))).unwrap(), letter(n).as_bytes(), "{n}");
+    }
+}
+
+#[test]
+fn an_undo_gives_back_the_ruined_files_and_keeps_later_work() {
+    let b = letters(&[], &[]);
+    b.write("src/20.txt", "edited during the ruin");
+    ruin(&b, 0..18, ".locked");
+    b.says(0, &["backup"], WARNING);
+    ruin(&b, 18..21, "");
+    b.write("src/21.txt", "edited after it");
+    b.says(0, &["restore", "latest", "--to", "out"], WARNING);
+    assert!(!b.expect(0, &["restore", "1", "--to", "before"]).contains(WARNING));
+    b.says(0, &["undo", "--apply"], "the alarm has ended");
+    assert_whole(&b, 0..20);
+    assert_eq!(fs::read_to_string(b.path("src/20.txt")).unwrap(), "edited during the ruin");
+    assert_eq!(fs::read_to_string(b.path("src/21.txt")).unwrap(), "edited after it");
+    assert_eq!(names(&b.path("src")).len(), 30);
+    assert_eq!(files_below(&kept_folders(&b.path(""))[0]).len(), 21);
+    b.expect(0, &["backup"]);
+    assert_eq!(alarms(&b), [] as [Value; 0]);
+}
+
+#[ignore = "slow"]
+#[test]
+fn deleted_remains_and_further_names_come_back_too() {
+    let b = letters(&[], &[]);
+    fs::hard_link(b.path("src/0.txt"), b.path("src/link.txt")).unwrap();
+    b.expect(0, &["backup"]);
+    ruin(&b, 0..1, "");
+    for numbers in [1..7, 7..9] {
+        ruin(&b, numbers.clone(), ".locked");
+        b.says(0, &["backup"], WARNING);
+        for n in numbers {
+            fs::remove_file(b.path(&format!("src/{n}.txt.locked"))).unwrap();
+        }
+    }
+    fs::remove_file(b.path("src/29.txt")).unwrap();
+    b.expect(0, &["backup"]);
+    b.expect(0, &["undo", "--apply"]);
+    assert_whole(&b, 0..29);
+    assert_eq!(fs::read_to_string(b.path("src/link.txt")).unwrap(), letter(0));
+    assert!(!b.path("src/29.txt").exists());
+}
+
+#[ignore = "slow"]
+#[test]
+fn an_undo_without_its_target_changes_nothing_and_can_be_typed_again() {
+    let b = letters(&[], &[]);
+    ruin(&b, 0..9, ".locked");
+    b.expect(0, &["backup"]);
+    let ruined = names(&b.path("src"));
+    fs::rename(b.path("target"), b.path("away")).unwrap();
+    b.says(0, &["undo"], "8.txt");
+    assert!(!b.run(&["undo", "--apply"]).status.success());
+    assert_eq!((names(&b.path("src")), alarms(&b).len()), (ruined, 1));
+    fs::rename(b.path("away"), b.path("target")).unwrap();
+    b.expect(0, &["undo", "--apply"]);
+    assert_whole(&b, 0..30);
+}
+
+#[ignore = "slow"]
+#[test]
+fn only_the_owner_ends_the_warnings() {
+    let b = letters(&[], &[]);
+    ruin(&b, 0..9, "");
+    b.expect(0, &["backup"]);
+    exits(0, b.command(&["undo", "--that-was-me"]).env_remove("ZONEWARD_PASSPHRASE"));
+    assert!(alarms(&b).is_empty());
+    b.says(0, &["versions", "src/1.txt"], WARNING);
+    b.says(4, &["forget", "1", "--apply"], "an alarm of");
+    assert_eq!(b.json(&["undo", "src"])["ruined"], 9);
+    b.expect(0, &["undo", "src", "--that-was-me"]);
+    assert!(!b.expect(0, &["versions", "src/1.txt"]).contains(WARNING));
+    assert_eq!(b.json(&["undo", "src"])["ruined"], 0);
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_full_backup_raises_the_alarm_at_each_level_and_its_advice_gives_all_back() {
+    for level in ["4", "5"] {
+        let b = letters(&["--feature-level", level], &[]);
+        b.expect(0, &["backup", "--full"]);
+        assert!(alarms(&b).is_empty());
+        ruin(&b, 0..30, ".locked");
+        b.expect(0, &["backup", "--full"]);
+        assert_eq!(alarms(&b)[0]["facts"]["ruined"], level == "5");
+        let said = b.expect(if level == "5" { 0 } else { 2 }, &["undo"]);
+        let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
+        b.expect(0, &Vec::from_iter(advice.split(' ')));
+        assert_whole(&b, 0..30);
+    }
+}
+
+#[ignore = "slow"]
+#[test]
+fn files_from_before_the_upgrade_and_write_only_ones_are_judged() {
+    let b = letters(&["--feature-level", "4"], &["--write-only"]);
+    b.expect(0, &["zone", "upgrade"]);
+    ruin(&b, 0..9, "");
+    b.says(0, &["backup"], WARNING);
+    b.expect(0, &["undo", "--apply", "--with-owner-key"]);
+    assert_whole(&b, 0..30);
+}
+
+#[ignore = "slow"]
+#[test]
+fn ruin_in_moments_raises_the_alarm_and_a_moment_gives_the_good_version() {
+    let b = letters(&[], &["--continuous"]);
+    let _daemon = daemon(&b);
+    b.write("src/0.txt", "only a moment has this");
+    until("the moment", || b.run(&["cat", "latest", "src/0.txt"]).stdout.starts_with(b"only").then_some(()));
+    ruin(&b, 0..9, ".locked");
+    until("the warning", || b.expect(0, &["ls", "latest"]).contains(WARNING).then_some(()));
+    b.expect(0, &["undo", "src", "--to", "out"]);
+    until("the alarm", || alarms(&b).pop());
+    b.says(0, &["undo", "--apply"], "--at");
+    for folder in ["out", "src"] {
+        assert_eq!(fs::read_to_string(b.path(folder).join("0.txt")).unwrap(), "only a moment has this");
+    }
+    assert_whole(&b, 1..30);
+}
+
+#[ignore = "slow"]
+#[test]
+fn ruin_right_after_an_undo_raises_the_alarm_again() {
+    let b = letters(&[], &[]);
+    for _ in 0..2 {
+        ruin(&b, 0..9, "");
+        b.says(0, &["backup"], WARNING);
+        b.says(0, &["undo", "--apply"], "the alarm has ended");
+        assert_whole(&b, 0..30);
+    }
+}
+
+#[ignore = "slow"]
+#[test]
+fn an_undo_finishes_one_that_was_cut_and_spares_an_excluded_file() {
+    let b = letters(&[], &[]);
+    ruin(&b, 0..9, ".locked");
+    b.expect(0, &["backup"]);
+    b.expect(0, &["restore", "1", "src/0.txt", "--in-place"]);
+    b.write("src/1.txt", "lett");
+    set_mode(b.path("src/1.txt"), 0o1600);
+    fs::remove_file(b.path("src/2.txt.locked")).unwrap();
+    b.write("src/2.txt", "written again");
+    b.expect(0, &["source", "set", "src", "--exclude", "2.txt"]);
+    b.expect(0, &["undo", "--apply"]);
+    assert_whole(&b, 0..2);
+    assert_eq!(fs::read_to_string(b.path("src/2.txt")).unwrap(), "written again");
+    assert_eq!(names(&b.path("src")).len(), 30);
+}
+
+#[ignore = "slow"]
+#[test]
+fn the_alarm_outlasts_unjudged_files_and_the_tag_for_another_source() {
+    let b = letters(&[], &[]);
+    for text in ["unsorted", "sorted"] {
+        for n in 0..30 {
+            b.write(&format!("photos/{n}"), text);
+        }
+        if text == "sorted" {
+            ruin(&b, 0..12, ".locked");
+        }
+        b.expect(0, &["backup", "src", "photos"]);
+    }
+    b.expect(0, &["tag", "3", "--add", "that-was-me"]);
+    for n in 0..6 {
+        b.write(&format!("src/{n}.txt"), "pay us");
+    }
+    fs::remove_file(b.path("src/29.txt")).unwrap();
+    b.says_all(3, &["undo", "--apply"], &["5.txt.locked", "29.txt", "the alarm stays open"]);
+    assert_eq!(alarms(&b).len(), 1);
+}
