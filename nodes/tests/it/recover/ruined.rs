@@ -54,7 +54,7 @@ fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
         assert_eq!(letters::readable(&o.b.path("src")), 70);
     }
     let status = o.b.expect(0, &["status", "--all"]);
-    assert_eq!(status.matches(&undo(&o)).count(), 1, "{status}");
+    assert_eq!(status.matches("look ruined").count(), 1, "{status}");
     o.b.expect(0, &["undo", "src", "--apply"]);
     o.b.says(0, &["recover", "--rest"], "nothing is left");
 
