@@ -152,6 +152,8 @@ def test_another_computers_files_come_as_a_zip(zone: Zone, browser: Browser) -> 
     assert content(folder) == files
 
     archive.extractall(zone.files)
+    for remains in papers.folder.rglob("*.locked"):
+        remains.unlink()
     laptop.run("backup")
     wait("the news", lambda: nas.api("files")["on"]["seq"] == 3)
     browser.press("Look again")

@@ -21,7 +21,7 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     }
     let undo = |label: String| parts::post(v, &jobs::new_address(&s.id), label, false, &[("action", "undo")]);
     let is_of_ruin = s.alarm.as_ref().is_some_and(|it| it.cause == AlarmCause::Ruined && it.last_good.is_some());
-    let can_end = is_of_ruin && found.doubts.is_empty() && !found.more;
+    let can_end = is_of_ruin && found.doubts.is_empty() && !found.more && !found.has_many_unjudged;
     html! {
         (moments::warnings(v, &[], &found.doubts))
         @if found.ruined_count > 0 {
@@ -33,8 +33,8 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
                     (undo(say!(v, "Undo it", "撤销毁坏")))
                     details { summary.hush { (say!(v, "Or take a copy of the good versions", "或者另取一份完好的版本")) } div.stack { (copies(v, s, found, true)) } }
                 } @else {
-                    p { (say!(v, "You get the newest good version of each of these files, and no other file. Copy them to their places, and come back here after the next backup.",
-                        "您会得到这些文件各自最新的完好版本，不含其他文件。请把它们复制回原处，下次备份之后再回到此页。")) }
+                    p { (say!(v, "You get the newest good version of each of these files, and no other file. Copy them to their places, take the ruined ones out, and come back here after the next backup.",
+                        "您会得到这些文件各自最新的完好版本，不含其他文件。请把它们复制回原处，移走被毁坏的文件，下次备份之后再回到此页。")) }
                     @if s.is_elsewhere && v.is_owner() { @if let Some(device) = &s.put_back_on {
                         p { (named(say!(v, "In the console of @, this page does it with one button.", "在 @ 的控制台中，此页只需一个按钮即可完成。"), &[device])) }
                     } }
@@ -91,8 +91,14 @@ pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
             h2 { (say!(v, "{files} could not be judged", "有 {files}无法判断", files = v.many(found.unjudged_count, "file", "files", "个文件"))) }
             div.card {
                 p { (say!(v, "Such files look odd, and no backup has a good version. They stay as they are: try to open them.", "这些文件看起来不正常，而且备份里没有完好的版本。它们会保持原样，请试着打开看看。")) }
+                @if found.has_many_unjudged && s.is_open {
+                    p { (say!(v, "While so many lie in the folder, an undo leaves the alarm open.", "只要文件夹里还有这么多此类文件，撤销之后警报仍不会解除。")) }
+                }
                 ul.paths { @for path in &found.unjudged { li { (name(inside(s, path))) } } }
             }
+        }
+        @if found.gone_count > 0 {
+            p.card { (say!(v, "Deleted since the last good backup: {files}. An undo does not bring such files back.", "自最后一次完好的备份以来删除了 {files}。撤销不会找回这些文件。", files = v.many(found.gone_count, "file", "files", "个文件"))) }
         }
         @if let Some(next) = &found.next { p { a href=(v.to(format!("{}?after={next}#ruined", address(&s.id)))) { (say!(v, "Further files ›", "更多文件 ›")) } } }
     }

@@ -28,8 +28,8 @@ pub fn verdict(v: &Visit, job: &JobView, to: Option<&str>) -> (Tone, Markup, Str
             named(say!(v, "{files} in @", "{files}已放入 @"), &[to]),
             say!(
                 v,
-                "Copy them to their places, and make a backup. Then look again, and end the alarm.",
-                "请把它们复制回原处并做一次备份，然后再查一次并解除警报。"
+                "Copy them to their places, take the ruined ones out, and make a backup. Then look again, and end the alarm.",
+                "请把它们复制回原处，移走被毁坏的文件并做一次备份，然后再查一次并解除警报。"
             ),
         ),
         None => (

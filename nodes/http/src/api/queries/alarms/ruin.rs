@@ -98,6 +98,11 @@ pub struct RuinView {
     /// New or changed files that look odd, and have no good version. An undo leaves them alone.
     pub unjudged_count: u64,
     pub unjudged: Vec<String>,
+    /// They are so many that an undo leaves the alarm open.
+    #[serde(skip)]
+    pub has_many_unjudged: bool,
+    /// Files that were deleted since the last good backup. An undo does not bring them back.
+    pub gone_count: u64,
     /// The cursor of the next page of both lists.
     pub next: Option<String>,
     /// There were too many odd files. After an undo, the next ones are found.
@@ -166,6 +171,8 @@ fn list(api: &Api, watch: &Watch, q: &Question) -> Result<RuinView, Problem> {
         unjudged_count: ruin.unjudged.len() as u64,
         unjudged: ruin.unjudged.iter().skip(q.skip).take(q.limit).map(whole).collect(),
         next: (ruin.files.len().max(ruin.unjudged.len()) > end).then(|| end.to_string()),
+        has_many_unjudged: ruin.has_many_unjudged(),
+        gone_count: found.gone.len() as u64,
         more: ruin.is_cut,
         doubts: ruin.doubts.iter().map(|why| api.outside(why)).collect(),
         new_folder: zoneward_ops::units::shown(&new_folder),
