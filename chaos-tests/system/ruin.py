@@ -112,7 +112,7 @@ class Household:
             self.save(path)
         (self.folder / deleted).unlink()
         del self.good[deleted]
-        self.deleted.add(deleted)
+        self.deleted |= {deleted, renamed}
         new = renamed.with_name(f"old {renamed.name}")
         (self.folder / renamed).rename(self.folder / new)
         self.good[new] = self.good.pop(renamed)
@@ -242,7 +242,7 @@ def main() -> int:
         (work / "zoneward").symlink_to(options.program.resolve())
         if options.only in (None, "ruin"):
             print(
-                "| pattern | ruined at the alarm | came back | good files touched | remains left | deleted files back |"
+                "| pattern | ruined at the alarm | came back | good files touched | remains left | deleted or former names back |"
             )
             for name in PATTERNS:
                 results.append(ruin_and_undo(Computer(work), Random(f"{options.seed} {name}"), options.files, name))

@@ -67,7 +67,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeError, files};
 
-use crate::cli::{CheckArgs, Cli, Command, Global, KeyCommand, TargetCommand};
+use crate::cli::{CheckArgs, Cli, Command, Global, KeyCommand, RecoverArgs, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
 use crate::daemon::refetch;
@@ -269,7 +269,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     majority::before(g, &cli.command)?;
     majority::adopt_for(g, &cli.command)?;
-    if matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_)) {
+    if matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(RecoverArgs { kept: false, .. })) {
         warn_of_own_home(g);
     }
     let reads_long =

@@ -228,7 +228,7 @@ fn restore_over_ruin(
         report.leave_unread(&held.name, chain(e), e.is_damage());
         each(&report);
     }
-    let work = Work { is_undo: !ruined.is_empty(), ..Work::new(zone, request, &opener, &plan) };
+    let work = Work { ruined, ..Work::new(zone, request, &opener, &plan) };
     let mut tell = |mut report: RestoreReport| {
         report.bad_copies = opener.take_told();
         for moved in &mut report.put_aside {
@@ -245,11 +245,6 @@ fn restore_over_ruin(
         let sources: Vec<_> = branch.sources().map(|held| held.source).collect();
         reached(&sources, Stage::Begun);
         let done = work.restore(branch, progress, &mut report, &mut ways);
-        if let Ok(Some(place)) = &done
-            && work.is_undo
-        {
-            undo::put_remains_aside(place, &branch.top, ruined, &mut report);
-        }
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }
@@ -296,7 +291,8 @@ struct Work<'a> {
     was_empty: bool,
     /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a home.
     keeps_dir: bool,
-    is_undo: bool,
+    /// Empty unless this is an undo in place.
+    ruined: &'a [RuinedFile],
 }
 
 impl<'a> Work<'a> {
@@ -305,7 +301,7 @@ impl<'a> Work<'a> {
         let was_empty = request.to.is_some() && is_empty_dir(dir);
         let aside = Arc::new(Aside::new(&date(now_ms())));
         let keeps_dir = request.base.is_some() && request.to.is_some() && dir.exists();
-        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir, is_undo: false }
+        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir, ruined: &[] }
     }
 
     /// The wanted entries of a branch, and the folders above them.
@@ -370,13 +366,14 @@ impl<'a> Work<'a> {
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
         let mut filter = WithoutRights::default();
         let entries = self.guarded(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
-        match restore(entries, top, &place, self.opener, &settings(zone, request, fresh), progress) {
-            Ok(all) => *report = all,
-            Err(e) => {
-                report.tell_aside(&place);
-                return Err(e.into());
-            }
+        let done = restore(entries, top, &place, self.opener, &settings(zone, request, fresh), progress);
+        let done = done.map(|all| *report = all);
+        // Also after a failure: once a file is back, nothing ties its remains to it.
+        undo::put_remains_aside(&place, top, self.ruined, report);
+        if done.is_err() || !self.ruined.is_empty() {
+            report.tell_aside(&place);
         }
+        done?;
         report.limits.add(&filter.taken);
         report.owners = owners.warnings();
         if let Some(e) = unread {
@@ -432,7 +429,9 @@ impl<'a> Work<'a> {
         let place = place.with_link_policy(self.plan.ways.clone());
         match self.request.to {
             Some(_) => place.with_aside(self.aside.clone(), b""),
-            None if self.is_undo => place.with_aside(self.aside.clone(), split(&branch.top).0).with_plain_parents(),
+            None if !self.ruined.is_empty() => {
+                place.with_aside(self.aside.clone(), split(&branch.top).0).with_plain_parents()
+            }
             None => place.with_aside(self.aside.clone(), &branch.top).with_tops(branch.tops()).with_plain_parents(),
         }
     }

@@ -213,5 +213,4 @@ pub(crate) fn put_remains_aside(place: &ExtractRoot, top: &[u8], files: &[Ruined
             report.leave_out(&remains, e.to_string());
         }
     }
-    report.tell_aside(place);
 }

@@ -21,6 +21,7 @@ use zoneward_zone::Zone;
 
 use crate::errors::{Failure, table};
 use crate::moments::typed_time::exact;
+use crate::recover::rest::note_undone;
 use crate::retention::{self, Tags, Unlock, owner_word};
 use crate::units::{count, show_path, shown};
 use crate::words::next;
@@ -78,7 +79,7 @@ pub fn rollback_command(state: &State, me: NodeId, source: &Source, alarm: &Alar
     };
     let time = if good.is_moment { format!(" --at {}", exact(good.at_ms)) } else { String::new() };
     let key = if source.write_only { " --with-owner-key" } else { "" };
-    Some(format!("zoneward restore {stored}{time} {place}{key}"))
+    Some(format!(r"zoneward restore {stored}{time} {place}{key}"))
 }
 
 pub fn rollback_advice(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<String> {
@@ -116,6 +117,9 @@ pub fn undo(
         found.run(to.map(crate::stored_names::absolute).transpose()?, crate::machine::threads(), progress, report)?;
     }
     let is_mended = ruin.files.is_empty() || (to.is_none() && report.failed_count == 0);
+    if is_mended && !ruin.is_cut && !ruin.has_many_unjudged() {
+        note_undone(cx.home(), found.source.id);
+    }
     let state = cx.state();
     let Some(alarm) = state.alarm_of(found.source.id).filter(|it| it.is_of_ruin() && it.seq <= found.until_seq) else {
         return Ok(Outcome::new(false));

@@ -96,6 +96,8 @@ fn that_was_me(g: &Global, out: Out, zone: &mut Zone, source: &Source) -> Result
     } else {
         out.say(format!("{name} has no alarm"));
     }
+    // After a recovery, ruin that only moments hold has a row on the list, and no alarm.
+    zoneward_ops::recover::rest::note_undone(zone.home.dir(), source.id);
     let still_warns = zone.state().alarm_of(source.id).is_some();
     if still_warns {
         out.say("no passphrase was given, so restores warn for 30 more days");

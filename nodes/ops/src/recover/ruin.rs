@@ -11,7 +11,7 @@ use zoneward_sources::Here;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 
-use super::rest::{Heir, note_undone};
+use super::rest::Heir;
 use crate::errors::{Failure, exit};
 use crate::escape::one_line;
 use crate::units::show_path;
@@ -79,8 +79,7 @@ pub(super) fn undo(heir: &dyn Heir, zone: &mut Zone, sources: &[Source]) -> Resu
     for source in sources {
         let found = alarms::examine(zone, source, &crate::interrupt::stop());
         match found.and_then(|found| heir.undo(zone, &found)) {
-            Ok(exit::OK) => note_undone(zone.home.dir(), source.id),
-            Ok(other) => code = code.max(other),
+            Ok(own) => code = code.max(own),
             Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
             Err(failure) => {
                 heir.hear_of_failure(&failure);

@@ -54,10 +54,6 @@ pub fn undo(desk: &Desk, id: &str) -> Result<(), Failure> {
     desk.rest.show_undone(undone);
     report.is_told();
     has_ended?;
-    // Ruin in the last moments has no alarm whose end would end the row.
-    if report.failed_count == 0 && !found.ruin.is_cut && zone.state().alarm_of(source.id).is_none() {
-        rest::note_undone(&desk.home, source.id);
-    }
     // Both hold the home's lock.
     drop((found, zone));
     first::back_up(desk)
