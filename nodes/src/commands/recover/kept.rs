@@ -76,9 +76,6 @@ pub(super) fn recover(person: &Terminal<'_>, a: &RecoverArgs) -> Result<i32, Fai
         out.warn("this is the newest backup, which an intruder may have made. Choose an earlier one with --at TIME or --checkpoint N");
     }
     let found = backup.state(&kept, alias, &keys).map_err(failed)?;
-    if !found.state.alarms_in(&backup.checkpoint).is_empty() {
-        out.warn("an alarm was open at this backup, so its files may be ruined. An earlier backup may have good ones");
-    }
     let replaces = devices::replaced(&found.state, a.replaces.as_deref(), false, person)?;
 
     // From here on Ctrl-C lets the temporary home be deleted. Under a fixed id, the next run deletes a killed run's.
