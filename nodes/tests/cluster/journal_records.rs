@@ -212,6 +212,7 @@ fn the_time_of_an_emptied_journal_is_not_called_covered() {
     const LOST: &str = "no target has a whole journal";
     let mut zone = with_folder(Zone::new(), NAS);
     save(&zone, NAS, "saved");
+    let source = state(&zone).sources.into_values().find(|source| source.continuous).unwrap();
     shut_down(&mut zone, NAS);
     let covered =
         || zone.ok(NAS, &["status", "--all"]).lines().find(|line| line.contains("is covered")).map(String::from);
@@ -220,8 +221,7 @@ fn the_time_of_an_emptied_journal_is_not_called_covered() {
     zone.fails(NAS, &["check"], 5, "journal");
     assert!(before.is_some() && covered() != before, "{before:?}");
     assert!(zone.ok(NAS, &["status", "--all"]).contains(LOST));
-    let source = state(&zone).sources.into_values().find(|source| source.continuous).unwrap();
-    let versions = zone.ok(NAS, &["versions", &String::from_utf8_lossy(&source.path)]);
+    let versions = crate::support::text(&zone.run(NAS, &["versions", &String::from_utf8_lossy(&source.path)]));
     assert!(versions.contains(LOST) && !versions.contains("covered from"), "{versions}");
     zone.ok(NAS, &["backup"]);
     assert!(!zone.ok(NAS, &["status", "--all"]).contains(LOST));
