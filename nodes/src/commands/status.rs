@@ -286,7 +286,7 @@ fn json(
         "sectors": state.sectors.values().filter(|s| s.is_sealed()).count(), "copies": copies,
         "write_only_sources": state.sources.values().filter(|s| s.write_only).count(), "keyless_sectors": state.keyless().len(),
         "reliability": words::json(Ladder::Reliability, &levels.reliability),
-        "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(troubles),
+        "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": ([concerns(troubles), words::holds::changes_under_ruin(state)].concat()),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
         "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),

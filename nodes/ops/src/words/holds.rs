@@ -24,6 +24,19 @@ pub(super) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> String {
     format!("in backup {seq}, {files} of {of} files of {path} had changed or gone at once")
 }
 
+/// The sudden changes that an alarm of ruin stands for. Scripts look for these sentences among the `concerns` of `status`.
+pub fn changes_under_ruin(state: &State) -> Vec<String> {
+    let mut all = Vec::new();
+    for Sudden { source, seq, files, of } in state.unanswered_changes() {
+        if state.alarm_records().any(|alarm| alarm.source == source && alarm.is_open() && alarm.is_of_ruin())
+            && let Some(source) = state.source_ever(source)
+        {
+            all.push(sudden_text(&show_path(&state.full_name(source)), seq, files, of));
+        }
+    }
+    all
+}
+
 /// Why forgetting waits for the owner.
 pub fn hold_text(state: &State, hold: &Hold) -> String {
     let path = |id| state.source_ever(id).map_or_else(|| id.to_string(), |s| show_path(&state.full_name(s)));

@@ -315,7 +315,7 @@ ruined_files_come_back_as_a_folder() {
     diff -r good out
     cp out/* $files
     rm $files/*.locked
-    chown -R nobody live
+    chmod a+r $files/*
     zoneward -q backup
     zoneward undo --apply
     not has_trouble sudden-change
