@@ -32,7 +32,7 @@ pub enum Form {
     Unclear,
 }
 
-/// What the ending of a name says of the content.
+/// The content that the ending of a name promises.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Promise {
     Text,

@@ -156,7 +156,8 @@ impl State {
 
     /// The checkpoints without which a moment of the kept time, or one that waits in a journal, would be lost.
     pub fn for_moments(&self) -> BTreeSet<CheckpointId> {
-        let (now, keep_ms) = (self.zone.as_ref().map_or(0, |z| z.credit_ms), u64::from(self.moments_stay_s()) * 1000);
+        let now = self.zone.as_ref().map_or(0, |z| z.credit_ms);
+        let keep_ms = u64::from(self.moments_stay_s()) * 1000;
         let mut kept = self.under_journals();
         let mut last = BTreeMap::new();
         for c in self.complete().into_iter().filter(|c| c.forgotten.is_none()) {

@@ -39,7 +39,7 @@ pub fn warnings(state: &State, me: NodeId, checkpoint: CheckpointId, sources: &[
     all
 }
 
-/// What is suspect, and the way to the good files.
+/// Names the suspect files, and the way to the good ones.
 pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec<String> {
     let name = state.name_on(me, source);
     let shown = show_path(&name);
@@ -117,7 +117,7 @@ pub fn undo(
         found.run(to.map(crate::stored_names::absolute).transpose()?, crate::machine::threads(), progress, report)?;
     }
     let is_mended = ruin.files.is_empty() || (to.is_none() && report.failed_count == 0);
-    if is_mended && !ruin.is_cut && !ruin.has_many_unjudged() {
+    if is_mended && !ruin.is_cut && !ruin.has_many_unjudged() && ruin.doubts.is_empty() {
         note_undone(cx.home(), found.source.id);
     }
     let state = cx.state();

@@ -17,7 +17,7 @@ use zoneward_zone::errors::ZoneError;
 /// The missing files that are named.
 const GONE_MAX: usize = 10_000;
 
-/// What stands under the old name of a file.
+/// The present use of a ruined file's old name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OldName {
     /// Nothing, or what a cut restore leaves.

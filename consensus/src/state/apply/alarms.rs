@@ -66,6 +66,7 @@ fn raise(c: &mut Change<'_>, mut new: Alarm) {
             open.evidence.of = open.evidence.of.max(open.evidence.files);
             open.held.append(&mut new.held);
         }
+        Some(open) if new.evidence.cause == AlarmCause::Unrestored => open.held.append(&mut new.held),
         // A source that changes all over each hour would otherwise keep every backup.
         Some(_) => return,
     }

@@ -32,7 +32,7 @@ pub fn summary_of_changes(lang: Lang) -> String {
     either(lang, "something was changed. Was that you?".into(), "有内容被更改，是您本人操作的吗？".into())
 }
 
-/// What was changed, and the advice. `waits` is true in a zone in which former rules go on counting.
+/// The sentence of a change, and the advice. `waits` is true in a zone in which former rules go on counting.
 pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, waits: bool) -> (String, Option<String>) {
     use ChangeKind as K;
     let (english, chinese) = match kind {

@@ -92,3 +92,11 @@ fn an_old_question_does_not_hide_new_ruin() {
     assert_eq!((alarm.is_of_ruin(), alarm.good.unwrap().seq), (true, 8));
     assert_eq!(held(&state), [6, 7, 8, 9]);
 }
+
+#[test]
+fn an_open_alarm_also_holds_the_backup_before_an_older_copy() {
+    let mut state = ruined();
+    backup(&mut state, 7, 9, None);
+    backup(&mut state, 8, 10, suspect(AlarmCause::Unrestored, None));
+    assert_eq!(held(&state), [3, 4, 5, 6, 7, 8]);
+}

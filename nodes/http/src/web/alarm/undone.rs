@@ -50,7 +50,7 @@ pub fn notes(v: &Visit, undone: &UndoneView) -> Markup {
     }
 }
 
-/// What is left to know and to do.
+/// The remaining warnings and steps.
 pub fn next(v: &Visit, job: &JobView, to: Option<&str>) -> Markup {
     let undone = job.undone.clone().unwrap_or_default();
     html! {

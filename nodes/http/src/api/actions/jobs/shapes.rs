@@ -102,7 +102,7 @@ pub struct JobView {
     /// Not empty if the data that it takes is suspect.
     pub alarms: Vec<AlarmView>,
     pub result: JobResult,
-    /// What an undo has done, also if it has failed or was stopped.
+    /// The result of an undo, also if it has failed or was stopped.
     pub undone: Option<UndoneView>,
     pub failure: Option<JobFailure>,
 }

@@ -23,7 +23,7 @@ use crate::api::queries::files::put_back_on;
 use crate::api::share::Share;
 use crate::api::{Api, Problem, reads};
 
-/// What the zone's state says about one source's alarm. It needs no target.
+/// One source's alarm, from the zone's state alone. It needs no target.
 #[derive(Clone, Debug, Default)]
 pub struct AlarmedSource {
     pub id: String,
@@ -82,7 +82,7 @@ pub struct RuinedFileView {
     pub remains: Option<String>,
 }
 
-/// What an undo would do.
+/// The preview of an undo.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 #[schema(as = Ruin)]
 pub struct RuinView {
