@@ -74,6 +74,11 @@ fn endings(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     name[first_dot..].rsplit(|b| *b == b'.').filter(|ending| !ending.is_empty())
 }
 
+/// The name by which a file is judged. In a source of one file, the path inside is empty.
+pub fn judged_name<'a>(source: &'a [u8], path: &'a [u8]) -> &'a [u8] {
+    if path.is_empty() { source } else { path }
+}
+
 /// Whether a name says what its file holds, as `a.jpg` and `b.txt` do.
 pub fn has_known_ending(path: &[u8]) -> bool {
     endings(path).next().and_then(promise).is_some_and(|promise| promise != Promise::Noise)

@@ -4,13 +4,15 @@
 //! So a clock that was set forward, or a forged date, uses none. A checkpoint whose date was corrected by a guess does
 //! not replace the others of its day. In doubt, a checkpoint is kept.
 
+pub mod flood;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::continuous::FOLD;
-pub use zoneward_consensus::former_rules::UNDELETED;
+pub use zoneward_consensus::former_rules::{REPAIR, UNDELETED};
 use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
 use zoneward_consensus::retention_rules::{Hold, Rules, held_back, held_for_alarms, spared};
@@ -37,8 +39,6 @@ struct Period {
 
 /// The reason of a checkpoint that stays only because the owner has not confirmed shorter rules.
 pub const FORMER: &str = "former rules";
-/// The tag of a backup that the zone began by itself, to store lost content again.
-pub const REPAIR: &str = "zoneward-repair";
 /// The most checkpoints that the rules pass over in one go, because only the owner may forget them.
 const PASSED_MAX: usize = 8;
 
@@ -333,7 +333,7 @@ mod tests {
 
     const DAY_MS: u64 = 24 * HOUR_MS;
 
-    fn checkpoint(n: u8, started_ms: u64, credit_ms: u64) -> Checkpoint {
+    pub(super) fn checkpoint(n: u8, started_ms: u64, credit_ms: u64) -> Checkpoint {
         Checkpoint {
             id: CheckpointId([n; 16]),
             seq: u64::from(n),

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, Digest};
 
+use crate::continuous::FOLD;
 use crate::edit_check::{digest, of_retention};
 use crate::model::State;
 use crate::retention_rules::Rules;
@@ -16,6 +17,8 @@ pub const LEVEL: u32 = 5;
 pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
 /// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
 pub const UNDELETED: &str = "undeleted";
+/// The tag of a backup that the zone began by itself, to store lost content again.
+pub const REPAIR: &str = "zoneward-repair";
 /// Each costs a pass over all checkpoints. With more, every backup is kept.
 pub(crate) const RULES_MAX: usize = 4;
 
@@ -88,9 +91,15 @@ impl State {
         }
     }
 
-    /// Whether some rules keep a checkpoint for a tag, and would not with these tags.
+    /// Whether some rules may let a checkpoint go sooner with these tags.
     pub fn loses_kept_tag(&self, id: CheckpointId, tags: &BTreeSet<String>) -> bool {
         let Some(checkpoint) = self.checkpoints.get(&id) else { return false };
+        // The zone tags its folds and repairs as they begin. They go first, and mere folds go even without rules.
+        let gets_own_tag = tags.difference(&checkpoint.tags).any(|tag| tag == FOLD || tag == REPAIR);
+        let becomes_mere_fold = self.policy.retention.is_none() && tags.iter().eq([FOLD]) && *tags != checkpoint.tags;
+        if checkpoint.is_complete() && (gets_own_tag || becomes_mere_fold) {
+            return true;
+        }
         let keeps = |rules: &Rules, tags: &BTreeSet<String>| tags.contains(UNDELETED) || !tags.is_disjoint(&rules.tags);
         let former = self.policy.former.rules.iter().flat_map(|former| &former.value);
         self.policy.retention.iter().chain(former).any(|rules| keeps(rules, &checkpoint.tags) && !keeps(rules, tags))

@@ -64,7 +64,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
         ) || matches!(kind, Kind::SourceLate { .. } | Kind::BacklogGrows { .. } | Kind::RecoveryUnfinished {})
             || matches!(kind, Kind::RulesWait { .. } | Kind::PruneDue { .. } | Kind::DatabaseInFolder { .. })
             || matches!(kind, Kind::SourceUnfollowed { .. } | Kind::MomentsStopped { .. } | Kind::MomentsUnsent { .. })
-            || matches!(kind, Kind::SourceUnfed { .. } | Kind::UpgradeReady { .. })
+            || matches!(kind, Kind::SourceUnfed { .. } | Kind::UpgradeReady { .. } | Kind::BackupsPushedOut { .. })
             || matches!(kind, Kind::SourcePolled { .. } | Kind::ChangesMissed { .. } | Kind::FilesLate { .. })
             || matches!(kind, Kind::DrillNotRun { .. } | Kind::NotBack { .. } | Kind::TargetMended { .. })
             || matches!(kind.area(), Area::Notices | Area::Store)

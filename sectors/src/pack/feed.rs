@@ -19,7 +19,7 @@ use crate::catalog::CatalogError;
 use crate::database;
 use crate::diff::{Body, Change, Fetched, Made};
 use crate::entry::Kind;
-use crate::form::Form;
+use crate::form::{Form, judged_name};
 use crate::limits::SMALL_FILE_MAX;
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
@@ -181,7 +181,7 @@ impl Feed<'_> {
                 None => (f, meta, false),
             };
             if self.shared.settings.forms {
-                form = Form::of_file(&seen.path, &f)?;
+                form = Form::of_file(judged_name(&self.task.prefix, &seen.path), &f)?;
             }
             // A file has any number of spans where it needs no budget. Those beyond the tar's map are found later.
             let (settings, all) = (self.shared.settings, Spans::of(&f, meta.size));

@@ -19,7 +19,7 @@ use crate::catalog::Line;
 use crate::diff::{Body, Change, Fetched, Made};
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
 use crate::extents::Extents;
-use crate::form::Form;
+use crate::form::{Form, judged_name};
 use crate::frames::FrameWriter;
 use crate::fsx;
 use crate::leaves::ChunkHash;
@@ -404,7 +404,7 @@ impl Worker<'_> {
     fn place(&self, tar: &mut Vec<u8>, start: usize, body: usize, entry: &mut Entry) {
         let (meta, size) = (entry.meta, tar.len() - body);
         if self.shared.settings.forms {
-            entry.form = Form::of(&entry.path, &tar[body..]);
+            entry.form = Form::of(judged_name(&self.task.prefix, &entry.path), &tar[body..]);
         }
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);

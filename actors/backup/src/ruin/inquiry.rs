@@ -287,8 +287,8 @@ impl Inquiry {
 
     fn judge_in_place(&mut self, path: Vec<u8>, odd: &Odd, earlier: Earlier, now: Point) {
         if odd.meta.size == 0 && (has_known_ending(&path) || !is_scratch(&path)) {
-            // Python's mark of a package is empty as often as not.
-            let is_clear = has_known_ending(&path) && !path.ends_with(b"__init__.py");
+            // Python's mark of a package is empty as often as not. A source of one file has no path.
+            let is_clear = path.is_empty() || (has_known_ending(&path) && !path.ends_with(b"__init__.py"));
             self.add(earlier, Some(path), Harm::Emptied, is_clear, now);
         } else if odd.form == Form::Garbled && is_sound(&earlier.entry) {
             self.add(earlier, Some(path), Harm::Overwritten, true, now);

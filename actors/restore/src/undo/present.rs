@@ -11,7 +11,7 @@ use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::diff::Change;
 use zoneward_sectors::entry::{Entry, Kind, Meta};
 use zoneward_sectors::extract::UNDER_WAY;
-use zoneward_sectors::form::Form;
+use zoneward_sectors::form::{Form, judged_name};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::walk::Seen;
 use zoneward_sources::ready::{self, Ready};
@@ -36,6 +36,7 @@ pub(super) fn stored(zone: &Zone, moments: &Changes, newest: &Task) -> Result<Me
 
 /// A scan of a folder. Only the first bytes of changed files are read, so their entries have no extents.
 pub(super) struct LiveFolder {
+    source_path: Vec<u8>,
     changes: ready::Changes,
     scanned: Arc<OnceLock<Scanned>>,
     unread: Vec<Vec<u8>>,
@@ -49,7 +50,14 @@ impl LiveFolder {
         let entries = zone.catalogs(&zone.opener()).entries(base)?;
         let base = Base { entries, gone: Arc::default(), compare: Compare::WholeCatalog };
         let (changes, scanned) = folder.scan_again(base, SCAN_THREADS)?;
-        Ok(Self { changes, scanned, unread: Vec::new(), stop: stop.clone(), _folder: folder })
+        Ok(Self {
+            source_path: source.path.clone(),
+            changes,
+            scanned,
+            unread: Vec::new(),
+            stop: stop.clone(),
+            _folder: folder,
+        })
     }
 
     /// Adds the paths that could not be read to the result of the search.
@@ -66,7 +74,7 @@ impl LiveFolder {
     fn entry(&mut self, seen: Seen, kind: Kind, link: Vec<u8>) -> Entry {
         let mut form = Form::Unknown;
         if kind == Kind::File {
-            match seen.open().and_then(|file| Form::of_file(&seen.path, &file)) {
+            match seen.open().and_then(|file| Form::of_file(judged_name(&self.source_path, &seen.path), &file)) {
                 Ok(read) => form = read,
                 Err(_) => self.unread.push(seen.path.clone()),
             }

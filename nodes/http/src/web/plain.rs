@@ -59,6 +59,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         Kind::BacklogGrows { .. }
         | Kind::BackupFailed { .. }
         | Kind::BackupLate { .. }
+        | Kind::BackupsPushedOut { .. }
         | Kind::DiskFailing { .. }
         | Kind::FilesUnsteady { .. }
         | Kind::KitInHome { .. }

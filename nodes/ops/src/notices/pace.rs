@@ -63,6 +63,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
 
         Kind::SuddenChange { ruined: false, .. }
         | Kind::MaybeOlder { .. }
+        | Kind::BackupsPushedOut { .. }
         | Kind::TargetRolledBack { .. }
         | Kind::StateRepaired { .. } => (0, Event),
         _ => (0, Often),

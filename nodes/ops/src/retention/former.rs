@@ -79,7 +79,7 @@ pub fn lines(state: &State) -> Vec<String> {
     untagged.retain(|id| former.untagged.contains_key(id));
     if let Some(until_ms) = untagged.iter().filter_map(|id| former.untagged.get(id)).min() {
         let seqs = numbers(state, &untagged);
-        all.push(format!("backups lost a kept tag without the passphrase, so they still stay for {}", left(*until_ms)));
+        all.push(format!("backups got other tags without the passphrase, so they still stay for {}", left(*until_ms)));
         all.extend(ways(format!("zoneward forget {seqs} --apply"), format!("zoneward tag {seqs} --add undeleted")));
     }
     all

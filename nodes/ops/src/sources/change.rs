@@ -174,6 +174,14 @@ pub(super) fn refuse_own(cx: &Context, state: &State, source: &Source, field: &s
     }
 }
 
+/// Whether a source that has been backed up may get fewer files into its next backup.
+fn leaves_more_out(new: &Source, old: &Source) -> bool {
+    let is_narrower = new.excludes.iter().any(|pattern| !old.excludes.contains(pattern))
+        || (new.exclude_caches && !old.exclude_caches)
+        || (new.one_file_system && !old.one_file_system);
+    is_narrower && old.last_entries > 0
+}
+
 /// The steps that adding and changing share, once a source's path and readers are known.
 pub(super) struct Put<'a> {
     pub settings: &'a Settings,
@@ -227,6 +235,9 @@ impl Put<'_> {
         let was_put = !is_same || self.seen.is_some();
         if was_put {
             self.propose(cx, &source)?;
+        }
+        if !self.dry_run && before.as_ref().is_some_and(|old| leaves_more_out(&source, old)) {
+            changes::note(cx, ChangeKind::SourceNarrowed, vec![show_path(&state.full_name(&source))]);
         }
         if before.as_ref().is_some_and(|old| old.reading != reading) {
             cx.propose(Command::SetReading { source: id, reading })?;

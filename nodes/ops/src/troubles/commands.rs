@@ -34,6 +34,9 @@ impl Trouble {
             }
             Kind::RulesWait { unchecked: true, .. } => holds::CHECK.into(),
             Kind::RulesWait { .. } => holds::CONFIRM.into(),
+            Kind::BackupsPushedOut { checkpoints } => {
+                format!("zoneward undelete {}", Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" "))
+            }
             Kind::PatchesOff { .. } | Kind::UpgradeReady { .. } => "zoneward zone upgrade".into(),
             Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             Kind::TargetFails { has_credentials: true, .. } => {

@@ -39,6 +39,7 @@ examples! {
     Option<u64> = [None, Some(4)];
     String = ["/ann's files".to_owned()];
     Option<String> = [None, Some("/ann's zone".to_owned())];
+    Vec<u64> = [vec![3, 4]];
     Vec<String> = [vec!["nas".to_owned()]];
     Vec<(String, u64)> = [vec![("index".to_owned(), 9)]];
     Part = Part::ALL;

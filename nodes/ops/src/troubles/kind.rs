@@ -75,6 +75,7 @@ kinds! {
     FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;
     NoRoom { checkpoint: u64 } = "no-room", Warning, Zone;
     RulesWait { checkpoints: u64, unchecked: bool } = "rules-wait", Warning, Zone;
+    BackupsPushedOut { checkpoints: Vec<u64> } = "backups-pushed-out", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;

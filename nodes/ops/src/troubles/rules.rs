@@ -410,6 +410,10 @@ impl Sight<'_> {
             let unchecked = matches!(hold, Hold::LastVerified(_));
             all.push(Trouble::new(Kind::RulesWait { checkpoints: count as u64, unchecked }, Subject::Zone));
         }
+        let checkpoints = zoneward_backup::retention::flood::pushed_out(self.state);
+        if !checkpoints.is_empty() {
+            all.push(Trouble::new(Kind::BackupsPushedOut { checkpoints }, Subject::Zone));
+        }
         let measured = self.reports.values().filter_map(|r| r.dead_data).chain(self.here.dead_data);
         if let Some(due) = measured.max_by_key(|d| d.at_ms).and_then(|d| d.left_to_a_person(self.state)) {
             let kind = Kind::PruneDue { bytes: due.freed, of: due.bytes, needs_owner: due.is_much };

@@ -37,7 +37,9 @@ pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, wa
     use ChangeKind as K;
     let (english, chinese) = match kind {
         K::Forgotten => ("backups were forgotten without the passphrase", "有备份在未提供口令的情况下被遗忘"),
-        K::Untagged => ("backups have lost the tag that kept them", "有备份失去了使其得以保留的标签"),
+        K::Untagged => {
+            ("tags were changed, so that backups may be deleted sooner", "有备份的标签被更改，因此可能提前被删除")
+        }
         K::RulesShortened => (
             "rules that keep fewer backups were set without the passphrase",
             "有人未提供口令就设置了保留更少备份的规则",
@@ -53,6 +55,7 @@ pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, wa
         K::TargetStopped => ("a target was paused, or is being emptied", "有备份目标被暂停或正在清空"),
         K::TargetMoved => ("a target has another address now", "有备份目标的地址被更换"),
         K::SourceRemoved => ("a source is no longer backed up", "有备份源不再备份"),
+        K::SourceNarrowed => ("a source leaves more files out now", "有备份源现在排除了更多文件"),
         K::ScheduleStopped => ("a schedule was paused or removed", "有计划被暂停或移除"),
         K::ScheduleChanged => ("a schedule has other times, or fewer sources", "有计划的时间被更改，或备份源被减少"),
         K::ChannelRemoved => ("a channel was removed, and gets no more notices", "有通知渠道被移除，不会再收到通知"),

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{follow, kept};
+use super::{follow, kept, mend, trouble};
 use crate::support::{Bench, exits, text};
 
 /// A zone with three backups, of which anybody may forget the older ones, and a channel that writes to `heard`.
@@ -129,4 +129,39 @@ fn a_passphrase_at_hand_signs_the_tag_that_answers_an_alarm() {
     assert!(warns());
     b.expect(0, &tag);
     assert!(!warns());
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_new_exclude_and_the_tag_of_folds_are_told() {
+    let b = watched(&[]);
+    for kinds in [&["source-narrowed"][..], &[]] {
+        stranger(&b, "backup src --exclude *.txt");
+        hears(&b, "heard", kinds);
+    }
+    stranger(&b, "tag 1 2 --add zoneward-fold");
+    hears(&b, "heard", &["backups-untagged"]);
+    b.expect(0, &["backup"]);
+    assert_eq!(kept(&b), [1, 2, 3, 4, 5, 6]);
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_flood_of_backups_is_told_and_its_advice_brings_each_day_back() {
+    let b = watched(&[]);
+    b.expect(0, &["retention", "set", "--keep-last", "3"]);
+    for day in 1..=4 {
+        let credit = zoneward_consensus::command::Command::Credit { credit_ms: day * 86_400_000 };
+        zoneward_zone::Zone::open(&b.path("zone")).unwrap().propose(credit).unwrap();
+        b.expect(0, &["backup"]);
+        assert_eq!(trouble(&b, "backups-pushed-out"), None);
+    }
+    for _ in 0..3 {
+        stranger(&b, "backup");
+    }
+    assert_eq!(kept(&b), [8, 9, 10]);
+    assert!(fs::read_to_string(b.path("heard")).unwrap().contains("backups-pushed-out"));
+    mend(&b, "backups-pushed-out");
+    b.expect(0, &["backup"]);
+    assert_eq!(kept(&b), [4, 5, 6, 7, 9, 10, 11]);
 }

@@ -91,3 +91,12 @@ fn the_owner_confirms_only_the_change_that_was_signed() {
     assert_eq!(state.moments_stay_s(), KEEP_S);
     assert_eq!(tried(&state, &owners), refused, "it counts once");
 }
+
+#[test]
+fn a_backup_that_is_passed_off_as_the_zones_own_stays_too() {
+    for tag in [crate::continuous::FOLD, crate::former_rules::REPAIR] {
+        let mut state = zone(LEVEL);
+        all_done(&mut state, &[tags(&[tag])]);
+        assert_eq!(state.policy.former.untagged.len(), 1);
+    }
+}

@@ -75,6 +75,9 @@ pub fn text(t: &Trouble) -> String {
             plural(*checkpoints, "backup", "backups"),
             if *unchecked { "no newer one was checked and found whole" } else { "only the owner may let so much go" }
         ),
+        Kind::BackupsPushedOut { .. } => {
+            "unusually many new backups have pushed out those of earlier days, which will be deleted unless you take them back".into()
+        }
         Kind::PatchesOff { bytes: len } => format!(
             "a backup stored {} for changes in large files: after an upgrade of the zone, only their changed blocks are stored",
             bytes(*len)

@@ -63,6 +63,7 @@ pub fn text(t: &Trouble) -> String {
                 "一次删除这么多数据需要所有者确认"
             }
         ),
+        Kind::BackupsPushedOut { .. } => "异常多的新备份挤掉了之前几天的备份；如果不取回，那些备份将被删除".into(),
         Kind::PatchesOff { bytes: len } => {
             format!("一次备份为大文件的改动存储了 {}：升级区域后，只存储改动过的块", bytes(*len))
         }
