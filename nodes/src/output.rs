@@ -127,13 +127,40 @@ static LOST: AtomicBool = AtomicBool::new(false);
 /// Writes a line. A reader that went away (as `head` does) hears nothing more, and the command goes on to its end: its
 /// exit code counts.
 pub fn put(line: &str) {
+    put_part(&format!("{line}\n"));
+}
+
+fn put_part(text: &str) {
     if GONE.load(Ordering::Relaxed) {
         return;
     }
     let mut out = std::io::stdout().lock();
-    if let Err(e) = writeln!(out, "{line}").and_then(|()| out.flush()) {
+    if let Err(e) = out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         GONE.store(true, Ordering::Relaxed);
         LOST.store(e.kind() != std::io::ErrorKind::BrokenPipe, Ordering::Relaxed);
+    }
+}
+
+/// Collects the lines of a long answer, because a write for each would take longer than finding them.
+#[derive(Default)]
+pub struct LongAnswer(String);
+
+impl LongAnswer {
+    const LEN_MAX: usize = 8 << 10;
+
+    /// The text must be JSON, or [`harmless`].
+    pub fn push(&mut self, text: &str) {
+        self.0.push_str(text);
+        if self.0.len() >= Self::LEN_MAX {
+            put_part(&self.0);
+            self.0.clear();
+        }
+    }
+}
+
+impl Drop for LongAnswer {
+    fn drop(&mut self) {
+        put_part(&self.0);
     }
 }
 

@@ -403,13 +403,24 @@ impl Target for DirectoryTarget {
     }
 
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.remove_all(alias, &[copy])
+    }
+
+    fn remove_all(&self, alias: ZoneAlias, copies: &[CopyId]) -> Result<(), TargetError> {
         self.shared.check(Op::Remove)?;
-        let Some(dir) = self.shared.find_shard(Op::Remove, alias, copy)? else { return Ok(()) };
-        let remove = || dir.remove(&sector_file(copy)).and_then(|()| dir.sync());
-        // Some file systems need room to remove something.
-        self.urgently(remove).map_err(|e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e))?;
-        self.shared.tidy_parity(alias, copy);
-        self.shared.keep_reserve();
+        for neighbours in copies.chunk_by(|a, b| shard(*a) == shard(*b)) {
+            let Some(dir) = self.shared.find_shard(Op::Remove, alias, neighbours[0])? else { continue };
+            let failed = |copy, e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e);
+            for copy in neighbours {
+                // Some file systems need room to remove something.
+                self.urgently(|| dir.remove(&sector_file(*copy))).map_err(|e| failed(*copy, e))?;
+            }
+            self.urgently(|| dir.sync()).map_err(|e| failed(neighbours[0], e))?;
+            for copy in neighbours {
+                self.shared.tidy_parity(alias, *copy);
+            }
+            self.shared.keep_reserve();
+        }
         Ok(())
     }
 

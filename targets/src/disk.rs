@@ -123,6 +123,15 @@ impl Target for Disk {
         self.call(Op::Remove, move |d| d.remove(alias, copy))
     }
 
+    fn remove_all(&self, alias: ZoneAlias, copies: &[CopyId]) -> Result<(), TargetError> {
+        // A lane's deadline is meant for one file.
+        if self.lane.is_some() {
+            return copies.iter().try_for_each(|copy| self.remove(alias, *copy));
+        }
+        let copies = copies.to_vec();
+        self.call(Op::Remove, move |d| d.remove_all(alias, &copies))
+    }
+
     fn journals(&self) -> Journals {
         Journals::Appends
     }

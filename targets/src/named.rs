@@ -115,6 +115,10 @@ impl Target for Named<dyn Target> {
         self.say(self.inner.remove(alias, copy))
     }
 
+    fn remove_all(&self, alias: ZoneAlias, copies: &[CopyId]) -> Result<(), TargetError> {
+        self.say(self.inner.remove_all(alias, copies))
+    }
+
     fn journals(&self) -> Journals {
         self.inner.journals()
     }

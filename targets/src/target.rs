@@ -273,6 +273,11 @@ pub trait Target: Send + Sync {
     /// Removes a sealed sector. Nothing there is fine.
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError>;
 
+    /// Removes several sealed sectors. A directory syncs once for those with neighbouring ids.
+    fn remove_all(&self, alias: ZoneAlias, copies: &[CopyId]) -> Result<(), TargetError> {
+        copies.iter().try_for_each(|copy| self.remove(alias, *copy))
+    }
+
     /// How it keeps journals. Sends no request.
     fn journals(&self) -> Journals;
 

@@ -1,135 +1,155 @@
-//! Gives a zone a long history without packing anything, for measurements (`chaos-tests/bench/many_files_console.py --history`).
+//! Gives a zone the history of years within minutes, for measurements and for `chaos-tests/system/old_zone.sh`.
 //!
 //!     many_checkpoints HOME COUNT
 //!
-//! The zone must have one backup. Each further checkpoint is made by the commands of a real one. It changes one file
-//! of each source, has a sector with one copy, and has full layers as often as real backups do.
-//! Its catalogs are real, but lie in the home only: the
-//! sectors are filled with zeros. Never use it on a zone that matters.
+//! The zone must have one device, one target and one backup. Each further backup rewrites `note.txt` in one source, and
+//! the real packer reads a fifth of the sources. There are 20 a day, and the last one is made now.
+//!
+//! It differs from a zone that has lived so long in these ways: only the first and the last backup write system data, no
+//! copy was audited, the chunk index knows only recent chunks, and the dates inside sectors are today's. The store is
+//! replaced without care for a crash, so never use this on a zone that matters.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+use zoneward_backup::copies::copy_sector::Unfinished;
+use zoneward_backup::work::checkpoint::{BackupRequest, backup};
+use zoneward_backup::work::{Context, run_one, under_lease};
+use zoneward_consensus::apply::{Outcome, apply};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, Copy, Part, RawSector, Task, TaskStats};
+use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::plan::Work;
-use zoneward_sectors::catalog::PartWriter;
-use zoneward_sectors::entry::{Entry, Extent, Kind};
-use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId};
-use zoneward_zone::Zone;
-use zoneward_zone::catalogs::local_form;
+use zoneward_consensus::retention_rules::needed;
+use zoneward_consensus::store::{Store, StoreError};
+use zoneward_consensus::time::redated;
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sources::source_path;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Authority, Zone};
 
 type Done<T = ()> = Result<T, Box<dyn Error>>;
 
-const FULL_EVERY: usize = 16;
-const STORED_LEN: u64 = 4096;
+const STEP_MS: u64 = 24 * 3_600_000 / 20;
+/// The sources are read in so many turns.
+const TURNS: usize = 5;
+/// Backups after which the working state is made small again.
+const ROUND: usize = 100;
 
-/// A source as the real backup holds it, and its entries now.
-struct Tree {
-    task: Task,
-    entries: Vec<Entry>,
-    /// The sector with the newest content of each changed file.
-    changed: BTreeMap<usize, SectorId>,
+/// Applies commands in memory. Its clock moves only when time is credited.
+struct InMemory {
+    node: NodeId,
+    state: Mutex<State>,
+}
+
+impl Authority for InMemory {
+    fn view(&self) -> Arc<State> {
+        Arc::new(self.state.lock().clone())
+    }
+
+    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        let mut state = self.state.lock();
+        let index = state.revision + 1;
+        let time_ms = state.last_time_ms + if matches!(command, Command::Credit { .. }) { STEP_MS } else { 0 };
+        match apply(&mut state, index, time_ms, self.node, &command).0 {
+            Outcome::Refused(refusal) => Err(StoreError::Refused(refusal).into()),
+            Outcome::Done => Ok(Arc::new(state.clone())),
+        }
+    }
+
+    fn has_workers(&self) -> bool {
+        false
+    }
 }
 
 fn main() -> Done {
     let args: Vec<String> = std::env::args().collect();
     let [_, home, count] = &args[..] else { return Err("usage: many_checkpoints HOME COUNT".into()) };
+    let last = count.parse::<usize>()?.saturating_sub(1);
+    let young = Zone::open(home.as_ref())?;
+    if young.state().checkpoints.len() != 1 || young.state().nodes.len() != 1 || last == 0 {
+        return Err("it needs a zone with one device and one backup, and a count above 1".into());
+    }
+    let node = young.node();
+    let path = young.home.state();
+    let old = grow(young, last)?;
+    std::fs::remove_file(&path)?;
+    drop(Store::seed(&path, old, node)?);
+
     let mut zone = Zone::open(home.as_ref())?;
-    let (mut trees, opener) = (Vec::new(), zone.opener());
-    for task in zone.state().find_checkpoint("latest")?.tasks.clone() {
-        let entries = zone.catalogs(&opener).entries(&task.layers)?.collect::<Result<_, _>>()?;
-        trees.push(Tree { task, entries, changed: BTreeMap::new() });
+    let sources = change(zone.state(), last)?;
+    let kind = CheckpointKind::Incremental;
+    let request =
+        BackupRequest { sources, kind, dry_run: false, allow_empty: false, allow_older_home: false, threads: 1 };
+    match backup(&mut zone, &request, &Arc::default(), &mut |_| {})?.settled.failed.pop() {
+        Some(why) => Err(why.into()),
+        None => Ok(()),
     }
-    let real = zone.state().sectors.values().find(|s| !s.system).ok_or("the backup has no sector")?.clone();
-    let copy = zone.state().copies.values().find(|c| c.sector == real.id).ok_or("the sector has no copy")?.clone();
-    for number in zone.state().checkpoints.len()..count.parse()? {
-        checkpoint(&mut zone, &mut trees, (&real, &copy), number)?;
-    }
-    Ok(())
 }
 
-fn checkpoint(zone: &mut Zone, trees: &mut [Tree], (real, like): (&RawSector, &Copy), number: usize) -> Done {
-    let (checkpoint, sector, copy) = (CheckpointId::random(), SectorId::random(), CopyId::random());
-    let (sources, full): (Vec<_>, _) =
-        (trees.iter().map(|t| t.task.source).collect(), number.is_multiple_of(FULL_EVERY));
-    let work = sources.iter().map(|source| Work::Pack { checkpoint, source: *source }).collect();
+/// The state with so many backups.
+fn grow(young: Zone, count: usize) -> Done<State> {
+    let mut all = redated(young.state(), now_ms().saturating_sub(count as u64 * STEP_MS));
+    let memory = Arc::new(InMemory { node: young.node(), state: Mutex::new(all.clone()) });
+    let mut zone = Zone::with_authority(young.home.clone(), memory.clone())?;
+    drop(young);
+    for number in 1..count {
+        back_up(&mut zone, number)?;
+        if number % ROUND == 0 || number + 1 == count {
+            gather(&mut all, &mut memory.state.lock());
+        }
+    }
+    let State { checkpoints, layers, sectors, copies, .. } = all;
+    Ok(State { checkpoints, layers, sectors, copies, ..zone.state().clone() })
+}
+
+/// Copies the history to `all`. The working state keeps only the first backup, which its head names, and the last turns.
+fn gather(all: &mut State, working: &mut State) {
+    all.checkpoints.extend(working.checkpoints.values().map(|it| (it.id, it.clone())));
+    all.layers.extend(working.layers.values().map(|it| (it.id, it.clone())));
+    all.sectors.extend(working.sectors.values().map(|it| (it.id, it.clone())));
+    all.copies.extend(working.copies.values().map(|it| (it.id, it.clone())));
+    let oldest = working.next_seq.saturating_sub(TURNS as u64);
+    working.checkpoints.retain(|_, c| c.seq == 1 || c.seq >= oldest);
+    let needed = needed(working, working.checkpoints.values());
+    working.layers.retain(|id, _| needed.layers.contains(id));
+    working.sectors.retain(|id, sector| sector.system || needed.sectors.contains(id));
+    working.copies.retain(|_, copy| working.sectors.contains_key(&copy.sector));
+}
+
+/// Changes a file in one of the sources whose turn it is, and returns all of those.
+fn change(state: &State, number: usize) -> Done<Vec<SourceId>> {
+    let mut all = Vec::from_iter(state.sources.values());
+    all.sort_by_key(|source| (source.path.len(), &source.path));
+    let turns = all.len().clamp(1, TURNS);
+    let some = Vec::from_iter(all.into_iter().skip(number % turns).step_by(turns));
+    let changed = some[(number / turns).checked_rem(some.len()).ok_or("the zone has no source")?];
+    std::fs::write(source_path(changed).join("note.txt"), format!("{number}\n"))?;
+    Ok(some.iter().map(|source| source.id).collect())
+}
+
+fn back_up(zone: &mut Zone, number: usize) -> Done {
+    let me = zone.state().nodes[&zone.node()].clone();
+    zone.propose(Command::Credit { credit_ms: me.credit_ms + STEP_MS })?;
+    let checkpoint = CheckpointId::random();
+    let sources = change(zone.state(), number)?;
+    let work = Vec::from_iter(sources.iter().map(|source| Work::Pack { checkpoint, source: *source }));
     let checkpoint_kind = CheckpointKind::Incremental;
     zone.propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })?;
-    zone.propose(Command::Claim { incarnation: zone.state().nodes[&zone.node()].incarnation, work })?;
-    let (epoch, mut commands) = (zone.state().revision, Vec::new());
-    let (mut parts, mut refs, mut finish) = (Vec::new(), BTreeMap::new(), Vec::new());
-    for tree in trees {
-        let (layer, source) = (LayerId::random(), tree.task.source);
-        commands.push(Command::OpenLayer { layer, checkpoint, source, full });
-        let file = tree.change(number, sector, zone.table().number(sector))?;
-        let mut writer = PartWriter::new(zone.table(), sector, source, layer, 0);
-        tree.entries[if full { 0..tree.entries.len() } else { file..file + 1 }]
-            .iter()
-            .try_for_each(|e| writer.push(e))?;
-        let (bytes, entries) = writer.finish();
-        std::fs::write(zone.home.catalog_part(layer, 0), local_form(&zstd::bulk::compress(&bytes, 1)?))?;
-        parts.push((layer, Part { sector, part: 0, offset: 0, length: bytes.len() as u64, entries }));
-        refs.insert(layer, tree.changed.values().copied().chain([real.id]).filter(|_| full).collect::<BTreeSet<_>>());
-        let stats = TaskStats { new_files: 0, changed_files: 1, ..tree.task.stats.clone() };
-        let entries = tree.entries.len() as u64;
-        finish.push(Command::FinishTask { checkpoint, source, stats, warnings: Vec::new(), ground: None, entries });
+    let cx = Context {
+        threads: 1,
+        pack: &Arc::default(),
+        copy: &Default::default(),
+        tell: &mut |_| {},
+        surveyed: Default::default(),
+        unfinished: Unfinished::Delete,
+        daemon: None,
+    };
+    let done = under_lease(zone, me.incarnation, &work, |zone, _| run_one(zone, &work, cx))?;
+    if let Some(refusal) = done.unwrap_or_default().packed.refused.pop() {
+        return Err(refusal.into());
     }
-    let Copy { target, alias, header, header_hash, sealed_dek, .. } = like.clone();
-    let RawSector { class_log2, min_priority, raw_len, index, seek_table, entries, .. } = *real;
-    let (raw_id, tar_len) = (real.raw_id.ok_or("the sector is not sealed")?, 1 << 30);
-    let (stored_len, stored_id) = (STORED_LEN, None);
-    commands.extend([
-        Command::OpenSector {
-            sector,
-            checkpoint,
-            class_log2,
-            system: false,
-            copies_wanted: 1,
-            targets: Default::default(),
-            min_priority,
-            write_only: false,
-        },
-        Command::OpenCopy { copy, sector, target, alias, header, header_hash, sealed_dek, relayed: None },
-        Command::SealSector {
-            sector,
-            raw_id,
-            raw_len,
-            tar_len,
-            index,
-            seek_table,
-            entries,
-            parts,
-            refs,
-            copy,
-            stored_len,
-            stored_id,
-        },
-    ]);
-    // The daemon would miss a copy that its target does not list.
-    let file = zone.target(target).ok_or("the target is away")?.open(alias, copy)?;
-    file.write_at(0, &[0; STORED_LEN as usize])?;
-    file.seal(STORED_LEN)?;
-    for command in commands.into_iter().chain(finish) {
-        zone.propose(Command::Under { epoch, command: Box::new(command) })?;
-    }
-    for command in
-        [Command::EndLease { epoch }, Command::StoreCheckpoint { checkpoint }, Command::FinishCheckpoint { checkpoint }]
-    {
-        zone.propose(command)?;
-    }
-    Ok(())
-}
-
-impl Tree {
-    /// Gives the next file new content in a sector, and returns its position.
-    fn change(&mut self, number: usize, sector: SectorId, known_as: u32) -> Done<usize> {
-        let files: Vec<usize> = (0..self.entries.len()).filter(|i| self.entries[*i].meta.kind == Kind::File).collect();
-        let file = files[number.checked_rem(files.len()).ok_or("a source has no file")?];
-        let fingerprint = *blake3::hash(&number.to_le_bytes()).as_bytes();
-        self.entries[file].extents = vec![Extent::Data { sector: known_as, offset: 0, len: 1, fingerprint }].into();
-        self.entries[file].meta.size = 1;
-        self.changed.insert(file, sector);
-        Ok(file)
-    }
+    zone.propose(Command::StoreCheckpoint { checkpoint })?;
+    Ok(zone.propose(Command::FinishCheckpoint { checkpoint })?)
 }

@@ -9,6 +9,7 @@ pub mod keyless;
 pub mod listing;
 pub mod new_copy;
 pub(crate) mod relay;
+pub(crate) mod removal;
 pub mod target_capacity;
 
 use zoneward_sectors::crypto::Secret32;

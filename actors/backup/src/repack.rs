@@ -136,7 +136,7 @@ impl Outlook {
 /// Checkpoints that stay when the next one is stored.
 fn staying(state: &State) -> impl Iterator<Item = &Checkpoint> {
     let over: BTreeSet<CheckpointId> = retention_rules::over(state).into_iter().collect();
-    state.checkpoints.values().filter(move |c| c.is_complete() && !over.contains(&c.id))
+    state.history().filter(move |c| !over.contains(&c.id))
 }
 
 /// Everything needed to read catalogs without borrowing the zone.
@@ -209,6 +209,7 @@ pub fn outlook(zone: &Zone, max_waste: u8) -> Result<Outlook, ZoneError> {
 /// The preview of a prune after the grace of these checkpoints, and so of all that were forgotten before them.
 pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Result<Outlook, ZoneError> {
     let mut reading = Reading::of(zone);
+    let gone = BTreeSet::from_iter(gone);
     reading.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
     reading.state.drop_baseless_folds(&[]);
     look(&reading, &Runs::of(staying(&reading.state)), max_waste)

@@ -9,6 +9,7 @@ pub mod side_backup;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,7 @@ use zoneward_zone::failure_log::whole;
 use zoneward_zone::log::millis;
 
 use crate::copies::copy_sector::{CopyProgress, Unfinished, copy_sector};
+use crate::copies::removal;
 use crate::copies::target_capacity::target_error;
 use crate::heads::freshness::Heads;
 use crate::heads::system;
@@ -123,18 +125,19 @@ pub fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, 
             system::demand_known_head(zone, target)?;
             let is_read = work.iter().any(|w| readers::waits_for_them(zone.state(), w))
                 && cx.daemon.map_or_else(|| readers::any(&zone.home), |daemon| daemon.has_readers());
+            let mut by_target = BTreeMap::<TargetId, Vec<_>>::new();
             for w in work {
                 if is_read && readers::waits_for_them(zone.state(), w) {
                     continue;
                 }
                 let Work::RemoveCopy { target: of, copy } = *w else { continue };
+                by_target.entry(of).or_default().push(copy);
+            }
+            for (of, copies) in by_target {
                 if of != target {
                     system::demand_known_head(zone, of)?;
                 }
-                if cx.copy.stop.load(std::sync::atomic::Ordering::Relaxed) {
-                    return Err(ZoneError::Interrupted);
-                }
-                system::remove_abandoned(zone, of, copy)?;
+                removal::remove(zone, of, &copies, &cx.copy.stop)?;
             }
         }
         // These are single commands of whoever leads. The zone grants no lease for them.

@@ -199,7 +199,7 @@ impl History {
 
     /// A checkpoint and all before it, the newest first.
     pub fn back_from(&self, checkpoint: CheckpointId) -> Vec<Moment> {
-        self.state().complete().into_iter().rev().skip_while(|c| c.id != checkpoint).map(Moment::of).collect()
+        self.state().history().rev().skip_while(|c| c.id != checkpoint).map(Moment::of).collect()
     }
 
     /// The sources of a checkpoint whose names only the owner's key opens.

@@ -408,7 +408,7 @@ fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[Wanted]) -> Result
         if inside.is_empty() {
             continue;
         }
-        let copies = state.copies.values().filter(|c| c.sector == sector.id && !c.is_open());
+        let copies = state.copies.of(sector.id).filter(|c| !c.is_open());
         let copies = Vec::from_iter(copies.filter_map(|c| opener.records(c).ok()));
         let segment = |i| copies.iter().find_map(|copy| segment_of(copy, i));
         let fate = |path: &[u8]| {

@@ -38,11 +38,10 @@ impl When {
             names.is_empty() || names.iter().any(meets)
         };
         let holds = |c: &Checkpoint, source: &Source| c.tasks.iter().any(|task| task.source == source.id);
-        let complete = state.complete();
         let mut all: Vec<_> = state.sources_ever().filter(is_touched).collect();
-        all.retain(|source| complete.iter().rev().any(|c| holds(c, source)));
+        all.retain(|source| state.history().rev().any(|c| holds(c, source)));
         // A source that had been removed by then counts only if nothing else is meant.
-        let then = complete.iter().rfind(|c| self.at_ms().is_none_or(|ms| c.started_ms <= ms));
+        let then = state.history().rfind(|c| self.at_ms().is_none_or(|ms| c.started_ms <= ms));
         let existed = |s: &&Source| state.sources.contains_key(&s.id) || then.is_none_or(|c| holds(c, s));
         if all.iter().any(existed) {
             all.retain(existed);

@@ -1,5 +1,6 @@
 //! Catalogs of the zone: read from the local copies, or from the sectors where a copy is missing or damaged.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::sync::Arc;
@@ -20,6 +21,11 @@ use zoneward_sectors::walk::Selection;
 use crate::copy_reader::Opener;
 use crate::home::Home;
 use crate::log::dropped;
+
+thread_local! {
+    /// Making one takes longer than unpacking a short part.
+    static UNPACKER: RefCell<zstd::bulk::Decompressor<'static>> = RefCell::default();
+}
 
 /// Why a catalog cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -153,7 +159,7 @@ fn local_part(path: &std::path::Path, part: &Part) -> Option<Vec<u8>> {
 /// Like [`local_part`], unpacked into the capacity of `plain`.
 pub fn local_part_in(path: &std::path::Path, part: &Part, mut plain: Vec<u8>) -> Option<Vec<u8>> {
     let packed = fsx::read_limited(path, CATALOG_PART_MAX).ok().filter(|packed| local_is_whole(packed))?;
-    zstd::bulk::Decompressor::new().ok()?.decompress_to_buffer(&packed, &mut plain).ok()?;
+    UNPACKER.with_borrow_mut(|zstd| zstd.decompress_to_buffer(&packed, &mut plain)).ok()?;
     (plain.len() as u64 == part.length).then_some(plain)
 }
 

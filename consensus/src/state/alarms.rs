@@ -107,7 +107,7 @@ impl Alarm {
         let mut earlier = state.readings(source);
         earlier.retain(|(c, _)| c.seq < seq);
         let first = earlier.iter().position(|(c, _)| Some(c.id) == good).unwrap_or(earlier.len().saturating_sub(1));
-        let suspect = state.checkpoints.values().find(|c| c.is_complete() && c.seq == seq);
+        let suspect = state.checkpoints.of(seq).next();
         Self {
             source,
             evidence,
@@ -160,7 +160,7 @@ impl Alarm {
 impl State {
     /// The different contents of a source, oldest first, each in the first checkpoint that holds it.
     pub fn readings(&self, source: SourceId) -> Vec<(&Checkpoint, &Task)> {
-        let tasks = self.complete().into_iter().flat_map(|c| c.tasks.iter().map(move |task| (c, task)));
+        let tasks = self.history().flat_map(|c| c.tasks.iter().map(move |task| (c, task)));
         let mut all = Vec::from_iter(tasks.filter(|(_, task)| task.source == source && !task.layers.is_empty()));
         all.dedup_by(|(_, next), (_, task)| next.as_of_ms == task.as_of_ms && next.state == TaskState::Carried);
         all

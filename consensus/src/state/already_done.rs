@@ -150,6 +150,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             state.copies.get(copy).is_some_and(|c| c.is_stored() && c.stored_len == *stored_len)
         }
         Command::AbandonCopy { copy } => state.copies.get(copy).is_none_or(|c| c.state == CopyState::Abandoned),
+        Command::RemovedCopies { copies } => !copies.iter().any(|copy| state.copies.contains_key(copy)),
         Command::MarkCopy { copy, state: s } => state.copies.get(copy).is_some_and(|c| c.state == *s),
         Command::Verified { .. } => false,
         Command::Audited { results } => results.iter().all(|r| {

@@ -288,6 +288,10 @@ pub enum Command {
     AbandonCopy {
         copy: CopyId,
     },
+    /// The files of these given-up copies are deleted, so they leave the state.
+    RemovedCopies {
+        copies: Vec<CopyId>,
+    },
     MarkCopy {
         copy: CopyId,
         state: CopyState,

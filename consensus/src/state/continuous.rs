@@ -144,13 +144,13 @@ impl State {
     /// The bases of a source, oldest first, each in the first checkpoint that still holds it.
     pub fn bases(&self, source: SourceId) -> Vec<(&Checkpoint, &Task, Base)> {
         let mut seen = BTreeSet::new();
-        let tasks = self.complete().into_iter().filter_map(|c| Some((c, c.tasks.iter().find(|t| t.source == source)?)));
+        let tasks = self.history().filter_map(|c| Some((c, c.tasks.iter().find(|t| t.source == source)?)));
         tasks.filter_map(|(c, task)| Some((c, task, *task.base.as_deref()?))).filter(|b| seen.insert(b.2.id)).collect()
     }
 
     /// The number of the first moment that no checkpoint holds, for each run that has been folded.
     pub fn folded(&self) -> BTreeMap<LayerId, u32> {
-        let runs = self.complete().into_iter().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
+        let runs = self.history().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
         runs.map(|run| (run.run, run.next)).collect()
     }
 
@@ -160,7 +160,7 @@ impl State {
         let keep_ms = u64::from(self.moments_stay_s()) * 1000;
         let mut kept = self.under_journals();
         let mut last = BTreeMap::new();
-        for c in self.complete().into_iter().filter(|c| c.forgotten.is_none()) {
+        for c in self.history().filter(|c| c.forgotten.is_none()) {
             let is_recent = now.saturating_sub(c.credit_ms) <= keep_ms;
             kept.extend((is_recent && !c.folds.is_empty()).then_some(c.id));
             for task in &c.tasks {

@@ -188,12 +188,11 @@ impl State {
         if bases.is_empty() || planted(Bug::JournalBaseForgotten) {
             return BTreeSet::new();
         }
-        let complete = self.complete();
         let holder = |(source, base): (SourceId, CheckpointId)| {
-            let has = |c: &&&Checkpoint| {
+            let has = |c: &&Checkpoint| {
                 c.tasks.iter().any(|task| task.source == source && task.base.as_ref().is_some_and(|b| b.id == base))
             };
-            complete.iter().filter(has).min_by_key(|c| c.forgotten.map(|mark| mark.now)).map(|c| c.id)
+            self.history().filter(has).min_by_key(|c| c.forgotten.map(|mark| mark.now)).map(|c| c.id)
         };
         bases.into_iter().filter_map(holder).collect()
     }

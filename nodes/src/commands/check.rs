@@ -186,7 +186,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     let concerned: Vec<_> = r.findings.iter().filter(|f| f.damage).filter_map(|f| f.sector).collect();
     let state = zone.state();
-    let of_today = || state.complete().pop().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);
+    let of_today = || state.newest().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);
     let (needed, known) = state.needed_by(of_today());
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
     if !concerned.is_empty() && !may_count_again && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {

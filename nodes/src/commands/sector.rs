@@ -50,7 +50,7 @@ fn list(zone: &Zone, out: Out) -> Result<i32, Failure> {
     let target = |id| zone.state().targets.get(id).map_or_else(String::new, |t| t.name.clone());
     let (keyless, mut rows) = (zone.state().keyless(), Vec::new());
     for s in all {
-        let copies: Vec<_> = zone.state().copies.values().filter(|c| c.sector == s.id && !c.is_open()).collect();
+        let copies: Vec<_> = zone.state().copies.of(s.id).filter(|c| !c.is_open()).collect();
         rows.push(serde_json::json!({
             "id": s.id, "raw_id": s.raw_id, "class_bytes": 1u64 << s.class_log2, "raw_bytes": s.raw_len, "tar_bytes": s.tar_len,
             "system": s.system, "keyless": keyless.contains(&s.id), "checkpoint": s.checkpoint, "created": utc_time(s.created_ms), "copies_wanted": s.copies_wanted,

@@ -176,7 +176,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
         cluster_lines(&mut out, zone, s);
     }
     out.extend(backup_lines(state, served));
-    match state.complete().last() {
+    match state.newest() {
         Some(c) => out.push(format!(
             "last checkpoint {} ({:.8}), {} ago",
             c.seq,
@@ -200,7 +200,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     out.push(format!(
         "{}, {}; {} in {} on {}",
         plural(state.sources.len() as u64, "source", "sources"),
-        plural(state.complete().len() as u64, "backup", "backups"),
+        plural(state.history().len() as u64, "backup", "backups"),
         bytes(stored),
         plural(copies, "backup sector", "backup sectors"),
         plural(state.targets.len() as u64, "target", "targets")
@@ -272,7 +272,7 @@ fn json(
     Look { levels, troubles, brief, continuous, store, .. }: &Look,
 ) -> serde_json::Value {
     let state = zone.state();
-    let last = state.complete().last().copied().map(|c| {
+    let last = state.newest().map(|c| {
         let published = c.state == CheckpointState::Published;
         serde_json::json!({"id": c.id, "seq": c.seq, "started": utc_time(c.started_ms), "content": utc_time(c.content_ms()), "published": published})
     });
@@ -282,7 +282,7 @@ fn json(
     serde_json::json!({
         "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": zoneward_ops::units::shown(zone.home.dir()),
         "owner_fingerprint": z.map(|z| z.owner_fingerprint), "fingerprint": zone_fingerprint(zone.owner().sign_public()), "nodes": state.nodes.len(), "sources": state.sources.len(),
-        "targets": state.targets.len(), "checkpoints": state.complete().len(), "last_checkpoint": last,
+        "targets": state.targets.len(), "checkpoints": state.history().len(), "last_checkpoint": last,
         "sectors": state.sectors.values().filter(|s| s.is_sealed()).count(), "copies": copies,
         "write_only_sources": state.sources.values().filter(|s| s.write_only).count(), "keyless_sectors": state.keyless().len(),
         "reliability": words::json(Ladder::Reliability, &levels.reliability),
@@ -304,7 +304,10 @@ pub fn status(g: &Global, out: Out, all: bool) -> Result<i32, Failure> {
     let zone = open_for(g, Purpose::Report)?;
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
     let now = look(&zone, served.as_ref(), &Places::load(zone.home.dir()));
-    out.json(&json(&zone, served.as_ref(), &now));
+    if out.json {
+        out.json(&json(&zone, served.as_ref(), &now));
+        return Ok(0);
+    }
     let lang = Lang::chosen(g.lang);
     let lines = match all || !std::io::stdout().is_terminal() {
         true => lines(&zone, served.as_ref(), &now, lang, true),

@@ -165,5 +165,10 @@ fn remove(s: &Store) -> Done {
     // A removed sector can be made again, with another length too.
     s.put(gone, b"back again")?;
     s.holds(gone, b"back again")?;
+    let mut neighbour = gone;
+    neighbour.0[8] ^= 1;
+    s.put(neighbour, b"near")?;
+    s.target.remove_all(s.alias, &[s.copy(), gone, neighbour])?;
+    same("list", s.target.list(s.alias)?.sectors, vec![(kept, 4)])?;
     s.holds(kept, b"kept")
 }

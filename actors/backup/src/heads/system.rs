@@ -354,19 +354,3 @@ pub fn demand_known_head(zone: &mut Zone, target: TargetId) -> Result<(), ZoneEr
     }
     unknown(zone).map_or(Ok(()), |theirs| Err(older_home(zone, target, theirs)))
 }
-
-/// Removes what a given-up copy left on its target, sealed or not, and forgets the copy.
-pub(crate) fn remove_abandoned(zone: &mut Zone, target: TargetId, copy: CopyId) -> Result<(), ZoneError> {
-    let alias = zone.keys().alias(target);
-    if let Some(t) = zone.target(target).cloned() {
-        match t.discard_incoming(alias, copy) {
-            Ok(()) | Err(TargetError::NotFound { .. }) => {}
-            Err(e) => return Err(e.into()),
-        }
-        t.remove(alias, copy)?;
-    } else {
-        return Err(ZoneError::NoTarget("it is not reachable".into()));
-    }
-    zone.propose(Command::AbandonCopy { copy })?;
-    Ok(())
-}

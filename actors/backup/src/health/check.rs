@@ -126,6 +126,9 @@ pub struct CheckProgress {
     pub stop: Arc<AtomicBool>,
 }
 
+/// Sectors whose copies are open at once. Each copy holds a file and its tables.
+const OPEN_MAX: usize = if cfg!(test) { 2 } else { 64 };
+
 /// Time that a target may cost with reads that fail without an answer.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
@@ -378,7 +381,6 @@ impl Checker<'_> {
     }
 
     fn copies(&mut self) -> Result<(), ZoneError> {
-        let opener = self.opener;
         let state = self.zone.state();
         let whole = |c: &BackupCopy| c.is_stored();
         let in_place: BTreeSet<_> = state.copies.values().filter(|c| whole(c)).map(|c| (c.sector, c.target)).collect();
@@ -390,13 +392,36 @@ impl Checker<'_> {
             let now = whole(c) || !(in_place.contains(&(c.sector, c.target)) || c.is_unverifiable());
             !c.is_open() && now && !replaced.contains(&c.sector)
         };
-        let all: Vec<BackupCopy> = state.copies.values().filter(counts).cloned().collect();
-        self.report.sectors = all.iter().map(|c| c.sector).collect::<BTreeSet<_>>().len() as u64;
-        let mut opened: Vec<(&BackupCopy, Examined<'_>)> = Vec::new();
-        for c in &all {
-            if self.zone.target(c.target).is_none() {
-                continue; // Said already, once for the target.
+        let mut all: Vec<&BackupCopy> = state.copies.grouped().filter(counts).collect();
+        self.report.sectors = all.chunk_by(|a, b| a.sector == b.sector).count() as u64;
+        // A target that is away was named already.
+        all.retain(|c| self.zone.target(c.target).is_some());
+        self.progress.total.store(self.estimate(&all), Ordering::Relaxed);
+        let by_sector = Vec::from_iter(all.chunk_by(|a, b| a.sector == b.sector));
+        for some in by_sector.chunks(OPEN_MAX) {
+            if self.progress.stop.load(Ordering::Relaxed) {
+                return Err(ZoneError::Interrupted);
             }
+            self.sectors(&some.concat())?;
+        }
+        Ok(())
+    }
+
+    /// The bytes that will be read of these copies. The exact figure replaces it once they are open.
+    fn estimate(&self, copies: &[&BackupCopy]) -> u64 {
+        let len = |c: &&BackupCopy| match self.depth {
+            Depth::Metadata => 0,
+            Depth::Part(percent) => (c.stored_len as f64 * percent / 100.0) as u64,
+            Depth::Everything => c.stored_len,
+        };
+        copies.iter().map(len).sum()
+    }
+
+    /// Checks all copies of some sectors.
+    fn sectors(&mut self, copies: &[&BackupCopy]) -> Result<(), ZoneError> {
+        let opener = self.opener;
+        let mut opened: Vec<(&BackupCopy, Examined<'_>)> = Vec::new();
+        for &c in copies {
             self.report.copies += 1;
             self.report.keyless += u64::from(c.is_keyless() && !opener.has_owner());
             self.progress.current.tell(self.label(c).as_bytes());
@@ -422,35 +447,32 @@ impl Checker<'_> {
                 }
             }
         }
+        self.progress.total.fetch_sub(self.estimate(copies), Ordering::Relaxed);
         self.read(&opened)?;
         for (c, copy) in opened.iter().take_while(|_| !self.progress.stop.load(Ordering::Relaxed)) {
             copy.protect(self.zone, c);
         }
-        let bad: BTreeSet<CopyId> = self.lost.keys().copied().collect();
-        // Copies on a target that is away were not checked.
-        let seen = all.iter().filter(|c| self.zone.target(c.target).is_some()).map(|c| c.id);
-        self.report.whole = seen.filter(|c| !bad.contains(c)).collect();
-        self.weigh(&opened);
+        self.report.whole.extend(copies.iter().map(|c| c.id).filter(|id| !self.lost.contains_key(id)));
+        self.weigh(copies, &opened);
         Ok(())
     }
 
     /// Finds out what of each sector no copy has right.
-    fn weigh(&mut self, opened: &[(&BackupCopy, Examined<'_>)]) {
+    fn weigh(&mut self, copies: &[&BackupCopy], opened: &[(&BackupCopy, Examined<'_>)]) {
         let state = self.zone.state();
-        let damaged = lost::by_sector(state, &self.lost, &self.report.whole);
+        let damaged = lost::by_sector(copies, &self.lost);
         let tables = opened.iter().filter(|(c, _)| damaged.contains_key(&c.sector));
         let tables: HashMap<SectorId, &SeekTable> =
             tables.filter_map(|(c, copy)| Some((c.sector, copy.reader()?.table()))).collect();
-        let (mut reach, mut standing) = (HashMap::new(), BTreeSet::new());
         for (sector, of) in damaged {
             let (number, together) = (self.zone.table().number(sector), of.together());
             // Where no copy has its table right, that is found by reading, as a restore does it.
             let looks = together.needs_table() && !tables.contains_key(&sector) && self.depth == Depth::Everything;
             let found = looks.then(|| self.opener.sector(number).ok()).flatten();
-            reach.insert(number, together.reach(tables.get(&sector).copied().or(found.as_ref().map(|r| r.table()))));
-            standing.extend(of.standing(state.sectors.get(&sector).map_or(0, |s| s.copies_wanted)));
+            self.reach
+                .insert(number, together.reach(tables.get(&sector).copied().or(found.as_ref().map(|r| r.table()))));
+            self.report.standing.extend(of.standing(state.sectors.get(&sector).map_or(0, |s| s.copies_wanted)));
         }
-        (self.reach, self.report.standing) = (reach, standing);
     }
 
     /// A copy, as progress shows it.
@@ -476,7 +498,7 @@ impl Checker<'_> {
             }
         }
         let len = |(i, s): &(usize, u64)| opened.get(*i).map_or(0, |(_, x)| x.len(*s));
-        self.progress.total.store(jobs.iter().map(len).sum(), Ordering::Relaxed);
+        self.progress.total.fetch_add(jobs.iter().map(len).sum(), Ordering::Relaxed);
         let labels: Vec<String> = opened.iter().map(|(c, ..)| self.label(c)).collect();
         // A copy is read ahead from its first job until its last one is done.
         let queue = Mutex::new(jobs.chunk_by(|a, b| a.0 == b.0).flat_map(|some| {
@@ -510,8 +532,8 @@ impl Checker<'_> {
         if self.progress.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
         }
-        self.report.segments_read = jobs.len() as u64;
-        self.report.bytes_read = bytes.into_inner();
+        self.report.segments_read += jobs.len() as u64;
+        self.report.bytes_read += bytes.into_inner();
         let mut by_copy: BTreeMap<usize, Vec<(u64, SectorReadError)>> = BTreeMap::new();
         for (i, s, e) in bad.into_inner() {
             by_copy.entry(i).or_default().push((s, e));

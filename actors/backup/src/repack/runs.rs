@@ -38,7 +38,10 @@ impl Runs {
     pub fn of<'a>(checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Self {
         let mut chains: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>> = BTreeMap::new();
         for (source, chain) in checkpoints.flat_map(Checkpoint::chains) {
-            chains.entry(source).or_default().insert(chain.clone());
+            let known = chains.entry(source).or_default();
+            if !known.contains(chain) {
+                known.insert(chain.clone());
+            }
         }
         let mut out = Self::default();
         for (source, chains) in chains {

@@ -219,7 +219,7 @@ pub(super) fn settle_with(
 ) -> Result<Settled, ZoneError> {
     let mut settled = Settled::default();
     name_rolled_back(zone, misshown, &mut settled)?;
-    let mut given_up: Vec<Work> = Vec::new();
+    let mut given_up: BTreeSet<Work> = BTreeSet::new();
     // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let mut room = Room::of(zone);

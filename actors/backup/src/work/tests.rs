@@ -204,3 +204,29 @@ fn a_check_names_a_target_without_the_owners_key() {
         "{findings:?}"
     );
 }
+
+#[test]
+fn freed_copies_leave_together_and_stored_ones_never() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    published(&mut zone, &mut |_| {});
+    let mut state = zone.state().clone();
+    let target = *state.targets.keys().next().unwrap();
+    let copies = Vec::from_iter(state.copies.values().filter(|c| c.target == target).map(|c| c.id));
+    assert!(zone.propose(Command::RemovedCopies { copies: copies.clone() }).unwrap_err().is_refusal());
+
+    for copy in state.copies.select_mut(|c| c.target == target) {
+        copy.state = zoneward_consensus::model::CopyState::Abandoned;
+        copy.lease = None;
+    }
+    for (level, commands) in [(5, 1), (4, copies.len() as u64)] {
+        state.zone.as_mut().unwrap().feature_level = level;
+        let store = Store::seed(&dir.path().join(level.to_string()), state.clone(), zone.node()).unwrap();
+        let mut zone = Zone::unfinished(zone.home.clone(), store, zone.targets().clone()).unwrap();
+        let before = zone.state().revision;
+        removal::remove(&mut zone, target, &copies, &false.into()).unwrap();
+        assert_eq!(zone.state().revision - before, commands);
+        assert!(zone.state().copies.values().all(|c| c.target != target));
+        assert_eq!(zone.target(target).unwrap().list(zone.keys().alias(target)).unwrap().sectors, []);
+    }
+}

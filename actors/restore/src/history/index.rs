@@ -35,6 +35,7 @@ type Numbers = [u64; 13];
 thread_local! {
     /// Making one takes longer than unpacking a small block: zstd asks the processor for its features each time.
     static UNPACKER: RefCell<zstd::bulk::Decompressor<'static>> = RefCell::default();
+    static PACKER: RefCell<zstd::bulk::Compressor<'static>> = RefCell::default();
 }
 
 pub(super) struct Index {
@@ -85,10 +86,10 @@ impl Index {
         identity: &str,
         lines: impl Iterator<Item = Result<Line, CatalogError>>,
     ) -> Result<Self, CatalogError> {
-        let mut zstd = zstd::bulk::Compressor::new(1)?;
-        let mut pack = |out: &mut Vec<u8>, plain: &[u8]| {
+        PACKER.with_borrow_mut(|zstd| zstd.set_compression_level(1))?;
+        let pack = |out: &mut Vec<u8>, plain: &[u8]| {
             put_number(out, plain.len() as u64);
-            zstd.compress(plain).map(|frame| put_bytes(out, &frame))
+            PACKER.with_borrow_mut(|zstd| zstd.compress(plain)).map(|frame| put_bytes(out, &frame))
         };
         let (mut lines, mut names, mut blocks) = (lines.peekable(), Vec::new(), Vec::new());
         while lines.peek().is_some() {

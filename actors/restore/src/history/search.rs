@@ -1,6 +1,8 @@
 //! Finds entries by a pattern. The file names of a part are searched once, however many checkpoints share it.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+mod series;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
@@ -143,7 +145,7 @@ impl Search<'_> {
         self.enough = limit;
         let parts = &self.history.parts;
         let held = |at: &Moment| self.history.surviving(at.checkpoint);
-        let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
+        let layers = HashSet::<LayerId>::from_iter(checkpoints.iter().flat_map(held).flat_map(|source| source.layers));
         parts.watch.total.store(layers.iter().map(|layer| parts.count(*layer)).sum(), Ordering::Relaxed);
         let (mut all, mut seen, mut spent) = (Vec::new(), HashSet::new(), HashSet::new());
         for (i, at) in checkpoints.iter().enumerate() {
@@ -260,8 +262,8 @@ impl Scanner {
 
     /// Forgets the candidates of all other layers.
     fn keep_only<'a>(&self, sources: impl Iterator<Item = &'a Held>) {
-        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<Vec<_>>(), &mut *self.known.lock());
-        known.found.retain(|(layer, _), _| layers.contains(&layer));
+        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<HashSet<_>>(), &mut *self.known.lock());
+        known.found.retain(|(layer, _), _| layers.contains(layer));
         known.weight = known.found.values().map(|found| found.weight).sum();
     }
 

@@ -270,6 +270,13 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
     let history = world.history();
     let patterns = PATTERNS.map(|p| Excludes::new(&[p.to_owned()], false).unwrap());
     let searches = patterns.clone().map(|p| history.search(p, 1));
+    for search in &searches {
+        let mut in_a_row = Vec::new();
+        let ids = world.state.complete().into_iter().map(|c| c.id);
+        search.each(ids, |item| item, |seq, item| in_a_row.push((seq, item.clone()))).unwrap();
+        let alone = world.state.history().flat_map(|c| search.within(c.id).map(move |item| (c.seq, item.unwrap())));
+        assert_eq!(in_a_row, Vec::from_iter(alone));
+    }
     for c in world.state.complete() {
         let truth = world.truth(c.id);
         let such = |is: &dyn Fn(&Item) -> bool| truth.iter().filter(|item| is(item)).cloned().collect::<Vec<_>>();

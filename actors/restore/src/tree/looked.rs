@@ -49,7 +49,12 @@ struct Unread {
 /// The number of the newest checkpoint up to this one that read a source.
 fn last_read(state: &State, up_to: u64, source: SourceId) -> Option<u64> {
     let read = |c: &&Checkpoint| c.tasks.iter().any(|t| t.source == source && t.state == TaskState::Done);
-    state.checkpoints.values().filter(|c| c.seq <= up_to).filter(read).map(|c| c.seq).max()
+    back_from(state, up_to).find(read).map(|c| c.seq)
+}
+
+/// The complete checkpoints up to this number, the newest first.
+fn back_from(state: &State, up_to: u64) -> impl Iterator<Item = &Checkpoint> {
+    state.checkpoints.before(up_to.saturating_add(1), CheckpointId::default())
 }
 
 impl Unread {
@@ -98,7 +103,7 @@ impl Looked {
     /// Learns from the checkpoints up to this one which of them read it, and when it saw what it could not read the last time:
     /// its catalog holds that as it was then.
     pub fn recall(&mut self, state: &State, (id, up_to): (CheckpointId, u64), source: SourceId) {
-        // Mostly this checkpoint tells all, and the others need not be sorted.
+        // Mostly this checkpoint tells all.
         let this = state.checkpoints.get(&id).filter(|c| c.is_complete());
         let task = this.and_then(|c| c.tasks.iter().find(|t| t.source == source));
         let was_read = task.is_some_and(|t| t.state == TaskState::Done);
@@ -106,9 +111,8 @@ impl Looked {
         if task.is_some_and(|t| t.stats.unread == 0) {
             return;
         }
-        let complete = state.complete();
-        let all = complete.iter().rev().filter(|c| c.seq <= up_to);
-        let mut all = all.filter_map(|c| Some((c.seq, c.tasks.iter().find(|t| t.source == source)?)));
+        let mut all =
+            back_from(state, up_to).filter_map(|c| Some((c.seq, c.tasks.iter().find(|t| t.source == source)?)));
         let Some((_, mut newer)) = all.next() else { return };
         for (seq, task) in all {
             if newer.stats.unread == 0 {

@@ -56,6 +56,7 @@ impl Command {
             Self::ConfirmRetention { .. } => crate::former_rules::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
+            Self::RemovedCopies { .. } => crate::compact::LEVEL,
             Self::Journals { .. } => crate::journals::LEVEL,
             Self::Upgrade { level, .. } => crate::journals::LEVEL.max(*level),
             Self::Mirror { .. } | Self::MoveSources { .. } => mirrors::LEVEL,

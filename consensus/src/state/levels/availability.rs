@@ -205,7 +205,7 @@ impl Now<'_> {
     /// Whether stored content could be restored now.
     fn of_content(&self, before: &[Finding]) -> Vec<Finding> {
         let stored: Vec<_> =
-            by_weight(self.state).into_iter().filter(|s| !self.content.of_source(s.id).versions.is_empty()).collect();
+            by_weight(self.state).into_iter().filter(|s| self.content.of_source(s.id).newest.is_some()).collect();
         let mut found = Vec::new();
         for s in &stored {
             if let Some(away) = self.unreadable(s.id) {
@@ -229,7 +229,7 @@ impl Now<'_> {
     /// If a source's newest content cannot be read in full: a target that would help, or `None` if no target holds it.
     fn unreadable(&self, source: SourceId) -> Option<Option<TargetId>> {
         let held = self.content.of_source(source);
-        let needed = held.versions.first().map(|v| held.needs(v)).unwrap_or_default();
+        let needed = held.newest.as_ref().map(|v| held.needs(v)).unwrap_or_default();
         let staged = |s| {
             let mut holders = self.state.sectors.get(s).into_iter().flat_map(|s| s.staged.keys());
             holders.any(|n| self.alive.contains(n))

@@ -3,12 +3,13 @@
 //! Each layer of a catalog lists the sectors of its own parts, and other sectors that hold content of its entries.
 //! Layers of an old release list only the former. For these, all sectors of the source count.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::Cause;
-use crate::model::{Checkpoint, CopyState, Layer, State, TaskState};
+use crate::model::{CopyState, Layer, State, TaskState};
 
 /// The content of a source in one checkpoint.
 #[derive(Debug)]
@@ -24,8 +25,26 @@ pub struct Version<'a> {
 pub struct Held<'a> {
     state: &'a State,
     source: Option<SourceId>,
-    /// Newest first.
-    pub versions: Vec<Version<'a>>,
+    pub newest: Option<Version<'a>>,
+    /// Newest first. They are listed when the first of them is tried.
+    older: OnceCell<Vec<Version<'a>>>,
+}
+
+/// The versions of a source, newest first.
+fn versions(state: &State, source: Option<SourceId>) -> impl Iterator<Item = Version<'_>> {
+    let tasks =
+        state.history().rev().filter_map(move |c| Some((c.seq, c.tasks.iter().find(|t| Some(t.source) == source)?)));
+    let mut tasks = tasks.peekable();
+    std::iter::from_fn(move || {
+        loop {
+            let (seq, task) = tasks.next()?;
+            let is_repeated = task.state == TaskState::Carried
+                && tasks.peek().is_some_and(|(_, before)| before.as_of_ms == task.as_of_ms);
+            if !is_repeated {
+                return Some(Version { seq, as_of_ms: task.as_of_ms, layers: &task.layers });
+            }
+        }
+    })
 }
 
 fn sectors_of(layer: &Layer) -> impl Iterator<Item = SectorId> {
@@ -33,6 +52,16 @@ fn sectors_of(layer: &Layer) -> impl Iterator<Item = SectorId> {
 }
 
 impl<'a> Held<'a> {
+    fn of(state: &'a State, source: SourceId) -> Self {
+        let source = Some(source);
+        Self { state, source, newest: versions(state, source).next(), older: OnceCell::new() }
+    }
+
+    fn versions(&self) -> impl Iterator<Item = &Version<'a>> {
+        let older = || self.older.get_or_init(|| versions(self.state, self.source).skip(1).collect());
+        self.newest.iter().chain(std::iter::once_with(older).flatten())
+    }
+
     fn layer(&self, id: &LayerId) -> Option<&'a Layer> {
         self.state.layers.get(id).filter(|l| Some(l.source) == self.source)
     }
@@ -62,7 +91,7 @@ impl<'a> Held<'a> {
     ) -> Option<&Version<'a>> {
         let is_broken = |l: &&LayerId| self.layer(l).is_some_and(|l| !sectors_of(l).all(&there));
         let (mut broken, mut all_there) = (None, None);
-        self.versions.iter().filter(|v| fits(v)).find(|v| {
+        self.versions().filter(|v| fits(v)).find(|v| {
             // Neighbours share most of their layers, so the one that ruled out the last version is tried first.
             broken = broken.filter(|l| v.layers.contains(l)).or_else(|| v.layers.iter().find(is_broken).copied());
             broken.is_none() && (self.is_listed(v) || *all_there.get_or_insert_with(|| self.all_sectors().all(&there)))
@@ -72,11 +101,8 @@ impl<'a> Held<'a> {
 
 /// All backups, and where they lie.
 pub struct Content<'a> {
-    /// The checkpoints that can be restored, oldest first.
-    pub complete: Vec<&'a Checkpoint>,
+    state: &'a State,
     held: BTreeMap<SourceId, Held<'a>>,
-    /// Each stored copy's sector and target, sorted.
-    on: Vec<(u128, TargetId)>,
     /// Sectors that hold the newest content of the zone's sources.
     in_use: BTreeSet<SectorId>,
     /// Those, and the system sector that describes them.
@@ -87,26 +113,15 @@ pub struct Content<'a> {
     nothing: Held<'a>,
 }
 
-/// Numbers are compared much faster than bytes.
-fn number(sector: SectorId) -> u128 {
-    u128::from_be_bytes(sector.0)
-}
-
 impl<'a> Content<'a> {
     pub fn of(state: &'a State) -> Self {
-        let stored = state.copies.values().filter(|c| c.is_stored() && state.targets.contains_key(&c.target));
-        let mut on: Vec<_> = stored.map(|c| (number(c.sector), c.target)).collect();
-        on.sort_unstable();
-        on.dedup();
-        let complete = state.complete();
-        let held = held(state, &complete);
-        let newest = state.sources.keys().filter_map(|s| held.get(s));
-        let in_use: BTreeSet<_> = newest.filter_map(|h| h.versions.first().map(|v| h.needs(v))).flatten().collect();
+        let held = BTreeMap::from_iter(state.sources.keys().map(|id| (*id, Held::of(state, *id))));
+        let in_use: BTreeSet<_> = held.values().filter_map(|h| Some(h.needs(h.newest.as_ref()?))).flatten().collect();
         let needed = in_use.iter().copied().chain(crate::plan::newest_system(state).map(|s| s.id)).collect();
-        let systems = state.sectors.values().filter(|s| s.system && s.is_sealed());
+        let systems = state.sectors.unsettled().filter(|s| s.system && s.is_sealed());
         let systems = systems.filter_map(|s| Some((s.id, state.checkpoints.get(&s.checkpoint)?.seq))).collect();
-        let nothing = Held { state, source: None, versions: Vec::new() };
-        Self { complete, held, on, in_use, needed, systems, nothing }
+        let nothing = Held { state, source: None, newest: None, older: Vec::new().into() };
+        Self { state, held, in_use, needed, systems, nothing }
     }
 
     pub fn of_source(&self, source: SourceId) -> &Held<'a> {
@@ -115,9 +130,8 @@ impl<'a> Content<'a> {
 
     /// The targets that hold a copy of a sector.
     pub fn targets_of(&self, sector: SectorId) -> impl Iterator<Item = TargetId> {
-        let sector = number(sector);
-        let from = self.on.iter().skip(self.on.partition_point(|(s, _)| *s < sector));
-        from.take_while(move |(s, _)| *s == sector).map(|(_, target)| *target)
+        let copies = self.state.copies.of(sector).filter(|c| c.is_stored());
+        self.state.targets.keys().copied().filter(move |target| copies.clone().any(|c| c.target == *target))
     }
 
     /// The targets that hold a copy of a sector and are to keep it.
@@ -158,16 +172,17 @@ impl<'a> Content<'a> {
     /// Copies in use whose audit is long overdue.
     pub fn unaudited(&self, state: &State, now_ms: u64) -> Option<Cause> {
         let long_ms = 2 * u64::from(state.policy.audits.every_s) * 1000;
-        let old = state.copies.values().filter(|c| c.is_stored() && now_ms.saturating_sub(c.proved_ms()) > long_ms);
+        let copies = self.needed.iter().flat_map(|sector| state.copies.of(*sector));
+        let old = copies.filter(|c| c.is_stored() && now_ms.saturating_sub(c.proved_ms()) > long_ms);
         let excused: Vec<_> = state.targets.values().filter(|t| state.is_excused(t, now_ms)).map(|t| t.id).collect();
-        let old: Vec<_> = old.filter(|c| self.needed.contains(&c.sector) && !excused.contains(&c.target)).collect();
+        let old: Vec<_> = old.filter(|c| !excused.contains(&c.target)).collect();
         let oldest = old.iter().min_by_key(|c| (c.proved_ms(), c.id))?;
         Some(Cause::Unaudited { copies: old.len() as u64, target: super::target_name(state, oldest.target) })
     }
 
     /// Counts copies that are damaged or lost and not replaced, on their target or elsewhere, and lists their targets.
     pub fn damaged(&self, state: &State) -> (u64, BTreeSet<TargetId>) {
-        let bad = state.copies.values().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost));
+        let bad = state.copies.unsettled().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost));
         let open = bad.filter(|c| self.needed.contains(&c.sector)).filter(|c| {
             let wanted = state.sectors.get(&c.sector).map_or(0, |s| usize::from(s.copies_wanted));
             self.targets_of(c.sector).all(|t| t != c.target) && self.targets_of(c.sector).count() < wanted
@@ -179,10 +194,13 @@ impl<'a> Content<'a> {
 
     /// Counts sectors without any copy that hold only older content, or content of removed sources.
     pub fn damaged_before(&self, state: &State) -> u64 {
-        let all = state.layers.values().filter(|l| self.held.contains_key(&l.source)).flat_map(sectors_of);
-        let gone: BTreeSet<SectorId> =
-            all.filter(|s| self.targets_of(*s).next().is_none() && !self.in_use.contains(s)).collect();
-        gone.len() as u64
+        let gone = &state.gone() - &self.in_use;
+        if gone.is_empty() {
+            return 0;
+        }
+        let stored = BTreeSet::from_iter(state.history().flat_map(|c| &c.tasks).map(|task| task.source));
+        let named = state.layers.values().filter(|l| stored.contains(&l.source)).flat_map(sectors_of);
+        BTreeSet::from_iter(named.filter(|sector| gone.contains(sector))).len() as u64
     }
 
     /// The newest checkpoint whose system data lies on these targets.
@@ -190,21 +208,6 @@ impl<'a> Content<'a> {
         let there = self.systems.iter().filter(|(sector, _)| self.targets_of(*sector).any(&target));
         there.map(|(_, seq)| *seq).max().unwrap_or(0)
     }
-}
-
-fn held<'a>(state: &'a State, complete: &[&'a Checkpoint]) -> BTreeMap<SourceId, Held<'a>> {
-    let mut all = BTreeMap::new();
-    for c in complete {
-        for t in &c.tasks {
-            let held = all.entry(t.source).or_insert(Held { state, source: Some(t.source), versions: Vec::new() });
-            // A source that was taken over from an earlier checkpoint has no new version here.
-            if !held.versions.last().is_some_and(|v| v.as_of_ms == t.as_of_ms && t.state == TaskState::Carried) {
-                held.versions.push(Version { seq: c.seq, as_of_ms: t.as_of_ms, layers: &t.layers });
-            }
-        }
-    }
-    all.values_mut().for_each(|h| h.versions.reverse());
-    all
 }
 
 #[cfg(test)]
@@ -233,8 +236,21 @@ mod tests {
     }
 
     fn held_of<'a>(state: &'a State, chains: &'a [Vec<LayerId>]) -> Held<'a> {
-        let versions = chains.iter().zip(0..).map(|(layers, seq)| Version { seq, as_of_ms: 0, layers }).collect();
-        Held { state, source: Some(SOURCE), versions }
+        let mut versions = chains.iter().zip(0..).map(|(layers, seq)| Version { seq, as_of_ms: 0, layers });
+        Held { state, source: Some(SOURCE), newest: versions.next(), older: Vec::from_iter(versions).into() }
+    }
+
+    #[test]
+    fn older_versions_are_listed_only_if_the_newest_does_not_answer() {
+        use crate::samples as s;
+        let mut state = s::state_after(&s::begin());
+        for n in 1..=3 {
+            s::all_done(&mut state, &s::backup(n, crate::model::CheckpointKind::Full, 1, true));
+        }
+        let held = Held::of(&state, s::source(1));
+        assert_eq!(held.newest_of(|_| true, |_| true).unwrap().seq, 3);
+        assert!(held.older.get().is_none());
+        assert_eq!(held.newest_of(|_| true, |v| v.seq < 3).unwrap().seq, 2);
     }
 
     proptest! {
@@ -247,7 +263,7 @@ mod tests {
         ) {
             let state = state_of(layers.into_iter());
             let (held, there) = (held_of(&state, &chains), |s: SectorId| !lost.contains(&s.0[0]));
-            let first = held.versions.iter().find(|v| v.seq >= from && held.needs(v).into_iter().all(there));
+            let first = held.versions().find(|v| v.seq >= from && held.needs(v).into_iter().all(there));
             prop_assert_eq!(held.newest_of(there, |v| v.seq >= from).map(|v| v.seq), first.map(|v| v.seq));
         }
     }

@@ -112,7 +112,7 @@ impl<'a> World<'a> {
 
     /// The name of the target among these that holds most of a source's newest content.
     fn holder(&self, held: &Held, among: &BTreeSet<TargetId>) -> Option<String> {
-        let sectors = held.needs(held.versions.first()?);
+        let sectors = held.needs(held.newest.as_ref()?);
         let holds = |t: &&TargetId| sectors.iter().filter(|s| self.content.targets_of(**s).any(|x| x == **t)).count();
         among.iter().max_by_key(holds).map(|t| target_name(self.state, *t))
     }
@@ -173,7 +173,7 @@ impl<'a> World<'a> {
         let taken = |sector| {
             self.content.targets_of(sector).filter(|t| is_taken(t) && self.state.is_chosen(&s.targets, *t)).count()
         };
-        let lacking = held.needs(held.versions.first()?).into_iter();
+        let lacking = held.needs(held.newest.as_ref()?).into_iter();
         let lacking = lacking.filter(|sector| self.content.targets_of(*sector).all(|t| is_taken(&t)));
         let copies = u8::try_from(lacking.map(taken).max().unwrap_or(0) + 1).ok().filter(|n| *n <= COPIES_MAX)?;
         Some(if copies <= self.state.copies_wanted(s) { Spare::NextBackup } else { Spare::Copies(copies) })
@@ -182,7 +182,7 @@ impl<'a> World<'a> {
     /// Findings of the last backup: paths that it could not read, and sources that it left out.
     fn of_last_backup(&self, s: &Source) -> Vec<Finding> {
         let mut found = Vec::new();
-        let newest = self.content.complete.iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == s.id));
+        let newest = self.state.history().rev().find_map(|c| c.tasks.iter().find(|t| t.source == s.id));
         if let Some(t) = newest.filter(|t| t.stats.unread > 0) {
             let first = t.warnings.first().cloned().unwrap_or_default();
             // A few unreadable paths do not make the zone unsafe. They are reported, with the first one's name.
@@ -207,7 +207,7 @@ impl<'a> World<'a> {
         if is_gone(self.state, s) {
             return (Original::Gone, None);
         }
-        for c in self.content.complete.iter().rev() {
+        for c in self.state.history().rev() {
             let refused = c.refused.iter().find(|r| r.source == s.id);
             if let Some(r) = refused.filter(|r| !r.was_away() && !r.was_asleep(s)) {
                 return (
@@ -227,7 +227,12 @@ impl<'a> World<'a> {
         let left = |t: TargetId| !loss.targets.contains(&t) && !self.void.contains(&t);
         let told = if loss.state { self.content.told_by(left) } else { u64::MAX };
         let there = |sector| self.content.targets_of(sector).any(left);
-        let Some(newest) = held.versions.first() else { return Cost::Everything };
+        let Some(newest) = held.newest.as_ref() else { return Cost::Everything };
+        // Without this, a zone with one target would try every backup that it ever made.
+        let has_target = self.state.targets.keys().copied().any(left);
+        if told == 0 || (!has_target && !held.needs(newest).is_empty()) {
+            return Cost::Everything;
+        }
         let Some(v) = held.newest_of(there, |v| v.seq <= told) else { return Cost::Everything };
         let known_whole = v.seq == newest.seq && self.seen.unsaved.get(&s.id) == Some(&0);
         // A source that is gone does not change any more.
@@ -247,14 +252,14 @@ impl<'a> World<'a> {
         let own = cost(&Loss::default());
         if original == Original::Gone {
             // The newest content cannot come back.
-            if own != Cost::Little || held.versions.first().is_none_or(|v| !self.is_whole(held, v)) {
+            if own != Cost::Little || held.newest.as_ref().is_none_or(|v| !self.is_whole(held, v)) {
                 let cause = Cause::Lost { source: about(self.state, s) };
                 return (Some(Finding { number: 6, cause }), own == Cost::Everything);
             }
         } else if let Some(number) = of_disk(own, s) {
             // The source's own disk may fail.
             return found(if self.is_spread(s) { 3 } else { number }, self.why_own(s, held, own));
-        } else if held.versions.first().is_some_and(|v| !self.is_whole(held, v)) {
+        } else if held.newest.as_ref().is_some_and(|v| !self.is_whole(held, v)) {
             // The last whole version is less than a day old, but no later backup will repair this by itself.
             return found(3, Cause::StoredInPart { source: about(self.state, s) });
         }
@@ -333,7 +338,7 @@ impl<'a> World<'a> {
     /// Why losing the source's own disk would cost too much.
     fn why_own(&self, s: &Source, held: &Held, cost: Cost) -> Cause {
         let source = about(self.state, s);
-        match (held.versions.first(), cost) {
+        match (held.newest.as_ref(), cost) {
             (None, _) => Cause::NeverStored { source },
             (Some(newest), Cost::Changes(age_ms)) if self.is_whole(held, newest) => Cause::Stale { source, age_ms },
             _ => Cause::StoredInPart { source },

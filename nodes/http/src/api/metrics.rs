@@ -225,15 +225,15 @@ impl Figures<'_> {
 
     fn of_sources(&self) -> BTreeMap<&'static str, Samples> {
         let state = self.state;
-        let (complete, stored) = (state.complete(), super::views::Stored::of(state));
+        let stored = super::views::Stored::of(state);
         let mut all: BTreeMap<&'static str, Samples> = BTreeMap::new();
         for (id, name) in source_names(state) {
             let labels = label("source", &name);
             let mut put = |metric, value: Option<f64>| {
                 all.entry(metric).or_default().extend(value.map(|v| (labels.clone(), v)));
             };
-            let newest = complete.iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == id));
-            let success = complete.iter().rev().find_map(|c| looked_at(c, id)).map(|s| f64::from(u8::from(s)));
+            let newest = state.history().rev().find_map(|c| c.tasks.iter().find(|t| t.source == id));
+            let success = state.history().rev().find_map(|c| looked_at(c, id)).map(|s| f64::from(u8::from(s)));
             put("zoneward_last_checkpoint_timestamp_seconds", newest.map(|t| t.as_of_ms as f64 / 1000.0));
             put("zoneward_last_checkpoint_success", success);
             put("zoneward_source_bytes", newest.map(|t| t.stats.bytes as f64));

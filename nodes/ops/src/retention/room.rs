@@ -15,7 +15,7 @@ const RECENT: usize = 5;
 
 /// Lines for `status`. None if the zone has rules.
 pub fn lines(state: &State, outlooks: &BTreeMap<TargetId, Outlook>) -> Vec<String> {
-    if state.policy.retention.is_some() || state.complete().is_empty() {
+    if state.policy.retention.is_some() || state.newest().is_none() {
         return Vec::new();
     }
     let targets = state.usable_targets().filter_map(|t| Some(line(t, outlooks.get(&t.id)?, usual_len(state, t.id))));
@@ -49,11 +49,9 @@ fn line(target: &Target, outlook: &Outlook, usual_len: Option<u64>) -> String {
 
 /// The mean bytes that a recent backup put on a target. The first backup is no measure.
 fn usual_len(state: &State, target: TargetId) -> Option<u64> {
-    let backups = state.complete().into_iter().filter(|c| c.rewrite.is_none()).skip(1);
-    let mut recent: Vec<_> = backups.map(|c| c.id).collect();
-    recent.reverse();
-    recent.truncate(RECENT);
-    let is_recent = |id| state.sectors.get(id).is_some_and(|s| recent.contains(&s.checkpoint));
-    let copies = state.copies.values().filter(|c| c.target == target && c.is_stored() && is_recent(&c.sector));
+    let mut recent = Vec::from_iter(state.history().rev().filter(|c| c.rewrite.is_none()).take(RECENT + 1));
+    recent.pop();
+    let sectors = recent.iter().flat_map(|c| state.sectors.of(c.id));
+    let copies = sectors.flat_map(|s| state.copies.of(s.id)).filter(|c| c.target == target && c.is_stored());
     copies.map(|c| c.stored_len).sum::<u64>().checked_div(recent.len() as u64)
 }

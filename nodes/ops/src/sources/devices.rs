@@ -29,7 +29,11 @@ pub fn device_and_path<'t>(state: &State, text: &'t [u8]) -> (Option<NodeId>, &'
 /// The sources that these checkpoints hold.
 pub fn held<'s>(state: &'s State, checkpoints: &[CheckpointId]) -> Vec<&'s Source> {
     let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
-    tasks.filter(|t| !t.layers.is_empty()).filter_map(|t| state.source_ever(t.source)).collect()
+    let mut seen = std::collections::BTreeSet::new();
+    tasks
+        .filter(|t| !t.layers.is_empty() && seen.insert(t.source))
+        .filter_map(|t| state.source_ever(t.source))
+        .collect()
 }
 
 /// Names for a message.

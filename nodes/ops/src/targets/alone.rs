@@ -55,7 +55,7 @@ pub fn older_keys(zone: &Zone) -> Vec<String> {
 pub fn line(state: &State, target: &Target, is_away: bool) -> Option<String> {
     let found = alone(state, target);
     let (name, lacks) = (&target.name, lacking(state, &found));
-    let is_prune = |seq| state.checkpoints.values().any(|c| c.seq == seq && c.is_prune());
+    let is_prune = |seq| state.checkpoints.of(seq).any(Checkpoint::is_prune);
     let is_outdated =
         is_away && state.copies.values().any(|c| c.target == target.id && c.unneeded.is_some_and(is_prune));
     let said = match found.as_of {

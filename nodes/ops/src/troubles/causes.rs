@@ -160,7 +160,7 @@ fn is_cut(state: &State, source: &Source) -> bool {
 /// The start of the first backup that tried a source after its last complete one.
 fn incomplete_since(state: &State, source: &Source) -> Option<u64> {
     let mut since = None;
-    for c in state.complete().into_iter().rev() {
+    for c in state.history().rev() {
         let done = c.tasks.iter().find(|t| t.source == source.id && t.state == TaskState::Done);
         if done.is_some_and(|t| t.stats.unread == 0) {
             break;

@@ -278,13 +278,12 @@ impl Sight<'_> {
             all.push(self.on_source(s.id, kind).since(backed_up + OVERDUE_MS));
         }
 
-        let complete = self.state.checkpoints.values().filter(|c| c.is_complete());
-        let tasks = complete.flat_map(|c| c.tasks.iter().map(move |t| (c.seq, t)));
-        let reads = tasks.filter(|(_, t)| t.source == s.id && t.state == TaskState::Done);
-        let Some((_, last)) = reads.clone().max_by_key(|(seq, _)| *seq) else { return };
+        let tasks = || self.state.history().rev().flat_map(|c| &c.tasks);
+        let reads = || tasks().filter(|t| t.source == s.id && t.state == TaskState::Done);
+        let Some(last) = reads().next() else { return };
         // A side backup leaves the source's own record as it is.
-        let fed_ms = reads.filter(|(_, t)| t.stats.is_fed).map(|(_, t)| t.as_of_ms).max().max(s.fed_ms);
-        if let Some((every_s, fed_ms)) = s.expect_every_s.zip(fed_ms)
+        if let Some(every_s) = s.expect_every_s
+            && let Some(fed_ms) = reads().filter(|t| t.stats.is_fed).map(|t| t.as_of_ms).max().max(s.fed_ms)
             && last.as_of_ms.saturating_sub(fed_ms) > u64::from(every_s) * 1000
             && !last.stats.is_cut
         {

@@ -9,7 +9,7 @@ use zoneward_restore::history::{History, Item, Pick, Sought};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::{changed_at, matches};
+use super::changed_at;
 use crate::columns::{left, listed, right, word};
 use crate::commands::threads;
 use crate::output::Out;
@@ -36,17 +36,14 @@ pub fn by_file(
     let search = history.search(sought, threads());
     let mut rows = BTreeMap::<Vec<u8>, Row>::new();
     let mut has_more = false;
-    let mut failed = None;
-    for hit in matches(&search, chosen) {
-        match hit {
-            Ok((seq, item)) => drop(rows.insert(item.name.clone(), Row { seq: Some(seq), item })),
-            Err(e) => {
-                failed = Some(e);
-                break;
-            }
-        }
-        has_more |= rows.len() > ROWS_MAX && rows.pop_last().is_some();
-    }
+    let searched = search.each(
+        chosen.iter().map(|(id, _)| *id),
+        |item| item,
+        |seq, item| {
+            rows.insert(item.name.clone(), Row { seq: Some(seq), item: item.clone() });
+            has_more |= rows.len() > ROWS_MAX && rows.pop_last().is_some();
+        },
+    );
     for (name, save) in saves {
         let is_later = rows.get(&name).and_then(|row| row.seq).is_none_or(|seq| save.is_after(seq));
         rows.extend(save.item.filter(|_| is_later).map(|item| (name, Row { seq: None, item })));
@@ -73,9 +70,7 @@ pub fn by_file(
     if has_more {
         out.say(format!("these are the first {ROWS_MAX} names. A pipe gets all, as with | less"));
     }
-    if let Some(e) = failed {
-        return Err(e.into());
-    }
+    searched?;
     if let Some(Row { seq, item }) = rows.values().find(|row| row.item.meta.kind != Kind::Dir) {
         // With `--checkpoint`, the file alone would mean another version.
         let on = seq.filter(|_| chosen.len() == 1).map(|seq| format!("{seq}:")).unwrap_or_default();

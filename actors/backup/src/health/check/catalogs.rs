@@ -5,13 +5,17 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use zoneward_sectors::catalog::{Line, Merge};
 use zoneward_sectors::entry::{Extent, Kind};
 use zoneward_sectors::extents::Extents;
 use zoneward_sectors::homes::Finder;
+use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sources::database::log_archive::layout::Layout;
+use zoneward_zone::catalogs::{Catalogs, CatalogsError, LayerLines};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::absolute;
 
@@ -20,6 +24,36 @@ use super::{Checker, DamagedFile};
 
 /// Files named at most.
 const FILES_MAX: usize = 1000;
+/// Bytes of a layer that stays in memory for the next chain.
+const KEPT_LEN_MAX: u64 = 1 << 20;
+const KEPT_MAX: usize = 32;
+
+/// The lines of the last chain's short layers. Sorted chains mostly differ in their last layer, so each is read once.
+#[derive(Default)]
+struct KeptLayers(HashMap<LayerId, Arc<[Line]>>);
+
+impl KeptLayers {
+    fn entries(&mut self, catalogs: Catalogs<'_>, chain: &[LayerId]) -> Result<Merge, CatalogsError> {
+        self.0.retain(|id, _| chain.contains(id));
+        let mut all: Vec<LayerLines> = Vec::new();
+        for id in chain {
+            let layer = catalogs.state.layers.get(id).ok_or(CatalogsError::UnknownLayer(*id))?;
+            let read = || catalogs.parts(layer, (0..layer.parts.len()).collect(), None);
+            let is_short = layer.parts.iter().map(|part| part.length).sum::<u64>() <= KEPT_LEN_MAX;
+            if is_short && self.0.len() < KEPT_MAX && !self.0.contains_key(id) {
+                // A faulty layer is read again below: the entries before its fault count.
+                if let Ok(lines) = read().collect::<Result<_, _>>() {
+                    self.0.insert(*id, lines);
+                }
+            }
+            match self.0.get(id).cloned() {
+                Some(lines) => all.push(Box::new((0..lines.len()).map(move |i| Ok(lines[i].clone())))),
+                None => all.push(read()),
+            }
+        }
+        Ok(Merge::new(all)?)
+    }
+}
 
 impl Checker<'_> {
     /// Every catalog of every checkpoint that counts must be readable, and its extents must lie inside known sectors.
@@ -34,26 +68,27 @@ impl Checker<'_> {
             .filter(|s| s.is_sealed())
             .map(|s| (self.zone.table().number(s.id), s.tar_len))
             .collect();
-        let mut chains: BTreeMap<(zoneward_sectors::ids::SourceId, Vec<_>), Vec<u64>> = BTreeMap::new();
+        let mut chains: BTreeMap<(SourceId, &Vec<LayerId>), Vec<u64>> = BTreeMap::new();
         let state = self.zone.state();
         let gone = state.gone();
-        for c in state.checkpoints.values().filter(|c| c.is_complete()) {
+        for c in state.history() {
             for (source, chain) in c.chains() {
                 // To forget a backup is the way out of its loss.
-                let is_given_up = c.forgotten.is_some() && !state.needed_by(chain).0.is_disjoint(&gone);
+                let is_given_up =
+                    c.forgotten.is_some() && !gone.is_empty() && !state.needed_by(chain).0.is_disjoint(&gone);
                 if !is_given_up {
-                    chains.entry((source, chain.clone())).or_default().push(c.seq);
+                    chains.entry((source, chain)).or_default().push(c.seq);
                 }
             }
         }
         let kits = zoneward_zone::home::kits::noted(self.zone.home.dir())?;
-        for ((source, layers), mut seqs) in chains {
-            seqs.sort_unstable();
+        let mut kept = KeptLayers::default();
+        for ((source, layers), seqs) in chains {
             if self.progress.stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted);
             }
             // A write-only catalog is checked only with the owner's key.
-            if !catalogs.are_open(&layers) {
+            if !catalogs.are_open(layers) {
                 self.report.closed_catalogs += 1;
                 continue;
             }
@@ -64,7 +99,7 @@ impl Checker<'_> {
                 .source_ever(source)
                 .map(|s| self.zone.state().name_on(self.zone.node(), s))
                 .unwrap_or_default();
-            let entries = match catalogs.entries(&layers) {
+            let entries = match kept.entries(catalogs, layers) {
                 Ok(e) => e,
                 Err(e) => {
                     self.unreadable_catalog(&seqs, &e.into());

@@ -126,7 +126,7 @@ pub(super) fn without_copy(state: &State, seen: impl Iterator<Item = CopyId>) ->
         gone.remove(&copy.sector);
     }
     let mut all: BTreeMap<SectorId, Vec<u64>> = BTreeMap::new();
-    for checkpoint in state.complete().into_iter().filter(|c| c.forgotten.is_none() && !gone.is_empty()) {
+    for checkpoint in state.history().filter(|c| c.forgotten.is_none() && !gone.is_empty()) {
         let needed = state.needed_by(checkpoint.chains().flat_map(|(_, chain)| chain)).0;
         needed.intersection(&gone).for_each(|sector| all.entry(*sector).or_default().push(checkpoint.seq));
     }
@@ -180,17 +180,16 @@ pub(super) struct Damaged<'a> {
     is_one_whole: bool,
 }
 
-/// All of them, by sector.
+/// Those among the copies that were looked at, by sector.
 pub(super) fn by_sector<'a>(
-    state: &'a State,
+    copies: &[&'a BackupCopy],
     lost: &'a BTreeMap<CopyId, Lost>,
-    whole: &[CopyId],
 ) -> BTreeMap<SectorId, Damaged<'a>> {
     let mut out: BTreeMap<SectorId, Damaged<'a>> = BTreeMap::new();
-    for (c, l) in lost.iter().filter_map(|(copy, l)| Some((state.copies.get(copy)?, l))) {
+    for (c, l) in copies.iter().filter_map(|c| Some((*c, lost.get(&c.id)?))) {
         out.entry(c.sector).or_default().copies.push((c, l));
     }
-    for c in whole.iter().filter_map(|copy| state.copies.get(copy)) {
+    for c in copies.iter().filter(|c| !lost.contains_key(&c.id)) {
         out.entry(c.sector).and_modify(|d| d.is_one_whole = true);
     }
     out

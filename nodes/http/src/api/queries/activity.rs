@@ -356,7 +356,7 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
         keeping: c.is_complete().then(|| Keeping {
             is_pinned: c.tags.contains(UNDELETED),
             is_forgotten: c.forgotten.is_some(),
-            is_newest: state.complete().last().is_some_and(|newest| newest.id == c.id),
+            is_newest: state.newest().is_some_and(|newest| newest.id == c.id),
             tags: c.tags.iter().filter(|tag| *tag != UNDELETED).cloned().collect(),
             grace_s: state.policy.grace_s,
         }),

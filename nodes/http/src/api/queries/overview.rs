@@ -97,7 +97,7 @@ impl BacklogView {
         use zoneward_actors::roles::health_checker::backlog::OVERDUE_MS;
         let (mut view, mut oldest, now) = (Self::default(), None, zoneward_zone::clock::now_ms());
         for source in state.sources.values() {
-            let mut tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);
+            let mut tasks = state.history().rev().flat_map(|c| &c.tasks);
             view.never_stored += u64::from(!tasks.any(|task| task.source == source.id));
             let backed_up = backed_up_ms(state, source);
             oldest = Some(backed_up.min(oldest.unwrap_or(u64::MAX)));

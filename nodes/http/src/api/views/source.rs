@@ -1,12 +1,12 @@
 //! A source as clients see it, with what its backups say of it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::scheduler::calendar;
 use zoneward_consensus::edit_check;
-use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
+use zoneward_consensus::model::{RefusedSource, Source, State, TaskState};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::workloads::Workload;
 use zoneward_ops::mirrors::{MirrorView, MoveView};
@@ -14,7 +14,7 @@ use zoneward_ops::moments::coverage::CoverageView;
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_ops::workloads::DrillView;
-use zoneward_sectors::ids::{SectorId, SourceId};
+use zoneward_sectors::ids::SourceId;
 use zoneward_zone::clock::now_ms;
 
 use crate::api::Api;
@@ -187,35 +187,30 @@ struct Newest {
 }
 
 impl Stored {
-    /// Of all sources, in one pass over the checkpoints and one over the copies.
+    /// Of all sources. Each goes back to its last reading only.
     pub fn of(state: &State) -> BTreeMap<SourceId, Self> {
-        let mut ended: Vec<_> = state.checkpoints.values().filter(|c| !c.is_running()).map(|c| (c.seq, c)).collect();
-        ended.sort_unstable_by_key(|(seq, _)| *seq);
-        let (mut all, mut newest) = (BTreeMap::<SourceId, Self>::new(), BTreeMap::<SourceId, &Task>::new());
-        for (_, c) in ended {
-            for t in c.tasks.iter().filter(|t| c.is_complete() && !t.layers.is_empty()) {
-                newest.insert(t.source, t);
+        let mut refusing =
+            Vec::from_iter(state.checkpoints.values().filter(|c| !c.refused.is_empty() && !c.is_running()));
+        refusing.sort_unstable_by_key(|c| c.seq);
+        let mut all = BTreeMap::new();
+        for &id in state.sources.keys() {
+            let tasks = || state.history().rev().filter_map(|c| Some((c, c.tasks.iter().find(|t| t.source == id)?)));
+            let readers = || tasks().filter(|(_, t)| t.state == TaskState::Done).map(|(c, _)| c);
+            let mut of = Self { read_by: readers().next().map(|c| c.seq), ..Self::default() };
+            if let Some((_, t)) = tasks().find(|(_, t)| !t.layers.is_empty()) {
+                let copies = |sector| state.copies.of(sector).filter(|c| c.is_stored()).count() as u64;
+                of.newest = Some(Newest { as_of_ms: t.as_of_ms, bytes: t.stats.bytes, files: t.stats.files });
+                of.copies = state.needed_by(&t.layers).0.into_iter().map(copies).min();
             }
-            for t in c.tasks.iter().filter(|t| c.is_complete() && t.state == TaskState::Done) {
-                let of = all.entry(t.source).or_default();
-                of.read_by = Some(c.seq);
-                // A synthetic checkpoint reads no source.
-                of.refused.take_if(|_| c.rewrite.is_none());
+            // A synthetic checkpoint reads no source.
+            let read_seq = readers().find(|c| c.rewrite.is_none()).map_or(0, |c| c.seq);
+            for c in &refusing[refusing.partition_point(|c| c.seq < read_seq)..] {
+                for r in c.refused.iter().filter(|r| r.source == id && !r.was_away()) {
+                    let since_ms = of.refused.as_ref().map_or(c.started_ms, |(since_ms, _)| *since_ms);
+                    of.refused = Some((since_ms, r.clone()));
+                }
             }
-            for r in c.refused.iter().filter(|r| !r.was_away()) {
-                let refused = &mut all.entry(r.source).or_default().refused;
-                *refused = Some((refused.as_ref().map_or(c.started_ms, |(since_ms, _)| *since_ms), r.clone()));
-            }
-        }
-        let needed = state.needed_by(newest.values().flat_map(|t| &t.layers)).0;
-        let mut copies: HashMap<SectorId, u64> = needed.into_iter().map(|sector| (sector, 0)).collect();
-        for c in state.copies.values().filter(|c| c.is_stored()) {
-            copies.entry(c.sector).and_modify(|n| *n += 1);
-        }
-        for (id, t) in newest {
-            let of = all.entry(id).or_default();
-            of.newest = Some(Newest { as_of_ms: t.as_of_ms, bytes: t.stats.bytes, files: t.stats.files });
-            of.copies = state.needed_by(&t.layers).0.iter().map(|s| copies.get(s).copied().unwrap_or(0)).min();
+            all.insert(id, of);
         }
         all
     }

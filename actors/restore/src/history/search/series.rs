@@ -1,0 +1,133 @@
+//! Searches many checkpoints in a row. A backup changes few sources, so the matches in the others are told again
+//! from memory.
+
+use zoneward_consensus::model::{Checkpoint, Task, TaskState};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::errors::ZoneError;
+
+use super::Search;
+use crate::Held;
+use crate::history::{Item, or_error};
+use crate::tree::{Branch, Extracted, branches};
+
+/// Matches that are remembered. A branch with more than its share is searched in each checkpoint.
+const MATCHES_MAX: usize = if cfg!(test) { 8 } else { 50_000 };
+
+/// The sources of a branch, and their matches if those are known.
+struct Searched<T> {
+    sources: Vec<Held>,
+    matches: Option<Vec<T>>,
+}
+
+fn task_of<'a>(checkpoint: &'a Checkpoint, held: &Held) -> Option<&'a Task> {
+    checkpoint.tasks.iter().find(|task| task.source == held.source)
+}
+
+impl<T> Searched<T> {
+    /// Goes on to a checkpoint with the same sources. True if a layer is no longer used.
+    fn advance(&mut self, before: &Checkpoint, now: &Checkpoint) -> bool {
+        let is_nested = self.sources.len() > 1;
+        let mut drops_layer = false;
+        for held in &mut self.sources {
+            let Some(task) = task_of(now, held) else { continue };
+            if held.layers != task.layers {
+                drops_layer |= !task.layers.starts_with(&held.layers);
+                held.layers.clone_from(&task.layers);
+                self.matches = None;
+            }
+            // Among nested sources, the time of a reading counts too.
+            let is_carried = |old: &Task| task.state == TaskState::Carried && old.content == task.content;
+            if is_nested && !task_of(before, held).is_some_and(is_carried) {
+                self.matches = None;
+            }
+        }
+        drops_layer
+    }
+}
+
+impl Search<'_> {
+    /// Tells the matches of each checkpoint with its number, as [`Self::within`] finds them and in the form that
+    /// `shape` gives them. A source that cannot be read does not hide the others: the first failure comes at the end.
+    pub fn each<T>(
+        &self,
+        checkpoints: impl IntoIterator<Item = CheckpointId>,
+        shape: impl Fn(Item) -> T,
+        mut tell: impl FnMut(u64, &T),
+    ) -> Result<(), ZoneError> {
+        let state = self.history.state();
+        let mut all: Vec<Searched<T>> = Vec::new();
+        let mut last = None;
+        let mut failure = None;
+        for checkpoint in checkpoints.into_iter().filter_map(|id| state.checkpoints.get(&id)) {
+            self.advance(&mut all, last.replace(checkpoint), checkpoint);
+            let share = MATCHES_MAX / all.len().max(1);
+            for searched in &mut all {
+                match self.tell_branch(searched, checkpoint, share, &shape, &mut tell) {
+                    Ok(()) => {}
+                    Err(e @ (ZoneError::Interrupted | ZoneError::OwnerOnly(_))) => return Err(e),
+                    Err(e) => failure = failure.or(Some(e)),
+                }
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn branches_of(&self, checkpoint: &Checkpoint, sources: Vec<Held>) -> Vec<Branch> {
+        branches(self.history.state(), checkpoint.id, sources.into_iter().map(Extracted::by_name).collect())
+    }
+
+    fn advance<T>(&self, all: &mut Vec<Searched<T>>, before: Option<&Checkpoint>, now: &Checkpoint) {
+        let known = || all.iter().flat_map(|searched| &searched.sources);
+        let filled = || now.tasks.iter().filter(|task| !task.layers.is_empty());
+        let goes_on =
+            |task: &Task| known().any(|held| held.source == task.source) && !self.history.parts.are_lost(&task.layers);
+        let has_same_sources = known().count() == filled().count() && filled().all(goes_on);
+        let mut drops_layer = false;
+        match before {
+            Some(before) if has_same_sources => {
+                for searched in all.iter_mut() {
+                    drops_layer |= searched.advance(before, now);
+                }
+            }
+            _ => {
+                let unknown =
+                    |branch: &Branch| Searched { sources: branch.sources().cloned().collect(), matches: None };
+                *all = self.branches_of(now, self.history.surviving(now.id)).iter().map(unknown).collect();
+                drops_layer = true;
+            }
+        }
+        if drops_layer {
+            self.scanner.keep_only(all.iter().flat_map(|searched| &searched.sources));
+        }
+    }
+
+    fn tell_branch<T>(
+        &self,
+        searched: &mut Searched<T>,
+        checkpoint: &Checkpoint,
+        share: usize,
+        shape: &impl Fn(Item) -> T,
+        tell: &mut impl FnMut(u64, &T),
+    ) -> Result<(), ZoneError> {
+        if let Some(matches) = &searched.matches {
+            for found in matches {
+                tell(checkpoint.seq, found);
+            }
+            return Ok(());
+        }
+        let mut matches = Vec::new();
+        for branch in self.branches_of(checkpoint, searched.sources.clone()) {
+            for item in or_error(self.walk(branch)) {
+                let found = shape(item?);
+                tell(checkpoint.seq, &found);
+                if matches.len() <= share {
+                    matches.push(found);
+                }
+            }
+        }
+        if matches.len() <= share {
+            searched.matches = Some(matches);
+        }
+        Ok(())
+    }
+}
