@@ -2,6 +2,8 @@
 
 /// Entries of the log that the store keeps, to look back at.
 pub const LOG_KEPT: u64 = 10_000;
+/// The same for a zone's only node while no daemon runs. Nobody catches up from them, and each command checks them all.
+pub const LOG_KEPT_ALONE: u64 = 1_000;
 /// Bytes of entries applied together; one entry may be longer.
 pub const BATCH_LEN_MAX: usize = 4 << 20;
 /// Bytes of one line of a snapshot. A record grows with the records that belong to it.

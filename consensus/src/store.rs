@@ -9,6 +9,7 @@ pub(crate) mod seal;
 mod seed;
 pub(crate) mod snapshot;
 pub(crate) mod tables;
+pub mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use zoneward_base::ids::NodeId;
 
 use crate::apply::{Outcome, Refusal, Row, apply};
 use crate::command::{Command, DecodeError, Entry, LEVEL};
-use crate::limits::LOG_KEPT;
+use crate::limits::{LOG_KEPT, LOG_KEPT_ALONE};
 use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
@@ -142,7 +143,7 @@ impl Store {
         &self.state
     }
 
-    /// The state of this moment. While a view is held, the next command copies the state.
+    /// The state of this moment.
     pub fn view(&self) -> Arc<State> {
         self.state.clone()
     }
@@ -187,6 +188,7 @@ impl Store {
         // Applies the command as any other node would decode it.
         let command = entry.command()?;
         let name = events::name_before(&self.state, node, &command);
+        let checkpoints_before = self.state.checkpoints.clone();
         let state = Arc::make_mut(&mut self.state);
         let (outcome, rows) = apply(state, index, time_ms, node, &command);
         if let Outcome::Refused(refusal) = outcome {
@@ -195,8 +197,9 @@ impl Store {
         }
         let id = LogId::new(CommittedLeaderId::new(lead.vote.leader_id().term, node), index);
         lead.entries.push(LogEntry { log_id: id, payload: EntryPayload::Normal(entry) });
+        let written = rows.iter().copied().chain(rows::followers(&checkpoints_before, &self.state)).collect();
         // Until this succeeds, the state in memory is ahead of the disk. If it fails, the state is not used any more.
-        self.commit(durability, lead, id, &rows)?;
+        self.commit(durability, lead, id, written)?;
         let (revision, by) = (index, node);
         let applied =
             Applied { revision, time_ms, by, command: &command, outcome: &outcome, rows: &rows, name, history: false };
@@ -250,26 +253,19 @@ impl Store {
         Ok(Lead { vote, last: head.last, membership: None, entries: Vec::new() })
     }
 
-    fn commit(
-        &mut self,
-        durability: Durability,
-        lead: Lead,
-        id: LogId,
-        rows: &BTreeSet<Row>,
-    ) -> Result<(), StoreError> {
-        let rows = rows::changed(&self.state, rows).map_err(write_error)?;
-        let purged = match id.index.checked_sub(LOG_KEPT) {
+    fn commit(&mut self, durability: Durability, lead: Lead, id: LogId, rows: BTreeSet<Row>) -> Result<(), StoreError> {
+        let kept = if self.membership().nodes().count() > 1 { LOG_KEPT } else { LOG_KEPT_ALONE };
+        let purged = match id.index.checked_sub(kept) {
             Some(index) => self.ledger.id_at(index)?,
             None => None,
         };
         let state = &self.state;
         self.ledger.write(durability, |batch| {
             batch.append(&lead.entries)?;
-            batch.put_rows(rows)?;
+            batch.put_records(state, rows)?;
             let head = &mut batch.head;
             (head.node, head.vote) = (Some(id.leader_id.node_id), Some(lead.vote));
             (head.committed, head.applied) = (Some(id), Some(id));
-            (head.next_seq, head.last_time_ms) = (state.next_seq, state.last_time_ms);
             if let Some(membership) = lead.membership {
                 head.membership = membership;
             }

@@ -110,7 +110,7 @@ impl Summary {
         let packed = made.iter().flat_map(|c| c.tasks.iter().filter(move |t| took(t.source, c.id)));
         let sources = packed.filter(|t| t.state == TaskState::Done).map(|t| SourceSummary {
             name: name(&t.source),
-            ..SourceSummary::new(t.source, path(&t.source), t.stats.clone(), t.warnings.clone())
+            ..SourceSummary::new(t.source, path(&t.source), t.stats.clone(), t.warnings.to_vec())
         });
         let own = |s: &&RawSector| checkpoints.contains(&s.checkpoint) && !s.system && s.is_sealed();
         let sectors: Vec<_> = state.sectors.values().filter(own).collect();

@@ -414,16 +414,9 @@ mod tests {
         }
         for c in s.checkpoints.values_mut() {
             c.tasks = (1..=3u8)
-                .map(|i| Task {
-                    side: None,
-                    base: None,
-                    source: SourceId([i; 16]),
-                    state: if c.seq % 3 == u64::from(i % 3) { TaskState::Done } else { TaskState::Carried },
-                    layers: Vec::new(),
-                    as_of_ms: 0,
-                    stats: Default::default(),
-                    warnings: Vec::new(),
-                    passed: Default::default(),
+                .map(|i| {
+                    let state = if c.seq % 3 == u64::from(i % 3) { TaskState::Done } else { TaskState::Carried };
+                    Task::new(SourceId([i; 16]), state, Vec::new(), 0)
                 })
                 .collect();
         }
@@ -432,17 +425,7 @@ mod tests {
 
     #[test]
     fn imports_go_by_their_dates_in_whatever_order_they_were_stored() {
-        let task = Task {
-            side: None,
-            base: None,
-            source: SourceId([1; 16]),
-            state: TaskState::Done,
-            layers: Vec::new(),
-            as_of_ms: 0,
-            stats: Default::default(),
-            warnings: Vec::new(),
-            passed: Default::default(),
-        };
+        let task = Task::new(SourceId([1; 16]), TaskState::Done, Vec::new(), 0);
         let imported = |(n, day): (u8, u64)| Checkpoint {
             taken_ms: Some(day * DAY_MS),
             tasks: vec![task.clone()],

@@ -252,7 +252,7 @@ fn view(
 
 /// Nobody may take a late file for one that did not exist, or `--delete` would put it aside.
 fn count_as_unread(task: &mut Task, late_count: u64, late: &[String]) {
-    task.warnings.splice(..0, late.iter().map(|path| [path, ": "].concat()));
+    task.warnings = late.iter().map(|path| [path, ": "].concat()).chain(task.warnings.iter().cloned()).collect();
     task.stats.unread = task.stats.unread.saturating_add(late_count);
     if late_count > late.len() as u64 || late.iter().any(|path| path.ends_with('…')) {
         // More paths than warnings stand for any path.

@@ -152,7 +152,7 @@ impl Undo {
         private.add_layer(&mut task, &self.moments, lines, stop)?;
         task.layers.drain(..stored_layers);
         task.stats = TaskStats { files: self.ruin.files.len() as u64, bytes: self.bytes(), ..TaskStats::default() };
-        task.warnings.clear();
+        task.warnings = Default::default();
         let zone = private.finish(Checkpoint { tasks: vec![task], ..newest.clone() })?;
         Ok(View { zone, checkpoint: newest.id, taken: Vec::new(), doubts: Vec::new() })
     }

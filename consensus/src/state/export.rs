@@ -1,22 +1,27 @@
-//! The state as one JSON document, which system sectors carry and offline tools read.
+//! The state as one JSON document, which system sectors carry and offline tools read. A difference is the same
+//! document with only some of the checkpoints, layers, sectors and copies.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io::{self, Write};
 
 use serde::{Deserialize, Serialize};
 
+use super::compact::{self, ReadCheckpoints, compact};
+use crate::apply::Row;
 use crate::command::{FIRST_LEVEL, LEVEL};
 use crate::limits::EXPORT_LEN_MAX;
 use crate::model::{
-    Checkpoint, CheckpointId, Copy, Head, Layer, LayerId, Node, NodeId, RawSector, SectorId, Source, SourceId, State,
-    Target, TargetId, UserId, Zone,
+    Checkpoint, CheckpointId, Copy, CopyId, Head, Layer, LayerId, Node, RawSector, SectorId, Source, State, Target,
+    Zone,
 };
 use crate::policy::Policy;
+use crate::table::{Key, Record, Table};
 use crate::users::User;
 
 /// The document's fields (`docs/dev/state.md`).
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Document {
     format: u32,
     zone: Option<Zone>,
@@ -29,7 +34,7 @@ struct Document {
     sources: Vec<Source>,
     #[serde(default)]
     former_sources: Vec<Source>,
-    checkpoints: Vec<Checkpoint>,
+    checkpoints: ReadCheckpoints,
     layers: Vec<Layer>,
     sectors: Vec<RawSector>,
     copies: Vec<Copy>,
@@ -37,6 +42,7 @@ struct Document {
     policy: Policy,
     #[serde(default)]
     users: Vec<User>,
+    difference: Option<Difference>,
 }
 
 #[derive(Serialize)]
@@ -47,68 +53,164 @@ struct Borrowed<'a> {
     next_seq: u64,
     last_time_ms: u64,
     head: &'a Option<Head>,
-    nodes: Values<'a, NodeId, Node>,
-    targets: Values<'a, TargetId, Target>,
-    sources: Values<'a, SourceId, Source>,
-    former_sources: Values<'a, SourceId, Source>,
-    checkpoints: Values<'a, CheckpointId, Checkpoint>,
-    layers: Values<'a, LayerId, Layer>,
-    sectors: Values<'a, SectorId, RawSector>,
-    copies: Copies<'a>,
+    nodes: Vec<&'a Node>,
+    targets: Vec<&'a Target>,
+    sources: Vec<&'a Source>,
+    former_sources: Vec<&'a Source>,
+    checkpoints: Listed<'a, Checkpoint>,
+    layers: Vec<&'a Layer>,
+    sectors: Vec<&'a RawSector>,
+    copies: Listed<'a, Copy>,
     policy: &'a Policy,
-    users: Values<'a, UserId, User>,
+    users: Vec<&'a User>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    difference: Option<Difference>,
 }
 
-/// The values of a map as an array, one after another.
-struct Values<'a, K, V>(&'a BTreeMap<K, V>);
+#[derive(Serialize, Deserialize)]
+struct Difference {
+    checkpoints: Rest<CheckpointId>,
+    layers: Rest<LayerId>,
+    sectors: Rest<SectorId>,
+    copies: Rest<CopyId>,
+}
 
-impl<K, V: Serialize> Serialize for Values<'_, K, V> {
-    fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_seq(self.0.values())
+/// The part of a table's difference that its changed records do not tell.
+#[derive(Serialize, Deserialize)]
+struct Rest<K> {
+    removed: Vec<K>,
+    /// The number of records afterwards.
+    count: usize,
+}
+
+impl<K: Key> Rest<K> {
+    fn of<V: Record>(table: &Table<K, V>) -> Self {
+        Self { removed: Vec::new(), count: table.len() }
+    }
+
+    /// Lists the record, or notes that it is gone.
+    fn add<'a, V: Record>(&mut self, id: K, table: &'a Table<K, V>, listed: &mut Vec<&'a V>) {
+        match table.get(&id) {
+            Some(record) => listed.push(record),
+            None => self.removed.push(id),
+        }
+    }
+
+    fn apply<V: Record>(&self, table: &mut Table<K, V>) -> io::Result<()> {
+        for id in &self.removed {
+            table.remove(id);
+        }
+        if table.len() == self.count { Ok(()) } else { Err(misfit()) }
     }
 }
 
-/// The copies, without the keys of write-only sectors. Everybody who has the zone's secret can read system data, and it
-/// stays on targets for long.
-struct Copies<'a>(&'a State);
+fn misfit() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the two parts of the state do not belong together")
+}
 
-impl Serialize for Copies<'_> {
+/// Records whose written form depends on others.
+struct Listed<'a, V> {
+    state: &'a State,
+    records: Vec<&'a V>,
+}
+
+impl Serialize for Listed<'_, Checkpoint> {
     fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_seq(self.0.copies.values().map(
-            |c| match self.0.sectors.get(&c.sector).is_some_and(|s| s.write_only) {
-                true => Cow::Owned(Copy { sealed_dek: String::new(), ..c.clone() }),
-                false => Cow::Borrowed(c),
-            },
-        ))
+        if self.state.feature_level() < compact::LEVEL {
+            return self.records.serialize(s);
+        }
+        s.collect_seq(self.records.iter().map(|checkpoint| compact(checkpoint, &self.state.checkpoints)))
+    }
+}
+
+/// Leaves out the keys of write-only sectors. Everybody who has the zone's secret can read system data, and it stays on
+/// targets for long.
+impl Serialize for Listed<'_, Copy> {
+    fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.collect_seq(self.records.iter().map(|&copy| match self.state.sectors.get(&copy.sector) {
+            Some(sector) if sector.write_only => Cow::Owned(Copy { sealed_dek: String::new(), ..copy.clone() }),
+            _ => Cow::Borrowed(copy),
+        }))
+    }
+}
+
+impl<'a> Borrowed<'a> {
+    fn without_tables(state: &'a State) -> Self {
+        Self {
+            // A program of a lower level must not recover the zone.
+            format: state.feature_level(),
+            zone: &state.zone,
+            revision: state.revision,
+            next_seq: state.next_seq,
+            last_time_ms: state.last_time_ms,
+            head: &state.head,
+            nodes: state.nodes.values().collect(),
+            targets: state.targets.values().collect(),
+            sources: state.sources.values().collect(),
+            former_sources: state.former.values().collect(),
+            checkpoints: Listed { state, records: Vec::new() },
+            layers: Vec::new(),
+            sectors: Vec::new(),
+            copies: Listed { state, records: Vec::new() },
+            policy: &state.policy,
+            users: state.users.values().collect(),
+            difference: None,
+        }
+    }
+
+    /// Not generic, so that only this crate compiles the writers of all records.
+    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = io::BufWriter::with_capacity(64 << 10, out);
+        serde_json::to_writer(&mut out, self)?;
+        out.into_inner()?;
+        Ok(())
     }
 }
 
 /// Writes the state.
-pub fn export_state(state: &State, out: impl Write) -> io::Result<()> {
-    let doc = Borrowed {
-        // A program of a lower level must not recover the zone.
-        format: state.feature_level(),
-        zone: &state.zone,
-        revision: state.revision,
-        next_seq: state.next_seq,
-        last_time_ms: state.last_time_ms,
-        head: &state.head,
-        nodes: Values(&state.nodes),
-        targets: Values(&state.targets),
-        sources: Values(&state.sources),
-        former_sources: Values(&state.former),
-        checkpoints: Values(&state.checkpoints),
-        layers: Values(&state.layers),
-        sectors: Values(&state.sectors),
-        copies: Copies(state),
-        policy: &state.policy,
-        users: Values(&state.users),
-    };
-    serde_json::to_writer(out, &doc).map_err(io::Error::from)
+pub fn export_state(state: &State, mut out: impl Write) -> io::Result<()> {
+    let mut doc = Borrowed::without_tables(state);
+    doc.checkpoints.records.extend(state.checkpoints.values());
+    doc.layers.extend(state.layers.values());
+    doc.sectors.extend(state.sectors.values());
+    doc.copies.records.extend(state.copies.values());
+    doc.write(&mut out)
 }
 
-/// Reads a state of at most 1 GiB.
+/// Writes the difference from an earlier state. `changed` must name each checkpoint, layer, sector and copy that has
+/// changed since. All other kinds of record are written whole.
+pub fn export_difference(state: &State, changed: &BTreeSet<Row>, mut out: impl Write) -> io::Result<()> {
+    let mut doc = Borrowed::without_tables(state);
+    let mut rest = Difference {
+        checkpoints: Rest::of(&state.checkpoints),
+        layers: Rest::of(&state.layers),
+        sectors: Rest::of(&state.sectors),
+        copies: Rest::of(&state.copies),
+    };
+    for row in changed {
+        match *row {
+            Row::Checkpoint(id) => rest.checkpoints.add(id, &state.checkpoints, &mut doc.checkpoints.records),
+            Row::Layer(id) => rest.layers.add(id, &state.layers, &mut doc.layers),
+            Row::Sector(id) => rest.sectors.add(id, &state.sectors, &mut doc.sectors),
+            Row::Copy(id) => rest.copies.add(id, &state.copies, &mut doc.copies.records),
+            _ => {}
+        }
+    }
+    doc.difference = Some(rest);
+    doc.write(&mut out)
+}
+
+/// Reads a whole state.
 pub fn import_state(json: &[u8]) -> io::Result<State> {
+    import(None, json)
+}
+
+/// Reads a state from its difference to `base`.
+pub fn import_difference(base: State, json: &[u8]) -> io::Result<State> {
+    import(Some(base), json)
+}
+
+fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
     if json.len() as u64 > EXPORT_LEN_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
@@ -116,19 +218,23 @@ pub fn import_state(json: &[u8]) -> io::Result<State> {
     if !(FIRST_LEVEL..=LEVEL).contains(&doc.format) {
         return Err(io::Error::other(format!("the state has format {}, this program knows up to {LEVEL}", doc.format)));
     }
-    Ok(State {
+    if base.is_some() != doc.difference.is_some() {
+        return Err(misfit());
+    }
+    let base = base.unwrap_or_default();
+    let mut state = State {
         zone: doc.zone,
-        nodes: by_id("node", doc.nodes, |x| x.id)?,
-        targets: by_id("target", doc.targets, |x| x.id)?,
-        sources: by_id("source", doc.sources, |x| x.id)?,
-        former: by_id("former source", doc.former_sources, |x| x.id)?,
-        checkpoints: by_id("checkpoint", doc.checkpoints, |x| x.id)?,
-        layers: by_id("layer", doc.layers, |x| x.id)?,
-        sectors: by_id("sector", doc.sectors, |x| x.id)?,
-        copies: by_id("copy", doc.copies, |x| x.id)?,
+        nodes: by_id("node", doc.nodes, |x| x.id)?.collect(),
+        targets: by_id("target", doc.targets, |x| x.id)?.collect(),
+        sources: by_id("source", doc.sources, |x| x.id)?.collect(),
+        former: by_id("former source", doc.former_sources, |x| x.id)?.collect(),
+        checkpoints: base.checkpoints,
+        layers: base.layers,
+        sectors: base.sectors,
+        copies: base.copies,
         head: doc.head,
         policy: doc.policy,
-        users: by_id("user", doc.users, |x| x.id)?,
+        users: by_id("user", doc.users, |x| x.id)?.collect(),
         // The holders of work in the exported zone hold none in the zone that is made from it.
         leases: BTreeMap::new(),
         invites: BTreeMap::new(),
@@ -137,20 +243,36 @@ pub fn import_state(json: &[u8]) -> io::Result<State> {
         revision: doc.revision,
         next_seq: doc.next_seq,
         last_time_ms: doc.last_time_ms,
-    })
+    };
+    state.layers.extend(by_id("layer", doc.layers, |x| x.id)?);
+    state.sectors.extend(by_id("sector", doc.sectors, |x| x.id)?);
+    state.copies.extend(by_id("copy", doc.copies, |x| x.id)?);
+    refuse_doubled("checkpoint", doc.checkpoints.ids())?;
+    let expanded = doc.checkpoints.expand_into(&mut state.checkpoints, &Table::default());
+    expanded.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    if let Some(rest) = doc.difference {
+        rest.checkpoints.apply(&mut state.checkpoints)?;
+        rest.layers.apply(&mut state.layers)?;
+        rest.sectors.apply(&mut state.sectors)?;
+        rest.copies.apply(&mut state.copies)?;
+    }
+    Ok(state)
 }
 
-/// Records by id. Zoneward never writes an id twice, and choosing one of the two records would be a guess.
-fn by_id<K: Ord + std::fmt::Display, V>(what: &str, all: Vec<V>, id: impl Fn(&V) -> K) -> io::Result<BTreeMap<K, V>> {
-    let mut out = BTreeMap::new();
-    for v in all {
-        let k = id(&v);
-        if out.contains_key(&k) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the {what} {k} is in the state twice")));
+fn by_id<K: Key + Display, V>(what: &str, all: Vec<V>, id: fn(&V) -> K) -> io::Result<impl Iterator<Item = (K, V)>> {
+    refuse_doubled(what, all.iter().map(id))?;
+    Ok(all.into_iter().map(move |record| (id(&record), record)))
+}
+
+/// Zoneward never writes an id twice, and choosing one of the two records would be a guess.
+fn refuse_doubled<K: Key + Display>(what: &str, ids: impl Iterator<Item = K>) -> io::Result<()> {
+    let mut seen = BTreeSet::new();
+    for id in ids {
+        if !seen.insert(id) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the {what} {id} is in the state twice")));
         }
-        out.insert(k, v);
     }
-    Ok(out)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod checkpoints;
 mod queries;
 mod stored;
+mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,15 +20,17 @@ use crate::reading::ReadOptions;
 use crate::reunion::Reunion;
 use crate::roster::Roster;
 use crate::side::Departure;
+use crate::table::Table;
 use crate::terms::Terms;
 use crate::users::User;
 use crate::work::Work;
 pub use checkpoints::{
-    Checkpoint, CheckpointKind, CheckpointState, Forgotten, Layer, Part, Passed, Rebased, RefusedSource, Rewrite, Task,
-    TaskState, TaskStats,
+    Checkpoint, CheckpointKind, CheckpointState, Forgotten, Layer, Part, Rebased, RefusedSource, Rewrite,
 };
 pub use queries::{NoSuchCheckpoint, default_copies};
 pub use stored::{Copy, CopyState, Misshown, RawSector, Relayed, SectorState, Silent};
+pub(crate) use tasks::TaskPool;
+pub use tasks::{Passed, Task, TaskContent, TaskState, TaskStats};
 pub(crate) use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
@@ -42,10 +45,10 @@ pub struct State {
     /// Sources that are no longer backed up, while checkpoints still hold them.
     #[serde(default)]
     pub former: BTreeMap<SourceId, Source>,
-    pub checkpoints: BTreeMap<CheckpointId, Checkpoint>,
-    pub layers: BTreeMap<LayerId, Layer>,
-    pub sectors: BTreeMap<SectorId, RawSector>,
-    pub copies: BTreeMap<CopyId, Copy>,
+    pub checkpoints: Table<CheckpointId, Checkpoint>,
+    pub layers: Table<LayerId, Layer>,
+    pub sectors: Table<SectorId, RawSector>,
+    pub copies: Table<CopyId, Copy>,
     pub head: Option<Head>,
     /// Invites by the hash of their secret.
     pub invites: BTreeMap<Digest, Invite>,

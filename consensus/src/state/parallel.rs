@@ -41,7 +41,7 @@ impl State {
 
     /// All checkpoints that are being made, oldest first.
     pub fn running_all(&self) -> Vec<&Checkpoint> {
-        let mut all: Vec<_> = self.checkpoints.values().filter(|c| c.is_running()).collect();
+        let mut all: Vec<_> = self.checkpoints.unsettled().filter(|c| c.is_running()).collect();
         all.sort_by_key(|c| c.seq);
         all
     }
@@ -55,12 +55,12 @@ impl State {
 
     /// The running checkpoint that reads a source.
     pub fn reading(&self, source: SourceId) -> Option<&Checkpoint> {
-        self.checkpoints.values().find(|c| c.is_running() && c.reads().any(|s| s == source))
+        self.checkpoints.unsettled().find(|c| c.is_running() && c.reads().any(|s| s == source))
     }
 
     /// The synthetic checkpoint that is being made.
     pub fn rewriting(&self) -> Option<&Checkpoint> {
-        self.checkpoints.values().find(|c| c.is_running() && c.rewrite.is_some())
+        self.checkpoints.unsettled().find(|c| c.is_running() && c.rewrite.is_some())
     }
 
     /// Why no checkpoint of this source can begin now; `None` if one can.
@@ -80,7 +80,7 @@ impl State {
 
     /// The sectors of a checkpoint that no other one builds on.
     pub(crate) fn sectors_only_of(&self, c: &Checkpoint) -> BTreeSet<SectorId> {
-        let mut own: BTreeSet<_> = self.sectors.values().filter(|s| s.checkpoint == c.id).map(|s| s.id).collect();
+        let mut own: BTreeSet<_> = self.sectors.of(c.id).map(|s| s.id).collect();
         if self.is_parallel() && !own.is_empty() {
             for named in self.layers.values().filter(|l| l.checkpoint != c.id).flat_map(|l| l.refs.iter().flatten()) {
                 own.remove(named);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use crate::alarms::{AlarmCause, Evidence, Finding};
-use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState, TaskStats};
+use crate::model::{Checkpoint, Copy, RawSector, State, Task, TaskState, TaskStats};
 use crate::planted::{Bug, planted};
 
 /// The rules of retention. `daily` keeps the newest checkpoint of each of that many days; the others work the same way.
@@ -128,14 +128,12 @@ fn changes(state: &State, figures: impl Fn(&Checkpoint, &Task) -> Option<(u64, u
     let now = state.zone.as_ref().map_or(0, |z| z.credit_ms);
     let lately =
         |c: &&Checkpoint| now.saturating_sub(c.credit_ms) < PINNED_MS && c.rewrite.is_none() && c.taken_ms.is_none();
-    let recent = state.checkpoints.values().filter(|c| c.is_complete()).filter(lately);
+    let recent = state.history().filter(lately);
     let tasks = recent.flat_map(|c| c.tasks.iter().map(move |t| (c, t)));
     let sudden = |(c, t): (&Checkpoint, &Task)| {
         figures(c, t).map(|(files, of)| Sudden { source: t.source, seq: c.seq, files, of })
     };
-    let mut all: Vec<_> = tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect();
-    all.sort_by_key(|change| change.seq);
-    all
+    tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect()
 }
 
 /// The checkpoints that only the owner may forget, each with its reason. Every release must find the same ones, so without
@@ -165,7 +163,7 @@ pub fn held_for_alarms(state: &State) -> BTreeSet<CheckpointId> {
 fn before(state: &State, changes: Vec<Sudden>) -> BTreeMap<CheckpointId, Sudden> {
     let mut out = BTreeMap::new();
     for change in changes {
-        let before = state.complete().into_iter().rev().filter(|c| c.seq < change.seq && c.forgotten.is_none());
+        let before = state.checkpoints.before(change.seq, CheckpointId::default()).filter(|c| c.forgotten.is_none());
         let of_it = before.filter(|c| c.tasks.iter().any(|t| t.source == change.source && !t.layers.is_empty()));
         let mut count = 0;
         for c in of_it {
@@ -189,24 +187,33 @@ pub struct Needed {
     pub unknown: bool,
 }
 
-/// Everything that these checkpoints need, including sectors that are being written for them.
+/// Everything that these checkpoints need, including sectors that are being written for them. This is quickest if they
+/// come in the order of their numbers, since each repeats most of the one before.
 pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Needed {
+    let mut earlier_tasks: &[Task] = &[];
     let mut out = Needed::default();
     for c in checkpoints {
-        out.layers.extend(c.chains().flat_map(|(_, chain)| chain));
+        for (at, task) in c.tasks.iter().enumerate() {
+            match earlier_tasks.get(at) {
+                Some(earlier) if task.shares(earlier) => {}
+                Some(earlier) => out.layers.extend(task.layers.iter().skip(task.layers_in_common(earlier))),
+                None => out.layers.extend(&task.layers),
+            }
+        }
+        earlier_tasks = &c.tasks;
+        out.layers.extend(c.folds.iter().flat_map(|fold| &fold.layers));
         if c.is_running() {
             // Its packer may still read layers that a full one replaced in the chain.
-            out.layers.extend(state.layers.values().filter(|l| l.checkpoint == c.id).map(|l| l.id));
-            out.sectors.extend(state.sectors.values().filter(|s| s.checkpoint == c.id).map(|s| s.id));
+            out.layers.extend(state.layers.of(c.id).map(|l| l.id));
+            out.sectors.extend(state.sectors.of(c.id).map(|s| s.id));
         }
-        let chains = c.rewrite.iter().flat_map(|r| &r.chains);
-        out.layers.extend(chains.flat_map(|r| r.new.iter().copied()));
+        out.layers.extend(c.rewrite.iter().flat_map(|r| &r.chains).flat_map(|r| &r.new));
     }
     for l in out.layers.iter().filter_map(|l| state.layers.get(l)) {
         out.sectors.extend(l.parts.iter().map(|p| p.sector));
         match &l.refs {
             Some(_) if zoneward_base::planted::is("NeededSectorPruned") => {}
-            Some(refs) => out.sectors.extend(refs.iter().copied()),
+            Some(refs) => out.sectors.extend(refs),
             None => out.unknown = true,
         }
     }
@@ -229,9 +236,10 @@ pub fn over(state: &State) -> Vec<CheckpointId> {
 
 /// Why only the owner may forget these checkpoints; `None` if anybody may.
 pub fn held_back(state: &State, ids: &[CheckpointId]) -> Option<Hold> {
-    let goes = |c: &&Checkpoint| ids.contains(&c.id);
+    let going = BTreeSet::from_iter(ids);
+    let goes = |c: &&Checkpoint| going.contains(&c.id);
     let stays = |c: &&Checkpoint| c.is_complete() && c.forgotten.is_none() && !goes(c);
-    let of = |which: &dyn Fn(&&Checkpoint) -> bool| state.checkpoints.values().filter(which).collect::<Vec<_>>();
+    let of = |which: &dyn Fn(&&Checkpoint) -> bool| state.history().filter(which).collect::<Vec<_>>();
     let stays = of(&stays);
     let pinned = pinned(state);
     if let Some(hold) = ids.iter().find_map(|id| pinned.get(id)) {
@@ -250,7 +258,9 @@ fn last_verified(state: &State, goes: &[&Checkpoint], stays: &[&Checkpoint]) -> 
         let tasks = of.iter().filter_map(|c| state.checkpoints.get(&c.id)).flat_map(|c| &c.tasks);
         let mut out = BTreeSet::new();
         for t in tasks.filter(|t| !t.layers.is_empty()) {
-            if *whole.entry(&t.layers).or_insert_with(|| chain_is(state, &t.layers, &proved)) {
+            if !out.contains(&t.source)
+                && *whole.entry(&t.layers).or_insert_with(|| chain_is(state, &t.layers, &proved))
+            {
                 out.insert(t.source);
             }
         }
@@ -277,7 +287,7 @@ fn chain_is(state: &State, chain: &[LayerId], proved: &BTreeSet<SectorId>) -> bo
 /// Whether forgetting would drop too much. Checkpoints that were marked earlier and still exist count too, because many
 /// small steps are one large one.
 pub(crate) fn much(state: &State, stays: &[&Checkpoint]) -> Option<Hold> {
-    let before = needed(state, state.checkpoints.values().filter(|c| c.is_complete()));
+    let before = needed(state, state.history());
     let after = needed(state, stays.iter().copied());
     if after.unknown {
         return None;
@@ -290,7 +300,7 @@ pub(crate) fn much(state: &State, stays: &[&Checkpoint]) -> Option<Hold> {
 
 /// Checkpoints that are complete or being made.
 pub(crate) fn live(state: &State) -> impl Iterator<Item = &Checkpoint> {
-    state.checkpoints.values().filter(|c| c.state != CheckpointState::Abandoned)
+    state.history().chain(state.running_all())
 }
 
 /// Sectors that nothing needs: no layer of a checkpoint, no head, and no checkpoint that is being made.

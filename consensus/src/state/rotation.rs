@@ -59,7 +59,7 @@ impl State {
 
     /// The newest checkpoint that can be restored.
     pub fn newest(&self) -> Option<&Checkpoint> {
-        self.checkpoints.values().filter(|c| c.is_complete()).max_by_key(|c| c.seq)
+        self.history().next_back()
     }
 
     /// The targets that show a head of the newest checkpoint.

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{LayerId, NodeId, SectorId, SourceId};
 
-use crate::apply::checkpoints::carried;
 use crate::model::{Checkpoint, CheckpointKind, Copy, CopyState, Node, Source, Standing, State, Task, TaskState};
 use crate::planted::{Bug, planted};
 use crate::roster::Role;
@@ -145,9 +144,8 @@ pub fn held_chains(state: &State, me: NodeId, absent: &BTreeSet<NodeId>) -> Vec<
     }
     // A device that knows of an older one makes no side backups. It may have left before that one joined.
     let older_since_ms = state.older_devices(me).iter().map(|n| n.joined_ms).min();
-    let complete = state.complete();
     let may_build_on = |s: &&Source| {
-        carried(&complete, s.id).is_some_and(|read| older_since_ms.is_none_or(|since| read.as_of_ms < since))
+        state.newest_task(s.id).is_some_and(|read| older_since_ms.is_none_or(|since| read.as_of_ms < since))
     };
     let is_waited_for = |id: &&NodeId| state.takes_records_of(**id);
     let of = |id: &NodeId| {
@@ -181,7 +179,7 @@ pub fn record(state: &State, checkpoint: &Checkpoint) -> State {
 
 /// The copies of a private state that belong to no finished backup. Their files are to be deleted.
 pub fn leftovers(private: &State) -> Vec<Copy> {
-    let finished = crate::retention_rules::needed(private, private.checkpoints.values().filter(|c| c.is_complete()));
+    let finished = crate::retention_rules::needed(private, private.history());
     let is_left = |c: &&Copy| c.is_open() || !(finished.unknown || finished.sectors.contains(&c.sector));
     let given_up = |c: &Copy| Copy { state: CopyState::Abandoned, sealed_dek: String::new(), lease: None, ..c.clone() };
     private.copies.values().filter(is_left).map(given_up).collect()

@@ -182,7 +182,7 @@ fn date_checkpoints(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) -> BT
             rows.insert(Row::Checkpoint(c.id));
         }
         let at = c.started_ms;
-        for t in &mut c.tasks {
+        for t in c.tasks.iter_mut().filter(|t| t.as_of_ms > now || !t.passed.is_empty()) {
             let content = t.as_of_ms;
             if content > now {
                 t.as_of_ms = match t.state {

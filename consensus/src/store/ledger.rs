@@ -26,23 +26,20 @@ pub struct Ledger {
 
 /// The changes on disk after applying some entries.
 pub struct Changes {
-    rows: Vec<(String, Option<Vec<u8>>)>,
+    state: State,
+    rows: BTreeSet<Row>,
     last: Option<LogId>,
     membership: Option<Membership>,
-    next_seq: u64,
-    last_time_ms: u64,
 }
 
 impl Changes {
     /// Adds the changes to a transaction.
     pub fn put(self, batch: &mut Batch) -> Result<(), StoreError> {
-        batch.put_rows(self.rows)?;
+        batch.put_records(&self.state, self.rows)?;
         batch.head.applied = self.last.or(batch.head.applied);
         if let Some(m) = self.membership {
             batch.head.membership = m;
         }
-        batch.head.next_seq = self.next_seq;
-        batch.head.last_time_ms = self.last_time_ms;
         Ok(())
     }
 }
@@ -50,6 +47,7 @@ impl Changes {
 /// Applies committed entries to a state in memory. An entry that this release cannot read is an error, and the node
 /// must stop there. If it skipped the entry, its state would differ from that of all other nodes.
 pub fn run(node: Option<NodeId>, state: &mut State, entries: &[LogEntry]) -> Result<(Vec<Reply>, Changes), StoreError> {
+    let checkpoints_before = state.checkpoints.clone();
     let mut touched: BTreeSet<Row> = BTreeSet::new();
     let mut replies = Vec::with_capacity(entries.len());
     let (mut last, mut membership) = (None, None);
@@ -75,9 +73,9 @@ pub fn run(node: Option<NodeId>, state: &mut State, entries: &[LogEntry]) -> Res
         last = Some(id);
         replies.push(reply);
     }
-    let rows = rows::changed(state, &touched).map_err(super::write_error)?;
+    touched.extend(rows::followers(&checkpoints_before, state));
     watch::applied(node, entries, &replies, state);
-    Ok((replies, Changes { rows, last, membership, next_seq: state.next_seq, last_time_ms: state.last_time_ms }))
+    Ok((replies, Changes { state: state.clone(), rows: touched, last, membership }))
 }
 
 /// Applies a command and logs its outcome.

@@ -13,20 +13,30 @@ use crate::model::State;
 const HEADER_LEN: usize = 320;
 /// How often the file may be copied again, because a commit changed it meanwhile.
 const TRIES: usize = 50;
+const PIECE_LEN: usize = 128 << 10;
 
 /// Copies the file as the last commit left it. A commit does not change the pages of the one before, so the copy is
 /// whole if no further commit came meanwhile.
-fn copy(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
+fn copy(path: &Path) -> std::io::Result<Option<InMemoryBackend>> {
     let file = fsx::open_read(path)?;
-    let mut before = [0; HEADER_LEN];
+    let memory = InMemoryBackend::new();
+    let mut piece = vec![0; PIECE_LEN];
     for _ in 0..TRIES {
+        let mut before = [0; HEADER_LEN];
         fsx::read_exact_at(&file, &mut before, 0)?;
-        let mut bytes = vec![0; usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX)];
-        fsx::read_exact_at(&file, &mut bytes, 0)?;
+        let len = file.metadata()?.len();
+        memory.set_len(len)?;
+        for offset in (0..len).step_by(PIECE_LEN) {
+            piece.resize((len - offset).min(PIECE_LEN as u64) as usize, 0);
+            fsx::read_exact_at(&file, &mut piece, offset)?;
+            memory.write(offset, &piece)?;
+        }
         let mut after = [0; HEADER_LEN];
         fsx::read_exact_at(&file, &mut after, 0)?;
-        if before == after && bytes.starts_with(&before) {
-            return Ok(Some(bytes));
+        let mut copied = [0; HEADER_LEN];
+        memory.read(0, &mut copied)?;
+        if before == after && before == copied {
+            return Ok(Some(memory));
         }
     }
     Ok(None)
@@ -35,12 +45,8 @@ fn copy(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
 impl Store {
     /// The state of the last commit. This neither locks nor writes anything.
     pub fn read_only(path: &Path) -> Result<State, StoreError> {
-        let bytes = copy(path).map_err(|source| StoreError::Open { path: path.to_owned(), source })?;
-        let bytes = bytes.ok_or(StoreError::Busy)?;
-        let memory = InMemoryBackend::new();
-        let filled = memory.set_len(bytes.len() as u64).and_then(|()| StorageBackend::write(&memory, 0, &bytes));
-        filled.map_err(|e| StoreError::Read(Box::new(e)))?;
-        drop(bytes);
+        let memory = copy(path).map_err(|source| StoreError::Open { path: path.to_owned(), source })?;
+        let memory = memory.ok_or(StoreError::Busy)?;
         let Self { state, .. } = Self::open_on(memory)?;
         Ok(std::sync::Arc::unwrap_or_clone(state))
     }

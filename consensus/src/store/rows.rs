@@ -1,12 +1,17 @@
 //! Records as rows: `kind/id` to JSON.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 
 use serde::de::DeserializeOwned;
 
 use crate::apply::Row;
-use crate::model::{Invite, Lease, State};
+use crate::model::{
+    Checkpoint, CheckpointId, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, Target, Token,
+};
+use crate::state::compact::{self, ReadCheckpoints, WrittenTasks, compact};
+use crate::table::Table;
+use crate::users::User;
 
 /// The key of a record.
 pub fn key(row: &Row) -> String {
@@ -31,6 +36,10 @@ pub fn key(row: &Row) -> String {
 
 /// A record's JSON; `None` if it is gone.
 pub fn value(state: &State, row: &Row) -> serde_json::Result<Option<Vec<u8>>> {
+    value_at_level(state, row, state.feature_level())
+}
+
+pub fn value_at_level(state: &State, row: &Row, level: u32) -> serde_json::Result<Option<Vec<u8>>> {
     fn json<T: serde::Serialize>(v: Option<&T>) -> serde_json::Result<Option<Vec<u8>>> {
         v.map(serde_json::to_vec).transpose()
     }
@@ -41,7 +50,8 @@ pub fn value(state: &State, row: &Row) -> serde_json::Result<Option<Vec<u8>>> {
         Row::Target(id) => json(state.targets.get(id)),
         Row::Source(id) => json(state.sources.get(id)),
         Row::Former(id) => json(state.former.get(id)),
-        Row::Checkpoint(id) => json(state.checkpoints.get(id)),
+        Row::Checkpoint(id) if level < compact::LEVEL => json(state.checkpoints.get(id)),
+        Row::Checkpoint(id) => json(state.checkpoints.get(id).map(|c| compact(c, &state.checkpoints)).as_ref()),
         Row::Layer(id) => json(state.layers.get(id)),
         Row::Sector(id) => json(state.sectors.get(id)),
         Row::Copy(id) => json(state.copies.get(id)),
@@ -53,56 +63,130 @@ pub fn value(state: &State, row: &Row) -> serde_json::Result<Option<Vec<u8>>> {
     }
 }
 
-/// The keys and values of these records.
-pub fn changed<'a>(
-    state: &State,
-    rows: impl IntoIterator<Item = &'a Row>,
-) -> serde_json::Result<Vec<(String, Option<Vec<u8>>)>> {
-    rows.into_iter().map(|row| Ok((key(row), value(state, row)?))).collect()
+/// The rows of all records.
+pub fn all(state: &State) -> Vec<Row> {
+    between(&State::default(), state)
 }
 
-/// Loads a row into a state. The error text names what is wrong with the row.
-pub fn load(state: &mut State, key: &str, value: &[u8]) -> Result<(), String> {
-    fn read<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, String> {
-        serde_json::from_slice(value).map_err(|e| format!("the record {key}: {e}"))
+/// The rows in which two states differ, and those that exist only once.
+pub fn between(old: &State, new: &State) -> Vec<Row> {
+    fn differing<K: Ord + Clone, V: PartialEq>(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> impl Iterator<Item = K> {
+        let ids = old.keys().chain(new.keys()).filter(|id| old.get(id) != new.get(id));
+        BTreeSet::from_iter(ids.cloned()).into_iter()
     }
-    macro_rules! record {
-        ($map:ident) => {
-            insert(&mut state.$map, key, read(key, value)?, |x| x.id)?
-        };
-    }
-    match key.split('/').next().unwrap_or_default() {
-        "zone" => state.zone = Some(read(key, value)?),
-        "head" => state.head = Some(read(key, value)?),
-        "policy" => state.policy = read(key, value)?,
-        "node" => record!(nodes),
-        "target" => record!(targets),
-        "source" => record!(sources),
-        "former" => record!(former),
-        "checkpoint" => record!(checkpoints),
-        "layer" => record!(layers),
-        "sector" => record!(sectors),
-        "copy" => record!(copies),
-        "token" => record!(tokens),
-        "user" => record!(users),
-        "invite" => insert(&mut state.invites, key, read::<Invite>(key, value)?, |x| x.token)?,
-        "lease" => insert(&mut state.leases, key, read::<Lease>(key, value)?, |x| x.epoch)?,
-        other => return Err(format!("records of the unknown kind {other:?}: was it written by a newer zoneward?")),
-    }
-    Ok(())
+    let mut rows = vec![Row::Zone, Row::Head, Row::Policy];
+    rows.extend(differing(&old.nodes, &new.nodes).map(Row::Node));
+    rows.extend(differing(&old.targets, &new.targets).map(Row::Target));
+    rows.extend(differing(&old.sources, &new.sources).map(Row::Source));
+    rows.extend(differing(&old.former, &new.former).map(Row::Former));
+    rows.extend(differing(&old.leases, &new.leases).map(Row::Lease));
+    rows.extend(differing(&old.invites, &new.invites).map(Row::Invite));
+    rows.extend(differing(&old.tokens, &new.tokens).map(Row::Token));
+    rows.extend(differing(&old.users, &new.users).map(Row::User));
+    rows.extend(new.checkpoints.changes_since(&old.checkpoints).map(|(id, ..)| Row::Checkpoint(id)));
+    rows.extend(new.layers.changes_since(&old.layers).map(|(id, ..)| Row::Layer(id)));
+    rows.extend(new.sectors.changes_since(&old.sectors).map(|(id, ..)| Row::Sector(id)));
+    rows.extend(new.copies.changes_since(&old.copies).map(|(id, ..)| Row::Copy(id)));
+    rows
 }
 
-/// Inserts a record under its own id, which must be the one in its key.
-fn insert<K: Ord + Display, V>(
-    map: &mut BTreeMap<K, V>,
+/// The checkpoints whose [compact] rows build on one that has changed since `before`.
+pub fn followers(before: &Table<CheckpointId, Checkpoint>, state: &State) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (id, old, new) in state.checkpoints.changes_since(before) {
+        for version in old.into_iter().chain(new).filter(|version| version.is_complete()) {
+            rows.extend(state.checkpoints.after(version.seq, id).next().map(|next| Row::Checkpoint(next.id)));
+        }
+    }
+    rows
+}
+
+/// Builds a state from rows in any order. An error text names what is wrong with a row.
+#[derive(Default)]
+pub struct Loader {
+    state: State,
+    checkpoints: ReadCheckpoints,
+    /// Records that equal those of this state share its memory.
+    known: State,
+}
+
+impl Loader {
+    /// For rows that change this state.
+    pub fn changing(state: State) -> Self {
+        Self { state, ..Self::default() }
+    }
+
+    /// For all rows of a state that is to replace this one.
+    pub fn replacing(known: &State) -> Self {
+        Self { known: known.clone(), ..Self::default() }
+    }
+
+    /// Without a value, the record is removed.
+    pub fn put(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), String> {
+        let state = &mut self.state;
+        macro_rules! map {
+            ($map:ident, $id_of:expr) => {
+                match with_id(key, value, $id_of)? {
+                    (id, Some(record)) => _ = state.$map.insert(id, record),
+                    (id, None) => _ = state.$map.remove(&id),
+                }
+            };
+        }
+        macro_rules! table {
+            ($table:ident, $id_of:expr) => {
+                match with_id(key, value, $id_of)? {
+                    (id, Some(record)) => state.$table.insert_sharing(id, record, &self.known.$table),
+                    (id, None) => _ = state.$table.remove(&id),
+                }
+            };
+        }
+        match key.split('/').next().unwrap_or_default() {
+            "zone" => state.zone = read(key, value)?,
+            "head" => state.head = read(key, value)?,
+            "policy" => state.policy = read(key, value)?.unwrap_or_default(),
+            "node" => map!(nodes, |x: &Node| x.id),
+            "target" => map!(targets, |x: &Target| x.id),
+            "source" => map!(sources, |x: &Source| x.id),
+            "former" => map!(former, |x: &Source| x.id),
+            "token" => map!(tokens, |x: &Token| x.id),
+            "user" => map!(users, |x: &User| x.id),
+            "invite" => map!(invites, |x: &Invite| x.token),
+            "lease" => map!(leases, |x: &Lease| x.epoch),
+            "layer" => table!(layers, |x: &Layer| x.id),
+            "sector" => table!(sectors, |x: &RawSector| x.id),
+            "copy" => table!(copies, |x: &Copy| x.id),
+            "checkpoint" => match with_id(key, value, |x: &Checkpoint<WrittenTasks>| x.id)? {
+                (_, Some(record)) => self.checkpoints.push(record),
+                (id, None) => _ = state.checkpoints.remove(&id),
+            },
+            other => return Err(format!("records of the unknown kind {other:?}: was it written by a newer zoneward?")),
+        }
+        Ok(())
+    }
+
+    /// The caller sets the revision, the next number and the time.
+    pub fn finish(mut self) -> Result<State, String> {
+        self.checkpoints.expand_into(&mut self.state.checkpoints, &self.known.checkpoints)?;
+        Ok(self.state)
+    }
+}
+
+fn read<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Result<Option<T>, String> {
+    let Some(value) = value else { return Ok(None) };
+    // Checking all of it for UTF-8 at once is much quicker than checking each string.
+    let text = std::str::from_utf8(value).map_err(|e| format!("the record {key}: {e}"))?;
+    serde_json::from_str(text).map(Some).map_err(|e| format!("the record {key}: {e}"))
+}
+
+/// The id in a key, and the record, which must have that id.
+fn with_id<K: FromStr + PartialEq, V: DeserializeOwned>(
     key: &str,
-    value: V,
-    id: impl Fn(&V) -> K,
-) -> Result<(), String> {
-    let k = id(&value);
-    if key.split_once('/').is_none_or(|(_, name)| name != k.to_string()) {
-        return Err(format!("the record {key} holds another one"));
+    value: Option<&[u8]>,
+    id_of: fn(&V) -> K,
+) -> Result<(K, Option<V>), String> {
+    let record: Option<V> = read(key, value)?;
+    match key.split_once('/').and_then(|(_, id)| id.parse::<K>().ok()) {
+        Some(id) if record.as_ref().is_none_or(|record| id_of(record) == id) => Ok((id, record)),
+        _ => Err(format!("the record {key} holds another one")),
     }
-    map.insert(k, value);
-    Ok(())
 }

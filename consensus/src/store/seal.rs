@@ -2,18 +2,30 @@
 //! checksum. The checksums here include a row's place, and the tally shows if a row is missing or outdated.
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 use zoneward_base::crypto::sha256;
 
 /// Bytes of a checksum. That is enough against accidents, but no defence against a person who changes the file.
 pub const SUM_LEN: usize = 16;
 
-/// The checksum of one row: the first bytes of SHA-256 over table, key and value.
+/// How a checksum is computed. Each start checks all rows, and many small processors are slow at SHA-256.
+#[derive(Clone, Copy, Debug)]
+pub enum Method {
+    Sha256,
+    Xxh3,
+}
+
+/// The checksum of one row, over table, key and value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sum([u8; SUM_LEN]);
 
 impl Sum {
-    fn of(table: &str, key: &[u8], value: &[u8]) -> Self {
+    fn of(method: Method, table: &str, key: &[u8], value: &[u8]) -> Self {
         let lens = [table.len() as u64, key.len() as u64].map(u64::to_le_bytes);
+        if let Method::Xxh3 = method {
+            let of_value = xxh3_128(value).to_le_bytes();
+            return Self(xxh3_128(&[&lens[0][..], &lens[1], table.as_bytes(), key, &of_value].concat()).to_le_bytes());
+        }
         let digest = sha256(&[&lens[0], &lens[1], table.as_bytes(), key, value]);
         let mut sum = [0; SUM_LEN];
         sum.iter_mut().zip(digest.0).for_each(|(s, d)| *s = d);
@@ -27,16 +39,16 @@ impl Sum {
 }
 
 /// Puts a value's checksum in front of it, as the store writes it.
-pub fn seal(table: &str, key: &[u8], value: &[u8]) -> (Vec<u8>, Sum) {
-    let sum = Sum::of(table, key, value);
+pub fn seal(method: Method, table: &str, key: &[u8], value: &[u8]) -> (Vec<u8>, Sum) {
+    let sum = Sum::of(method, table, key, value);
     ([&sum.0[..], value].concat(), sum)
 }
 
 /// The value of a stored row; `None` if it is not the value that was stored under this key.
 pub fn unseal<'a>(table: &str, key: &[u8], row: &'a [u8]) -> Option<(&'a [u8], Sum)> {
     let (sum, value) = row.split_at_checked(SUM_LEN)?;
-    let right = Sum::of(table, key, value);
-    (sum == right.0).then_some((value, right))
+    let mut sums = [Method::Xxh3, Method::Sha256].into_iter().map(|method| Sum::of(method, table, key, value));
+    Some((value, sums.find(|right| sum == right.0)?))
 }
 
 /// Number of rows in a table, and the XOR of their checksums, so that their order does not matter.
@@ -68,7 +80,12 @@ mod tests {
 
     #[test]
     fn a_row_is_bound_to_its_table_key_and_value() {
-        let (row, sum) = seal("rows", b"copy/1", b"{}");
+        is_bound(Method::Sha256);
+        is_bound(Method::Xxh3);
+    }
+
+    fn is_bound(method: Method) {
+        let (row, sum) = seal(method, "rows", b"copy/1", b"{}");
         assert_eq!(unseal("rows", b"copy/1", &row), Some((&b"{}"[..], sum)));
         assert_eq!(Sum::carried(&row), Some(sum));
         assert_eq!(unseal("log", b"copy/1", &row), None);
@@ -87,14 +104,14 @@ mod tests {
 
     #[test]
     fn a_tally_depends_on_its_rows_and_not_on_their_order() {
-        let sums: Vec<Sum> = (0u8..4).map(|i| seal("rows", &[i], b"v").1).collect();
+        let sums: Vec<Sum> = (0u8..4).map(|i| seal(Method::Xxh3, "rows", &[i], b"v").1).collect();
         let (mut a, mut b) = (Tally::default(), Tally::default());
         sums.iter().for_each(|s| a.add(*s));
         sums.iter().rev().for_each(|s| b.add(*s));
         assert_eq!(a, b);
         b.remove(sums[2]);
         assert_ne!(a, b, "a missing row");
-        b.add(seal("rows", &[2], b"old").1);
+        b.add(seal(Method::Xxh3, "rows", &[2], b"old").1);
         assert_eq!(b.rows, a.rows);
         assert_ne!(a, b, "an old row");
     }

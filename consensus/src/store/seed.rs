@@ -7,7 +7,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use redb::Durability;
 use zoneward_base::ids::{NodeId, SourceId};
 
-use super::{Store, StoreError, rows, write_error};
+use super::{Store, StoreError, rows};
 use crate::apply::{Row, apply};
 use crate::command::Command;
 use crate::devices;
@@ -38,11 +38,11 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
         t.reached_by.clear();
         t.pointer = None;
     }
-    for s in state.sectors.values_mut() {
+    for s in state.sectors.select_mut(|s| !s.staged.is_empty() || s.lease.is_some()) {
         s.staged.clear();
         s.lease = None;
     }
-    state.copies.values_mut().for_each(|c| c.lease = None);
+    state.copies.select_mut(|c| c.lease.is_some()).for_each(|c| c.lease = None);
     // Whoever found the old nodes may know the zone's secret.
     state.zone.iter_mut().for_each(|z| (z.secret_stale, z.secret_next) = (true, None));
     state.policy.names.values_mut().for_each(|m| m.nodes.clear());
@@ -58,7 +58,7 @@ fn give_up_running(state: &mut State, node: NodeId) {
     let (revision, next) = (state.revision, state.next_seq.saturating_add(1));
     for checkpoint in running {
         let (_, rows) = apply(state, revision, 0, node, &Command::AbandonCheckpoint { checkpoint });
-        state.copies.values_mut().filter(|c| rows.contains(&Row::Copy(c.id))).for_each(|c| c.unneeded = Some(next));
+        state.copies.select_mut(|c| rows.contains(&Row::Copy(c.id))).for_each(|c| c.unneeded = Some(next));
     }
 }
 
@@ -97,9 +97,8 @@ impl Store {
         let alone = openraft::Membership::new(vec![BTreeSet::from([node])], members);
         let id = at(state.revision + 1);
         let first = LogEntry { log_id: id, payload: EntryPayload::Membership(alone.clone()) };
-        let rows = rows::changed(&state, &all(&state)).map_err(write_error)?;
         store.ledger.write(Durability::Immediate, |batch| {
-            batch.put_rows(rows.into_iter().filter(|(_, value)| value.is_some()))?;
+            batch.put_records(&state, rows::all(&state))?;
             // The entries in the state belong to another log. This log begins after them.
             (batch.head.purged, batch.head.last) = (Some(at(state.revision)), Some(at(state.revision)));
             batch.append([&first])?;
@@ -107,30 +106,11 @@ impl Store {
             (head.node, head.vote) = (Some(node), Some(Vote::new_committed(1, node)));
             (head.committed, head.applied) = (Some(id), Some(id));
             head.membership = Membership::new(Some(id), alone);
-            (head.next_seq, head.last_time_ms) = (state.next_seq, state.last_time_ms);
             Ok(())
         })?;
         store.state = State { revision: id.index, ..state }.into();
         Ok(store)
     }
-}
-
-/// The rows of all records.
-fn all(state: &State) -> BTreeSet<Row> {
-    let mut rows = BTreeSet::from([Row::Zone, Row::Head, Row::Policy]);
-    rows.extend(state.nodes.keys().copied().map(Row::Node));
-    rows.extend(state.targets.keys().copied().map(Row::Target));
-    rows.extend(state.sources.keys().copied().map(Row::Source));
-    rows.extend(state.former.keys().copied().map(Row::Former));
-    rows.extend(state.checkpoints.keys().copied().map(Row::Checkpoint));
-    rows.extend(state.layers.keys().copied().map(Row::Layer));
-    rows.extend(state.sectors.keys().copied().map(Row::Sector));
-    rows.extend(state.copies.keys().copied().map(Row::Copy));
-    rows.extend(state.leases.keys().copied().map(Row::Lease));
-    rows.extend(state.invites.keys().copied().map(Row::Invite));
-    rows.extend(state.tokens.keys().copied().map(Row::Token));
-    rows.extend(state.users.keys().copied().map(Row::User));
-    rows
 }
 
 #[cfg(test)]

@@ -166,13 +166,14 @@ impl Snapshots {
         from.rewind().map_err(fail("read"))?;
         std::io::copy(&mut from.take(SNAPSHOT_LEN_MAX + 1), &mut copy).map_err(fail("copied"))?;
         fsx::sync(&copy).map_err(fail("synced"))?;
-        let mut state = State::default();
+        let mut loader = rows::Loader::replacing(known);
         let mut file = fsx::open_read(&temporary).map_err(fail("opened"))?;
         let (begin, _) = check(&mut file, &temporary, |line| {
             let (key, value) = row(line, &temporary)?;
-            rows::load(&mut state, &key, value.get().as_bytes()).map_err(|what| damaged(&temporary, what))
+            loader.put(&key, Some(value.get().as_bytes())).map_err(|what| damaged(&temporary, what))
         })?;
         matches(&begin, meta, &temporary)?;
+        let mut state = loader.finish().map_err(|what| damaged(&temporary, what))?;
         is_owners(ledger, known, &state, credit_max_ms)?;
         state.revision = begin.applied.map_or(0, |id| id.index);
         (state.next_seq, state.last_time_ms) = (begin.next_seq, begin.last_time_ms);
@@ -181,6 +182,7 @@ impl Snapshots {
         fsx::sync_dir(&self.0).map_err(fail("kept"))?;
         let old = ledger.head.snapshot.clone();
         ledger.write(Durability::Immediate, |batch| {
+            batch.raise_schema(&state)?;
             batch.clear_rows()?;
             check(&mut file, &path, |line| {
                 let (key, value) = row(line, &path)?;

@@ -10,13 +10,21 @@ use serde::{Deserialize, Serialize};
 
 use zoneward_base::ids::NodeId;
 
-use super::seal::{Sum, Tally, seal, unseal};
+use super::rows::Loader;
+use super::seal::{Method, Sum, Tally, seal, unseal};
 use super::{StoreError, rows, unreadable, write_error};
+use crate::apply::Row;
 use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, SnapshotMeta, Vote};
+use crate::state::compact;
 
-/// The version of the file. Any other one is refused.
-pub const SCHEMA: u64 = 2;
+/// The version of the file until its zone reaches the level of [compact] checkpoints.
+pub const FIRST_SCHEMA: u64 = 2;
+/// The version from then on. Any other one is refused.
+pub const SCHEMA: u64 = 5;
+
+/// Rows whose JSON is in memory together while they are written.
+const ROWS_AT_ONCE: usize = 256;
 
 pub const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -49,6 +57,9 @@ pub struct Head {
     pub last_time_ms: u64,
     pub rows: Tally,
     pub log: Tally,
+    /// The file has the version [`SCHEMA`]. It never goes back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_compact: bool,
 }
 
 impl Head {
@@ -85,8 +96,8 @@ pub fn load(db: &Database) -> Result<Option<Loaded>, StoreError> {
     };
     let text = meta_row(&meta, "schema")?;
     match std::str::from_utf8(&text).ok().and_then(|t| t.parse().ok()) {
-        Some(SCHEMA) => {}
-        Some(n) if n < SCHEMA => return Err(StoreError::Older(n)),
+        Some(FIRST_SCHEMA | SCHEMA) => {}
+        Some(n) if n < FIRST_SCHEMA => return Err(StoreError::Older(n)),
         Some(n) => return Err(StoreError::Newer(n)),
         None => return Err(StoreError::Damaged("its version is not a number".into())),
     }
@@ -113,7 +124,8 @@ pub fn head(read: &ReadTransaction) -> Result<Head, StoreError> {
 
 /// The zone's feature level as of this transaction.
 pub fn feature_level(read: &ReadTransaction) -> Result<u32, StoreError> {
-    let (mut state, key) = (State::default(), "zone");
+    let key = "zone";
+    let mut loader = Loader::default();
     let row = match read.open_table(ROWS) {
         Ok(table) => table.get(key).map_err(unreadable)?,
         Err(TableError::TableDoesNotExist(_)) => None,
@@ -121,9 +133,9 @@ pub fn feature_level(read: &ReadTransaction) -> Result<u32, StoreError> {
     };
     if let Some(row) = row {
         let (value, _) = unseal("rows", key.as_bytes(), row.value()).ok_or_else(|| damaged(key))?;
-        rows::load(&mut state, key, value).map_err(StoreError::Damaged)?;
+        loader.put(key, Some(value)).map_err(StoreError::Damaged)?;
     }
-    Ok(state.feature_level())
+    Ok(loader.finish().map_err(StoreError::Damaged)?.feature_level())
 }
 
 /// Passes on the key and the JSON of each record, after checking it.
@@ -160,7 +172,7 @@ pub fn entries(
     let (mut out, mut len) = (Vec::new(), 0);
     for row in table.range(bounds).map_err(unreadable)? {
         let (key, value) = row.map_err(unreadable)?;
-        let (entry, _) = entry(key.value(), value.value())?;
+        let entry = entry(key.value(), value.value())?;
         len += value.value().len();
         if len > len_max && !out.is_empty() {
             break;
@@ -179,49 +191,49 @@ pub fn last_index(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
     }
 }
 
-fn entry(index: u64, row: &[u8]) -> Result<(LogEntry, Sum), StoreError> {
-    let (value, sum) =
-        unseal("log", &index.to_be_bytes(), row).ok_or_else(|| damaged(format_args!("entry {index} of the log")))?;
+fn unseal_entry(index: u64, row: &[u8]) -> Result<(&[u8], Sum), StoreError> {
+    unseal("log", &index.to_be_bytes(), row).ok_or_else(|| damaged(format_args!("entry {index} of the log")))
+}
+
+fn entry(index: u64, row: &[u8]) -> Result<LogEntry, StoreError> {
+    let value = unseal_entry(index, row)?.0;
     let entry: LogEntry =
         serde_json::from_slice(value).map_err(|e| StoreError::Damaged(format!("entry {index} of the log: {e}")))?;
     if entry.log_id.index != index {
         return Err(StoreError::Damaged(format!("entry {index} of the log holds a different entry")));
     }
-    Ok((entry, sum))
+    Ok(entry)
 }
 
 /// Tells why an older file cannot be read. Schema 1 had numbers in `meta`.
 fn older(read: &ReadTransaction) -> StoreError {
     let schema = read.open_table(META_1).ok().and_then(|t| t.get("schema").ok().flatten().map(|v| v.value()));
     match schema {
-        Some(n) if n < SCHEMA => StoreError::Older(n),
+        Some(n) if n < FIRST_SCHEMA => StoreError::Older(n),
         Some(n) => StoreError::Newer(n),
         None => StoreError::Damaged("its tables are of no known kind".into()),
     }
 }
 
 fn load_rows(read: &ReadTransaction, head: &Head) -> Result<State, StoreError> {
-    let mut state = State {
-        revision: head.revision(),
-        next_seq: head.next_seq,
-        last_time_ms: head.last_time_ms,
-        ..State::default()
-    };
+    let mut loader = Loader::default();
     let mut tally = Tally::default();
     each_row(read, |key, value, sum| {
         tally.add(sum);
-        rows::load(&mut state, key, value).map_err(StoreError::Damaged)
+        loader.put(key, Some(value)).map_err(StoreError::Damaged)
     })?;
     if tally != head.rows {
         return Err(StoreError::Damaged("records are missing or old".into()));
     }
-    Ok(state)
+    let state = loader.finish().map_err(StoreError::Damaged)?;
+    Ok(State { revision: head.revision(), next_seq: head.next_seq, last_time_ms: head.last_time_ms, ..state })
 }
 
 /// Checks that the log has no gap, and begins and ends where the head says. Returns the membership in force.
 fn check_log(read: &ReadTransaction, head: &Head) -> Result<Membership, StoreError> {
     let mut tally = Tally::default();
     let mut last = head.purged;
+    let mut last_index = last.map(|id| id.index);
     let mut effective = head.membership.clone();
     let table = match read.open_table(LOG) {
         Ok(table) => table,
@@ -230,12 +242,18 @@ fn check_log(read: &ReadTransaction, head: &Head) -> Result<Membership, StoreErr
     };
     for row in table.iter().map_err(unreadable)? {
         let (key, value) = row.map_err(unreadable)?;
-        let (entry, sum) = entry(key.value(), value.value())?;
-        tally.add(sum);
-        let id = entry.log_id;
-        if last.is_some_and(|l| l.index.checked_add(1) != Some(id.index)) {
-            return Err(StoreError::Damaged(format!("the log has a gap before entry {}", id.index)));
+        let index = key.value();
+        tally.add(unseal_entry(index, value.value())?.1);
+        if last_index.is_some_and(|last| last.checked_add(1) != Some(index)) {
+            return Err(StoreError::Damaged(format!("the log has a gap before entry {index}")));
         }
+        last_index = Some(index);
+        // For an entry that was applied long ago, the checksum is enough.
+        if index < head.revision() && head.last.is_some_and(|last| index < last.index) {
+            continue;
+        }
+        let entry = entry(index, value.value())?;
+        let id = entry.log_id;
         last = Some(id);
         if let (true, openraft::EntryPayload::Membership(m)) = (Some(id) > head.applied, entry.payload) {
             effective = Membership::new(Some(id), m);
@@ -261,13 +279,43 @@ impl Batch {
         Ok(Self { tx, head: head.clone() })
     }
 
+    fn method(&self) -> Method {
+        if self.head.is_compact { Method::Xxh3 } else { Method::Sha256 }
+    }
+
+    /// Gives the file the version that a state needs. True if that is a new one.
+    pub fn raise_schema(&mut self, state: &State) -> Result<bool, StoreError> {
+        if self.head.is_compact || state.feature_level() < compact::LEVEL {
+            return Ok(false);
+        }
+        self.head.is_compact = true;
+        self.put_meta("schema", SCHEMA.to_string().as_bytes())?;
+        Ok(true)
+    }
+
+    /// Writes these rows of a state. If the file needs a new version, this one transaction writes all rows anew.
+    pub fn put_records(&mut self, state: &State, changed: impl IntoIterator<Item = Row>) -> Result<(), StoreError> {
+        let mut changed = Vec::from_iter(changed);
+        if self.raise_schema(state)? {
+            self.clear_rows()?;
+            changed = rows::all(state);
+        }
+        for some in changed.chunks(ROWS_AT_ONCE) {
+            let values = some.iter().map(|row| Ok((rows::key(row), rows::value(state, row)?)));
+            self.put_rows(values.collect::<serde_json::Result<Vec<_>>>().map_err(write_error)?)?;
+        }
+        self.head.next_seq = state.next_seq;
+        self.head.last_time_ms = state.last_time_ms;
+        Ok(())
+    }
+
     /// Writes records, and deletes those without a value.
     pub fn put_rows(&mut self, rows: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
         let mut table = self.tx.open_table(ROWS).map_err(write_error)?;
         for (key, value) in rows {
             let old = match value {
                 Some(value) => {
-                    let (row, sum) = seal("rows", key.as_bytes(), &value);
+                    let (row, sum) = seal(self.method(), "rows", key.as_bytes(), &value);
                     self.head.rows.add(sum);
                     table.insert(&key[..], &row[..]).map_err(write_error)?
                 }
@@ -282,8 +330,7 @@ impl Batch {
 
     /// Deletes all records.
     pub fn clear_rows(&mut self) -> Result<(), StoreError> {
-        let mut table = self.tx.open_table(ROWS).map_err(write_error)?;
-        while table.pop_first().map_err(write_error)?.is_some() {}
+        self.tx.delete_table(ROWS).map_err(write_error)?;
         self.head.rows = Tally::default();
         Ok(())
     }
@@ -297,7 +344,7 @@ impl Batch {
                 return Err(StoreError::Disorder(format!("an entry {id} after {:?}", self.head.last)));
             }
             let value = serde_json::to_vec(entry).map_err(write_error)?;
-            let (row, sum) = seal("log", &id.index.to_be_bytes(), &value);
+            let (row, sum) = seal(self.method(), "log", &id.index.to_be_bytes(), &value);
             self.head.log.add(sum);
             if self.head.last.is_none_or(|last| last.index <= id.index) {
                 self.head.last = Some(id);
@@ -322,18 +369,20 @@ impl Batch {
         Ok(())
     }
 
+    /// Every release must be able to read the version, so these rows keep the first kind of checksum.
+    fn put_meta(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        let row = seal(Method::Sha256, "meta", key.as_bytes(), value).0;
+        self.tx.open_table(META).map_err(write_error)?.insert(key, &row[..]).map_err(write_error)?;
+        Ok(())
+    }
+
     /// Commits the transaction. Returns the store's new values.
     pub fn commit(self) -> Result<Head, StoreError> {
-        let head = serde_json::to_vec(&self.head).map_err(write_error)?;
-        {
-            let mut meta = self.tx.open_table(META).map_err(write_error)?;
-            let new = meta.get("schema").map_err(write_error)?.is_none();
-            let schema = new.then(|| ("schema", SCHEMA.to_string().into_bytes()));
-            for (key, value) in schema.into_iter().chain([("head", head)]) {
-                let (row, _) = seal("meta", key.as_bytes(), &value);
-                meta.insert(key, &row[..]).map_err(write_error)?;
-            }
+        let is_new = self.tx.open_table(META).map_err(write_error)?.get("schema").map_err(write_error)?.is_none();
+        if is_new {
+            self.put_meta("schema", FIRST_SCHEMA.to_string().as_bytes())?;
         }
+        self.put_meta("head", &serde_json::to_vec(&self.head).map_err(write_error)?)?;
         self.tx.commit().map_err(write_error)?;
         Ok(self.head)
     }

@@ -99,12 +99,12 @@ fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> Result<Store, Store
 
 /// A row as the store would write it.
 fn row(table: &str, key: &str, value: &[u8]) -> Vec<u8> {
-    seal(table, key.as_bytes(), value).0
+    seal(seal::Method::Sha256, table, key.as_bytes(), value).0
 }
 
 #[test]
 fn other_releases_schemas_are_refused() {
-    for (schema, newer) in [(SCHEMA + 1, true), (SCHEMA - 1, false)] {
+    for (schema, newer) in [(SCHEMA + 1, true), (tables::FIRST_SCHEMA - 1, false)] {
         let store = tampered(|tx| {
             let row = row("meta", "schema", schema.to_string().as_bytes());
             drop(tx.open_table(META).unwrap().insert("schema", &row[..]).unwrap());
@@ -249,14 +249,14 @@ fn the_log_has_the_last_applied_entries() {
     let mut store = Store::open_on(Trial::default()).unwrap();
     propose(&mut store, &s::create_zone()).unwrap();
     // Pretends that most of the log has been written: one entry in, one out.
-    let id = LogId::new(CommittedLeaderId::new(1, s::node()), LOG_KEPT - 1);
+    let id = LogId::new(CommittedLeaderId::new(1, s::node()), LOG_KEPT_ALONE - 1);
     (store.ledger.head.last, store.ledger.head.applied) = (Some(id), Some(id));
     for _ in 0..3 {
         propose(&mut store, &Command::Verified { copies: Vec::new(), read: false, sampled: false }).unwrap();
     }
     let kept = store.ledger.entries(.., usize::MAX).unwrap();
     let indexes: Vec<u64> = kept.iter().map(|e| e.log_id.index).collect();
-    assert_eq!(indexes, [LOG_KEPT, LOG_KEPT + 1, LOG_KEPT + 2], "entries 0 and 1 are gone");
+    assert_eq!(indexes, [LOG_KEPT_ALONE, LOG_KEPT_ALONE + 1, LOG_KEPT_ALONE + 2], "entries 0 and 1 are gone");
     assert_eq!(store.ledger.head.purged.map(|id| id.index), Some(1));
     let EntryPayload::Normal(entry) = &kept[2].payload else { panic!("{:?}", kept[2]) };
     assert_eq!(entry.command().unwrap(), Command::Verified { copies: Vec::new(), read: false, sampled: false });
@@ -356,15 +356,16 @@ proptest! {
                 };
             }
         }
-        let mut loaded = State {
+        let mut loader = rows::Loader::default();
+        for (key, value) in &table {
+            prop_assert_eq!(loader.put(key, Some(value)), Ok(()));
+        }
+        let loaded = State {
             revision: state.revision,
             next_seq: state.next_seq,
             last_time_ms: state.last_time_ms,
-            ..State::default()
+            ..loader.finish().unwrap()
         };
-        for (key, value) in &table {
-            prop_assert_eq!(rows::load(&mut loaded, key, value), Ok(()));
-        }
         prop_assert_eq!(hash(&loaded), hash(&state));
     }
 }

@@ -51,7 +51,7 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
             serde_json::json!({
                 "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
                 "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
-                "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name,
+                "unsteady": t.stats.unsteady, "warnings": *t.warnings, "name": name,
             })
         })
         .collect();

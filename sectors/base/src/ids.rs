@@ -13,32 +13,90 @@ pub struct IdError {
     pub text: String,
 }
 
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+const NO_DIGIT: u8 = 0xff;
+
+/// The value of each byte as a hex digit. A state has a million ids, and branches on random digits are slow.
+static DIGIT_VALUES: [u8; 256] = {
+    let mut values = [NO_DIGIT; 256];
+    let mut value = 0;
+    while value < 16 {
+        values[DIGITS[value] as usize] = value as u8;
+        values[DIGITS[value].to_ascii_uppercase() as usize] = value as u8;
+        value += 1;
+    }
+    values
+};
+
 /// Lower-case hex of any bytes.
 pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut out = String::with_capacity(bytes.len() * 2);
-    for b in bytes {
-        out.push(char::from(DIGITS[usize::from(b >> 4)]));
-        out.push(char::from(DIGITS[usize::from(b & 15)]));
+    let mut out = vec![0; bytes.len() * 2];
+    for (pair, b) in out.chunks_exact_mut(2).zip(bytes) {
+        pair[0] = DIGITS[usize::from(b >> 4)];
+        pair[1] = DIGITS[usize::from(b & 15)];
     }
-    out
+    String::from_utf8(out).unwrap_or_default()
 }
 
 /// Bytes of lower- or upper-case hex; `None` if the text is not hex.
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let t = text.as_bytes();
-    if !t.len().is_multiple_of(2) {
-        return None;
+    let mut bytes = vec![0; text.len() / 2];
+    unhex_into(text, &mut bytes).then_some(bytes)
+}
+
+/// False unless the text is the hex of exactly that many bytes.
+fn unhex_into(text: &str, out: &mut [u8]) -> bool {
+    let mut all_bits = 0;
+    for (byte, pair) in out.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
+        let high = DIGIT_VALUES[usize::from(pair[0])];
+        let low = DIGIT_VALUES[usize::from(pair[1])];
+        all_bits |= high | low;
+        *byte = high << 4 | low;
     }
-    let digit = |c: u8| char::from(c).to_digit(16).map(|d| d as u8);
-    t.chunks_exact(2).map(|p| Some(digit(p[0])? << 4 | digit(p[1])?)).collect()
+    all_bits != NO_DIGIT && text.len() == out.len() * 2
+}
+
+/// An error shows at most `shown` characters of the text.
+fn parse<const N: usize>(text: &str, shown: usize) -> Result<[u8; N], IdError> {
+    let mut bytes = [0; N];
+    if unhex_into(text, &mut bytes) { Ok(bytes) } else { Err(IdError { text: text.chars().take(shown).collect() }) }
+}
+
+/// Deserializes an id without copying its text.
+struct IdVisitor<T>(std::marker::PhantomData<T>);
+
+impl<T: FromStr<Err = IdError>> serde::de::Visitor<'_> for IdVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r"a string")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<T, E> {
+        text.parse().map_err(E::custom)
+    }
 }
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
         pub struct $name(pub [u8; 16]);
+
+        /// The order of the bytes, without a call of `memcmp`.
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+                u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+            }
+        }
+
+        impl PartialOrd for $name {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+                Some(self.cmp(other))
+            }
+        }
 
         impl $name {
             /// A fresh random id.
@@ -64,10 +122,7 @@ macro_rules! id {
         impl FromStr for $name {
             type Err = IdError;
             fn from_str(s: &str) -> Result<Self, IdError> {
-                unhex(s)
-                    .and_then(|b| <[u8; 16]>::try_from(b).ok())
-                    .map(Self)
-                    .ok_or_else(|| IdError { text: s.chars().take(64).collect() })
+                parse(s, 64).map(Self)
             }
         }
 
@@ -79,8 +134,7 @@ macro_rules! id {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-                let s = std::borrow::Cow::<'de, str>::deserialize(d)?;
-                s.parse().map_err(serde::de::Error::custom)
+                d.deserialize_str(IdVisitor(std::marker::PhantomData))
             }
         }
     };
@@ -125,10 +179,7 @@ impl fmt::Debug for Digest {
 impl FromStr for Digest {
     type Err = IdError;
     fn from_str(s: &str) -> Result<Self, IdError> {
-        unhex(s)
-            .and_then(|b| <[u8; 32]>::try_from(b).ok())
-            .map(Self)
-            .ok_or_else(|| IdError { text: s.chars().take(80).collect() })
+        parse(s, 80).map(Self)
     }
 }
 
@@ -140,8 +191,7 @@ impl Serialize for Digest {
 
 impl<'de> Deserialize<'de> for Digest {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let s = std::borrow::Cow::<'de, str>::deserialize(d)?;
-        s.parse().map_err(serde::de::Error::custom)
+        d.deserialize_str(IdVisitor(std::marker::PhantomData))
     }
 }
 

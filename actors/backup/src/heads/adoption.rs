@@ -244,7 +244,7 @@ impl<'a> Adoption<'a> {
     fn take(&mut self, mut record: State, keys: &ZoneKeys, leftovers: &[Copy]) -> Result<bool, ZoneError> {
         let state = self.state.clone();
         let is_known = |c: &Copy| state.copies.get(&c.id).is_some_and(Copy::is_stored);
-        for copy in record.copies.values_mut().filter(|c| !is_known(c)) {
+        for copy in record.copies.select_mut(|c| !is_known(c)) {
             if copy.is_stored() && self.lacks(copy) {
                 copy.state = CopyState::Lost;
             }

@@ -19,7 +19,7 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
     for (target, o) in opened {
         let Ok(listing) = zoneward_backup::copies::listing::of(state, &*o.target, o.alias) else { continue };
         let listed: BTreeMap<CopyId, u64> = listing.sectors.into_iter().collect();
-        for c in state.copies.values_mut().filter(|c| c.target == *target && c.is_stored()) {
+        for c in state.copies.select_mut(|c| c.target == *target && c.is_stored()) {
             if listed.get(&c.id) != Some(&c.stored_len) {
                 c.state = CopyState::Lost;
             }
@@ -69,7 +69,7 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
 /// System data has no keys of write-only sectors, also while their copies still lack stored ids. Such copies get their keys
 /// back from their headers, until they have been read.
 fn return_keys(state: &mut State, owner: &OwnerKeys, keys: &ZoneKeys) {
-    for c in state.copies.values_mut().filter(|c| !c.is_open() && c.is_unverifiable()) {
+    for c in state.copies.select_mut(|c| !c.is_open() && c.is_unverifiable()) {
         if let Some(dek) = owners_dek(owner, c) {
             c.sealed_dek = STANDARD.encode(keys.seal_dek(c.id, &dek));
         }

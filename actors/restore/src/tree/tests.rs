@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, Task, TaskState, TaskStats};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, Task, TaskState};
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -38,7 +38,7 @@ impl Stored {
         let (layer, node) = (LayerId::random(), NodeId([1; 16]));
         self.state.sources.insert(source.id, source.clone());
         self.catalogs.insert(layer, entries);
-        let c = self.state.checkpoints.entry(id).or_insert_with(|| Checkpoint {
+        let first = Checkpoint {
             id,
             seq: 1,
             kind: CheckpointKind::Full,
@@ -57,19 +57,11 @@ impl Stored {
             interrupted: false,
             folds: Vec::new(),
             taken_ms: None,
-        });
+        };
+        self.state.checkpoints.insert_new(id, first);
+        let c = self.state.checkpoints.get_mut(&id).unwrap();
         c.tasks.retain(|t| t.source != source.id);
-        c.tasks.push(Task {
-            side: None,
-            base: None,
-            source: source.id,
-            state: TaskState::Done,
-            layers: vec![layer],
-            as_of_ms,
-            stats: TaskStats::default(),
-            warnings: Vec::new(),
-            passed: BTreeMap::new(),
-        });
+        c.tasks.push(Task::new(source.id, TaskState::Done, vec![layer], as_of_ms));
         c.tasks.last_mut().unwrap()
     }
 
@@ -200,7 +192,7 @@ fn an_unreadable_path_does_not_count_as_deleted() {
         let (mut held, outer) = nested(source("/x", &[]), vec![entry("a", File, 1)]);
         let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
         let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
-        (task.stats.unread, task.warnings) = (unread, vec![warning.to_owned()]);
+        (task.stats.unread, task.warnings) = (unread, [warning.to_owned()].into());
         assert_eq!(held.sizes("").contains_key("x/in/a"), want, "{warning}, {unread}");
     }
 }
@@ -212,7 +204,7 @@ fn an_unreadable_path_that_is_too_long_for_its_warning_does_not_count_as_deleted
     let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
     let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
     let warning = zoneward_zone::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
-    (task.stats.unread, task.warnings) = (1, vec![warning]);
+    (task.stats.unread, task.warnings) = (1, [warning].into());
     assert!(held.sizes("").contains_key(&format!("x/in/{name}")));
 }
 
@@ -228,8 +220,9 @@ fn an_unreadable_path_keeps_the_time_of_its_last_read() {
         let mut held = Stored::default();
         let outer = ["", "in", "in/a", "in/gone", "in/sub", "in/sub/f", "z"];
         let task = held.put(&source("/x", &[]), 3, all(&outer, 3));
-        let before = Task { as_of_ms: 1, ..task.clone() };
-        (task.stats.unread, task.warnings) = (unread, vec![warning.to_owned()]);
+        let mut before = task.clone();
+        before.as_of_ms = 1;
+        (task.stats.unread, task.warnings) = (unread, [warning.to_owned()].into());
         held.put(&source("/x/in", &[]), inner_ms, all(&["", "a", "new", "sub", "sub/f", "sub/new"], 2));
         let now = held.state.checkpoints.values_mut().next().unwrap();
         now.seq = 2;
@@ -265,7 +258,7 @@ fn nobody_knows_what_lies_below_a_folder_that_could_not_be_read() {
     let mut held = Stored::default();
     let all = ["", "in", "in/sub", "other"].map(|p| entry(p, Kind::Dir, 0));
     let task = held.put(&source("/x", &[]), 1, all.to_vec());
-    (task.stats.unread, task.warnings) = (1, vec!["in: cannot list: permission denied".to_owned()]);
+    (task.stats.unread, task.warnings) = (1, ["in: cannot list: permission denied".to_owned()].into());
     let branch = tree_of(&held.state, NodeId([1; 16]), held.checkpoint.unwrap()).remove(0);
     let left_out = |path: &str| branch.leaves_out(path.as_bytes(), false, &|| false);
     assert_eq!(["in/x", "in/sub/x", "other/x"].map(left_out), [true, true, false]);

@@ -31,7 +31,7 @@ pub fn adopt(c: &mut Change<'_>, parcel: &Parcel) -> Applied {
     for left in parcel.leftovers.iter().filter(|k| c.state.targets.contains_key(&k.target)).collect::<Vec<_>>() {
         let record =
             Copy { state: CopyState::Abandoned, sealed_dek: String::new(), lease: None, unneeded, ..left.clone() };
-        c.state.copies.entry(left.id).or_insert(record);
+        c.state.copies.insert_new(left.id, record);
         c.rows.insert(Row::Copy(left.id));
     }
     for copy in &parcel.found {
@@ -160,7 +160,7 @@ fn put_backup(c: &mut Change<'_>, backup: &Backup) {
     }
     let chains: BTreeSet<_> = backup.checkpoint.tasks.iter().flat_map(|t| &t.layers).collect();
     for layer in backup.layers.iter().filter(|l| chains.contains(&l.id)) {
-        c.state.layers.entry(layer.id).or_insert_with(|| layer.clone());
+        c.state.layers.insert_new(layer.id, layer.clone());
         c.rows.insert(Row::Layer(layer.id));
     }
     let needed = c.state.needed_by(chains).0;
@@ -168,8 +168,7 @@ fn put_backup(c: &mut Change<'_>, backup: &Backup) {
     let mut adopted = backup.checkpoint.clone();
     adopted.tasks.iter_mut().for_each(|t| t.as_of_ms = t.as_of_ms.min(c.now));
     adopted.tasks.iter().for_each(|task| read_again(c, task));
-    let complete = c.state.complete();
-    let newest: Vec<Task> = c.state.sources.keys().filter_map(|source| carried(&complete, *source)).collect();
+    let newest: Vec<Task> = c.state.sources.keys().filter_map(|source| carried(c.state, *source)).collect();
     let reading = |known: &Task| adopted.tasks.iter().find(|t| t.source == known.source).map(Task::order);
     let (unread, read): (Vec<Task>, Vec<Task>) = newest.into_iter().partition(|known| reading(known).is_none());
     let newer: Vec<Task> = read.into_iter().filter(|known| reading(known) < Some(known.order())).collect();
@@ -198,8 +197,7 @@ fn settle_sectors(state: &mut State, adopted: CheckpointId, needed: &BTreeSet<Se
     let Some(zone) = &mut state.zone else { return };
     let brought = zone.awaited.intersection(needed).filter_map(|id| state.sectors.get(id));
     zone.overtaken.extend(brought.map(|s| s.checkpoint).filter(|id| !state.checkpoints.contains_key(id)));
-    let with_sectors: BTreeSet<CheckpointId> = state.sectors.values().map(|s| s.checkpoint).collect();
-    zone.overtaken.retain(|id| *id != adopted && with_sectors.contains(id));
+    zone.overtaken.retain(|id| *id != adopted && state.sectors.of(*id).next().is_some());
     zone.awaited.retain(|id| !needed.contains(id));
 }
 

@@ -10,7 +10,7 @@ use crate::command::Command;
 use crate::limits::{MOUNTS_MAX, WARNINGS_MAX, WHY_LEN_MAX};
 use crate::model::{
     Checkpoint, CheckpointKind, CheckpointState, CopyState, Head, Layer, Passed, Rebased, RefusedSource, Rewrite,
-    SectorState, SourceMounts, State, Task, TaskState, TaskStats,
+    SectorState, SourceMounts, State, Task, TaskPool, TaskState,
 };
 use crate::owner::{Act, OwnerWord};
 use crate::parallel::Obstacle;
@@ -32,21 +32,9 @@ pub fn open(
     let mut tasks = Vec::new();
     for source in c.state.sources.keys() {
         if sources.contains(source) {
-            let layers = c.state.base_chain(*source, kind);
-            let stats = TaskStats::default();
-            tasks.push(Task {
-                source: *source,
-                state: TaskState::Running,
-                layers,
-                as_of_ms: c.now,
-                stats,
-                warnings: Vec::new(),
-                passed: BTreeMap::new(),
-                side: None,
-                base: None,
-            });
+            tasks.push(Task::new(*source, TaskState::Running, c.state.base_chain(*source, kind), c.now));
         } else if !c.state.is_parallel() {
-            tasks.extend(carried(&c.state.complete(), *source));
+            tasks.extend(carried(c.state, *source));
         }
     }
     begin(c, id, kind, tasks, allow_empty)?;
@@ -54,10 +42,9 @@ pub fn open(
     Ok(())
 }
 
-/// The newest content of a source, for another checkpoint to take over. `complete` has the oldest first.
-pub(crate) fn carried(complete: &[&Checkpoint], source: SourceId) -> Option<Task> {
-    let old = complete.iter().rev().find_map(|x| x.tasks.iter().find(|t| t.source == source))?;
-    Some(Task { state: TaskState::Carried, ..old.clone() })
+/// The newest content of a source, for another checkpoint to take over.
+pub(crate) fn carried(state: &State, source: SourceId) -> Option<Task> {
+    state.newest_task(source).map(Task::carried)
 }
 
 pub(super) fn next_seq(state: &State) -> Result<u64, Refusal> {
@@ -124,29 +111,14 @@ pub fn open_rewrite(c: &mut Change<'_>, id: CheckpointId, max_waste: Option<u8>,
     if max_waste.is_some_and(|p| p > 100) {
         return Err(Refusal::Range("the part that may be dead"));
     }
-    let complete = c.state.complete();
-    let newest = complete.last().ok_or(Refusal::Unknown("a checkpoint"))?;
-    let held = |x: &&Checkpoint| x.tasks.iter().map(|t| t.source).collect::<Vec<_>>();
-    let mut sources: Vec<SourceId> = complete.iter().flat_map(held).collect();
-    sources.sort();
-    sources.dedup();
+    let newest = c.state.newest().ok_or(Refusal::Unknown("a checkpoint"))?;
+    let mut sources = BTreeSet::new();
+    sources.extend(c.state.history().flat_map(|x| &x.tasks).map(|t| t.source));
     let running = |source: SourceId| {
-        let old = newest.tasks.iter().find(|t| t.source == source);
-        let (layers, as_of_ms) = old.map_or((Vec::new(), 0), |t| (t.layers.clone(), t.as_of_ms));
-        let stats = old.map_or_else(TaskStats::default, |t| t.stats.clone());
-        let warnings = old.map_or_else(Vec::new, |t| t.warnings.clone());
-        let (side, base) = (old.and_then(|t| t.side), old.and_then(|t| t.base.clone()));
-        Task {
-            source,
-            state: TaskState::Running,
-            layers,
-            as_of_ms,
-            stats,
-            warnings,
-            passed: BTreeMap::new(),
-            side,
-            base,
-        }
+        let content = newest.task(source).map(|old| old.content.clone()).unwrap_or_default();
+        let mut task = Task { source, state: TaskState::Running, content };
+        task.passed.clear();
+        task
     };
     let tasks: Vec<Task> = sources.into_iter().map(running).collect();
     if let Some(word) = owner {
@@ -180,7 +152,8 @@ pub fn rebase(c: &mut Change<'_>, id: CheckpointId, chains: &[Rebased]) -> Appli
         }
     }
     if let Some(w) = c.state.checkpoints.get_mut(&id).and_then(|x| x.rewrite.as_mut()) {
-        w.chains.retain(|old| !chains.iter().any(|r| r.source == old.source && r.old == old.old));
+        let named = BTreeSet::from_iter(chains.iter().map(|r| (r.source, &r.old)));
+        w.chains.retain(|old| !named.contains(&(old.source, &old.old)));
         w.chains.extend(chains.iter().cloned());
     }
     c.rows.insert(Row::Checkpoint(id));
@@ -192,17 +165,38 @@ fn rebase_all(c: &mut Change<'_>, id: CheckpointId) {
     let Some(rewrite) = c.state.checkpoints.get_mut(&id).and_then(|x| x.rewrite.as_mut()) else { return };
     let chains = std::mem::take(&mut rewrite.chains);
     let parallel = c.state.is_parallel();
+    // Of two for one chain, the first counts.
+    let mut new_chains = BTreeMap::new();
+    for r in &chains {
+        new_chains.entry((r.source, r.old.as_slice())).or_insert(&r.new);
+    }
+    let rebased = |source: SourceId, chain: &[LayerId]| -> Option<Vec<LayerId>> {
+        // A backup that ran meanwhile has added layers to an old chain.
+        let shortest = if parallel { chain.len().min(1) } else { chain.len() };
+        for len in (shortest..=chain.len()).rev() {
+            if let Some(new) = new_chains.get(&(source, chain.get(..len)?)) {
+                let kept = new.iter().filter(|l| c.state.layers.contains_key(l));
+                return Some(kept.chain(chain.iter().skip(len)).copied().collect());
+            }
+        }
+        None
+    };
     // A packer that is at work keeps the chain that it compares with.
     let rests = |x: &Checkpoint| x.is_running() && !c.state.leases.values().any(|l| l.packs(x.id));
-    for x in c.state.checkpoints.values_mut().filter(|x| x.id == id || x.is_complete() || rests(x)) {
-        let folds = x.folds.iter_mut().map(|fold| (fold.source, &mut fold.layers));
-        for (source, layers) in x.tasks.iter_mut().map(|t| (t.source, &mut t.layers)).chain(folds) {
-            // A backup that ran meanwhile has added layers to an old chain.
-            let grew = |r: &Rebased| parallel && !r.old.is_empty() && layers.starts_with(&r.old);
-            let fitting = chains.iter().filter(|r| r.source == source && (r.old == *layers || grew(r)));
-            let Some(r) = fitting.min_by_key(|r| layers.len() - r.old.len()) else { continue };
-            layers.splice(..r.old.len(), r.new.iter().copied().filter(|l| c.state.layers.contains_key(l)));
-            c.rows.insert(Row::Checkpoint(x.id));
+    let mut pool = TaskPool::default();
+    for x in c.state.checkpoints.select_mut(|x| !chains.is_empty() && (x.id == id || x.is_complete() || rests(x))) {
+        for task in &mut x.tasks {
+            if let Some(chain) = rebased(task.source, &task.layers) {
+                task.layers = chain;
+                pool.share(task);
+                c.rows.insert(Row::Checkpoint(x.id));
+            }
+        }
+        for fold in &mut x.folds {
+            if let Some(chain) = rebased(fold.source, &fold.layers) {
+                fold.layers = chain;
+                c.rows.insert(Row::Checkpoint(x.id));
+            }
         }
     }
     // A source that the newest checkpoint did not hold does not belong in this one.
@@ -214,7 +208,7 @@ fn rebase_all(c: &mut Change<'_>, id: CheckpointId) {
 /// Gives up all sectors of a checkpoint that are not sealed.
 fn give_up_open(c: &mut Change<'_>, id: CheckpointId) {
     let open: Vec<SectorId> =
-        c.state.sectors.values().filter(|s| s.checkpoint == id && !s.is_sealed()).map(|s| s.id).collect();
+        c.state.sectors.unsettled().filter(|s| s.checkpoint == id && !s.is_sealed()).map(|s| s.id).collect();
     for s in open {
         super::sectors::give_up(c, s);
     }
@@ -239,14 +233,14 @@ pub fn resume(c: &mut Change<'_>, id: CheckpointId) -> Applied {
 /// Removes empty layers of these sources from the checkpoint's chains.
 pub(super) fn drop_empty_layers(c: &mut Change<'_>, id: CheckpointId, of: impl Fn(SourceId) -> bool) {
     let holds_nothing = |l: &Layer| l.parts.is_empty() || planted(Bug::SealedForgotten);
-    let empty = |l: &&Layer| l.checkpoint == id && holds_nothing(l) && of(l.source);
-    let empty: Vec<LayerId> = c.state.layers.values().filter(empty).map(|l| l.id).collect();
+    let empty = |l: &&Layer| holds_nothing(l) && of(l.source);
+    let empty: Vec<LayerId> = c.state.layers.of(id).filter(empty).map(|l| l.id).collect();
     for l in &empty {
         c.state.layers.remove(l);
         c.rows.insert(Row::Layer(*l));
     }
     if let Some(x) = c.state.checkpoints.get_mut(&id) {
-        for t in &mut x.tasks {
+        for t in x.tasks.iter_mut().filter(|t| t.layers.iter().any(|l| empty.contains(l))) {
             t.layers.retain(|l| !empty.contains(l));
         }
     }
@@ -262,7 +256,7 @@ pub fn abandon(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     x.rewrite.iter_mut().for_each(|w| w.chains.clear());
     x.folds.clear();
     leases::end_all(c, |l| l.packs(id));
-    let layers: Vec<LayerId> = c.state.layers.values().filter(|l| l.checkpoint == id).map(|l| l.id).collect();
+    let layers: Vec<LayerId> = c.state.layers.of(id).map(|l| l.id).collect();
     for l in layers {
         c.state.layers.remove(&l);
         c.rows.insert(Row::Layer(l));
@@ -355,7 +349,7 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     if x.state != CheckpointState::Running || x.tasks.iter().any(|t| t.state == TaskState::Running) {
         return Err(Refusal::State("the checkpoint"));
     }
-    if c.state.sectors.values().any(|s| s.checkpoint == id && s.state == SectorState::Open) {
+    if c.state.sectors.unsettled().any(|s| s.checkpoint == id && s.state == SectorState::Open) {
         return Err(Refusal::State("a sector of the checkpoint"));
     }
     if c.state.is_parallel() {
@@ -364,7 +358,14 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     }
     drop_empty_layers(c, id, |_| true);
     rebase_all(c, id);
+    let earlier_tasks = c.state.newest().map(|newest| newest.tasks.clone()).unwrap_or_default();
     if let Some(x) = c.state.checkpoints.get_mut(&id) {
+        x.tasks.shrink_to_fit();
+        for task in &mut x.tasks {
+            if let Some(earlier) = earlier_tasks.iter().find(|earlier| earlier.source == task.source) {
+                task.share_with(earlier);
+            }
+        }
         x.state = CheckpointState::Stored;
         x.finished_ms = Some(c.now);
     }
@@ -404,11 +405,12 @@ pub fn pass_task(c: &mut Change<'_>, id: CheckpointId, refused: &RefusedSource) 
 
 pub fn refuse_task(c: &mut Change<'_>, id: CheckpointId, refused: &RefusedSource) -> Applied {
     in_trouble(c, id, refused)?;
-    let before = carried(&c.state.complete(), refused.source).filter(|_| !c.state.is_parallel());
-    let before = before.map(|old| Task { passed: BTreeMap::new(), ..old });
+    let mut before = if c.state.is_parallel() { None } else { carried(c.state, refused.source) };
+    if let Some(old) = &mut before {
+        old.passed.clear();
+    }
     // No chain includes the source's sealed layers any more. Their sectors are deleted when this checkpoint is pruned.
-    let layers: Vec<LayerId> =
-        c.state.layers.values().filter(|l| l.checkpoint == id && l.source == refused.source).map(|l| l.id).collect();
+    let layers: Vec<LayerId> = c.state.layers.of(id).filter(|l| l.source == refused.source).map(|l| l.id).collect();
     for l in layers {
         c.state.layers.remove(&l);
         c.rows.insert(Row::Layer(l));
@@ -465,5 +467,5 @@ pub fn publish_head(c: &mut Change<'_>, command: &Command) -> Applied {
 
 /// Copies of a sector that may have left a file on a target.
 pub(super) fn copies_of(c: &Change<'_>, sector: SectorId) -> Vec<CopyId> {
-    c.state.copies.values().filter(|k| k.sector == sector && k.state != CopyState::Abandoned).map(|k| k.id).collect()
+    c.state.copies.of(sector).filter(|k| k.state != CopyState::Abandoned).map(|k| k.id).collect()
 }

@@ -64,11 +64,10 @@ pub(super) fn expire(c: &mut Change<'_>) {
     let now = c.state.zone.as_ref().map_or(0, |z| z.credit_ms);
     let life_ms = (u64::from(c.state.moments_stay_s()) + u64::from(c.state.policy.grace_s)) * 1000;
     let held = BTreeSet::from_iter(c.state.alarm_records().flat_map(|alarm| &alarm.held).copied());
-    for x in c.state.checkpoints.values_mut().filter(|x| x.is_complete() && !x.folds.is_empty()) {
-        if now.saturating_sub(x.credit_ms) > life_ms && !held.contains(&x.id) {
-            x.folds.clear();
-            c.rows.insert(Row::Checkpoint(x.id));
-        }
+    let is_over = |credit_ms: u64, id| now.saturating_sub(credit_ms) > life_ms && !held.contains(&id);
+    for x in c.state.checkpoints.select_mut(|x| x.is_complete() && !x.folds.is_empty() && is_over(x.credit_ms, x.id)) {
+        x.folds.clear();
+        c.rows.insert(Row::Checkpoint(x.id));
     }
 }
 

@@ -89,10 +89,12 @@ fn note(c: &mut Change<'_>, records: &[(CopyId, Journal)], gone: &[CopyId], sear
 }
 
 fn fold(c: &mut Change<'_>, id: CheckpointId, sources: &[SourceId]) -> Applied {
-    let complete = c.state.complete();
-    let newest = c.state.sources.keys().filter(|id| sources.contains(id)).filter_map(|id| carried(&complete, *id));
+    let newest = c.state.sources.keys().filter(|id| sources.contains(id)).filter_map(|id| carried(c.state, *id));
     // The moments keep the place of their base among the readings, so that any later reading wins.
-    let running = |task: Task| Task { state: TaskState::Running, side: Some(task.order()), ..task };
+    let running = |mut task: Task| {
+        task.side = Some(task.order());
+        Task { state: TaskState::Running, ..task }
+    };
     let tasks: Vec<Task> = newest.map(running).collect();
     if tasks.is_empty() || tasks.len() != sources.len() {
         return Err(Refusal::Unknown("a source"));
@@ -108,8 +110,7 @@ fn fold(c: &mut Change<'_>, id: CheckpointId, sources: &[SourceId]) -> Applied {
 /// Makes a checkpoint of journals an ordinary one, just before it is stored. A source that was read meanwhile keeps that.
 pub(super) fn finish(c: &mut Change<'_>, id: CheckpointId) {
     let Some(mut x) = c.state.checkpoints.get(&id).filter(|x| x.is_of_journals()).cloned() else { return };
-    let complete = c.state.complete();
-    x.tasks.retain(|task| carried(&complete, task.source).is_none_or(|newest| newest.order() <= task.order()));
+    x.tasks.retain(|task| carried(c.state, task.source).is_none_or(|newest| newest.order() <= task.order()));
     (x.kind, x.rewrite) = (CheckpointKind::Incremental, None);
     c.state.checkpoints.insert(id, x);
 }
@@ -136,10 +137,15 @@ pub(super) fn forget_target(c: &mut Change<'_>, target: TargetId) {
 
 /// Forgets the devices that have left and have read no base that is kept. None of their moments can count.
 pub(super) fn expire(c: &mut Change<'_>) {
-    let bases = c.state.checkpoints.values().flat_map(|x| &x.tasks).filter_map(|task| task.base.as_ref());
-    let writers: BTreeSet<NodeId> = bases.map(|base| base.node).chain(c.state.nodes.keys().copied()).collect();
-    let has_others = |known: &Journals| known.ended.iter().chain(known.searched.keys()).any(|id| !writers.contains(id));
-    if c.state.zone.as_ref().is_some_and(|zone| has_others(&zone.journals)) {
+    let Some(known) = c.state.zone.as_ref().map(|zone| &zone.journals) else { return };
+    let has_others =
+        |writers: &BTreeSet<NodeId>| known.ended.iter().chain(known.searched.keys()).any(|id| !writers.contains(id));
+    let mut writers: BTreeSet<NodeId> = c.state.nodes.keys().copied().collect();
+    if has_others(&writers) {
+        let bases = c.state.checkpoints.values().flat_map(|x| &x.tasks).filter_map(|task| task.base.as_ref());
+        writers.extend(bases.map(|base| base.node));
+    }
+    if has_others(&writers) {
         edit(c, |journals| {
             journals.searched.retain(|node, _| writers.contains(node));
             journals.ended.retain(|node| writers.contains(node));

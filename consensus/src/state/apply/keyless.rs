@@ -50,7 +50,7 @@ pub fn forget(c: &mut Change<'_>, sectors: &[SectorId]) -> Applied {
             return Err(Refusal::State("the sector"));
         }
     }
-    for k in c.state.copies.values_mut().filter(|k| sectors.contains(&k.sector) && !k.is_keyless()) {
+    for k in c.state.copies.select_mut(|k| sectors.contains(&k.sector) && !k.is_keyless()) {
         k.sealed_dek.clear();
         // The keys of the challenges were derived from the copy's key.
         k.stripes = None;

@@ -39,12 +39,11 @@ pub fn claim(c: &mut Change<'_>, incarnation: u64, work: &[Work]) -> Applied {
     // Another node may have begun this copy. It continues under the new lease.
     for w in work {
         let Work::Copy { sector, target } = *w else { continue };
-        let begun =
-            |k: &&mut crate::model::Copy| k.sector == sector && k.target == target && k.state == CopyState::Open;
-        for k in c.state.copies.values_mut().filter(begun) {
+        let begun = |k: &crate::model::Copy| k.sector == sector && k.target == target && k.state == CopyState::Open;
+        c.state.copies.edit_unsettled(begun, |k| {
             k.lease = Some(epoch);
             c.rows.insert(Row::Copy(k.id));
-        }
+        });
     }
     Ok(())
 }
@@ -68,9 +67,9 @@ fn hand_on(c: &mut Change<'_>, epoch: u64) {
         c.state.sectors.values().filter(|s| !s.is_sealed() && s.lease.is_none()).map(|s| s.id).collect();
     for s in &left {
         c.rows.insert(Row::Sector(*s));
-        c.state.sectors.entry(*s).and_modify(|s| s.lease = Some(epoch));
+        c.state.sectors.get_mut(s).into_iter().for_each(|s| s.lease = Some(epoch));
     }
-    for k in c.state.copies.values_mut().filter(|k| left.contains(&k.sector) && k.state == CopyState::Open) {
+    for k in c.state.copies.select_mut(|k| left.contains(&k.sector) && k.state == CopyState::Open) {
         k.lease = Some(epoch);
         c.rows.insert(Row::Copy(k.id));
     }
@@ -90,11 +89,7 @@ fn is_open(c: &Change<'_>, work: &Work) -> bool {
         }
         Work::Copy { sector, target } => {
             let sealed = c.state.sectors.get(&sector).is_some_and(|s| s.is_sealed());
-            let begun = c
-                .state
-                .copies
-                .values()
-                .find(|k| k.sector == sector && k.target == target && k.state == CopyState::Open);
+            let begun = c.state.copies.of(sector).find(|k| k.target == target && k.state == CopyState::Open);
             let free = begun.map(|k| k.id);
             sealed && c.state.targets.contains_key(&target) && sectors::place_free(c, sector, target, free).is_ok()
         }
@@ -123,19 +118,20 @@ pub(super) fn end_all(c: &mut Change<'_>, which: impl Fn(&Lease) -> bool) {
         c.rows.insert(Row::Lease(lease.epoch));
         let of_it = Some(lease.epoch);
         let open: Vec<_> =
-            c.state.sectors.values().filter(|s| s.lease == of_it && !s.is_sealed()).map(|s| s.id).collect();
+            c.state.sectors.unsettled().filter(|s| s.lease == of_it && !s.is_sealed()).map(|s| s.id).collect();
         for s in open {
             if planted(Bug::OpenHandedOn) {
-                c.state.sectors.entry(s).and_modify(|s| s.lease = None);
+                c.state.sectors.get_mut(&s).into_iter().for_each(|s| s.lease = None);
                 c.rows.insert(Row::Sector(s));
             } else {
                 sectors::give_up(c, s);
             }
         }
-        for k in c.state.copies.values_mut().filter(|k| k.lease == of_it) {
+        let is_held = |k: &crate::model::Copy| k.lease == of_it;
+        c.state.copies.edit_unsettled(is_held, |k| {
             k.lease = None;
             c.rows.insert(Row::Copy(k.id));
-        }
+        });
         let packs = lease.work.iter().filter_map(|w| match *w {
             Work::Pack { checkpoint, source } => Some((checkpoint, source)),
             _ => None,

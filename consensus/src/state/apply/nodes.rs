@@ -160,7 +160,7 @@ fn forget(c: &mut Change<'_>, id: NodeId) {
         t.reached_by.remove(&id);
         c.rows.insert(Row::Target(t.id));
     }
-    for s in c.state.sectors.values_mut().filter(|s| s.staged.contains_key(&id)) {
+    for s in c.state.sectors.select_mut(|s| s.staged.contains_key(&id)) {
         s.staged.remove(&id);
         c.rows.insert(Row::Sector(s.id));
     }

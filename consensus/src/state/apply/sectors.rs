@@ -95,8 +95,8 @@ pub(super) fn place_free(c: &Change<'_>, sector: SectorId, target: TargetId, own
     let clash = c
         .state
         .copies
-        .values()
-        .filter(|k| k.sector == sector && holds_room(k.state) && c.state.stays(k) && Some(k.id) != own)
+        .of(sector)
+        .filter(|k| holds_room(k.state) && c.state.stays(k) && Some(k.id) != own)
         .any(|k| c.state.exclude_each_other(k.target, target));
     if clash { Err(Refusal::SameTarget) } else { Ok(()) }
 }

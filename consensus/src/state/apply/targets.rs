@@ -107,7 +107,7 @@ pub fn remove(c: &mut Change<'_>, target: TargetId, lose: bool) -> Applied {
         c.rows.insert(Row::Copy(*id));
     }
     // Staged bytes of copies on this target are no longer of use.
-    for s in c.state.sectors.values_mut().filter(|s| s.staged.values().any(|k| gone.contains(k))) {
+    for s in c.state.sectors.select_mut(|s| s.staged.values().any(|k| gone.contains(k))) {
         s.staged.retain(|_, k| !gone.contains(k));
         c.rows.insert(Row::Sector(s.id));
     }

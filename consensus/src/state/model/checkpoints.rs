@@ -1,9 +1,12 @@
-//! The records of checkpoints: their tasks, and the layers of their catalogs.
+//! The records of checkpoints, and the layers of their catalogs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
+
+use super::Task;
+use crate::table::Record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,8 +30,9 @@ pub enum CheckpointState {
     Abandoned,
 }
 
+/// The tasks have another type only on their way to or from a file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Checkpoint {
+pub struct Checkpoint<Tasks = Vec<Task>> {
     pub id: CheckpointId,
     pub seq: u64,
     pub kind: CheckpointKind,
@@ -36,7 +40,7 @@ pub struct Checkpoint {
     pub node: NodeId,
     pub started_ms: u64,
     pub finished_ms: Option<u64>,
-    pub tasks: Vec<Task>,
+    pub tasks: Tasks,
     /// Sources that were not backed up, and why. They keep their content of the checkpoint before.
     #[serde(default)]
     pub refused: Vec<RefusedSource>,
@@ -67,7 +71,49 @@ pub struct Checkpoint {
     pub taken_ms: Option<u64>,
 }
 
+impl<Tasks> Checkpoint<Tasks> {
+    pub(crate) fn with_tasks<Other>(&self, tasks: Other) -> Checkpoint<Other> {
+        Checkpoint {
+            id: self.id,
+            seq: self.seq,
+            kind: self.kind,
+            state: self.state,
+            node: self.node,
+            started_ms: self.started_ms,
+            finished_ms: self.finished_ms,
+            tasks,
+            refused: self.refused.clone(),
+            allow_empty: self.allow_empty,
+            tags: self.tags.clone(),
+            forgotten: self.forgotten,
+            credit_ms: self.credit_ms,
+            stamped_ms: self.stamped_ms,
+            rewrite: self.rewrite.clone(),
+            interrupted: self.interrupted,
+            folds: self.folds.clone(),
+            taken_ms: self.taken_ms,
+        }
+    }
+}
+
+/// Complete checkpoints are found by their number.
+impl Record for Checkpoint {
+    type Group = u64;
+
+    fn group(&self) -> Option<u64> {
+        self.is_complete().then_some(self.seq)
+    }
+
+    fn is_unsettled(&self) -> bool {
+        matches!(self.state, CheckpointState::Running | CheckpointState::Stored)
+    }
+}
+
 impl Checkpoint {
+    pub fn task(&self, source: SourceId) -> Option<&Task> {
+        self.tasks.iter().find(|task| task.source == source)
+    }
+
     /// The date that lists and the rules go by. Order, grace and levels do not.
     pub fn date_ms(&self) -> u64 {
         self.taken_ms.unwrap_or(self.started_ms)
@@ -168,77 +214,6 @@ impl RefusedSource {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TaskState {
-    Running,
-    Done,
-    /// Taken over unchanged from an earlier checkpoint, because this one did not look at the source.
-    Carried,
-}
-
-/// The content of one source in a checkpoint.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Task {
-    pub source: SourceId,
-    pub state: TaskState,
-    /// The layers of the catalog, oldest first.
-    pub layers: Vec<LayerId>,
-    /// The time at which the source had this content.
-    pub as_of_ms: u64,
-    pub stats: TaskStats,
-    pub warnings: Vec<String>,
-    /// Nodes that could not read the source for this checkpoint, and why. Other nodes try.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub passed: BTreeMap<NodeId, Passed>,
-    /// Set if the source was read in a side backup, or is taken from its journal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub side: Option<crate::side::Order>,
-    /// Set if the source was continuous when it was read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub base: Option<Box<crate::continuous::Base>>,
-}
-
-/// When and why a node could not read a source.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Passed {
-    pub at_ms: u64,
-    pub why: String,
-}
-
-/// Figures of one task.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TaskStats {
-    pub files: u64,
-    pub dirs: u64,
-    pub others: u64,
-    pub bytes: u64,
-    pub new_files: u64,
-    pub changed_files: u64,
-    pub removed: u64,
-    /// Bytes of content that no earlier checkpoint had stored.
-    pub new_bytes: u64,
-    /// Paths that could not be read.
-    pub unread: u64,
-    pub sockets: u64,
-    pub excluded: u64,
-    /// Files that changed while they were read.
-    pub unsteady: u64,
-    pub vanished: u64,
-    /// Commands after the source that failed, and snapshots that could not be removed.
-    pub hooks_failed: u64,
-    /// The source's computer stopped answering. What was not fetched counts as unread, and the source is still due.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_cut: bool,
-    /// A source that expects new or changed files had one.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_fed: bool,
-    /// Needs feature level 5.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub finding: Option<Box<crate::alarms::Finding>>,
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Layer {
     pub id: LayerId,
@@ -251,6 +226,18 @@ pub struct Layer {
     /// recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refs: Option<BTreeSet<SectorId>>,
+}
+
+impl Record for Layer {
+    type Group = CheckpointId;
+
+    fn group(&self) -> Option<CheckpointId> {
+        Some(self.checkpoint)
+    }
+
+    fn is_unsettled(&self) -> bool {
+        self.parts.is_empty()
+    }
 }
 
 /// A part of a layer: a range of a sector's tar stream.

@@ -6,6 +6,7 @@ use super::{
     Checkpoint, CheckpointId, CheckpointKind, CheckpointState, Copy, LayerId, Lease, NodeId, SectorId, Source,
     SourceId, Standing, State, Target, TargetId, Task, TaskState,
 };
+use crate::continuous::Fold;
 use crate::planted::{Bug, planted};
 use crate::policy::Maintenance;
 use crate::work::Work;
@@ -56,23 +57,29 @@ const PASS_MS: u64 = 300_000;
 
 impl State {
     /// Checkpoints that can be restored, oldest first.
+    pub fn history(&self) -> impl DoubleEndedIterator<Item = &Checkpoint> + ExactSizeIterator + Clone {
+        self.checkpoints.grouped()
+    }
+
+    /// The whole [history](Self::history) as a list.
     pub fn complete(&self) -> Vec<&Checkpoint> {
-        // With the numbers beside them, the sort does not visit the records.
-        let mut all: Vec<_> = self.checkpoints.values().filter(|c| c.is_complete()).map(|c| (c.seq, c)).collect();
-        all.sort_by_key(|(seq, _)| *seq);
-        all.into_iter().map(|(_, c)| c).collect()
+        self.history().collect()
+    }
+
+    /// A source's task in the newest complete checkpoint that has one.
+    pub fn newest_task(&self, source: SourceId) -> Option<&Task> {
+        self.history().rev().find_map(|c| c.task(source))
     }
 
     /// Finds a checkpoint by `latest`, its number, its id, or the beginning of its id.
     pub fn find_checkpoint(&self, text: &str) -> Result<&Checkpoint, NoSuchCheckpoint> {
-        let all = self.complete();
         if text == "latest" {
-            return all.last().copied().ok_or(NoSuchCheckpoint::None);
+            return self.newest().ok_or(NoSuchCheckpoint::None);
         }
-        if let Some(c) = text.parse::<u64>().ok().and_then(|n| all.iter().find(|c| c.seq == n)) {
+        if let Some(c) = text.parse::<u64>().ok().and_then(|n| self.checkpoints.of(n).next()) {
             return Ok(c);
         }
-        let mut fits = all.iter().filter(|c| text.len() >= 4 && c.id.to_string().starts_with(&text.to_lowercase()));
+        let mut fits = self.history().filter(|c| text.len() >= 4 && c.id.to_string().starts_with(&text.to_lowercase()));
         match (fits.next(), fits.next()) {
             (Some(c), None) => Ok(c),
             (Some(_), Some(_)) => Err(NoSuchCheckpoint::Ambiguous(text.to_owned())),
@@ -86,7 +93,7 @@ impl State {
             let task = c.tasks.iter().find(|t| t.source == source)?;
             Some(if self.is_unsure(c, task) { Vec::new() } else { task.layers.clone() })
         };
-        let mut chain = self.complete().into_iter().rev().find_map(of).unwrap_or_default();
+        let mut chain = self.history().rev().find_map(of).unwrap_or_default();
         match kind {
             CheckpointKind::Full => chain.clear(),
             CheckpointKind::Incremental | CheckpointKind::Synthetic => {}
@@ -188,7 +195,7 @@ impl State {
 
     /// Nodes that can read a sector's stored bytes, from a target or because they hold them.
     pub fn holders(&self, sector: SectorId) -> BTreeSet<NodeId> {
-        let stored = self.copies.values().filter(|c| c.sector == sector && c.is_stored());
+        let stored = self.copies.of(sector).filter(|c| c.is_stored());
         let mut all: BTreeSet<NodeId> =
             stored.filter_map(|c| self.targets.get(&c.target)).flat_map(|t| t.reached_by.iter().copied()).collect();
         all.extend(self.sectors.get(&sector).into_iter().flat_map(|s| s.staged.keys().copied()));
@@ -197,12 +204,12 @@ impl State {
 
     /// Sealed sectors with content that have no whole copy left, as far as the zone knows.
     pub fn gone(&self) -> BTreeSet<SectorId> {
-        let data = self.sectors.values().filter(|s| s.is_sealed() && !s.system);
-        let mut all: BTreeSet<SectorId> = data.map(|s| s.id).collect();
-        for c in self.copies.values().filter(|c| c.is_stored()) {
-            all.remove(&c.sector);
-        }
-        all
+        self.sectors.keys().copied().filter(|id| self.is_gone(*id)).collect()
+    }
+
+    fn is_gone(&self, sector: SectorId) -> bool {
+        !self.copies.of(sector).any(Copy::is_stored)
+            && self.sectors.get(&sector).is_some_and(|s| s.is_sealed() && !s.system)
     }
 
     /// From feature level 4, drops the folds whose bases are gone, or go with these checkpoints: no moment of theirs can
@@ -212,36 +219,43 @@ impl State {
         if !self.knows_journals() {
             return changed;
         }
-        let tasks =
-            self.checkpoints.values().filter(|c| c.is_complete() && !going.contains(&c.id)).flat_map(|c| &c.tasks);
-        let bases: BTreeSet<_> = tasks.filter_map(|task| Some((task.source, task.base.as_ref()?.id))).collect();
-        for c in self.checkpoints.values_mut().filter(|c| c.is_complete()) {
-            let before = c.folds.len();
-            c.folds.retain(|fold| fold.runs.iter().any(|run| bases.contains(&(fold.source, run.base))));
-            changed.extend((c.folds.len() < before).then_some(c.id));
+        let folds = self.history().flat_map(|c| &c.folds);
+        let mut missing =
+            BTreeSet::from_iter(folds.flat_map(|fold| fold.runs.iter().map(|run| (fold.source, run.base))));
+        let going = BTreeSet::from_iter(going);
+        for c in self.history().rev().filter(|c| !going.contains(&c.id)) {
+            if missing.is_empty() {
+                break;
+            }
+            for base in c.tasks.iter().filter_map(|task| Some((task.source, task.base.as_ref()?.id))) {
+                missing.remove(&base);
+            }
+        }
+        let has_base = |fold: &Fold| fold.runs.iter().any(|run| !missing.contains(&(fold.source, run.base)));
+        for c in self.checkpoints.select_mut(|c| c.is_complete() && !c.folds.iter().all(has_base)) {
+            c.folds.retain(has_base);
+            changed.push(c.id);
         }
         changed
     }
 
     /// Those of the [`gone`](Self::gone) sectors that these layers need.
     pub fn gone_under<'a>(&self, layers: impl IntoIterator<Item = &'a LayerId>) -> BTreeSet<SectorId> {
-        let gone = self.gone();
-        if gone.is_empty() {
-            return gone;
-        }
-        self.needed_by(layers).0.intersection(&gone).copied().collect()
+        let mut needed = self.needed_by(layers).0;
+        needed.retain(|sector| self.is_gone(*sector));
+        needed
     }
 
     /// Sources whose newest checkpoint is incomplete, with the sectors that have no copy left.
     pub fn lacking(&self) -> Vec<(SourceId, BTreeSet<SectorId>)> {
-        let newest = self.complete().pop();
+        let newest = self.newest();
         let tasks = newest.into_iter().flat_map(|c| &c.tasks).filter(|t| self.sources.contains_key(&t.source));
         tasks.map(|t| (t.source, self.gone_under(&t.layers))).filter(|(_, gone)| !gone.is_empty()).collect()
     }
 
     /// System sectors that newer ones replaced: all but the newest two.
     pub fn replaced_systems(&self) -> BTreeSet<SectorId> {
-        let mut systems: Vec<_> = self.sectors.values().filter(|s| s.system && s.is_sealed()).collect();
+        let mut systems: Vec<_> = self.sectors.unsettled().filter(|s| s.system && s.is_sealed()).collect();
         systems.sort_by_key(|s| (self.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq), s.created_ms));
         systems.iter().rev().skip(2).map(|s| s.id).collect()
     }
@@ -254,7 +268,7 @@ impl State {
 
     /// The oldest checkpoint that is being made. There may be more: [`running_all`](Self::running_all).
     pub fn running(&self) -> Option<&Checkpoint> {
-        self.checkpoints.values().filter(|c| c.is_running()).min_by_key(|c| c.seq)
+        self.checkpoints.unsettled().filter(|c| c.is_running()).min_by_key(|c| c.seq)
     }
 
     /// A source that is backed up, or that a checkpoint still holds.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId, ZoneAlias};
 use crate::chosen::Choice;
 use crate::stripes::CopyStripes;
+use crate::table::Record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -43,6 +44,18 @@ pub struct RawSector {
     /// The zone deletes the keys of the copies once all are made ([`crate::keyless`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub write_only: bool,
+}
+
+impl Record for RawSector {
+    type Group = CheckpointId;
+
+    fn group(&self) -> Option<CheckpointId> {
+        Some(self.checkpoint)
+    }
+
+    fn is_unsettled(&self) -> bool {
+        !self.is_sealed() || self.system || !self.staged.is_empty() || self.lease.is_some()
+    }
 }
 
 impl RawSector {
@@ -133,6 +146,18 @@ pub struct Copy {
     /// head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unneeded: Option<u64>,
+}
+
+impl Record for Copy {
+    type Group = SectorId;
+
+    fn group(&self) -> Option<SectorId> {
+        Some(self.sector)
+    }
+
+    fn is_unsettled(&self) -> bool {
+        !self.is_stored() || self.lease.is_some()
+    }
 }
 
 impl Copy {

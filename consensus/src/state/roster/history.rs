@@ -138,7 +138,7 @@ impl Step<'_> {
         // These pins held all the time, whichever marks were taken back meanwhile.
         let mut loosest = self.known.clone();
         loosest.checkpoints.retain(|id, _| self.new.checkpoints.contains_key(id));
-        loosest.checkpoints.values_mut().for_each(|c| c.forgotten = None);
+        loosest.checkpoints.select_mut(|c| c.forgotten.is_some()).for_each(|c| c.forgotten = None);
         loosest.zone.iter_mut().for_each(|z| z.credit_ms = self.credit_ms);
         let pins = pinned(&loosest);
         let stays: Vec<&Checkpoint> = self.new.complete().into_iter().filter(|c| c.forgotten.is_none()).collect();

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, NodeId, SectorId};
 
 use super::Order;
-use crate::apply::checkpoints::carried;
 use crate::command::Command;
 use crate::limits::ADOPT_MAX;
 use crate::model::{Checkpoint, Copy, CopyState, Layer, RawSector, Source, State, Task};
@@ -131,8 +130,7 @@ fn is_lacking(zone: &State, record: &State, checkpoint: &Checkpoint) -> bool {
         // A prune has written it again. Or nothing had changed, and it is worth having only as the newest reading.
         let is_freed = zone.copies.values().any(|c| c.unneeded.is_some() && record.sectors.contains_key(&c.sector));
         let is_other = !is_freed && record.layers.keys().any(|id| !zone.layers.contains_key(id));
-        let complete = zone.complete();
-        let is_newer = |t: &Task| carried(&complete, t.source).is_none_or(|known| known.order() < t.order());
+        let is_newer = |t: &Task| zone.newest_task(t.source).is_none_or(|known| known.order() < t.order());
         return (is_other || checkpoint.tasks.iter().all(is_newer))
             && record.sectors.keys().all(|id| stored.contains(id));
     }

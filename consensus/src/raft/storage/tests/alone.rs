@@ -1,7 +1,7 @@
 //! Without a daemon, the store writes the same as raft would.
 
 use super::*;
-use crate::limits::LOG_KEPT;
+use crate::limits::LOG_KEPT_ALONE;
 
 fn alone(disk: &Trial, commands: &[Command]) -> Store {
     let mut store = Store::open_on(disk.clone()).unwrap();
@@ -78,12 +78,12 @@ fn a_trimmed_log_forgets_a_snapshot_that_ends_before_it() {
     let mut store = Store::open_on(same_bytes(&disk)).unwrap();
     assert_eq!(store.ledger.head.snapshot, Some(meta.clone()));
     // Pretends that most of the log has been written since.
-    let far = id(LOG_KEPT + 1);
+    let far = id(LOG_KEPT_ALONE + 1);
     (store.ledger.head.last, store.ledger.head.applied) = (Some(far), Some(far));
     store.propose(1000, s::node(), s::add_target(9, None)).unwrap();
     assert_eq!(store.ledger.head.purged, Some(id(2)));
     assert_eq!(store.ledger.head.snapshot, Some(meta), "it ends after the log's new beginning");
-    let far = id(LOG_KEPT + 7);
+    let far = id(LOG_KEPT_ALONE + 7);
     (store.ledger.head.last, store.ledger.head.applied) = (Some(far), Some(far));
     store.ledger.write(Durability::Immediate, |batch| ledger::purge(batch, id(8))).unwrap();
     assert_eq!(store.ledger.head.snapshot, None);
