@@ -114,7 +114,7 @@ impl Summary {
         });
         let own = |s: &&RawSector| checkpoints.contains(&s.checkpoint) && !s.system && s.is_sealed();
         let sectors: Vec<_> = state.sectors.values().filter(own).collect();
-        let copies_of = |id| state.copies.values().filter(move |k| k.sector == id && k.is_stored());
+        let copies_of = |id| state.copies.of(id).filter(|k| k.is_stored());
         let first = sectors.iter().filter_map(|s| copies_of(s.id).map(|k| k.stored_len).next());
         let copies: u64 = sectors.iter().map(|s| copies_of(s.id).count().saturating_sub(1) as u64).sum();
         let refused = made.iter().flat_map(|c| c.refused.iter().filter(move |r| !r.was_away() && took(r.source, c.id)));

@@ -6,23 +6,24 @@ mod found;
 mod open;
 mod versions;
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use zoneward_consensus::devices::bare;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Task, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
 use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::escape::harmless;
 use zoneward_ops::moments::coverage::has_moments;
 use zoneward_ops::moments::{self, When};
 use zoneward_ops::sources::patterns;
 use zoneward_ops::stored_names::{Listed, Reach, meant, other_name, patterns, touched};
 use zoneward_ops::targets::alone::disks_needed;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
-use zoneward_restore::history::{History, Item, Order, Search, content, followed};
+use zoneward_restore::history::{History, Item, Order, content, followed};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -34,33 +35,72 @@ use super::stored_names::{Spot, is_for_person, tell_doubts};
 use super::{Purpose, in_image, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
 use crate::columns::{listed, word};
-use crate::output::Out;
+use crate::output::{LongAnswer, Out};
 
 /// The hint of `find` counts this many names at most.
 const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.
 const SAME_DATE_MS: u64 = 60_000;
 
-fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
-    let tasks: Vec<_> = c
-        .tasks
-        .iter()
-        .map(|t| {
-            let path = zone.state().source_ever(t.source).map(|s| show_path(&s.path));
-            let name = zone.state().source_ever(t.source).map(|s| show_path(&zone.state().name_on(zone.node(), s)));
-            serde_json::json!({
-                "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
-                "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
-                "unsteady": t.stats.unsteady, "warnings": *t.warnings, "name": name,
-            })
-        })
-        .collect();
+/// The text of each source's last carried task. Most tasks of a backup are those of the one before.
+#[derive(Default)]
+struct TaskTexts<'a>(BTreeMap<SourceId, (&'a Task, String)>);
+
+impl<'a> TaskTexts<'a> {
+    fn of(&mut self, task: &'a Task, text: impl FnOnce() -> String) -> &str {
+        let is_repeated =
+            task.state == TaskState::Carried && self.0.get(&task.source).is_some_and(|(last, _)| *last == task);
+        if !is_repeated {
+            self.0.remove(&task.source);
+        }
+        &self.0.entry(task.source).or_insert_with(|| (task, text())).1
+    }
+}
+
+fn task_json(zone: &Zone, t: &Task) -> serde_json::Value {
+    let path = zone.state().source_ever(t.source).map(|s| show_path(&s.path));
+    let name = zone.state().source_ever(t.source).map(|s| show_path(&zone.state().name_on(zone.node(), s)));
     serde_json::json!({
+        "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
+        "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
+        "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name,
+    })
+}
+
+fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
+    let mut all = serde_json::json!({
         "id": c.id, "seq": c.seq, "kind": zone.state().kind_made(c), "state": c.state, "started": utc_time(c.started_ms),
         "taken": c.taken_ms.map(utc_time), "finished": c.finished_ms.map(utc_time), "published": c.state == CheckpointState::Published,
         "tags": c.tags, "forgotten": c.forgotten.map(|f| utc_time(f.at_ms)),
-        "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0), "sources": tasks,
-    })
+        "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0),
+    });
+    all["sources"] = c.tasks.iter().map(|t| task_json(zone, t)).collect();
+    all
+}
+
+/// Written piece by piece: as one value, the list of an old zone would take gigabytes of memory.
+fn put_as_json(zone: &Zone, shown: &[&Checkpoint]) {
+    let mut answer = LongAnswer::default();
+    answer.push(r#"{"checkpoints":["#);
+    for (i, c) in shown.iter().enumerate() {
+        if i > 0 {
+            answer.push(",");
+        }
+        answer.push(&checkpoint_json(zone, c).to_string());
+    }
+    answer.push(r#"],"schema":"zoneward.checkpoints/1","type":"answer"}"#);
+    answer.push("\n");
+}
+
+fn task_line(zone: &Zone, c: &Checkpoint, t: &Task) -> String {
+    let Some(s) = zone.state().source_ever(t.source) else { return String::new() };
+    let as_of = if has_own_date(t.state, t.as_of_ms, c.date_ms()) {
+        format!("  {} {}", word("as of"), local_time(t.as_of_ms))
+    } else {
+        String::new()
+    };
+    let name = show_path(&zone.state().name_on(zone.node(), s));
+    format!("         {:>10}  {name}{as_of}\n", bytes(t.stats.bytes))
 }
 
 /// True if a source's content is older than its checkpoint's date. That date moves up when a checkpoint is overtaken.
@@ -78,10 +118,12 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
     }
     let skip = a.last.map_or(0, |n| all.len().saturating_sub(n));
     let shown: Vec<_> = all.into_iter().skip(skip).collect();
-    out.json(&serde_json::json!({
-        "schema": "zoneward.checkpoints/1",
-        "checkpoints": shown.iter().map(|c| checkpoint_json(&zone, c)).collect::<Vec<_>>(),
-    }));
+    if out.json {
+        put_as_json(&zone, &shown);
+        return Ok(0);
+    }
+    let mut answer = LongAnswer::default();
+    let mut texts = TaskTexts::default();
     for (c, disks) in shown.iter().zip(disks_needed(zone.state(), &shown)) {
         let unread: u64 = c.tasks.iter().map(|t| t.stats.unread + t.stats.unsteady).sum();
         let note = match (c.state, unread) {
@@ -99,16 +141,9 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         let gone = gone.unwrap_or_default();
         let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.date_ms()));
         let disks = disks.map_or_else(String::new, |disks| format!("  {}", listed(&disks)));
-        out.answer(format!("{head}{kind}{tags}{gone}{note}{disks}"));
+        answer.push(&harmless(&format!("{head}{kind}{tags}{gone}{note}{disks}\n")));
         for t in &c.tasks {
-            let Some(s) = zone.state().source_ever(t.source) else { continue };
-            let as_of = if has_own_date(t.state, t.as_of_ms, c.date_ms()) {
-                format!("  {} {}", word("as of"), local_time(t.as_of_ms))
-            } else {
-                String::new()
-            };
-            let name = show_path(&zone.state().name_on(zone.node(), s));
-            out.answer(format!("         {:>10}  {name}{as_of}", bytes(t.stats.bytes)));
+            answer.push(texts.of(t, || task_line(&zone, c, t)));
         }
     }
     if shown.is_empty() && a.forgotten {
@@ -276,28 +311,21 @@ pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     Ok(if n == 0 { exit::FAILED } else { 0 })
 }
 
-/// Each match of these backups, with the backup's number.
-fn matches<'a>(
-    search: &'a Search<'_>,
-    chosen: &'a [(CheckpointId, u64)],
-) -> impl Iterator<Item = Result<(u64, Item), ZoneError>> {
-    error_last(chosen.iter().flat_map(move |(id, seq)| search.within(*id).map(move |item| Ok((*seq, item?)))))
-}
-
 /// The answer for scripts: a line for each match in each backup. Returns their number.
 fn by_backup(out: Out, history: &History, chosen: &[(CheckpointId, u64)], rules: Excludes) -> Result<u64, Failure> {
-    let (search, mut n) = (history.search(rules, threads()), 0);
-    for hit in matches(&search, chosen) {
-        let (seq, item) = hit?;
+    // A line without the backup's number, which comes first.
+    let rest_of_line = |item: Item| match out.json {
+        true => entry_json(&item).to_string().replacen('{', ",", 1),
+        false => long_line(&item),
+    };
+    let mut answer = LongAnswer::default();
+    let mut n = 0;
+    history.search(rules, threads()).each(chosen.iter().map(|(id, _)| *id), rest_of_line, |seq, rest| {
         n += 1;
-        if out.json {
-            let mut item = entry_json(&item);
-            item["checkpoint"] = serde_json::json!(seq);
-            out.json(&item);
-        } else {
-            out.answer(format!("{seq:>5}  {}", long_line(&item)));
-        }
-    }
+        answer.push(&if out.json { format!(r#"{{"checkpoint":{seq}"#) } else { format!("{seq:>5}  ") });
+        answer.push(rest);
+        answer.push("\n");
+    })?;
     Ok(n)
 }
 
@@ -306,13 +334,10 @@ fn hint(history: &History, chosen: &[(CheckpointId, u64)], a: &FindArgs) -> Resu
     let wider = format!("*{}*", a.pattern);
     let rules = Excludes::new(std::slice::from_ref(&wider), false).ok();
     let Some(rules) = rules.filter(|_| !a.pattern.contains(['/', '*'])) else { return Ok(None) };
-    let (search, mut names) = (history.search(rules, threads()), HashSet::new());
-    for item in chosen.iter().flat_map(|(id, _)| search.within(*id)) {
-        names.insert(item?.name);
-        if names.len() > HINT_MAX {
-            break;
-        }
-    }
+    let Some((newest, _)) = chosen.last() else { return Ok(None) };
+    let mut backups = history.back_from(*newest);
+    backups.truncate(chosen.len());
+    let names = history.search(rules, threads()).first(&backups, HINT_MAX + 1)?;
     let count = match names.len() {
         0 => return Ok(None),
         n if n > HINT_MAX => format!("more than {HINT_MAX} names contain"),

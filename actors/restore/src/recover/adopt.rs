@@ -38,7 +38,7 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
             let named = Relayed { copy: core.copy, alias: core.alias };
             // A header of another copy is right only on what repeats that copy's bytes, and the state knows that copy.
             // The state may also have this very copy, as one that is begun.
-            let alike = state.copies.values().filter(|c| c.header_hash == header.hash() && c.sector == it.sector);
+            let alike = state.copies.of(it.sector).filter(|c| c.header_hash == header.hash());
             let relayed = Some(named).filter(|n| (n.copy, n.alias) != (copy, o.alias));
             let stored_id =
                 alike.filter(|c| c.named() == named && c.stored_len == stored_len).find_map(|c| c.stored_id);

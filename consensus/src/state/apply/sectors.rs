@@ -257,6 +257,27 @@ pub fn abandon_copy(c: &mut Change<'_>, copy: CopyId) -> Applied {
     Ok(())
 }
 
+/// Refused unless each of them is given up, or has left already.
+pub fn removed_copies(c: &mut Change<'_>, copies: &[CopyId]) -> Applied {
+    if c.state.feature_level() < crate::compact::LEVEL {
+        return Err(Refusal::State("the zone"));
+    }
+    for copy in copies.iter().filter_map(|id| c.state.copies.get(id)) {
+        if copy.state != CopyState::Abandoned {
+            return Err(Refusal::State("the copy"));
+        }
+        if copy.lease.is_some() {
+            leases::held(c, copy.lease)?;
+        }
+    }
+    for copy in copies {
+        if c.state.copies.remove(copy).is_some() {
+            c.rows.insert(Row::Copy(*copy));
+        }
+    }
+    Ok(())
+}
+
 pub fn staged(c: &mut Change<'_>, sector: SectorId, copy: CopyId) -> Applied {
     leases::held(c, c.state.lease_of(&Work::Stage { sector }).map(|l| l.epoch))?;
     let k = c.state.copies.get(&copy).ok_or(Refusal::Unknown("the copy"))?;
