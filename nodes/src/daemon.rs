@@ -8,6 +8,7 @@ mod outdated;
 pub(crate) mod patience;
 pub(crate) mod presence;
 pub(crate) mod refetch;
+mod sent_states;
 mod socket;
 mod through;
 

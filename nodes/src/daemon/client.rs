@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Bytes, Incoming};
+use hyper::header::HeaderValue;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -24,6 +25,7 @@ use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
+use zoneward_consensus::store::transfer::Receiver;
 use zoneward_ops::request_id::{REQUEST_ID, request_id};
 use zoneward_ops::status::Status;
 use zoneward_sectors::ids::NodeId;
@@ -37,6 +39,7 @@ use zoneward_zone::log::chain;
 use super::local::Refused;
 use super::patience::{LIMIT, Patience, UNNOTICED, blink};
 use super::presence::is_expected;
+use super::sent_states::{CHANGES, NO_TICKET, TICKET};
 
 /// How long the daemon may take for an answer: a command waits for a majority.
 pub(super) const WAIT: Duration = Duration::from_secs(60);
@@ -74,6 +77,45 @@ async fn whole(body: Incoming) -> Result<Bytes, ClientError> {
         bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
     }
     Ok(bytes.into())
+}
+
+/// Applies the rows in a body to a state while they arrive.
+async fn receive(mut body: Incoming, known: State) -> Result<State, ClientError> {
+    let mut receiver = Receiver::new(known);
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|e| ClientError::Broken(std::io::Error::other(e)))?;
+        receiver.feed(&frame.into_data().unwrap_or_default()).map_err(|_| ClientError::Answer)?;
+    }
+    receiver.finish().map_err(|_| ClientError::Answer)
+}
+
+/// A state from the daemon, and its [ticket](super::sent_states).
+struct Received {
+    ticket: HeaderValue,
+    state: State,
+}
+
+impl std::fmt::Debug for Received {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.ticket.fmt(f)
+    }
+}
+
+enum Answer {
+    Empty,
+    Bytes(Bytes),
+    State(Arc<Received>),
+}
+
+impl Answer {
+    fn into_state(self) -> Result<Option<State>, ClientError> {
+        match self {
+            Self::Empty => Ok(None),
+            // The daemon is of an older release.
+            Self::Bytes(json) => serde_json::from_slice(&json).map_err(|_| ClientError::Answer),
+            Self::State(received) => Ok(Some(received.state.clone())),
+        }
+    }
 }
 
 /// Why the daemon gave no answer that can be used.
@@ -131,12 +173,13 @@ pub struct Client {
     dir: PathBuf,
     /// Without it, a request fails as soon as the daemon is away.
     patience: Option<Arc<Patience>>,
+    last_state: Arc<Mutex<Option<Arc<Received>>>>,
 }
 
 impl Client {
     /// The daemon of this home, if one answers.
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
-        let client = Self { dir: dir.to_owned(), patience: None };
+        let client = Self { dir: dir.to_owned(), patience: None, last_state: Arc::default() };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
         let knock = || {
             let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
@@ -162,7 +205,14 @@ impl Client {
 
     /// Sends a request that may arrive twice. 204 is `None`.
     pub(super) fn ask(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Option<Bytes>, ClientError> {
-        self.ask_while(method, path, body.into(), ClientError::is_restart)
+        match self.ask_while(method, path, body.into(), ClientError::is_restart)? {
+            Answer::Bytes(bytes) => Ok(Some(bytes)),
+            Answer::Empty | Answer::State(_) => Ok(None),
+        }
+    }
+
+    fn ask_for_state(&self, path: &str) -> Result<Option<State>, ClientError> {
+        self.ask_while(Method::GET, path, Bytes::new(), ClientError::is_restart)?.into_state()
     }
 
     /// Repeats a request after the errors that `again` accepts, and while the voter that it needs may be restarting.
@@ -172,7 +222,7 @@ impl Client {
         path: &str,
         body: Bytes,
         again: fn(&ClientError) -> bool,
-    ) -> Result<Option<Bytes>, ClientError> {
+    ) -> Result<Answer, ClientError> {
         let Some(patience) = &self.patience else { return self.ask_once(method, path, body) };
         loop {
             match self.ask_once(method.clone(), path, body.clone()) {
@@ -206,9 +256,7 @@ impl Client {
         let unsent = |e: &ClientError| matches!(e, ClientError::NoDaemon(_));
         for earlier in 0..SENDS_MAX {
             let failed = match self.ask_while(Method::POST, "/local/commands", body.clone(), unsent) {
-                Ok(answer) => {
-                    return Ok(answer.and_then(|b| serde_json::from_slice(&b).ok()).ok_or(ClientError::Answer)?);
-                }
+                Ok(answer) => return Ok(answer.into_state()?.ok_or(ClientError::Answer)?),
                 Err(e) if earlier == 0 && !e.is_restart() => return Err(e.into()),
                 Err(e) => e,
             };
@@ -233,10 +281,10 @@ impl Client {
 
     /// The state with every command that is committed so far.
     fn confirmed_state(&self) -> Result<State, ClientError> {
-        self.get(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)
+        self.ask_for_state(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)
     }
 
-    fn ask_once(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
+    fn ask_once(&self, method: Method, path: &str, body: Bytes) -> Result<Answer, ClientError> {
         block(async {
             tokio::select! {
                 biased;
@@ -303,7 +351,7 @@ impl Client {
         ID.get_or_init(request_id)
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
+    async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Answer, ClientError> {
         let broken = |e: hyper::Error| ClientError::Broken(std::io::Error::other(e));
         let stream = self.stream().await?;
         let (mut sender, connection) =
@@ -312,20 +360,32 @@ impl Client {
         let route = path.split(['/', '?']).nth(2).unwrap_or_default();
         debug!(request = Self::id(), method = method.as_str(), route, "asks the daemon");
         let exchange = async move {
+            let last_state = self.last_state.lock().clone();
+            let ticket = last_state.as_ref().map_or(HeaderValue::from_static(NO_TICKET), |last| last.ticket.clone());
             let request = Request::builder()
                 .method(method)
                 .uri(path)
                 .header("host", "localhost")
                 .header("content-type", "application/json")
                 .header(REQUEST_ID, Self::id())
+                .header(TICKET, ticket)
                 .body(Full::new(body))
                 .map_err(|_| ClientError::Answer)?;
             let answer = sender.send_request(request).await.map_err(broken)?;
+            if let Some(ticket) = answer.headers().get(TICKET).cloned() {
+                let known = match last_state {
+                    Some(last) if answer.headers().contains_key(CHANGES) => last.state.clone(),
+                    _ => State::default(),
+                };
+                let received = Arc::new(Received { ticket, state: receive(answer.into_body(), known).await? });
+                *self.last_state.lock() = Some(received.clone());
+                return Ok(Answer::State(received));
+            }
             let status = answer.status();
             let bytes = whole(answer.into_body()).await?;
             match status {
-                StatusCode::OK | StatusCode::CREATED => Ok(Some(bytes)),
-                StatusCode::NO_CONTENT => Ok(None),
+                StatusCode::OK | StatusCode::CREATED => Ok(Answer::Bytes(bytes)),
+                StatusCode::NO_CONTENT => Ok(Answer::Empty),
                 StatusCode::NOT_FOUND => Err(ClientError::NotFound),
                 _ => Err(serde_json::from_slice(&bytes).map_or(ClientError::Answer, ClientError::Refused)),
             }
@@ -356,7 +416,7 @@ impl Client {
 
     /// The state, if it is newer than revision `after`.
     pub fn state(&self, after: Option<u64>) -> Result<Option<State>, ClientError> {
-        self.get(&state_path(after))
+        self.ask_for_state(&state_path(after))
     }
 
     /// Fails unless a majority of the voters answers. From now on, each request of a typed command waits a while if the
@@ -429,7 +489,7 @@ impl Authority for Guest {
     fn view(&self) -> Arc<State> {
         let revision = self.state.lock().revision;
         let answer = self.client.ask_once(Method::GET, &state_path(Some(revision)), Bytes::new());
-        match answer.ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
+        match answer.and_then(Answer::into_state).ok().flatten() {
             Some(newer) => self.put(newer),
             // The daemon is away for a moment, or there is nothing newer: what is known stays known.
             None => self.state.lock().clone(),

@@ -32,12 +32,14 @@ use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::log::{chain, millis};
 
 use super::outdated::Outdated;
+use super::sent_states::SentStates;
 
 /// State shared by the handlers.
 pub struct Shared {
     pub node: Arc<Node>,
     pub console_auth: Arc<ConsoleAuth>,
     pub outdated: Outdated,
+    pub sent_states: SentStates,
 }
 
 /// Why something was not done, as it travels to the command line.
@@ -190,7 +192,7 @@ async fn state(request: HttpRequest, shared: web::Data<Shared>, after: web::Quer
     if after.after.is_some_and(|a| a >= view.revision) {
         return HttpResponse::NoContent().finish();
     }
-    HttpResponse::Ok().json(&*view)
+    shared.sent_states.answer(&request, view)
 }
 
 fn too_old(shared: &Shared) -> HttpResponse {
@@ -240,14 +242,14 @@ async fn status(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse
 }
 
 /// Brings a command through; answers the state with it.
-async fn command(shared: web::Data<Shared>, command: web::Json<Command>) -> HttpResponse {
-    let request = move |node: &Arc<Node>| {
+async fn command(request: HttpRequest, shared: web::Data<Shared>, command: web::Json<Command>) -> HttpResponse {
+    let propose = move |node: &Arc<Node>| {
         // Commands of the first release keep no list of allowed sources.
         node.parts.iter().try_for_each(|parts| parts.consent(&node.cluster.view()).note(&command))?;
         node.request(command.into_inner())
     };
-    match on_node(&shared, request).await {
-        Ok(state) => HttpResponse::Ok().json(&*state),
+    match on_node(&shared, propose).await {
+        Ok(state) => shared.sent_states.answer(&request, state),
         Err(e) => e,
     }
 }

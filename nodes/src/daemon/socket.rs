@@ -27,7 +27,12 @@ pub fn serve(
     console_auth: Arc<ConsoleAuth>,
 ) -> std::io::Result<zoneward_http::server::Running> {
     let listener = listen(dir)?;
-    let shared = web::Data::new(local::Shared { node: node.clone(), console_auth, outdated: Outdated::default() });
+    let shared = web::Data::new(local::Shared {
+        node: node.clone(),
+        console_auth,
+        outdated: Outdated::default(),
+        sent_states: Default::default(),
+    });
     let app = move || {
         App::new()
             .app_data(shared.clone())
