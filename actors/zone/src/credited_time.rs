@@ -71,10 +71,12 @@ fn step(home: &Home) -> Result<u64, ZoneError> {
 /// Reports how much time this node saw pass. Time whose report fails is lost, which only makes a grace longer.
 pub fn report(authority: &dyn Authority, home: &Home, node: NodeId) -> Result<(), ZoneError> {
     let passed = step(home)?;
-    let known = authority.view().nodes.get(&node).map(|n| n.credit_ms);
-    if let Some(known) = known.filter(|_| passed > 0) {
+    let state = authority.view();
+    let Some(known) = state.nodes.get(&node) else { return Ok(()) };
+    let credit_ms = state.next_credit_ms(known, passed);
+    if credit_ms > known.credit_ms {
         let look = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
-        if authority.offer(Command::Credit { credit_ms: known.saturating_add(passed) })? {
+        if authority.offer(Command::Credit { credit_ms })? {
             note_in_step(home.dir(), look, &authority.view())?;
         }
     }

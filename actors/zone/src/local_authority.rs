@@ -114,6 +114,7 @@ mod tests {
             standing,
             version: String::new(),
             credit_ms: 0,
+            is_excused: false,
             wipe: None,
             domain: None,
         }

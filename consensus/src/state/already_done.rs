@@ -123,6 +123,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
                 && parcel.sectors.iter().all(|s| state.sectors.contains_key(&s.id))
                 && parcel.leftovers.iter().chain(&parcel.found).all(|k| state.copies.contains_key(&k.id))
         }
+        Command::Excuse { node, .. } => state.nodes.get(node).is_some_and(|n| n.is_excused),
         Command::Credit { credit_ms } => state.nodes.get(&node).is_some_and(|n| n.credit_ms >= *credit_ms),
         Command::OpenLayer { layer, .. } => state.layers.contains_key(layer),
         Command::OpenSector { sector, .. } => state.sectors.contains_key(sector),

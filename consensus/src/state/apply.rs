@@ -7,9 +7,11 @@ pub(crate) mod authority;
 mod bucket_store;
 pub(crate) mod checkpoints;
 mod continuous;
+mod credit;
 mod devices;
 mod forget;
 mod former_rules;
+mod given_up;
 mod journals;
 mod keyless;
 pub(crate) mod leases;
@@ -299,7 +301,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
             checkpoints::open(c, *checkpoint, *checkpoint_kind, sources, *allow_empty)
         }
         Command::ResumeCheckpoint { checkpoint } => checkpoints::resume(c, *checkpoint),
-        Command::AbandonCheckpoint { checkpoint } => checkpoints::abandon(c, *checkpoint),
+        Command::AbandonCheckpoint { checkpoint } => checkpoints::abandon(c, *checkpoint).map(|()| given_up::expire(c)),
         Command::OpenRewrite { checkpoint, max_waste, owner } => {
             checkpoints::open_rewrite(c, *checkpoint, *max_waste, owner.as_ref())
         }
@@ -311,7 +313,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::ConfirmRetention { confirmed, owner } => former_rules::confirm(c, confirmed, owner),
         Command::SetAutoPrune { on } => forget::set_auto_prune(c, *on),
         Command::SetGrace { grace_s, owner } => forget::set_grace(c, *grace_s, owner.as_ref()),
-        Command::Credit { credit_ms } => forget::credit(c, *credit_ms),
+        Command::Credit { credit_ms } => credit::report(c, *credit_ms),
+        Command::Excuse { node, owner } => credit::excuse(c, *node, owner),
         Command::OpenLayer { layer, checkpoint, source, full } => {
             checkpoints::open_layer(c, *layer, *checkpoint, *source, *full)
         }
@@ -423,6 +426,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         departure: None,
         reunion: None,
         alarms: Vec::new(),
+        given_up: 0,
         journals: Default::default(),
     });
     c.rows.insert(Row::Zone);

@@ -30,11 +30,7 @@ use crate::terms::Terms;
 use crate::users::{User, UserKey};
 use crate::work::Work;
 pub use entry::{DecodeError, Entry};
-
-/// The highest feature level that this release speaks. Each entry carries the level that its command needs.
-pub const LEVEL: u32 = 5;
-/// The feature level of the first release.
-pub const FIRST_LEVEL: u32 = 1;
+pub use level::{FIRST_LEVEL, LEVEL};
 
 /// One change of the zone, with the ids and times that its proposer chose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -207,6 +203,11 @@ pub enum Command {
     /// All the time that passed by the sender's steady clock, ms.
     Credit {
         credit_ms: u64,
+    },
+    /// Lets credited time go on without a node, until it reports again. Needs level 5, and a zone that has it.
+    Excuse {
+        node: NodeId,
+        owner: OwnerWord,
     },
     OpenLayer {
         layer: LayerId,

@@ -159,6 +159,7 @@ mod tests {
                 standing: Standing::Member,
                 version: String::new(),
                 credit_ms: 0,
+                is_excused: false,
                 wipe: None,
                 domain: None,
             };

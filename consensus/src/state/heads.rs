@@ -113,10 +113,15 @@ pub fn is_unvouched(state: &State) -> bool {
     is_shown && said.is_some_and(|said| speakers(state) != Some(said.voters))
 }
 
+/// True if the list of handovers is half full. Only the owner can begin a new one.
+pub fn has_many_handovers(state: &State) -> bool {
+    state.head.as_ref().is_some_and(|head| head.handovers.len() >= HANDOVERS_MAX / 2)
+}
+
 /// The node that the owner has to vouch for anew, because those who spoke last cannot hand over to these voters, or
-/// will not. Among several voters that is the node `here`.
+/// will not, or the list of handovers fills up. Among several voters that is the node `here`.
 pub fn needs_word(state: &State, voters: &BTreeSet<NodeId>, here: NodeId) -> Option<NodeId> {
-    let before = speakers(state);
+    let before = if has_many_handovers(state) { None } else { speakers(state) };
     match voters.first() {
         Some(only) if voters.len() == 1 => (before.as_ref() != Some(voters)).then_some(*only),
         _ => {
@@ -295,6 +300,20 @@ mod tests {
         // The signature does not count for another generation.
         state.zone.as_mut().unwrap().generation += 1;
         assert_eq!(speakers(&state), None);
+    }
+
+    #[test]
+    fn the_owner_is_asked_before_the_list_of_handovers_is_full() {
+        let mut state = zone(&[1]);
+        let command = vouched(&state, 1, 99);
+        say(&mut state, command);
+        for voters in [[1, 2, 3], [1, 2, 4]].iter().cycle().take(HANDOVERS_MAX / 2) {
+            assert_eq!(needs_word(&state, &speakers(&state).unwrap(), node(1)), None);
+            next_head(&mut state, voters);
+            let command = signed(&state, &[1, 2]);
+            assert_eq!(say(&mut state, command), Outcome::Done);
+        }
+        assert_eq!(needs_word(&state, &speakers(&state).unwrap(), node(1)), Some(node(1)));
     }
 
     #[test]

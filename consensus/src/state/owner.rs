@@ -33,6 +33,8 @@ pub enum Act<'a> {
     Alarm { source: SourceId, until_seq: u64 },
     /// Ends the wait of shorter rules, by [`crate::former_rules::Confirmed::digest`].
     KeepLess { digest: Digest },
+    /// Lets credited time go on without this node.
+    Excuse { node: NodeId },
 }
 
 /// An [`Act`] as the state keeps it.
@@ -44,6 +46,7 @@ enum Done {
     Prune { checkpoint: CheckpointId },
     Alarm { source: SourceId, until_seq: u64 },
     KeepLess { digest: Digest },
+    Excuse { node: NodeId },
 }
 
 /// A word that was used, with all that is needed to check it again.
@@ -63,6 +66,7 @@ impl UsedWord {
             Act::Prune { checkpoint } => Done::Prune { checkpoint },
             Act::Alarm { source, until_seq } => Done::Alarm { source, until_seq },
             Act::KeepLess { digest } => Done::KeepLess { digest },
+            Act::Excuse { node } => Done::Excuse { node },
         };
         Self { generation, act, word }
     }
@@ -74,6 +78,7 @@ impl UsedWord {
             Done::Prune { checkpoint } => Act::Prune { checkpoint: *checkpoint },
             Done::Alarm { source, until_seq } => Act::Alarm { source: *source, until_seq: *until_seq },
             Done::KeepLess { digest } => Act::KeepLess { digest: *digest },
+            Done::Excuse { node } => Act::Excuse { node: *node },
         }
     }
 
@@ -116,6 +121,10 @@ fn numbered(zone: ZoneId, generation: u32, number: u64, act: Act<'_>, expires_ms
         Act::KeepLess { digest } => {
             out.push(5);
             out.extend_from_slice(&digest.0);
+        }
+        Act::Excuse { node } => {
+            out.push(6);
+            out.extend_from_slice(&node.0);
         }
     }
     out

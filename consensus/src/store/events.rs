@@ -121,6 +121,7 @@ fn is_a_persons(command: &Command) -> bool {
             | SetTags { .. }
             | SetRetention { .. }
             | ConfirmRetention { .. }
+            | Excuse { .. }
             | SetAutoPrune { .. }
             | KeepMoments { .. }
             | AnswerAlarm { .. }

@@ -45,6 +45,7 @@ impl Backups {
             (state.policy.grace_s < self.grace_s, "a shorter grace"),
             (state.checkpoints.values().any(|c| c.rewrite.as_ref().is_some_and(|r| r.much)), "a prune of much"),
             (zone.vouched.is_some(), "a first voter"),
+            (state.nodes.values().any(|node| node.is_excused), "an excused node"),
         ];
         faults.iter().find(|(is, _)| *is).map(|(_, what)| (*what).to_owned())
     }
@@ -63,7 +64,7 @@ impl Zone {
         let real = leader.view();
         let (mut state, first) = (State::clone(&real), s::checkpoint(1));
         let zone = state.zone.as_mut().unwrap();
-        match self.roll(8) {
+        match self.roll(9) {
             0 => drop(state.checkpoints.remove(&first)),
             1 => {
                 let mark = Forgotten { at_ms: 0, credit_ms: zone.credit_ms, now: true };
@@ -81,6 +82,7 @@ impl Zone {
                 zone.owner_words += 1 + self.roll(2) as u64;
                 state.policy.grace_s = 1;
             }
+            7 => state.nodes.get_mut(&id(1)).unwrap().is_excused = true,
             6 => {
                 zone.generation += 1;
                 zone.vouched =

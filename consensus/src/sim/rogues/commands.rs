@@ -125,6 +125,7 @@ impl Zone {
         let confirmed = crate::former_rules::Confirmed { rules: true, ..Default::default() };
         let owner = s::word(state, &key, Act::KeepLess { digest: confirmed.digest(&state.policy) });
         all.push(Command::ConfirmRetention { confirmed, owner });
+        all.push(Command::Excuse { node: id(1), owner: s::word(state, &key, Act::Excuse { node: id(1) }) });
         let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
         all.extend(mandate.map(|mandate| Command::GiveMandate { mandate }));
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));

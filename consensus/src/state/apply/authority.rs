@@ -33,7 +33,7 @@ table! {
     MemberThenOwner: "a full member, and the owner confirms it", "the sender's role; the owner's next signature"
         => [RemoveNode, WipeNode];
     Signed: "the owner", "the signature in the command"
-        => [ByOwner, Vouch, VouchAnew, RecoverQuorum, ConfirmRetention];
+        => [ByOwner, Vouch, VouchAnew, RecoverQuorum, ConfirmRetention, Excuse];
     MemberWithinLimits: "a full member; the owner for a shorter grace, or to drop much",
         "the sender's role; the signature in the command"
         => [SetGrace, OpenRewrite];

@@ -1,4 +1,4 @@
-//! Forgetting checkpoints: the marks, the sectors that become free, and the clock of the grace.
+//! Forgetting checkpoints: the marks, and the sectors that become free.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, former_rules, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
-use crate::model::{Checkpoint, Forgotten, Node, Standing};
+use crate::model::{Checkpoint, Forgotten};
 use crate::owner::{Act, OwnerWord, UsedWord, allows};
 use crate::policy::AUTO_PRUNE_LEVEL;
 use crate::retention_rules::{self, Rules};
@@ -125,27 +125,6 @@ pub fn set_grace(c: &mut Change<'_>, grace_s: u32, owner: Option<&OwnerWord>) ->
     Ok(())
 }
 
-/// A node reports how much time passed. The zone takes the time that a majority of the working nodes saw. A witness has
-/// no home in which to remember time, so it does not count.
-pub fn credit(c: &mut Change<'_>, credit_ms: u64) -> Applied {
-    let node = c.state.nodes.get_mut(&c.node).ok_or(Refusal::Unknown("the node"))?;
-    if credit_ms <= node.credit_ms {
-        return Err(Refusal::Range("the time that passed"));
-    }
-    node.credit_ms = credit_ms;
-    c.rows.insert(Row::Node(c.node));
-    let tells = |n: &&Node| matches!(n.standing, Standing::Member | Standing::Draining);
-    let mut seen: Vec<u64> = c.state.nodes.values().filter(tells).map(|n| n.credit_ms).collect();
-    seen.sort_unstable_by(|a, b| b.cmp(a));
-    let believed = seen.get(seen.len() / 2).copied().unwrap_or(0);
-    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.credit_ms < believed) {
-        zone.credit_ms = believed;
-        c.rows.insert(Row::Zone);
-        former_rules::expire(c, believed);
-    }
-    Ok(())
-}
-
 /// Removes what only forgotten checkpoints held, in the same command that stores a new checkpoint. Files are deleted
 /// once their targets show a head that no longer leads to them.
 pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
@@ -162,6 +141,7 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
         c.state.checkpoints.remove(&id);
         c.rows.insert(Row::Checkpoint(id));
     }
+    super::given_up::expire(c);
     super::continuous::expire(c);
     super::journals::expire(c);
     let needed = retention_rules::needed(c.state, retention_rules::live(c.state));

@@ -30,6 +30,7 @@ pub fn add(c: &mut Change<'_>, id: NodeId, name: &str, public_key: &str, certifi
         version: String::new(),
         // A new node takes over the credited time from the others.
         credit_ms: c.state.zone.as_ref().map_or(0, |z| z.credit_ms),
+        is_excused: false,
         wipe: None,
         domain: None,
     };

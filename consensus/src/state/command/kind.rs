@@ -35,6 +35,7 @@ impl Command {
             Self::SetRetention { .. } => "set_retention",
             Self::SetAutoPrune { .. } => "set_auto_prune",
             Self::SetGrace { .. } => "set_grace",
+            Self::Excuse { .. } => "excuse",
             Self::Credit { .. } => "credit",
             Self::OpenLayer { .. } => "open_layer",
             Self::OpenSector { .. } => "open_sector",

@@ -1,9 +1,14 @@
 //! The feature level of each command.
 
-use super::{Command, FIRST_LEVEL};
+use super::Command;
 use crate::model::{Source, State};
 use crate::workloads::REACH_LEVEL;
 use crate::{chosen, continuous, mirrors};
+
+/// The highest feature level that this release speaks. Each entry carries the level that its command needs.
+pub const LEVEL: u32 = 5;
+/// The feature level of the first release.
+pub const FIRST_LEVEL: u32 = 1;
 
 impl State {
     /// The command that raises the zone to `level`, in the form that the release of that level understands. It is
@@ -54,6 +59,7 @@ impl Command {
             Self::Drilled { .. } => crate::workloads::LEVEL,
             Self::Drills { .. } => crate::workloads::DRILLS_LEVEL,
             Self::ConfirmRetention { .. } => crate::former_rules::LEVEL,
+            Self::Excuse { .. } => crate::credit::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
             Self::RemovedCopies { .. } => crate::compact::LEVEL,

@@ -41,6 +41,7 @@ pub fn keeps_history(known: &State, new: &State, credit_max_ms: Option<u64>) -> 
     let credit_ms = zone.credit_ms.min(most_ms).max(old.credit_ms);
     let step = Step { known, new, act, grace_ms: u64::from(grace_s) * 1000, credit_ms };
     step.prunes()?;
+    step.excuses()?;
     step.checkpoints()?;
     step.limits()
 }
@@ -78,6 +79,18 @@ impl Step<'_> {
         };
         let is_right = self.new.checkpoints.values().all(|c| !drops_much(c) || is_allowed(c.id));
         if is_right { Ok(()) } else { Err(Forged::Word) }
+    }
+
+    /// Without the other nodes, one node's word for the time would count.
+    fn excuses(&self) -> Result<(), Forged> {
+        for new in self.new.nodes.values().filter(|node| node.is_excused) {
+            let was_excused = self.known.nodes.get(&new.id).is_some_and(|node| node.is_excused);
+            let is_signed = matches!(self.act, Some(Act::Excuse { node }) if node == new.id);
+            if !was_excused && !is_signed {
+                return Err(Forged::Word);
+            }
+        }
+        Ok(())
     }
 
     /// The longest time for which a known checkpoint can have been forgotten.

@@ -270,9 +270,9 @@ impl Figures<'_> {
                 .or_default()
                 .push((format!("{labels},{}", label("kind", state.kind_name(source))), 1.0));
         }
-        // Abandoned checkpoints never leave the state.
+        let gone = state.zone.as_ref().map_or(0, |zone| zone.given_up);
         let abandoned = state.checkpoints.values().filter(|c| c.state == CheckpointState::Abandoned).count();
-        let results = [("complete", self.completed), ("abandoned", abandoned as u64)];
+        let results = [("complete", self.completed), ("abandoned", gone + abandoned as u64)];
         let results = results.map(|(result, n)| (label("result", result), n as f64));
         all.insert("zoneward_checkpoints_total", results.into());
         all

@@ -6,7 +6,7 @@ use zoneward_base::ids::NodeId;
 use super::*;
 use crate::apply::{Outcome, apply};
 use crate::command::Command;
-use crate::model::{CheckpointKind, CopyState, State, TaskState};
+use crate::model::{CheckpointKind, CopyState, Standing, State, TaskState};
 use crate::owner::message;
 use crate::plan::{Work, plan};
 use crate::retention_rules::Hold;

@@ -61,6 +61,20 @@ fn a_snapshot_takes_nothing_away_that_only_the_owner_may_take() {
 }
 
 #[test]
+fn a_snapshot_excuses_a_node_only_with_the_owners_word() {
+    let mut known = zone();
+    known.zone.as_mut().unwrap().feature_level = crate::credit::LEVEL;
+    let node = s::node();
+    let mut forged = known.clone();
+    forged.nodes.get_mut(&node).unwrap().is_excused = true;
+    assert_eq!(keeps_history(&known, &forged, None), Err(Forged::Word));
+    let mut signed = known.clone();
+    s::all_done(&mut signed, &[Command::Excuse { node, owner: s::word(&known, &s::owner(), Act::Excuse { node }) }]);
+    assert_eq!(keeps_history(&known, &signed, None), Ok(()));
+    assert_eq!(keeps_history(&signed, &signed, None), Ok(()));
+}
+
+#[test]
 fn a_snapshot_forgets_no_pinned_checkpoint() {
     let mut known = zone();
     let stats = &mut known.checkpoints.get_mut(&s::checkpoint(10)).unwrap().tasks[0].stats;

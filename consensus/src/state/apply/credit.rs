@@ -1,0 +1,138 @@
+//! Advances the zone's [credited time](crate::credit).
+
+use super::forget::{owner_says, used_word};
+use super::{Applied, Change, Refusal, Row, former_rules};
+use crate::credit::{LEAD_MS_MAX, LEVEL};
+use crate::model::NodeId;
+use crate::owner::{Act, OwnerWord};
+
+/// A node reports how much time passed. The zone takes the time that a majority saw.
+pub fn report(c: &mut Change<'_>, credit_ms: u64) -> Applied {
+    let known = c.state.nodes.get(&c.node).ok_or(Refusal::Unknown("the node"))?;
+    if credit_ms <= known.credit_ms {
+        return Err(Refusal::Range("the time that passed"));
+    }
+    // Leads from before the zone's upgrade must not count either.
+    limit_leads(c, LEAD_MS_MAX);
+    if let Some(node) = c.state.nodes.get_mut(&c.node) {
+        node.credit_ms = credit_ms;
+        node.is_excused = false;
+        c.rows.insert(Row::Node(c.node));
+    }
+    let mut seen: Vec<u64> = c.state.nodes.values().filter(|n| n.counts_time()).map(|n| n.credit_ms).collect();
+    seen.sort_unstable_by(|a, b| b.cmp(a));
+    let believed = seen.get(seen.len() / 2).copied().unwrap_or(0);
+    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.credit_ms < believed) {
+        zone.credit_ms = believed;
+        c.rows.insert(Row::Zone);
+        former_rules::expire(c, believed);
+    }
+    limit_leads(c, LEAD_MS_MAX);
+    Ok(())
+}
+
+fn limit_leads(c: &mut Change<'_>, lead_ms: u64) {
+    if c.state.feature_level() < LEVEL {
+        return;
+    }
+    let most_ms = c.state.credit_ms().saturating_add(lead_ms);
+    for node in c.state.nodes.values_mut().filter(|node| node.credit_ms > most_ms) {
+        node.credit_ms = most_ms;
+        c.rows.insert(Row::Node(node.id));
+    }
+}
+
+/// Stops waiting for a node until its next report. Time goes on from where it stood, so no grace gets shorter.
+pub fn excuse(c: &mut Change<'_>, node: NodeId, owner: &OwnerWord) -> Applied {
+    let known = c.state.nodes.get(&node).ok_or(Refusal::Unknown("the node"))?;
+    if c.state.feature_level() < LEVEL || !known.counts_time() {
+        return Err(Refusal::State("the record"));
+    }
+    owner_says(c, Act::Excuse { node }, owner)?;
+    if let Some(record) = c.state.nodes.get_mut(&node) {
+        record.is_excused = true;
+        c.rows.insert(Row::Node(node));
+    }
+    limit_leads(c, 0);
+    used_word(c, Act::Excuse { node }, Some(owner));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::{Outcome, apply};
+    use crate::command::Command;
+    use crate::levels::DAY_MS;
+    use crate::model::{CheckpointKind, Node, State};
+    use crate::samples as s;
+
+    const LAPTOP: NodeId = NodeId([72; 16]);
+    const DESKTOP: NodeId = NodeId([73; 16]);
+
+    fn zone(level: u32, others: &[NodeId]) -> State {
+        let mut state = s::state_after(&s::owned_story()[..s::begin().len()]);
+        state.zone.as_mut().unwrap().feature_level = level;
+        for &id in others {
+            state.nodes.insert(id, Node { id, ..state.nodes[&s::node()].clone() });
+        }
+        state
+    }
+
+    fn say(state: &mut State, node: NodeId, command: &Command) -> Outcome {
+        apply(state, state.revision + 1, 1, node, command).0
+    }
+
+    /// Each of these nodes reports that so many days passed. Returns the zone's days.
+    fn pass(state: &mut State, nodes: &[NodeId], days: u64) -> u64 {
+        for node in nodes {
+            let credit_ms = state.next_credit_ms(&state.nodes[node], days * DAY_MS);
+            assert_eq!(say(state, *node, &Command::Credit { credit_ms }), Outcome::Done);
+        }
+        state.credit_ms() / DAY_MS
+    }
+
+    #[test]
+    fn only_the_owner_excuses_a_device_and_only_until_it_is_back() {
+        let mut state = zone(LEVEL, &[LAPTOP]);
+        s::all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
+        assert_eq!(state.credit_stop(), None);
+        assert_eq!(pass(&mut state, &[s::node()], 90), 0);
+        assert_eq!(state.credit_stop().unwrap().absent, [LAPTOP]);
+        let [by_member, for_another, right] = [(s::key(2), LAPTOP), (s::owner(), DESKTOP), (s::owner(), LAPTOP)]
+            .map(|(key, node)| Command::Excuse { node: LAPTOP, owner: s::word(&state, &key, Act::Excuse { node }) });
+        for wrong in [by_member, for_another] {
+            assert_eq!(say(&mut state, s::node(), &wrong), Outcome::Refused(Refusal::Signature));
+        }
+        assert_ne!(say(&mut zone(LEVEL - 1, &[LAPTOP]), s::node(), &right), Outcome::Done);
+        assert_eq!(say(&mut state, s::node(), &right), Outcome::Done);
+        assert_eq!(state.credit_stop(), None);
+        assert_eq!(pass(&mut state, &[s::node()], 5), 5, "the days of waiting end no grace");
+        assert_eq!(pass(&mut state, &[LAPTOP, s::node()], 1), 5, "it counts again");
+        assert_eq!(pass(&mut state, &[LAPTOP], 1), 6, "and has no lag");
+        assert_eq!(say(&mut state, s::node(), &right), Outcome::Refused(Refusal::Signature));
+    }
+
+    #[test]
+    fn a_long_wait_cannot_be_spent_at_once() {
+        for (level, days) in [(LEVEL - 1, 90), (LEVEL, 1)] {
+            let mut state = zone(LEVEL - 1, &[LAPTOP]);
+            pass(&mut state, &[s::node()], 90);
+            state.zone.as_mut().unwrap().feature_level = level;
+            assert_eq!(pass(&mut state, &[LAPTOP], 1000), days);
+        }
+    }
+
+    #[test]
+    fn catching_up_counts_no_day_twice_beside_a_wrong_clock() {
+        for level in [LEVEL - 1, LEVEL] {
+            let mut state = zone(level, &[LAPTOP, DESKTOP]);
+            for day in 1..10 {
+                pass(&mut state, &[DESKTOP], 1000);
+                pass(&mut state, &[s::node()], 1);
+                pass(&mut state, &[DESKTOP], 1000);
+                assert_eq!(pass(&mut state, &[LAPTOP], 1), day);
+            }
+        }
+    }
+}
