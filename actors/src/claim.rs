@@ -8,7 +8,7 @@ use zoneward_backup::copies::copy_sector::{CopyProgress, Unfinished};
 use zoneward_backup::packing::Event;
 use zoneward_backup::packing::plan_source::Surveyed;
 use zoneward_backup::work::{Context, Daemon, run_one, under_lease};
-use zoneward_consensus::choose::{Kind, Me, choose_for};
+use zoneward_consensus::choose::{Kind, Me, choose_of};
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
@@ -37,7 +37,8 @@ pub fn choose(
     let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
     let is_busy = |w: &Work| w.target().is_some_and(|t| busy.contains(&t));
     let me = Me { id: node.id(), reaches: &reaches, rests: &|w| is_busy(w) || node.memory.rests(w), leads };
-    let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.takes(state));
+    let plan = node.memory.plan(state, node.takes(state));
+    let mut work = choose_of(kind, state, &me, node.cluster.time().now_ms, &plan);
     work.retain(|w| !is_busy(w) && fits(w));
     Some(work).filter(|work| !work.is_empty())
 }

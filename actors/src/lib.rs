@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod health_board;
 pub mod node;
 pub mod roles;
+pub mod scan_pace;
 pub mod services;
 pub mod supervisor;
 mod worker;

@@ -40,7 +40,7 @@ pub const PLAN_COPY_MAX: usize = 64;
 pub const PLAN_STAND_IN_MAX: usize = 32;
 /// Audits in one round, shared among the targets.
 pub const PLAN_AUDIT_MAX: usize = 256;
-/// Copies that one node audits under one lease.
+/// Large copies that one node audits under one lease.
 pub const CLAIM_AUDITS_MAX: usize = 16;
 /// Changes of voters that the heads of one generation list. Each takes some 2 KiB, and a pointer holds them all.
 pub const HANDOVERS_MAX: usize = 128;

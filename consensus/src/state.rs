@@ -14,6 +14,7 @@ pub mod command;
 pub(crate) mod compact;
 pub mod continuous;
 pub mod decide;
+mod derived;
 pub mod devices;
 pub mod edit_check;
 pub mod export;

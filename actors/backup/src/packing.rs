@@ -298,8 +298,8 @@ fn pack_group(
         ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {
         // New data must not rely on sectors that have no copy left.
-        let stored: BTreeSet<_> = zone.state().copies.values().filter(|c| c.is_stored()).map(|c| c.sector).collect();
-        let alive = |s| stored.contains(&s) && zone.state().sectors.get(&s).is_some_and(|r| r.is_sealed());
+        let gone = zone.state().sectors_placed(|placement| placement.stored_on.is_empty());
+        let alive = |s| !gone.contains(&s) && zone.state().sectors.get(&s).is_some_and(|r| r.is_sealed());
         let index = ChunkIndex::open(&zone.home.index(), zone.table(), &alive)
             .map_err(zoneward_zone::home::io_at("open", &zone.home.index()))?;
         if !index.knows_older() {

@@ -96,7 +96,7 @@ pub fn adopt(here: Here<'_>, inherited: &BTreeSet<SourceId>) -> Result<(), ZoneE
 
 /// The error number of a source's refusal, unless it was read since.
 pub fn last_refusal(state: &State, source: SourceId) -> Option<u16> {
-    for checkpoint in state.complete().into_iter().rev() {
+    for checkpoint in state.history().rev() {
         if let Some(refused) = checkpoint.refused.iter().find(|r| r.source == source && !r.was_away()) {
             return Some(refused.code);
         }

@@ -203,8 +203,7 @@ pub fn devices_of(state: &State, source: &Source) -> String {
 
 /// Files that the newest checkpoint holds of a source.
 pub fn files_of(state: &State, source: SourceId) -> u64 {
-    let complete = state.complete();
-    let task = complete.iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == source));
+    let task = state.history().rev().find_map(|c| c.tasks.iter().find(|t| t.source == source));
     task.map_or(0, |t| t.stats.files)
 }
 

@@ -91,7 +91,7 @@ fn excludes_of(source: &Source) -> u32 {
 fn last_backup<'a>(zone: &'a Zone, source: &Source) -> Option<(&'a Checkpoint, &'a Task)> {
     let holding =
         |c: &'a Checkpoint| Some((c, c.tasks.iter().find(|t| t.source == source.id && !t.layers.is_empty())?));
-    zone.state().complete().into_iter().rev().find_map(holding)
+    zone.state().history().rev().find_map(holding)
 }
 
 /// The facts of the last backup: as this device remembers them, or else as they are stored.

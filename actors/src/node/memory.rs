@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_consensus::plan::{Takes, Work, plan_for};
 use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
 
 use crate::roles::health_checker::pruning::Pruning;
 use crate::roles::scheduler::calendar::Seen;
+use crate::scan_pace::ScanPace;
 
 /// Failed work comes after everything else for so long.
 const RESTS: Duration = Duration::from_secs(600);
@@ -28,6 +29,12 @@ pub(crate) struct Memory {
     pruning: Mutex<Pruning>,
     stalled: Mutex<Stalled>,
     failed: Mutex<Failed>,
+    /// The last plan, with all that it was made from.
+    planned: Mutex<Option<(State, Takes, Vec<Work>)>>,
+    pub audit_scan: ScanPace,
+    pub backlog_scan: ScanPace,
+    pub prune_scan: ScanPace,
+    pub retention_scan: ScanPace,
     /// The last drill that nobody had asked for was stopped.
     pub is_drill_cut: AtomicBool,
     /// Refusals of targets that had no room.
@@ -35,6 +42,21 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
+    /// The plan that all actors share. It is made again when the state or the limits of targets have changed.
+    pub fn plan(&self, state: &State, takes: Takes) -> Vec<Work> {
+        let mut planned = self.planned.lock();
+        if let Some((old_state, old_takes, plan)) = &*planned
+            && old_state.revision == state.revision
+            && *old_takes == takes
+            && old_state == state
+        {
+            return plan.clone();
+        }
+        let plan = plan_for(state, &takes);
+        *planned = Some((state.clone(), takes, plan.clone()));
+        plan
+    }
+
     /// Whether schedules were last looked at longer ago than `period`; then they count as looked at.
     pub fn schedules_due(&self, period: Duration) -> bool {
         is_due(&mut self.scheduled.lock(), period)

@@ -17,7 +17,7 @@ pub struct NoRoom {
 }
 
 fn sealed(state: &State, checkpoint: CheckpointId) -> usize {
-    state.sectors.values().filter(|s| s.checkpoint == checkpoint && s.is_sealed()).count()
+    state.sectors.of(checkpoint).filter(|s| s.is_sealed()).count()
 }
 
 impl NoRoom {

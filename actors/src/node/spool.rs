@@ -17,7 +17,7 @@ impl Node {
         let Some(parts) = &self.parts else { return Ok(()) };
         let (view, me) = (self.cluster.view(), self.id());
         let mut gone = staged_in_vain(&view, me);
-        let mine = view.sectors.values().filter_map(|s| Some((s.id, *s.staged.get(&me)?)));
+        let mine = view.sectors.unsettled().filter_map(|s| Some((s.id, *s.staged.get(&me)?)));
         let mine: BTreeMap<SectorId, CopyId> = mine.collect();
         gone.extend(mine.iter().filter(|(_, copy)| !parts.home.staged(**copy).exists()).map(|(s, _)| *s));
         for sector in gone {
@@ -37,7 +37,7 @@ impl Node {
         let Some(parts) = &self.parts else { return Ok(()) };
         let (view, me, dir) = (self.cluster.view(), self.id(), parts.home.spool());
         let mine: Vec<_> =
-            view.sectors.values().filter_map(|s| s.staged.get(&me)).map(|c| parts.home.staged(*c)).collect();
+            view.sectors.unsettled().filter_map(|s| s.staged.get(&me)).map(|c| parts.home.staged(*c)).collect();
         let entries = match std::fs::read_dir(&dir) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             entries => entries.map_err(io_at("list", &dir))?,

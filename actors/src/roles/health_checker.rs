@@ -34,10 +34,14 @@ pub(super) const ROLE: Role = Role { name: "health-checker", width: 1, choose, r
 
 /// The pause after a look at a target that failed.
 const CHECK_SOON: Duration = Duration::from_secs(3600);
+/// Copies of one target whose date a listing renews. Each is a record that every device writes again.
+const RENEWED_MAX: usize = 256;
 
 fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
-    let is_due = pruning::is_due(state, node) || check_is_due(state, node);
-    is_due.then(Vec::new).or_else(|| claim::choose(Kind::Audit, state, node, busy, |_| true))
+    if pruning::is_due(state, node) || check_is_due(state, node) {
+        return Some(Vec::new());
+    }
+    node.memory.audit_scan.find(state, || claim::choose(Kind::Audit, state, node, busy, |_| true))
 }
 
 fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
@@ -73,7 +77,8 @@ fn copies_are_due(state: &State, node: &Arc<Node>) -> Targets {
 fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
     node.parts.as_ref()?;
-    backlog::next(state, node.id(), leads, &node.backlog(), node.cluster.time().now_ms)
+    let now_ms = node.cluster.time().now_ms;
+    node.memory.backlog_scan.find(state, || backlog::next(state, node.id(), leads, &node.backlog(), now_ms))
 }
 
 /// Compares the lists of reachable targets with the state. A copy that is missing or has another length is marked as
@@ -119,7 +124,10 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
             log::dropped("delete parity that has no sector", target.parity(alias, ParityWork::Sweep));
         }
         match listing::of(&state, &*target, alias) {
-            Ok(listed) => whole.extend(listing::compare(&**node, &state, (id, listed), |c| hidden.contains(&c.id))?),
+            Ok(listed) => {
+                let listed = listing::compare(&**node, &state, (id, listed), |c| hidden.contains(&c.id))?;
+                whole.extend(to_record(listed, |copy| state.copies.get(copy)?.verified_ms));
+            }
             Err(e) => {
                 failed.get_or_insert(e);
                 continue;
@@ -140,5 +148,24 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     match failed {
         Some(e) => Err(e.into()),
         None => Ok(true),
+    }
+}
+
+/// The listed copies that get today's date: all that have none yet, and those with the oldest ones.
+fn to_record<T>(mut listed: Vec<T>, verified_ms: impl Fn(&T) -> Option<u64>) -> Vec<T> {
+    listed.sort_by_cached_key(&verified_ms);
+    listed.truncate(listed.partition_point(|copy| verified_ms(copy).is_none()) + RENEWED_MAX);
+    listed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_records_all_new_copies_and_only_the_longest_unseen_of_the_others() {
+        let mut recorded = to_record((0..2000).rev().collect(), |copy: &u64| copy.checked_sub(500));
+        recorded.sort_unstable();
+        assert_eq!(recorded, Vec::from_iter(0..500 + RENEWED_MAX as u64));
     }
 }

@@ -213,7 +213,7 @@ fn retention_is_due(node: &Arc<Node>) -> bool {
     leads(node)
         && (state.is_parallel() || state.running().is_none())
         && dated_right()
-        && !retention::unkept(&state).goes.is_empty()
+        && node.memory.retention_scan.find(&state, || retention::unkept(&state).goes.pop()).is_some()
 }
 
 /// On the leader: sets the zone's time back where it was ahead of all clocks, once every node can follow.

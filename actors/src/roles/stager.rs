@@ -39,8 +39,7 @@ const RANGE_MS: u64 = 30_000;
 /// Takes a sector.
 pub(crate) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running: &Running) -> Result<(), ZoneError> {
     let state = zone.state();
-    let readable = |c: &&zoneward_consensus::model::Copy| c.sector == sector && c.is_stored();
-    let found = state.copies.values().filter(readable).find_map(|c| {
+    let found = state.copies.of(sector).filter(|c| c.is_stored()).find_map(|c| {
         let readers = &state.targets.get(&c.target)?.reached_by;
         Some((c.clone(), readers.iter().copied().find(|id| *id != node.id())?))
     });

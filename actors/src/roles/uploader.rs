@@ -9,7 +9,7 @@ use std::sync::Arc;
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::limits::COPIES_MAX;
 use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::plan::{Work, plan_for};
+use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::TargetId;
 
 use super::{Chosen, Role};
@@ -31,7 +31,7 @@ pub(crate) fn is_for(node: &Node, state: &State, work: &Work) -> bool {
     let holders = state.holders(sector);
     holders.len() > 1
         && holders.iter().all(|id| !destination.reached_by.contains(id))
-        && state.copies.values().any(|c| c.sector == sector && c.is_stored() && node.lender(c.target).is_some())
+        && state.copies.of(sector).any(|c| c.is_stored() && node.lender(c.target).is_some())
 }
 
 /// The next such copy.
@@ -40,6 +40,6 @@ fn next(node: &Node, state: &State) -> Option<Work> {
     if !works || state.targets.keys().all(|id| node.lender(*id).is_none()) {
         return None;
     }
-    let planned = plan_for(state, &node.takes(state)).into_iter();
+    let planned = node.memory.plan(state, node.takes(state)).into_iter();
     planned.filter(|w| state.lease_of(w).is_none() && is_for(node, state, w)).min_by_key(|w| node.memory.rests(w))
 }

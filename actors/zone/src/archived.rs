@@ -39,7 +39,7 @@ pub fn is_marked(copy: &BackupCopy) -> bool {
 
 /// Whether all copies that are damaged or lost are merely archived.
 pub fn is_all_harm(state: &State) -> bool {
-    state.copies.values().all(|c| c.is_stored() || c.is_open() || is_marked(c))
+    state.copies.unsettled().all(|c| c.is_stored() || c.is_open() || is_marked(c))
 }
 
 /// Tells the zone of one.

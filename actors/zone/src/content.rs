@@ -167,7 +167,7 @@ impl Content {
 
     /// A part of a stretch, from the first copy of its sector that has it right.
     fn stretch(&self, place: ContentRange, part: Range<u64>, out: &mut Vec<u8>) -> io::Result<()> {
-        let mut copies: Vec<&BackupCopy> = self.still.copies(place.0).iter().collect();
+        let mut copies = self.still.copies(place.0);
         let away = |c: &BackupCopy| self.away.lock().get(&c.target).is_some_and(|(t, _)| t.elapsed() < AWAY);
         copies.sort_by_cached_key(|c| away(c));
         let (mut why, mut damage) = (Vec::new(), false);

@@ -143,19 +143,19 @@ impl Opener {
     /// Opens one copy, verifying its header, key and trailer against what the state knows. No other copy stands in for it.
     pub fn copy(&self, c: &BackupCopy) -> Result<(Header, SectorReader), SectorReadError> {
         let copies = &self.0.copies;
-        copies.open(copies.known(c)?, Asked::Always)
+        copies.open(&copies.known(c)?, Asked::Always)
     }
 
     /// Opens one copy to read from it, and from others where it is wrong.
     pub(crate) fn copy_or_others(&self, c: &BackupCopy) -> Result<SectorReader, SectorReadError> {
         let copies = &self.0.copies;
-        copies.with_others(c.sector, copies.known(c)?)
+        copies.with_others(c.sector, &copies.known(c)?)
     }
 
     /// The readable records of one copy, even if others are damaged.
     pub fn records(&self, c: &BackupCopy) -> Result<Records, SectorReadError> {
         let copies = &self.0.copies;
-        copies.records(copies.known(c)?, Asked::Always)
+        copies.records(&copies.known(c)?, Asked::Always)
     }
 
     pub fn home(&self) -> &Home {
@@ -172,13 +172,14 @@ impl Opener {
 
     /// Whether some copy of a sector can be opened, as far as keys go.
     pub fn has_key(&self, sector: SectorId) -> bool {
-        self.has_owner() || self.0.copies.of(sector).is_none_or(|all| all.iter().any(|k| !k.sealed_dek.is_empty()))
+        let all = self.0.copies.of(sector);
+        self.has_owner() || all.is_empty() || all.iter().any(|k| !k.sealed_dek.is_empty())
     }
 
     /// The stored bytes of one copy, whose header is the one that was minted. Nothing else of it is looked at.
     pub fn sealed(&self, c: &BackupCopy) -> Result<Arc<dyn SectorIn>, SectorReadError> {
         let copies = &self.0.copies;
-        copies.sealed(copies.known(c)?)
+        copies.sealed(&copies.known(c)?)
     }
 
     fn held(&self) -> MutexGuard<'_, HashMap<u32, Arc<SectorReader>>> {

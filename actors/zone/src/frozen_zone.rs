@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
 use zoneward_sectors::catalog::Merge;
-use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
+use zoneward_sectors::ids::{LayerId, NodeId, TargetId};
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
 use crate::borrowed_targets::Lenders;
@@ -30,7 +30,6 @@ pub struct Still {
     means: Means,
     reach: Mutex<Reach>,
     ways: Option<Arc<dyn Lenders>>,
-    copies: HashMap<SectorId, Vec<BackupCopy>>,
 }
 
 struct Reach {
@@ -53,15 +52,8 @@ impl Zone {
         let means = Means { home: Arc::new(Home::guest(self.home.dir())), ..self.means() };
         let (state, targets) = (self.shared_state(), self.targets().clone());
         let opener = Opener::new(&state, targets.clone(), means.clone());
-        let mut copies: HashMap<SectorId, Vec<BackupCopy>> = HashMap::new();
-        for c in state.copies.values().filter(|c| c.state != CopyState::Open) {
-            copies.entry(c.sector).or_default().push(c.clone());
-        }
-        let borrowed = |c: &BackupCopy| targets.get(&c.target).is_some_and(|t| t.through().is_some());
-        // One that is known to be damaged comes last: some of it may still be read.
-        copies.values_mut().for_each(|all| all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c))));
         let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
-        Still { node: self.node(), state, means, reach, ways: self.authority.ways(), copies }
+        Still { node: self.node(), state, means, reach, ways: self.authority.ways() }
     }
 }
 
@@ -113,9 +105,14 @@ impl Still {
     }
 
     /// The copies of a sector by its process-wide number, those that count first.
-    pub(crate) fn copies(&self, number: u32) -> &[BackupCopy] {
-        let id = self.means.table.id(number);
-        id.and_then(|id| self.copies.get(&id)).map_or(&[], Vec::as_slice)
+    pub(crate) fn copies(&self, number: u32) -> Vec<&BackupCopy> {
+        let Some(sector) = self.means.table.id(number) else { return Vec::new() };
+        let mut all: Vec<_> = self.state.copies.of(sector).filter(|c| c.state != CopyState::Open).collect();
+        let reach = self.reach();
+        let borrowed = |c: &BackupCopy| reach.targets.get(&c.target).is_some_and(|t| t.through().is_some());
+        // One that is known to be damaged comes last: some of it may still be read.
+        all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c)));
+        all
     }
 
     /// A target's name, for messages.

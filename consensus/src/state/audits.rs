@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::CopyId;
 
-use crate::limits::{CLAIM_AUDITS_MAX, PLAN_AUDIT_MAX};
+use crate::limits::{CLAIM_AUDITS_MAX, CLAIM_MAX, PLAN_AUDIT_MAX};
 use crate::model::{Copy, State, Target};
 use crate::plan::Shares;
 use crate::work::Work;
@@ -30,6 +30,10 @@ pub struct Audits {
 const DAY_S: u32 = 24 * 3600;
 /// Silences after which a copy may count as lost.
 pub const SILENT_MAX: u8 = 3;
+/// Up to this length, a copy's commands cost more than reading it. Such copies are audited together.
+const SMALL_LEN: u64 = 4 << 20;
+/// Small copies are due only so many times in a period: every six hours by default.
+const SMALL_ROUNDS: u64 = 28;
 
 impl Default for Audits {
     fn default() -> Self {
@@ -106,25 +110,30 @@ pub fn when(audits: &Audits, copy: &Copy, target: &Target) -> When {
     let read_ms = (period > 0).then(|| copy.read_or_written_ms() + spread(copy.id, ms(period)));
     let at_ms = match copy.silent {
         Some(s) => s.last_ms + ms(audits.silence_s) / u64::from(SILENT_MAX - 1),
-        None => copy.proved_ms() + spread(copy.id, ms(audits.every_s)),
+        None => {
+            let sampled_ms = copy.proved_ms() + spread(copy.id, ms(audits.every_s));
+            let step_ms = if copy.stored_len <= SMALL_LEN { ms(audits.every_s) / SMALL_ROUNDS } else { 1 };
+            sampled_ms.min(read_ms.unwrap_or(u64::MAX)).next_multiple_of(step_ms.max(1))
+        }
     };
-    let early = read_ms.filter(|_| copy.silent.is_none());
-    When { at_ms: early.map_or(at_ms, |r| r.min(at_ms)), read_ms }
+    When { at_ms, read_ms }
 }
 
 /// Audits that are due, the longest overdue first. Every target gets the same share of a round.
 pub fn due(state: &State, now_ms: u64) -> Vec<Work> {
     let replaced = state.replaced_systems();
     let audits = &state.policy.audits;
+    let with_keys = std::collections::BTreeSet::from_iter(crate::keyless::with_keys(state));
     let mut due: Vec<(u64, &Copy)> = Vec::new();
     for c in state.copies.values().filter(|c| c.is_stored() && !replaced.contains(&c.sector)) {
         let Some(t) = state.targets.get(&c.target) else { continue };
-        let at = if holds_up_keys(state, c) && c.silent.is_none() { 0 } else { when(audits, c, t).at_ms };
+        let is_urgent = with_keys.contains(&c.sector) && holds_up_keys(state, c) && c.silent.is_none();
+        let at = if is_urgent { 0 } else { when(audits, c, t).at_ms };
         if at <= now_ms {
             due.push((at, c));
         }
     }
-    due.sort_by_key(|(at, c)| (*at, c.id));
+    due.sort_by_cached_key(|(at, c)| (*at, c.id));
     let mut shares = Shares::of(PLAN_AUDIT_MAX, state.targets.len());
     let taken = due.into_iter().filter(|(_, c)| shares.take(c.target));
     taken.map(|(_, c)| Work::Audit { target: c.target, copy: c.id }).collect()
@@ -142,18 +151,24 @@ pub fn reads_all(state: &State, copy: &Copy, now_ms: u64) -> bool {
     read_ms.is_some_and(|at| at <= now_ms) || holds_up_keys(state, copy)
 }
 
-/// The audits that one node claims together, out of those that are due and free: all on one target. A copy that is read
-/// whole is claimed alone.
+/// The audits that one node claims together, out of those that are due and free: all on one target. A large copy that is
+/// read whole is claimed alone.
 pub(crate) fn together(state: &State, free: impl Iterator<Item = Work>, now_ms: u64) -> Vec<Work> {
-    let (mut some, mut on) = (Vec::new(), None);
+    let mut some: Vec<Work> = Vec::new();
+    let mut large = 0;
     for w in free {
         let Work::Audit { target, copy } = w else { continue };
-        let all = state.copies.get(&copy).is_some_and(|c| reads_all(state, c, now_ms));
-        if some.is_empty() && all {
-            return vec![w];
+        if some.len() == CLAIM_MAX || some.first().is_some_and(|first| first.target() != Some(target)) {
+            continue;
         }
-        if !all && *on.get_or_insert(target) == target && some.len() < CLAIM_AUDITS_MAX {
-            some.push(w);
+        match state.copies.get(&copy) {
+            Some(c) if c.stored_len <= SMALL_LEN => some.push(w),
+            Some(c) if reads_all(state, c, now_ms) && some.is_empty() => return vec![w],
+            Some(c) if !reads_all(state, c, now_ms) && large < CLAIM_AUDITS_MAX => {
+                large += 1;
+                some.push(w);
+            }
+            _ => {}
         }
     }
     some
@@ -242,6 +257,24 @@ mod tests {
         assert!(reads_all(&state, &state.copies[&s::copy(11)], 180 * DAY));
         state.policy.audits.paid_read_s = 0;
         assert!(!reads_all(&state, &state.copies[&s::copy(11)], 3000 * DAY));
+    }
+
+    #[test]
+    fn small_copies_are_due_together_and_share_a_lease_also_when_they_are_read_whole() {
+        let me = Me { id: s::node(), reaches: &|_| true, rests: &|_| false, leads: false };
+        for (stored_len, moments, sampled, read) in
+            [(SMALL_LEN, 7, CLAIM_MAX, CLAIM_MAX), (SMALL_LEN + 1, 256, CLAIM_AUDITS_MAX, 1)]
+        {
+            let mut state = zone();
+            let like = Copy { stored_len, ..state.copies[&s::copy(1)].clone() };
+            state.copies = (0..=255).map(|n| CopyId([n; 16])).map(|id| (id, Copy { id, ..like.clone() })).collect();
+            let at_ms = |c: &Copy| when(&state.policy.audits, c, &state.targets[&c.target]).at_ms;
+            let times = std::collections::BTreeSet::from_iter(state.copies.values().map(at_ms));
+            assert_eq!(times.len(), moments);
+            assert!(times.last() < Some(&(6 * DAY)));
+            assert_eq!(choose(Kind::Audit, &state, &me, 7 * DAY).len(), sampled);
+            assert_eq!(choose(Kind::Audit, &state, &me, 30 * DAY).len(), read);
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use zoneward_base::ids::{NodeId, TargetId};
 use crate::audits::{due, may_be_away, together};
 use crate::limits::{CLAIM_MAX, STAGED_MAX};
 use crate::model::{CopyState, Standing, State, Target};
-use crate::plan::{Takes, Work, newest_system, plan_for};
+use crate::plan::{Work, newest_system, plan};
 use crate::turns::is_turn;
 
 /// Kinds of work that nodes claim.
@@ -45,17 +45,12 @@ pub struct Me<'a> {
 
 /// Work of one kind that this node should claim together.
 pub fn choose(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64) -> Vec<Work> {
-    choose_for(kind, state, me, now_ms, &Takes::default())
-}
-
-/// Like [`choose`], where some targets do not take everything.
-pub fn choose_for(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64, takes: &Takes) -> Vec<Work> {
-    let plan = if kind == Kind::Audit { Vec::new() } else { plan_for(state, takes) };
+    let plan = if kind == Kind::Audit { Vec::new() } else { plan(state) };
     choose_of(kind, state, me, now_ms, &plan)
 }
 
 /// Like [`choose`], for kinds of work that come from the plan. Several kinds can share one plan.
-pub(crate) fn choose_of(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64, plan: &[Work]) -> Vec<Work> {
+pub fn choose_of(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64, plan: &[Work]) -> Vec<Work> {
     if state.nodes.get(&me.id).is_none_or(|n| n.standing != Standing::Member) {
         return Vec::new();
     }
@@ -130,23 +125,19 @@ fn pack_together(state: &State, me: &Me<'_>, open: Vec<Work>, now_ms: u64) -> Ve
 
 /// One copy that this node can make, from a sector that it can read.
 fn copies(state: &State, me: &Me<'_>, open: impl Iterator<Item = Work>, rebuild: bool) -> Vec<Work> {
-    let mut of: BTreeMap<_, (bool, bool)> = BTreeMap::new();
-    for c in state.copies.values() {
-        let entry = of.entry(c.sector).or_default();
-        entry.0 |= matches!(c.state, CopyState::Damaged | CopyState::Lost);
-        let staged = || state.sectors.get(&c.sector).is_some_and(|s| s.staged.get(&me.id) == Some(&c.id));
-        entry.1 |= c.is_stored() && ((me.reaches)(c.target) || staged());
-    }
-    let fits = |w: &Work| match w {
-        Work::Copy { sector, .. } => of.get(sector).is_some_and(|(broken, readable)| *broken == rebuild && *readable),
-        _ => false,
+    let fits = |w: &Work| {
+        let Work::Copy { sector, .. } = *w else { return false };
+        let staged = state.sectors.get(&sector).and_then(|s| s.staged.get(&me.id));
+        let is_broken = state.copies.of(sector).any(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost));
+        let mut stored = state.copies.of(sector).filter(|c| c.is_stored());
+        is_broken == rebuild && stored.any(|c| (me.reaches)(c.target) || staged == Some(&c.id))
     };
     open.filter(fits).min_by_key(me.rests).into_iter().collect()
 }
 
 /// One sector that this node should hold for another one, while it has room.
 fn stages(state: &State, me: &Me<'_>, open: impl Iterator<Item = Work>) -> Vec<Work> {
-    if state.sectors.values().filter(|s| s.staged.contains_key(&me.id)).count() >= STAGED_MAX {
+    if state.sectors.unsettled().filter(|s| s.staged.contains_key(&me.id)).count() >= STAGED_MAX {
         return Vec::new();
     }
     let theirs = |w: &Work| matches!(w, Work::Stage { sector } if !state.holders(*sector).contains(&me.id));
@@ -161,7 +152,7 @@ const REST_MS_MAX: u64 = 5_000;
 /// True if system data was written so recently that heads on all targets come first.
 fn is_fresh(state: &State, now_ms: u64) -> bool {
     let Some(s) = newest_system(state) else { return false };
-    let stored = state.copies.values().filter(|c| c.sector == s.id && c.is_stored()).map(|c| c.stored_ms).min();
+    let stored = state.copies.of(s.id).filter(|c| c.is_stored()).map(|c| c.stored_ms).min();
     // A clock behind that of the writer says nothing.
     stored.is_some_and(|at| {
         let rest = at.saturating_sub(s.created_ms).saturating_mul(REST).min(REST_MS_MAX);

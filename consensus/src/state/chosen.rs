@@ -57,7 +57,9 @@ impl State {
 
     /// The sectors that a source's backups must not build on.
     pub fn of_other_choice(&self, source: &Source) -> BTreeSet<SectorId> {
-        self.sectors.values().filter(|s| !s.system && s.targets != source.targets).map(|s| s.id).collect()
+        let mut other = self.sectors_placed(|placement| placement.targets != source.targets);
+        other.retain(|id| self.sectors.get(id).is_some_and(|s| !s.system));
+        other
     }
 
     /// The sectors that follow a source's new choice: its own, unless a source of another choice needs them too.

@@ -10,7 +10,7 @@ use zoneward_base::ids::{CheckpointId, NodeId};
 pub use self::votes::{Habits, Move};
 use crate::command::Command;
 use crate::limits::{LEASE_MS, SOLE_LEASE_MS};
-use crate::model::{RawSector, SectorState, Standing, State};
+use crate::model::{RawSector, SectorState, Standing, State, TaskState};
 use crate::plan::{Work, is_staged, plan};
 use crate::turns;
 
@@ -95,7 +95,10 @@ pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
             acts.push(Act::Propose(Command::EndLease { epoch: l.epoch }));
         }
     }
-    for w in plan(state) {
+    let is_closing =
+        state.checkpoints.unsettled().any(|c| !c.is_running() || c.tasks.iter().all(|t| t.state != TaskState::Running));
+    let planned = if is_closing { plan(state) } else { Vec::new() };
+    for w in planned {
         match w {
             // A process that worked in this home alone was cut and left them open. Nobody continues them.
             Work::StoreCheckpoint { checkpoint } if left_open(state, checkpoint).next().is_some() => {
@@ -124,7 +127,7 @@ pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
 /// Sectors of a checkpoint that are open without a lease.
 fn left_open(state: &State, checkpoint: CheckpointId) -> impl Iterator<Item = &RawSector> {
     let open = move |s: &&RawSector| s.checkpoint == checkpoint && s.state == SectorState::Open && s.lease.is_none();
-    state.sectors.values().filter(open)
+    state.sectors.unsettled().filter(open)
 }
 
 /// The node that should get a vote next, if any. Two votes are worse than one: the loss of either node would stop both.

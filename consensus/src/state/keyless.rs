@@ -42,14 +42,13 @@ pub fn due(state: &State) -> Vec<SectorId> {
 
 /// Write-only sectors for which the zone still has a key.
 pub fn with_keys(state: &State) -> impl Iterator<Item = SectorId> + '_ {
-    let readable = |c: &&Copy| !c.is_keyless() && state.sectors.get(&c.sector).is_some_and(|s| s.write_only);
-    state.copies.values().filter(readable).map(|c| c.sector)
+    state.sectors_placed(|placement| placement.write_only && placement.has_key).into_iter()
 }
 
 /// The copies of some sectors.
 pub(crate) fn copies_of<'a>(state: &'a State, sectors: &BTreeSet<SectorId>) -> BTreeMap<SectorId, Vec<&'a Copy>> {
     let mut out: BTreeMap<SectorId, Vec<&Copy>> = BTreeMap::new();
-    for c in state.copies.values().filter(|c| sectors.contains(&c.sector)) {
+    for c in sectors.iter().flat_map(|id| state.copies.of(*id)) {
         out.entry(c.sector).or_default().push(c);
     }
     out
@@ -86,18 +85,13 @@ impl State {
     /// True if the zone cannot read a sector, because no copy has a key.
     pub fn is_keyless(&self, sector: SectorId) -> bool {
         let write_only = self.sectors.get(&sector).is_some_and(|s| s.write_only && s.is_sealed());
-        write_only && self.copies.values().filter(|c| c.sector == sector).all(Copy::is_keyless)
+        write_only && self.copies.of(sector).all(Copy::is_keyless)
     }
 
     /// All sectors that the zone cannot read.
     pub fn keyless(&self) -> BTreeSet<SectorId> {
-        let mut out: BTreeSet<SectorId> =
-            self.sectors.values().filter(|s| s.write_only && s.is_sealed()).map(|s| s.id).collect();
-        if !out.is_empty() {
-            for c in self.copies.values().filter(|c| !c.is_keyless()) {
-                out.remove(&c.sector);
-            }
-        }
+        let mut out = self.sectors_placed(|placement| placement.write_only && !placement.has_key);
+        out.retain(|id| self.sectors.get(id).is_some_and(RawSector::is_sealed));
         out
     }
 

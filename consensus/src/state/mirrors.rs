@@ -180,7 +180,7 @@ impl Checkpoint {
 
 impl State {
     pub fn newest_version(&self, source: SourceId) -> Option<Version> {
-        self.checkpoints.values().filter_map(|c| c.version_of(source)).max_by_key(|version| version.seq)
+        self.history().rev().find_map(|c| c.version_of(source))
     }
 
     /// Whether a mirror holds the newest content of its source.

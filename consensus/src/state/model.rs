@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use super::derived::{Derived, Placement};
 use crate::chosen::Choice;
 use crate::heads::{Handover, Vouched};
 use crate::journals::Journals;
@@ -68,6 +69,8 @@ pub struct State {
     pub next_seq: u64,
     /// Latest time that any command carried, in milliseconds since 1970.
     pub last_time_ms: u64,
+    #[serde(skip)]
+    pub derived: Derived,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -30,7 +30,7 @@ pub fn plan(state: &State) -> Vec<Work> {
 pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let mut out = Vec::new();
     let mut shares = Shares::of(PLAN_REMOVE_MAX, state.targets.len());
-    for c in state.copies.values().filter(|c| c.state == CopyState::Abandoned && c.unneeded.is_none()) {
+    for c in state.copies.unsettled().filter(|c| c.state == CopyState::Abandoned && c.unneeded.is_none()) {
         if shares.take(c.target) {
             out.push(Work::RemoveCopy { target: c.target, copy: c.id });
         }
@@ -44,10 +44,11 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let newest = newest_system(state);
     let placed = Placed::new(state, takes);
     // No head needs the sectors of an open checkpoint, which may stay open for days. Their copies come last.
+    let data = placed.unfinished();
     let open = running.iter().filter(|c| state.is_parallel() || state.is_minor(c));
+    let open = open.filter(|c| data.iter().any(|s| s.checkpoint == c.id));
     let open: BTreeSet<SectorId> = open.flat_map(|c| state.sectors_only_of(c)).collect();
-    let data = state.sectors.values().filter(|s| s.is_sealed() && !s.system);
-    let (early, data): (Vec<&RawSector>, Vec<&RawSector>) = data.partition(|s| open.contains(&s.id));
+    let (early, data): (Vec<&RawSector>, Vec<&RawSector>) = data.into_iter().partition(|s| open.contains(&s.id));
     let mut busy = copies(state, data, &placed, &BTreeSet::new(), &mut out);
     busy.extend(stand_in::copies(state, &placed, &mut out));
     let mut last = Vec::new();
@@ -58,10 +59,10 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     // before the newest, so lost copies of that head's system sector are replaced.
     let replaced = state.replaced_systems();
     let hurt = |s: &&RawSector| {
-        let bad = |c: &Copy| c.sector == s.id && matches!(c.state, CopyState::Damaged | CopyState::Lost);
-        s.system && s.is_sealed() && !replaced.contains(&s.id) && state.copies.values().any(bad)
+        let bad = |c: &Copy| matches!(c.state, CopyState::Damaged | CopyState::Lost);
+        s.system && s.is_sealed() && !replaced.contains(&s.id) && state.copies.of(s.id).any(bad)
     };
-    let mut systems: Vec<&RawSector> = state.sectors.values().filter(hurt).collect();
+    let mut systems: Vec<&RawSector> = state.sectors.unsettled().filter(hurt).collect();
     systems.retain(|s| newest.is_none_or(|n| n.id != s.id));
     systems.extend(newest);
     copies(state, systems, &placed, &busy, &mut out);
@@ -78,6 +79,13 @@ fn unneeded(state: &State, placed: &Placed<'_>, shares: &mut Shares, out: &mut V
     let Some(head) = &state.head else { return };
     let shown = state.checkpoints.get(&head.checkpoint).map_or(0, |c| c.seq);
     let shows = |t: &TargetId| state.targets.get(t).and_then(|t| t.pointer).is_some_and(|p| p.n == head.n);
+    let given_up = state.copies.unsettled().filter(|c| c.state == CopyState::Abandoned && shows(&c.target));
+    let due: Vec<(&Copy, u64)> =
+        given_up.filter_map(|c| Some((c, c.unneeded?))).filter(|(_, seq)| *seq <= shown).collect();
+    if due.is_empty() {
+        return;
+    }
+    let needed = state.needed_by(state.newest().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers)).0;
     let places = |s: &RawSector| {
         let mut all: Vec<TargetId> = Vec::new();
         for t in placed.targets.iter().filter(|t| placed.answers(t.id) && placed.has_place(s, t.id)) {
@@ -94,21 +102,19 @@ fn unneeded(state: &State, placed: &Placed<'_>, shares: &mut Shares, out: &mut V
             return !s.system && stored < usize::from(s.copies_wanted) && stored < places(s);
         }
         // A prune moved content of the newest backup to a target that is away now. The old copies may be all that is here.
-        let is_needed = || {
-            state.newest().is_some_and(|c| state.needed_by(c.tasks.iter().flat_map(|t| &t.layers)).0.contains(&s.id))
-        };
-        state.checkpoints.get(&s.checkpoint).is_some_and(Checkpoint::is_prune) && is_needed()
+        state.checkpoints.get(&s.checkpoint).is_some_and(Checkpoint::is_prune) && needed.contains(&s.id)
     };
-    let waiting: BTreeSet<CheckpointId> = state.sectors.values().filter(waits).map(|s| s.checkpoint).collect();
+    let short = placed.short_of_copies();
+    let candidates = short.union(&needed).filter_map(|id| state.sectors.get(id));
+    let waiting: BTreeSet<CheckpointId> = candidates.filter(waits).map(|s| s.checkpoint).collect();
     // If a checkpoint has left the state, its sectors may replace anything. So everything stays.
     let Some(waiting) =
         waiting.iter().map(|c| state.checkpoints.get(c).map(|c| c.seq)).collect::<Option<BTreeSet<u64>>>()
     else {
         return;
     };
-    for c in state.copies.values().filter(|c| c.state == CopyState::Abandoned) {
-        let due = c.unneeded.is_some_and(|seq| seq <= shown && !waiting.contains(&seq));
-        if due && shows(&c.target) && shares.take(c.target) {
+    for (c, seq) in due {
+        if !waiting.contains(&seq) && shares.take(c.target) {
             out.push(Work::RemoveCopy { target: c.target, copy: c.id });
         }
     }
@@ -160,8 +166,8 @@ fn copies(
     wanting.retain(|s| placed.is_readable(s) || planted(Bug::HeadWaitsForAbsent));
     for s in &wanting {
         // A copy that was begun and that no node continues. Its written bytes are still good.
-        let begun = placed.of(s).iter().filter(|c| c.state == CopyState::Open && c.lease.is_none());
-        let goes_on = |c: &&&Copy| placed.takes(s, c.target) && placed.targets.iter().any(|t| t.id == c.target);
+        let begun = placed.of(s).into_iter().filter(|c| c.state == CopyState::Open && c.lease.is_none());
+        let goes_on = |c: &&Copy| placed.takes(s, c.target) && placed.targets.iter().any(|t| t.id == c.target);
         for c in begun.filter(goes_on) {
             lacking.insert(c.target);
             out.push(Work::Copy { sector: s.id, target: c.target });
@@ -173,12 +179,12 @@ fn copies(
     let stands = |s: &RawSector, c: &Copy| state.stays(c) && (c.is_stored() || placed.takes(s, c.target));
     // Each swapped disk needs the system data. For content they are one place.
     let staying = |s: &RawSector| {
-        let targets = placed.of(s).iter().filter(|c| stands(s, c)).map(|c| c.target);
+        let targets = placed.of(s).into_iter().filter(|c| stands(s, c)).map(|c| c.target);
         if s.system { targets.count() } else { state.count_places(targets) }
     };
     wanting.retain(|s| staying(s) < usize::from(s.copies_wanted));
     // Sectors with the fewest copies come first, then the most important ones, then the oldest.
-    wanting.sort_by_key(|s| (staying(s), std::cmp::Reverse(s.min_priority), s.created_ms, s.id));
+    wanting.sort_by_cached_key(|s| (staying(s), std::cmp::Reverse(s.min_priority), s.created_ms, s.id));
     let mut pairs: BTreeMap<(TargetId, TargetId), Shared> = BTreeMap::new();
     for s in wanting {
         let mut used: Vec<TargetId> = placed.of(s).iter().filter(|c| state.stays(c)).map(|c| c.target).collect();
@@ -231,8 +237,8 @@ fn waiting<'a>(state: &'a State, planned: impl Iterator<Item = &'a Work>) -> BTr
 
 /// Sectors that a node holds staged although nobody waits for them any more.
 pub fn staged_in_vain(state: &State, node: NodeId) -> Vec<SectorId> {
-    let waiting = waiting(state, plan(state).iter());
-    let mine = state.sectors.values().filter(|s| s.staged.contains_key(&node)).map(|s| s.id);
+    let waiting = std::cell::LazyCell::new(|| waiting(state, plan(state).iter()));
+    let mine = state.sectors.unsettled().filter(|s| s.staged.contains_key(&node)).map(|s| s.id);
     mine.filter(|s| !waiting.contains(s)).collect()
 }
 
@@ -250,7 +256,7 @@ pub fn is_staged(state: &State, checkpoint: CheckpointId) -> bool {
 /// The newest sealed system sector.
 pub fn newest_system(state: &State) -> Option<&RawSector> {
     let seq = |s: &RawSector| state.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq);
-    state.sectors.values().filter(|s| s.system && s.is_sealed()).max_by_key(|s| (seq(s), s.created_ms, s.id))
+    state.sectors.unsettled().filter(|s| s.system && s.is_sealed()).max_by_key(|s| (seq(s), s.created_ms, s.id))
 }
 
 /// Plans the system data of the newest checkpoint, which describes all checkpoints before it too. If checkpoints come
@@ -297,13 +303,13 @@ fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, out: &m
     let current = state.head.as_ref().filter(|h| h.sector == newest.id).map(|h| h.n);
     for t in &placed.targets {
         let up_to_date = current.is_some() && t.pointer.map(|p| p.n) == current;
-        let has_copy = state.copies.values().any(|c| c.sector == newest.id && c.target == t.id && c.is_stored());
+        let has_copy = state.copies.of(newest.id).any(|c| c.target == t.id && c.is_stored());
         if !up_to_date && has_copy {
             out.push(Work::Publish { target: t.id });
         }
     }
     let Some(shown) = shown(state) else { return };
-    for c in state.checkpoints.values().filter(|c| c.state == CheckpointState::Stored && c.seq <= shown) {
+    for c in state.checkpoints.unsettled().filter(|c| c.state == CheckpointState::Stored && c.seq <= shown) {
         out.push(Work::FinishCheckpoint { checkpoint: c.id });
     }
 }

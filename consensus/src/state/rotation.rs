@@ -79,12 +79,12 @@ impl State {
         if targets.is_empty() {
             return BTreeSet::new();
         }
-        &self.sectors_on(|t| targets.contains(&t)) - &self.sectors_on(|t| !targets.contains(&t))
+        self.sectors_placed(|it| !it.stored_on.is_empty() && it.stored_on.iter().all(|t| targets.contains(t)))
     }
 
     /// The targets that have a stored copy of one of these sectors.
     pub fn targets_with(&self, sectors: &BTreeSet<SectorId>) -> Vec<&Target> {
-        let copies = self.copies.values().filter(|c| c.is_stored() && sectors.contains(&c.sector));
+        let copies = sectors.iter().flat_map(|id| self.copies.of(*id)).filter(|c| c.is_stored());
         let ids: BTreeSet<TargetId> = copies.map(|c| c.target).collect();
         ids.iter().filter_map(|id| self.targets.get(id)).collect()
     }
@@ -202,7 +202,7 @@ pub fn fixed_for_absent(state: &State, absent: &BTreeSet<TargetId>) -> Vec<Vec<L
 pub fn out_of_reach(state: &State, absent: &BTreeSet<TargetId>, first: &Target) -> BTreeSet<SectorId> {
     let far = state.only_among(absent);
     let mut copies: BTreeMap<SectorId, Vec<&Target>> = BTreeMap::new();
-    for c in state.copies.values().filter(|c| c.is_stored() && far.contains(&c.sector)) {
+    for c in far.iter().flat_map(|id| state.copies.of(*id)).filter(|c| c.is_stored()) {
         copies.entry(c.sector).or_default().extend(state.targets.get(&c.target));
     }
     copies.retain(|id, on| {

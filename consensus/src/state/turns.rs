@@ -7,10 +7,12 @@
 //!
 //! Once checkpoints run side by side ([`crate::parallel`]), only sources of absent devices are put off.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, NodeId, SourceId};
 
+use super::derived::PutOff;
+use super::table::Table;
 use crate::command::Command;
 use crate::model::{
     Checkpoint, CheckpointKind, CheckpointState, Lease, RefusedSource, SectorState, Source, Standing, State, Task,
@@ -213,7 +215,7 @@ fn open(c: &Checkpoint) -> impl Iterator<Item = &Task> {
 
 /// Milliseconds of silence after which a running checkpoint no longer waits for a device.
 pub fn patience_ms(state: &State, c: &Checkpoint) -> u64 {
-    let sealed = state.sectors.values().any(|s| s.checkpoint == c.id && s.is_sealed());
+    let sealed = state.sectors.of(c.id).any(|s| s.is_sealed());
     match sealed {
         true => OFF_AT_WORK_MS,
         false if state.leases.values().any(|l| l.packs(c.id) && outlasts_silence(state, l)) => OFF_WRITING_MS,
@@ -229,7 +231,7 @@ pub fn outlasts_silence(state: &State, lease: &Lease) -> bool {
             && state.sources.get(source).is_some_and(|s| state.readers(s).eq([lease.node]))
     };
     lease.work.iter().all(sole)
-        && state.sectors.values().any(|s| s.lease == Some(lease.epoch) && s.state == SectorState::Open)
+        && state.sectors.unsettled().any(|s| s.lease == Some(lease.epoch) && s.state == SectorState::Open)
 }
 
 /// The commands that end the waiting of a running checkpoint, if only devices that cannot work are left to continue it.
@@ -295,23 +297,31 @@ fn give_up(state: &State, c: &Checkpoint, tasks: &[&Task], seen: Seen<'_>) -> Ve
 
 /// Sources that were asked for, put off, and not read since, each with the checkpoint that put it off.
 pub fn put_off(state: &State) -> BTreeMap<SourceId, (&Checkpoint, u16)> {
-    let mut all: Vec<&Checkpoint> = state.checkpoints.values().collect();
-    if !all.iter().any(|c| c.refused.iter().any(RefusedSource::was_away)) {
-        return BTreeMap::new();
+    let present = state.known_put_off().into_iter().filter(|(source, _)| state.sources.contains_key(source));
+    present.filter_map(|(source, (id, code))| Some((source, (state.checkpoints.get(&id)?, code)))).collect()
+}
+
+/// Like [`put_off`], with removed sources. It reads all checkpoints.
+pub(crate) fn find_put_off(checkpoints: &Table<CheckpointId, Checkpoint>) -> PutOff {
+    let refusals = checkpoints.values().flat_map(|c| &c.refused);
+    let sources: BTreeSet<SourceId> = refusals.filter(|r| r.was_away()).map(|r| r.source).collect();
+    if sources.is_empty() {
+        return PutOff::new();
     }
-    all.sort_by_key(|c| std::cmp::Reverse(c.seq));
-    state.sources.keys().filter_map(|id| Some((*id, put_off_by(&all, *id)?))).collect()
+    let mut all: Vec<&Checkpoint> = checkpoints.values().collect();
+    all.sort_by_cached_key(|c| std::cmp::Reverse(c.seq));
+    sources.into_iter().filter_map(|id| Some((id, put_off_by(&all, id)?))).collect()
 }
 
 /// The checkpoint that put a source off, if the source was not read since. `all` has the newest first.
-fn put_off_by<'a>(all: &[&'a Checkpoint], source: SourceId) -> Option<(&'a Checkpoint, u16)> {
+fn put_off_by(all: &[&Checkpoint], source: SourceId) -> Option<(CheckpointId, u16)> {
     // When the source was last read, according to checkpoints that took it over. The one that read it may have been
     // forgotten.
     let mut read_ms = 0;
     for c in all.iter().copied() {
         let refused = c.refused.iter().find(|r| r.source == source);
         if let Some(r) = refused.filter(|_| c.rewrite.is_none()) {
-            return (r.was_away() && read_ms <= c.started_ms).then_some((c, r.code));
+            return (r.was_away() && read_ms <= c.started_ms).then_some((c.id, r.code));
         }
         match c.tasks.iter().find(|t| t.source == source) {
             Some(t) if t.state == TaskState::Carried || c.rewrite.is_some() => read_ms = read_ms.max(t.as_of_ms),

@@ -16,6 +16,7 @@ use tracing::warn;
 use utoipa::ToSchema;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState};
+use zoneward_consensus::table::Table;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::clock::now_ms;
@@ -173,8 +174,8 @@ struct List {
     floor_ms: u64,
     /// The state whose checkpoints are all noted.
     revision: Option<u64>,
-    /// Its checkpoints that have a line, sorted as the state has them. Only the others are looked at again.
-    noted: Vec<CheckpointId>,
+    /// Its checkpoints. Only those that have changed since are looked at again.
+    noted: Table<CheckpointId, Checkpoint>,
 }
 
 impl List {
@@ -226,14 +227,15 @@ impl ActivityLog {
     pub fn catch_up(&self, state: &State) {
         self.with(|list| {
             if list.revision.replace(state.revision) != Some(state.revision) {
-                let (mut before, mut lines) = (std::mem::take(&mut list.noted).into_iter().peekable(), Vec::new());
-                for (id, c) in state.checkpoints.iter().filter(|(_, c)| c.started_ms >= list.floor_ms) {
-                    while before.next_if(|noted| noted < id).is_some() {}
-                    if before.peek() != Some(id) && !list.ids.contains(&id.to_string()) {
-                        let Some(event) = Event::of_checkpoint(state, c) else { continue };
+                let before = std::mem::replace(&mut list.noted, state.checkpoints.clone());
+                let mut lines = Vec::new();
+                for c in state.checkpoints.changes_since(&before).filter_map(|(_, _, new)| new) {
+                    if c.started_ms >= list.floor_ms
+                        && !list.ids.contains(&c.id.to_string())
+                        && let Some(event) = Event::of_checkpoint(state, c)
+                    {
                         lines.push(Line { at_ms: c.started_ms, event });
                     }
-                    list.noted.push(*id);
                 }
                 lines.extend(repairs::since(state, &list.lines));
                 self.add(list, lines);

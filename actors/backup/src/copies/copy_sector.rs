@@ -95,8 +95,8 @@ fn copy_from(
     reader.sealed_trailer()?;
     let known = zone.state().sectors.get(&sector);
     let (class, write_only) = known.map_or((36, false), |s| (s.class_log2, s.write_only));
-    let begun = |c: &&BackupCopy| c.sector == sector && c.target == target && c.state == CopyState::Open;
-    let mut begun = zone.state().copies.values().find(begun).cloned();
+    let begun = |c: &&BackupCopy| c.target == target && c.state == CopyState::Open;
+    let mut begun = zone.state().copies.of(sector).find(begun).cloned();
     if let Some(other) = begun.take_if(|c| c.is_keyless()) {
         // It was to repeat another one's bytes, and the zone can read the sector again.
         zone.propose(Command::AbandonCopy { copy: other.id })?;

@@ -59,15 +59,15 @@ pub(crate) fn relay_sector(
 
 /// The copy that is begun there.
 fn begun(zone: &Zone, sector: SectorId, target: TargetId) -> Option<BackupCopy> {
-    let open = |c: &&BackupCopy| c.sector == sector && c.target == target && c.state == CopyState::Open;
-    zone.state().copies.values().find(open).cloned()
+    let open = |c: &&BackupCopy| c.target == target && c.state == CopyState::Open;
+    zone.state().copies.of(sector).find(open).cloned()
 }
 
 /// A copy to read: one of the same bytes as what was begun before others, one in a directory before one behind a network.
 fn next_source(zone: &Zone, sector: SectorId, target: TargetId, tried: &BTreeSet<CopyId>) -> Option<BackupCopy> {
     let begun = begun(zone, sector, target).map(|c| c.header_hash);
     let far = |c: &BackupCopy| zone.state().targets.get(&c.target).is_none_or(|t| !t.url.starts_with("file:"));
-    let all = zone.state().copies.values().filter(|c| c.sector == sector && c.is_stored() && c.stored_id.is_some());
+    let all = zone.state().copies.of(sector).filter(|c| c.is_stored() && c.stored_id.is_some());
     all.filter(|c| !tried.contains(&c.id)).min_by_key(|c| (begun != Some(c.header_hash), far(c), c.id)).cloned()
 }
 

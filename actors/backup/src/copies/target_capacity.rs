@@ -169,7 +169,8 @@ impl Refused {
 
 /// Copies that take room on a target.
 fn held(state: &State, target: TargetId) -> usize {
-    state.copies.values().filter(|c| c.target == target && (c.is_stored() || c.unneeded.is_some())).count()
+    let freed = state.copies.unsettled().filter(|c| c.target == target && !c.is_stored() && c.unneeded.is_some());
+    state.count_stored_on(target) + freed.count()
 }
 
 #[derive(Debug)]

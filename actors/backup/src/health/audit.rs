@@ -110,7 +110,7 @@ pub(crate) fn audit(
 pub(super) fn weigh(zone: &Zone, copy: &BackupCopy, found: Found, stop: &AtomicBool) -> Option<Found> {
     let Found::Wrong { why } = found else { return Some(found) };
     let state = zone.state();
-    let others = || state.copies.values().filter(|c| c.sector == copy.sector && c.id != copy.id);
+    let others = || state.copies.of(copy.sector).filter(|c| c.id != copy.id);
     let is_last = others().any(|c| c.state == CopyState::Damaged) && !others().any(BackupCopy::is_stored);
     let wants_more = state.sectors.get(&copy.sector).is_some_and(|s| s.copies_wanted > 1);
     match is_last && wants_more && are_whole_together(zone, copy.sector, stop)? {

@@ -20,9 +20,7 @@ pub type Finding = Result<usize, String>;
 
 /// The newest checkpoint that holds a source.
 pub fn newest_of<'s>(state: &'s State, source: &Source) -> Option<&'s Checkpoint> {
-    let holds =
-        |c: &&Checkpoint| c.is_complete() && c.tasks.iter().any(|t| t.source == source.id && !t.layers.is_empty());
-    state.checkpoints.values().filter(holds).max_by_key(|c| c.seq)
+    state.history().rfind(|c| c.content_of(source.id).is_some())
 }
 
 /// Drills a source. An error says nothing of the backup: this device could not try it. `read` counts the loaded bytes.

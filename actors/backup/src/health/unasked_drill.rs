@@ -53,8 +53,8 @@ pub fn due(state: &State, node: NodeId) -> impl Iterator<Item = (&Source, &Check
             let task = c.tasks.iter().find(|t| t.source == source.id && t.state == TaskState::Done)?;
             Some((c.seq, task.as_of_ms))
         };
-        let backups = state.checkpoints.values().filter(|c| c.is_complete() && c.rewrite.is_none());
-        let (seq, read_ms) = backups.filter_map(read).max().unwrap_or_default();
+        let mut backups = state.history().rev().filter(|c| c.rewrite.is_none());
+        let (seq, read_ms) = backups.find_map(read).unwrap_or_default();
         source.awaits_drill(seq, read_ms).then_some(source).zip(newest_of(state, source))
     })
 }

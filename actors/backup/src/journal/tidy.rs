@@ -20,16 +20,15 @@ const QUIET_MAX: usize = 4;
 
 /// Whether the last checkpoints of continuous sources are published, with all copies that these targets can take.
 pub fn is_settled(state: &State, at_hand: &BTreeSet<TargetId>) -> bool {
-    let mut copies = BTreeMap::<SectorId, usize>::new();
-    state.copies.values().filter(|copy| copy.is_stored()).for_each(|copy| *copies.entry(copy.sector).or_default() += 1);
     let Some(newest) = state.newest() else { return true };
     let bases = newest.tasks.iter().filter_map(|task| Some(task.base.as_ref()?.id));
     let last: BTreeSet<_> = bases.chain([newest.id]).collect();
     newest.state == CheckpointState::Published
-        && state.sectors.values().filter(|s| !s.system && last.contains(&s.checkpoint)).all(|sector| {
+        && last.iter().flat_map(|id| state.sectors.of(*id)).filter(|s| !s.system).all(|sector| {
             let targets = state.usable_of(&sector.targets).filter(|t| at_hand.contains(&t.id));
             let domains: BTreeSet<_> = targets.map(|t| t.domain.as_ref().ok_or(t.id)).collect();
-            copies.get(&sector.id).is_some_and(|n| *n >= domains.len().min(sector.copies_wanted.into()))
+            let stored = state.copies.of(sector.id).filter(|copy| copy.is_stored()).count();
+            stored > 0 && stored >= domains.len().min(sector.copies_wanted.into())
         })
 }
 

@@ -45,7 +45,7 @@ pub fn missed(state: &State, tracked: &BTreeSet<SourceId>) -> Option<u64> {
     if state.allows_patches() || tracked.is_empty() {
         return None;
     }
-    let tasks = state.complete().into_iter().rev().take(RECENT).flat_map(|c| &c.tasks);
+    let tasks = state.history().rev().take(RECENT).flat_map(|c| &c.tasks);
     let stats = tasks.filter(|t| tracked.contains(&t.source)).map(|t| &t.stats);
     let much = stats.filter(|s| s.changed_files > 0 && s.new_bytes / (s.new_files + 1) >= MUCH_LEN);
     much.map(|s| s.new_bytes).max()

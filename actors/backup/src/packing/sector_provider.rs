@@ -46,13 +46,10 @@ impl Group {
     /// read, and those that the zone may delete before it hears of a side backup.
     pub fn apart(&self, zone: &Zone) -> HashSet<u32> {
         let unheld = zoneward_consensus::side::unheld(zone.state());
-        let other = |s: &&RawSector| {
-            s.copies_wanted < self.copies
-                || s.write_only != self.write_only
-                || s.targets != self.targets
-                || unheld.contains(&s.id)
-        };
-        zone.state().sectors.values().filter(other).map(|s| zone.table().number(s.id)).collect()
+        let other = zone.state().sectors_placed(|it| {
+            it.copies_wanted < self.copies || it.write_only != self.write_only || it.targets != self.targets
+        });
+        other.union(&unheld).map(|id| zone.table().number(*id)).collect()
     }
 }
 

@@ -158,10 +158,11 @@ pub fn end_stale_leases(zone: &mut Zone) -> Result<(), ZoneError> {
 /// Nobody else works in this home, so a copy that is still open was cut; so was a system sector.
 fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result<(), ZoneError> {
     let state = zone.state();
-    let systems: Vec<SectorId> = state.sectors.values().filter(|s| s.system && !s.is_sealed()).map(|s| s.id).collect();
+    let systems: Vec<SectorId> =
+        state.sectors.unsettled().filter(|s| s.system && !s.is_sealed()).map(|s| s.id).collect();
     let sealed = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed() && is_meant(s));
     let copies: Vec<CopyId> =
-        state.copies.values().filter(|c| c.state == CopyState::Open && sealed(&c.sector)).map(|c| c.id).collect();
+        state.copies.unsettled().filter(|c| c.state == CopyState::Open && sealed(&c.sector)).map(|c| c.id).collect();
     end_stale_leases(zone)?;
     for sector in systems.into_iter().filter(|s| zone.state().sectors.contains_key(s)).collect::<Vec<_>>() {
         zone.propose(Command::AbandonSector { sector })?;

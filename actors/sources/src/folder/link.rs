@@ -121,10 +121,10 @@ fn is_guarded(around: &Metadata, link: &Path) -> bool {
 /// it lies now: on whichever disk that is.
 pub fn as_led(state: &State, node: NodeId, source: &Source) -> Source {
     let place = super::place_of(state, node, source).and_then(|place| follow(&place));
-    let read = |c: &&Checkpoint| {
+    let read = |c: &Checkpoint| {
         c.tasks.iter().find(|t| t.source == source.id && t.state == TaskState::Done).map(|t| t.as_of_ms)
     };
-    let last_ms = state.complete().iter().rev().find_map(read);
+    let last_ms = state.history().rev().find_map(read);
     let is_new = matches!((place, last_ms), (Ok(Led { made_ms: Some(made), .. }), Some(last)) if made > last);
     let mut source = source.clone();
     if is_new {

@@ -37,8 +37,10 @@ pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
 }
 
 pub fn last_backup_ms(state: &State, source: &Source) -> Option<u64> {
-    let tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);
-    tasks.filter(|t| t.source == source.id && t.state == TaskState::Done && !t.stats.is_cut).map(|t| t.as_of_ms).max()
+    state.latest_ms(0, |c| {
+        let task = c.task(source.id)?;
+        (c.is_complete() && task.state == TaskState::Done && !task.stats.is_cut).then_some(task.as_of_ms)
+    })
 }
 
 /// The source that a node should look at next: overdue, read by it, and not looked at for long.
@@ -56,7 +58,7 @@ pub fn next(state: &State, me: NodeId, leads: bool, known: &[Backlog], now_ms: u
     if state.running_all().into_iter().any(part) {
         return None;
     }
-    state.sources.values().filter(|s| state.is_folder(s)).filter(mine).filter(overdue).find(stale).map(|s| s.id)
+    state.sources.values().filter(|s| state.is_folder(s)).filter(mine).filter(stale).find(overdue).map(|s| s.id)
 }
 
 /// Counts what is new in a source since its last backup. Reads names and times, no content.

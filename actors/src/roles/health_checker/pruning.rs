@@ -77,14 +77,18 @@ fn next(state: &State, node: &Arc<Node>) -> Option<Step> {
     if state.running_all().iter().any(|c| c.rewrite.is_some() || (is_packed(c.id) && !lacks_room(c.id))) {
         return None;
     }
-    let step = if is_stale(state, measured, now_ms()) {
-        Step::Measure
-    } else if measured?.calls_for_prune(state) && is_in_window(&state.policy, node.cluster.time().now_ms) {
-        Step::Begin
-    } else {
+    if !is_mine(state, node) {
         return None;
-    };
-    is_mine(state, node).then_some(step)
+    }
+    node.memory.prune_scan.find(state, || {
+        if is_stale(state, measured, now_ms()) {
+            Some(Step::Measure)
+        } else if measured?.calls_for_prune(state) && is_in_window(&state.policy, node.cluster.time().now_ms) {
+            Some(Step::Begin)
+        } else {
+            None
+        }
+    })
 }
 
 /// Whether this node has a step to make. Asks nobody.

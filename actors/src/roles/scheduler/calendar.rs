@@ -87,20 +87,18 @@ impl Seen {
             return None;
         }
         self.0.retain(|id, _| state.checkpoints.contains_key(id));
-        let mut checkpoints = state.checkpoints.clone();
-        for c in checkpoints.values_mut().filter(|c| c.started_ms > now_ms) {
+        let mut dated = state.clone();
+        for c in dated.checkpoints.select_mut(|c| c.started_ms > now_ms) {
             let seen = *self.0.entry(c.id).or_insert(now_ms);
             c.started_ms = begun_ms(state, c, now_ms).min(seen);
         }
-        let (zone, nodes, sources) = (state.zone.clone(), state.nodes.clone(), state.sources.clone());
-        let (targets, policy) = (state.targets.clone(), state.policy.clone());
-        Some(State { zone, nodes, targets, sources, checkpoints, policy, ..State::default() })
+        Some(dated)
     }
 }
 
 /// How each schedule stands at a moment. `nodes`: those that were heard of late and reach a target.
 pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeMap<String, Stands> {
-    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, Asked::Now));
+    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, Asked::Shown));
     state.policy.schedules.iter().map(stand).collect()
 }
 
@@ -155,8 +153,8 @@ pub struct Repair {
 /// The newest system sector, if it has no whole copy left and no newer one is to come.
 fn lost_system(state: &State) -> Option<SectorId> {
     let system = zoneward_consensus::plan::newest_system(state)?;
-    let is_whole = state.copies.values().any(|c| c.sector == system.id && c.is_stored());
-    let is_last = || state.complete().last().is_some_and(|c| c.id == system.checkpoint);
+    let is_whole = state.copies.of(system.id).any(|c| c.is_stored());
+    let is_last = || state.newest().is_some_and(|c| c.id == system.checkpoint);
     (!is_whole && is_last()).then_some(system.id)
 }
 
@@ -192,6 +190,8 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Asked {
     /// All but the remote ones. Only their own device can tell whether those answer.
+    Shown,
+    /// Only those of them that could begin. The last backup of a device in a drawer may lie far back in the history.
     Now,
     /// The same, as if no checkpoint or rollback were in the way.
     AsIfFree,
@@ -225,7 +225,13 @@ fn stands(
             None => Stands::Unreadable("no date ever matches it".into()),
         };
     }
-    let is_meant = |x: &Source| if let Asked::Remote(id) = asked { x.id == id } else { !x.is_remote() };
+    let is_meant = |x: &Source| match asked {
+        Asked::Remote(id) => x.id == id,
+        Asked::Shown => !x.is_remote(),
+        Asked::Now | Asked::AsIfFree => {
+            !x.is_remote() && (s.drill.is_some() || readers(state, x, nodes).next().is_some())
+        }
+    };
     let missed = |x: &Source| is_meant(x).then(|| missed(state, s, x, &tab, since, now_ms))?;
     let mut due: Vec<(&Source, u64)> = all.into_iter().filter_map(|x| Some((x, missed(x)?))).collect();
     let Some(at) = due.iter().map(|(_, at)| *at).min() else {
@@ -288,16 +294,17 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
             .after(since.max(drilled))
             .filter(|at| *at <= now_ms && zoneward_backup::health::drill::newest_of(state, source).is_some());
     }
-    let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source, now_ms)).max();
-    let at = tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms)?;
+    let first_missed = |read: Option<u64>| tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms);
+    // Mostly the newest checkpoint shows that the source is not due.
+    first_missed(state.newest().and_then(|c| read_ms(state, c, source, now_ms)))?;
+    let at = first_missed(state.latest_ms(since, |c| read_ms(state, c, source, now_ms)))?;
     // Somebody gave up a backup that stood for this moment: they do not want it again before the next one.
-    let stopped = |c: &&Checkpoint| {
+    let stopped = |c: &Checkpoint| {
         let asked = c.tasks.iter().any(|t| t.source == source.id && t.state != TaskState::Carried);
         let stood_for_it = c.started_ms < at || (at..=now_ms).contains(&s.begun_ms);
         c.state == CheckpointState::Abandoned && c.rewrite.is_none() && asked && stood_for_it
     };
-    let ends = state.checkpoints.values().filter(stopped).filter_map(|c| c.finished_ms);
-    match ends.filter(|end| (at..=now_ms).contains(end)).max() {
+    match state.latest_ms(at, |c| c.finished_ms.filter(|end| *end <= now_ms && stopped(c))) {
         Some(end) => tab.after(end).filter(|at| *at <= now_ms),
         None => Some(at),
     }

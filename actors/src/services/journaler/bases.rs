@@ -42,7 +42,7 @@ impl Aside {
 
 /// A source in the newest checkpoint that a target leads to.
 fn published<'s>(state: &'s State, source: &Source) -> Option<&'s Task> {
-    let newest = state.checkpoints.values().filter(|c| c.state == CheckpointState::Published).max_by_key(|c| c.seq)?;
+    let newest = state.history().rfind(|c| c.state == CheckpointState::Published)?;
     newest.tasks.iter().find(|task| task.source == source.id)
 }
 

@@ -67,12 +67,6 @@ impl Known {
     }
 }
 
-/// A sector: what stands for its trailer if no copy has that right, and its copies.
-struct Held {
-    trailer: Option<Trailer>,
-    copies: Vec<Known>,
-}
-
 /// The failures of a copy.
 struct Trouble {
     /// The last time, in words.
@@ -101,9 +95,7 @@ pub(super) struct Copies {
     targets: Targets,
     patience: HashMap<TargetId, Arc<Patience>>,
     pub means: Means,
-    /// The targets' names.
-    names: HashMap<TargetId, String>,
-    sectors: HashMap<SectorId, Held>,
+    state: State,
     spare: Mutex<HashMap<CopyId, Spare>>,
     troubles: Mutex<Troubles>,
 }
@@ -143,51 +135,48 @@ fn announce_opening(input: &dyn SectorIn, k: &Known, known: &Trailer, with_heade
 
 impl Copies {
     pub fn new(state: &State, targets: Targets, means: Means) -> Self {
-        let zone = state.zone.as_ref().map(|z| z.id).unwrap_or_default();
-        let mut sectors: HashMap<SectorId, Held> = HashMap::new();
-        for c in state.copies.values() {
-            let Some(sector) = state.sectors.get(&c.sector) else { continue };
-            let new = || Held { trailer: trailer_of(zone, sector), copies: Vec::new() };
-            sectors.entry(c.sector).or_insert_with(new).copies.push(Known {
-                copy: c.id,
-                target: c.target,
-                alias: c.alias,
-                state: c.state,
-                sealed_dek: STANDARD.decode(&c.sealed_dek).unwrap_or_default(),
-                named: c.named(),
-                expected: Expected { sector: Some(c.sector), raw_id: sector.raw_id, header_hash: Some(c.header_hash) },
-                header: c.header.as_str().into(),
-                stored_len: c.stored_len,
-                in_bucket: state.targets.get(&c.target).is_some_and(|t| t.url.starts_with("s3")),
-            });
-        }
-        // A directory is read before what lies behind a network, and both before another device's target. A copy that
-        // is known to be damaged comes last: some of it may still be read.
-        let borrowed = |t: &TargetId| targets.get(t).is_some_and(|t| t.through().is_some());
-        let far = |t: &TargetId| state.targets.get(t).is_none_or(|t| !t.url.starts_with("file:"));
-        let order = |k: &Known| (k.state != CopyState::Stored, borrowed(&k.target), far(&k.target));
-        sectors.values_mut().for_each(|held| held.copies.sort_by_key(order));
         let patience = targets.keys().map(|id| (*id, Arc::default())).collect();
-        let names = state.targets.values().map(|t| (t.id, t.name.clone())).collect();
-        let (spare, troubles) = Default::default();
-        Self { targets, patience, means, names, sectors, spare, troubles }
+        Self { targets, patience, means, state: state.clone(), spare: Mutex::default(), troubles: Mutex::default() }
     }
 
-    pub fn of(&self, sector: SectorId) -> Option<&[Known]> {
-        self.sectors.get(&sector).map(|held| held.copies.as_slice())
+    /// The copies of a sector that the state knows.
+    pub fn of(&self, sector: SectorId) -> Vec<Known> {
+        let Some(sector) = self.state.sectors.get(&sector) else { return Vec::new() };
+        let known = |c: &BackupCopy| Known {
+            copy: c.id,
+            target: c.target,
+            alias: c.alias,
+            state: c.state,
+            sealed_dek: STANDARD.decode(&c.sealed_dek).unwrap_or_default(),
+            named: c.named(),
+            expected: Expected { sector: Some(c.sector), raw_id: sector.raw_id, header_hash: Some(c.header_hash) },
+            header: c.header.as_str().into(),
+            stored_len: c.stored_len,
+            in_bucket: self.state.targets.get(&c.target).is_some_and(|t| t.url.starts_with("s3")),
+        };
+        self.state.copies.of(sector.id).map(known).collect()
+    }
+
+    /// Stands for a sector's trailer if no copy has that right.
+    fn trailer(&self, sector: SectorId) -> Option<Trailer> {
+        trailer_of(self.state.zone.as_ref().map(|z| z.id).unwrap_or_default(), self.state.sectors.get(&sector)?)
     }
 
     /// Looks up the known facts about a copy.
-    pub fn known(&self, c: &BackupCopy) -> Result<&Known, SectorReadError> {
-        let known = self.of(c.sector).and_then(|all| all.iter().find(|k| k.copy == c.id));
+    pub fn known(&self, c: &BackupCopy) -> Result<Known, SectorReadError> {
+        let known = self.of(c.sector).into_iter().find(|k| k.copy == c.id);
         known.ok_or(SectorReadError::Other("the zone knows no such copy"))
     }
 
     /// Copies of a sector that may be read, those on silent targets last.
-    fn in_order(&self, sector: SectorId) -> Vec<&Known> {
-        let some = |k: &&Known| !matches!(k.state, CopyState::Open | CopyState::Abandoned);
-        let mut all: Vec<&Known> = self.of(sector).unwrap_or_default().iter().filter(some).collect();
-        all.sort_by_key(|k| (k.state != CopyState::Stored, self.is_silent(k)));
+    fn in_order(&self, sector: SectorId) -> Vec<Known> {
+        let mut all = self.of(sector);
+        all.retain(|k| !matches!(k.state, CopyState::Open | CopyState::Abandoned));
+        // A directory is read before what lies behind a network, and both before another device's target. A copy that
+        // is known to be damaged comes last: some of it may still be read.
+        let borrowed = |t: &TargetId| self.targets.get(t).is_some_and(|t| t.through().is_some());
+        let far = |t: &TargetId| self.state.targets.get(t).is_none_or(|t| !t.is_disk());
+        all.sort_by_key(|k| (k.state != CopyState::Stored, self.is_silent(k), borrowed(&k.target), far(&k.target)));
         all
     }
 
@@ -253,10 +242,10 @@ impl Copies {
             return Err(SectorReadError::OwnerOnly);
         }
         let input = self.input(k, read)?;
-        let known = k.expected.sector.and_then(|sector| self.sectors.get(&sector)?.trailer.as_ref());
+        let known = k.expected.sector.and_then(|sector| self.trailer(sector));
         // Checks and audits read the stored header. Whoever only wants the content does not pay for that.
         let minted = (k.in_bucket && read != Asked::Always).then(|| k.minted_header()).flatten();
-        let _ahead = known.map(|trailer| announce_opening(&*input, k, trailer, minted.is_none()));
+        let _ahead = known.map(|trailer| announce_opening(&*input, k, &trailer, minted.is_none()));
         let header = minted.map_or_else(|| k.read_header(&*input), Ok)?;
         let dek = self.dek(k, &header)?;
         let reader = SectorReader::open(input, &header, &self.means.owner_sign_public, &dek, &k.expected)?;
@@ -328,8 +317,7 @@ impl Copies {
     }
 
     fn join(self: &Arc<Self>, sector: SectorId, k: &Known) -> Result<SectorReader, SectorReadError> {
-        let known = self.sectors.get(&sector).and_then(|held| held.trailer.clone());
-        let known = known.ok_or(SectorReadError::Other("it was never finished"))?;
+        let known = self.trailer(sector).ok_or(SectorReadError::Other("it was never finished"))?;
         SectorReader::join(self.records(k, Asked::First)?, self.others(sector, k), known)
     }
 
@@ -339,7 +327,7 @@ impl Copies {
 
     /// Notes what is wrong with a copy. It is told once.
     fn note(&self, k: &Known, e: &SectorReadError) {
-        let target = self.names.get(&k.target).map_or("", |name| name);
+        let target = self.state.targets.get(&k.target).map_or("", |t| &t.name);
         let why = format!("copy {} on target {target}: {}", k.copy, chain(e));
         if k.state == CopyState::Stored {
             self.means.suspects.note(k.copy, e);
@@ -368,7 +356,7 @@ impl Copies {
     /// Copies of a sector of which wrong bytes were read.
     pub fn wrong(&self, sector: SectorId) -> Vec<CopyId> {
         let troubles = self.troubles();
-        let all = self.of(sector).unwrap_or_default().iter().map(|k| k.copy);
+        let all = self.state.copies.of(sector).map(|c| c.id);
         all.filter(|copy| troubles.of.get(copy).is_some_and(|t| t.wrong)).collect()
     }
 
@@ -406,7 +394,7 @@ impl OtherCopies for Others {
         if let Some(own) = all.iter().find(|k| k.copy == self.own) {
             self.copies.note(own, &failed);
         }
-        for k in all {
+        for k in &all {
             // Its own copy too, if that was not asked because its target kept silent before.
             if k.copy == self.own && !self.copies.is_silent(k) {
                 continue;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{SectorId, TargetId};
 
-use crate::model::{Copy, CopyState, RawSector, State, Target};
+use crate::model::{Copy, CopyState, Placement, RawSector, State, Target};
 
 /// The limits of targets that a node knows beyond the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Takes {
 
 /// Length of a sector's copies in bytes, which is the same for all of them; 0 if there is none.
 pub fn stored_len(state: &State, sector: SectorId) -> u64 {
-    state.copies.values().filter(|c| c.sector == sector).map(|c| c.stored_len).max().unwrap_or(0)
+    state.copies.of(sector).map(|c| c.stored_len).max().unwrap_or(0)
 }
 
 /// The targets that no node reports. If no node reports any, none counts as absent.
@@ -45,7 +45,6 @@ fn unreported(state: &State) -> BTreeSet<TargetId> {
 
 /// Copies that are stored or being made, and the limits of targets.
 pub(super) struct Placed<'a> {
-    copies: BTreeMap<SectorId, Vec<&'a Copy>>,
     state: &'a State,
     takes: &'a Takes,
     absent: BTreeSet<TargetId>,
@@ -55,18 +54,46 @@ pub(super) struct Placed<'a> {
 
 impl<'a> Placed<'a> {
     pub fn new(state: &'a State, takes: &'a Takes) -> Self {
-        let mut copies: BTreeMap<SectorId, Vec<&Copy>> = BTreeMap::new();
-        for c in state.copies.values().filter(|c| matches!(c.state, CopyState::Open | CopyState::Stored)) {
-            copies.entry(c.sector).or_default().push(c);
-        }
         let absent = takes.absent.clone().unwrap_or_else(|| unreported(state));
         let targets = state.usable_targets().filter(|t| !(t.is_swapped() && absent.contains(&t.id))).collect();
-        Self { copies, state, takes, absent, targets }
+        Self { state, takes, absent, targets }
     }
 
     /// The copies of a sector.
-    pub fn of(&self, sector: &RawSector) -> &[&'a Copy] {
-        self.copies.get(&sector.id).map_or(&[], Vec::as_slice)
+    pub fn of(&self, sector: &RawSector) -> Vec<&'a Copy> {
+        self.state.copies.of(sector.id).filter(|c| matches!(c.state, CopyState::Open | CopyState::Stored)).collect()
+    }
+
+    /// The sectors of content for which a copy may be planned: one is begun, or a target could take one that is missing.
+    pub fn unfinished(&self) -> Vec<&'a RawSector> {
+        let state = self.state;
+        let mut ids = state.sectors_placed(|placement| {
+            let staying = self.staying(placement);
+            let is_further = |new| staying.iter().all(|old| state.is_further_place(new, *old));
+            self.lacks_copies(placement)
+                && self.targets.iter().any(|t| state.is_chosen(&placement.targets, t.id) && is_further(t.id))
+        });
+        ids.extend(state.copies.unsettled().filter(|c| c.state == CopyState::Open).map(|c| c.sector));
+        ids.iter().filter_map(|id| state.sectors.get(id)).filter(|s| s.is_sealed() && !s.system).collect()
+    }
+
+    /// The sectors with fewer copies than they want, and than they have targets that answer.
+    pub fn short_of_copies(&self) -> BTreeSet<SectorId> {
+        self.state.sectors_placed(|placement| {
+            let chosen = self.targets.iter().filter(|t| self.state.is_chosen(&placement.targets, t.id));
+            let at_hand = chosen.filter(|t| self.answers(t.id)).count();
+            self.lacks_copies(placement) && self.state.count_places(self.staying(placement).into_iter()) < at_hand
+        })
+    }
+
+    fn lacks_copies(&self, placement: &Placement) -> bool {
+        self.state.count_places(self.staying(placement).into_iter()) < usize::from(placement.copies_wanted)
+    }
+
+    /// The targets of the stored copies that [stay](State::stays).
+    fn staying(&self, placement: &Placement) -> Vec<TargetId> {
+        let kept = placement.stored_on.iter().filter_map(|id| self.state.targets.get(id)).filter(|t| !t.leaving);
+        kept.map(|t| t.id).filter(|id| self.state.is_chosen(&placement.targets, *id)).collect()
     }
 
     pub fn answers(&self, target: TargetId) -> bool {

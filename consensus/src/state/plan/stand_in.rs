@@ -28,7 +28,7 @@ pub(super) fn copies(state: &State, placed: &Placed<'_>, out: &mut Vec<Work>) ->
             _ => other.is_disk() && !other.leaving && !placed.answers(other.id) && missed(other),
         };
         let is_owed = |s: &&RawSector| {
-            let on = || placed.of(s).iter().filter_map(|c| state.targets.get(&c.target));
+            let on = || placed.of(s).into_iter().filter_map(|c| state.targets.get(&c.target));
             on().any(stands_in_for) && !on().any(|t| state.exclude_each_other(t.id, disk.id))
         };
         let owed = needed.iter().filter_map(|s| state.sectors.get(s)).filter(is_owed);

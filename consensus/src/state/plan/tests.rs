@@ -382,3 +382,56 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn the_unfinished_sectors_give_the_same_copies_as_all_sectors(
+        targets in proptest::array::uniform4((proptest::option::of("[ab]"), 0..8)),
+        sectors in proptest::collection::vec((1u8..4, 0u8..8, proptest::array::uniform4(0usize..6)), 1..12),
+    ) {
+        let mut state = after(&s::begin());
+        all_done(&mut state, &[s::add_target(3, None), s::add_target(4, None)]);
+        all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
+        let mut takes = Takes::default();
+        for (target, (domain, kind)) in state.targets.values_mut().zip(targets) {
+            target.domain = domain;
+            match kind {
+                0 => target.leaving = true,
+                1 => target.paused = true,
+                2 | 3 => target.swap_s = Some(1),
+                4 => takes.at_most(target.id, 0),
+                5 => takes.absent = Some([target.id].into()),
+                _ => {}
+            }
+        }
+        for (n, (copies_wanted, choice, states)) in (2u8..).zip(sectors) {
+            let targets = (choice + 1..=4).map(s::target).collect();
+            let sector = RawSector { id: s::sector(n), copies_wanted, targets, ..state.sectors[&s::sector(1)].clone() };
+            state.sectors.insert(sector.id, sector);
+            for (t, at) in (1u8..).zip(states) {
+                if let Some(is) = [CopyState::Stored, CopyState::Stored, CopyState::Open, CopyState::Lost].get(at) {
+                    let id = s::copy(n * 5 + t);
+                    let like = state.copies[&s::copy(1)].clone();
+                    state.copies.insert(id, Copy { id, sector: s::sector(n), target: s::target(t), state: *is, ..like });
+                }
+            }
+        }
+        let placed = Placed::new(&state, &takes);
+        let planned = |sectors: Vec<&RawSector>| {
+            let mut out = Vec::new();
+            (copies(&state, sectors, &placed, &BTreeSet::new(), &mut out), out)
+        };
+        prop_assert_eq!(planned(placed.unfinished()), planned(state.sectors.values().collect()));
+    }
+}
+
+#[test]
+fn a_sector_that_wants_more_copies_than_there_are_targets_is_not_planned_for() {
+    let mut state = after(&s::begin());
+    all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
+    let takes = Takes::default();
+    assert_eq!(Placed::new(&state, &takes).unfinished().len(), 1);
+    state.targets.remove(&s::target(2));
+    let placed = Placed::new(&state, &takes);
+    assert!(placed.unfinished().is_empty() && placed.short_of_copies().is_empty());
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use actix_web::web::Data;
 use parking_lot::Mutex;
 use zoneward_actors::node::Node;
+use zoneward_actors::scan_pace::ScanPace;
 use zoneward_actors::services::{Service, Stop};
 use zoneward_ops::activity_log::Event;
 use zoneward_ops::troubles::Notes;
@@ -59,6 +60,7 @@ impl Service for Watch {
     fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
         let api = &self.0;
         let mut looked = Instant::now();
+        let pace = ScanPace::default();
         let mut level = None;
         let mut shown = Default::default();
         while stop.pause(TICK) {
@@ -68,9 +70,12 @@ impl Service for Watch {
                     api.console_auth.watchers.changed();
                 }
             }
-            if looked.elapsed() >= LOOK && node.parts.is_some() && !is_being_wiped(&api.home) {
+            let state = node.cluster.view();
+            let is_due = looked.elapsed() >= LOOK && (api.marks.is_visited() || pace.is_due(&state));
+            if is_due && node.parts.is_some() && !is_being_wiped(&api.home) {
                 level = Some(look(api, &api.reports_within(TICK), level));
                 looked = Instant::now();
+                pace.found_nothing(&state);
             }
         }
         Ok(())

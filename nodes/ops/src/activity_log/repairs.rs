@@ -29,18 +29,12 @@ pub fn since(state: &State, known: &[Line]) -> Vec<Line> {
 fn replaced(state: &State) -> Vec<(TargetId, u64)> {
     // Where a replacement went bad in its turn, only that one counts.
     let mut bad: BTreeMap<(SectorId, TargetId), u64> = BTreeMap::new();
-    for copy in state.copies.values().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost)) {
+    for copy in state.copies.unsettled().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost)) {
         let stored_ms = bad.entry((copy.sector, copy.target)).or_default();
         *stored_ms = copy.stored_ms.max(*stored_ms);
     }
-    let mut whole: BTreeMap<SectorId, Vec<&Copy>> = bad.keys().map(|(sector, _)| (*sector, Vec::new())).collect();
-    for copy in state.copies.values().filter(|c| c.is_stored()) {
-        if let Some(all) = whole.get_mut(&copy.sector) {
-            all.push(copy);
-        }
-    }
     let of = |((sector, target), bad_ms): ((SectorId, TargetId), u64)| {
-        let all = whole.get(&sector)?;
+        let all: Vec<&Copy> = state.copies.of(sector).filter(|c| c.is_stored()).collect();
         let later = || all.iter().filter(|c| c.stored_ms > bad_ms);
         // A copy on another target replaces it only if the sector has all its copies again.
         let is_enough = all.len() >= usize::from(state.sectors.get(&sector)?.copies_wanted);

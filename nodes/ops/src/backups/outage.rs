@@ -44,14 +44,10 @@ impl Outages {
     fn taking(&mut self, state: &State, status: &Status) -> BTreeSet<TargetId> {
         let steps = status.reports.values().flat_map(|r| &r.steps);
         let moving: BTreeSet<u64> = steps.filter(|s| s.done_bytes > 0).map(|s| s.epoch).collect();
-        let (mut taking, mut stored) = (BTreeSet::new(), BTreeMap::new());
-        for copy in state.copies.values() {
-            if copy.is_stored() {
-                *stored.entry(copy.target).or_default() += 1;
-            } else if copy.lease.is_some_and(|epoch| moving.contains(&epoch)) {
-                taking.insert(copy.target);
-            }
-        }
+        let leased = state.copies.unsettled().filter(|copy| copy.lease.is_some_and(|epoch| moving.contains(&epoch)));
+        let mut taking: BTreeSet<TargetId> = leased.filter(|copy| !copy.is_stored()).map(|copy| copy.target).collect();
+        let mut stored = BTreeMap::from_iter(state.targets.keys().map(|id| (*id, state.count_stored_on(*id))));
+        stored.retain(|_, count| *count > 0);
         if let Some(before) = &self.stored {
             taking
                 .extend(stored.iter().filter(|(target, n)| Some(*n) > before.get(*target)).map(|(target, _)| *target));

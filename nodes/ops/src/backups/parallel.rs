@@ -142,7 +142,7 @@ fn stands<'a>(state: &'a State, source: &Source, begun: &Begun, seen: Seen<'_>) 
 fn will_answer(state: &State, c: &Checkpoint, request: &BackupRequest) -> bool {
     let is_untouched = c.tasks.iter().all(|t| t.state != TaskState::Done)
         && !state.leases.values().any(|l| l.packs(c.id))
-        && !state.sectors.values().any(|s| s.checkpoint == c.id && s.is_sealed());
+        && !state.sectors.of(c.id).any(|s| s.is_sealed());
     let is_of_kind = request.kind == c.kind || request.kind == CheckpointKind::Incremental;
     is_untouched && is_of_kind && (c.allow_empty || !request.allow_empty)
 }

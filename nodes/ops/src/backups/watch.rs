@@ -10,10 +10,12 @@ use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_backup::packing::Event;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
+use zoneward_consensus::model::{
+    Checkpoint, CheckpointState, Copy, Lease, Node, Source, Standing, State, Task, TaskState,
+};
 use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::{Fit, OFF_MS, outlasts_silence, patience_ms};
-use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_zone::clock::now_ms;
 
 use super::absence::{Absence, Absent};
@@ -61,7 +63,9 @@ pub struct BackupWatch {
     observer: Box<dyn Observer>,
     stop: Arc<AtomicBool>,
     still_since: Instant,
-    seen: Option<(Vec<String>, usize, usize, Option<u64>)>,
+    seen: Option<(Vec<String>, Option<u64>)>,
+    /// The state at the last look at the progress.
+    before: State,
     absence: Absence,
     /// The checkpoints that were last waited for.
     watched: Vec<CheckpointId>,
@@ -75,6 +79,7 @@ impl BackupWatch {
             stop: crate::interrupt::stop(),
             still_since: Instant::now(),
             seen: None,
+            before: State::default(),
             absence: Absence::default(),
             watched: Vec::new(),
             outages: Outages::default(),
@@ -212,13 +217,13 @@ impl BackupWatch {
         let works = |w: &Work| {
             !matches!(w, Work::Audit { .. }) && (scope.has(w) || w.target().is_some_and(|t| lacking.contains(&t)))
         };
-        let stored = state.copies.values().filter(|c| c.is_stored() && scope.has_sector(c.sector)).count();
+        let has_moved = scope.has_moved_since(&std::mem::replace(&mut self.before, state.clone()));
         // The time in which the daemon was away is no standstill.
         let start = status.reports.get(&status.node).map(|r| r.incarnation);
-        let now = Some((left.clone(), state.sectors.keys().filter(|id| scope.has_sector(**id)).count(), stored, start));
+        let now = Some((left.clone(), start));
         let asleep =
             |l: &Lease| fit_of(state, &status.reports, l.node, SILENT_MS) == Fit::Off && outlasts_silence(state, l);
-        if self.seen != now || state.leases.values().any(|l| l.work.iter().any(works) && !asleep(l)) {
+        if has_moved || self.seen != now || state.leases.values().any(|l| l.work.iter().any(works) && !asleep(l)) {
             (self.still_since, self.seen) = (Instant::now(), now);
         }
         (left, self.still_since.elapsed())
@@ -273,25 +278,42 @@ impl BackupWatch {
 /// The work that a command waits for: all but that of other sources' backups, which may take days.
 struct Scope<'a> {
     state: &'a State,
-    foreign: BTreeSet<CheckpointId>,
+    own: &'a [CheckpointId],
+    sources: BTreeSet<SourceId>,
 }
 
 impl<'a> Scope<'a> {
-    fn of(state: &'a State, own: &[CheckpointId]) -> Self {
+    fn of(state: &'a State, own: &'a [CheckpointId]) -> Self {
         let sources: BTreeSet<_> =
             own.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| c.reads()).collect();
-        let others = state.checkpoints.values().filter(|c| state.is_parallel() && !own.contains(&c.id));
-        let foreign = others.filter(|c| c.is_running() || !c.reads().any(|s| sources.contains(&s)));
-        Self { state, foreign: foreign.map(|c| c.id).collect() }
+        Self { state, own, sources }
+    }
+
+    fn is_foreign(&self, id: &CheckpointId) -> bool {
+        let is_apart = |c: &Checkpoint| c.is_running() || !c.reads().any(|s| self.sources.contains(&s));
+        self.state.is_parallel() && !self.own.contains(id) && self.state.checkpoints.get(id).is_some_and(is_apart)
+    }
+
+    /// Whether a sector or a stored copy has come or gone.
+    fn has_moved_since(&self, before: &State) -> bool {
+        let is_stored = |copy: Option<&Copy>| copy.is_some_and(Copy::is_stored);
+        for (_, old, new) in self.state.copies.changes_since(&before.copies) {
+            if is_stored(old) != is_stored(new) && new.or(old).is_some_and(|copy| self.has_sector(copy.sector)) {
+                return true;
+            }
+        }
+        self.state.sectors.changes_since(&before.sectors).any(|(_, old, new)| {
+            old.xor(new).is_some_and(|sector| sector.system || !self.is_foreign(&sector.checkpoint))
+        })
     }
 
     fn has_sector(&self, id: SectorId) -> bool {
-        self.state.sectors.get(&id).is_none_or(|s| s.system || !self.foreign.contains(&s.checkpoint))
+        self.state.sectors.get(&id).is_none_or(|s| s.system || !self.is_foreign(&s.checkpoint))
     }
 
     fn has(&self, work: &Work) -> bool {
         match work {
-            Work::Pack { checkpoint, .. } => !self.foreign.contains(checkpoint),
+            Work::Pack { checkpoint, .. } => !self.is_foreign(checkpoint),
             Work::Copy { sector, .. } | Work::Stage { sector } => self.has_sector(*sector),
             _ => true,
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use tracing::warn;
 use zoneward_actors::node::{Node, NodeReport};
+use zoneward_actors::scan_pace::ScanPace;
 use zoneward_actors::services::{Finally, Service, Stop};
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::levels;
@@ -38,6 +39,7 @@ struct Rounds<'a> {
     desk: &'a Desk,
     day_ms: u64,
     stop: &'a Stop,
+    pace: ScanPace,
 }
 
 impl Notifier {
@@ -58,7 +60,7 @@ impl Service for Notifier {
         let _away = Finally(|| {
             [&self.desk.ready, &self.desk.sending].iter().for_each(|flag| flag.store(false, Ordering::SeqCst))
         });
-        Rounds { node, desk: &self.desk, day_ms: self.day_ms, stop }.run();
+        Rounds { node, desk: &self.desk, day_ms: self.day_ms, stop, pace: ScanPace::default() }.run();
         Ok(())
     }
 }
@@ -113,6 +115,10 @@ impl Rounds<'_> {
         }
 
         let state = node.cluster.view();
+        // Channels that owe a letter about a change, or another try, wait for this too.
+        if !self.pace.is_due(&state) {
+            return Ok(());
+        }
         let levels = levels(&state, &crate::observations::of_node(node, &state, &reports, now_ms), now_ms);
         let here = Here::of_node(node, crate::terms::of_reports(&state, &reports, now_ms));
         let troubles = troubles(Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms });
@@ -126,6 +132,7 @@ impl Rounds<'_> {
             book.live().any(|(id, _)| letters::owed(book, id, &view, &clock).is_some())
         })?;
         if !owes {
+            self.pace.found_nothing(&state);
             return Ok(());
         }
 

@@ -1,0 +1,234 @@
+//! Indexes for the questions that a daemon asks all the time, and that would otherwise read the whole history.
+//!
+//! Each index keeps the versions of the tables that it describes. A query first applies their difference to the tables of
+//! the asking state. So the answer depends on that state alone, and no command has to maintain anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use zoneward_base::ids::{CheckpointId, CopyId, SectorId, SourceId, TargetId};
+
+use super::table::Table;
+use crate::chosen::Choice;
+use crate::model::{Checkpoint, Copy, RawSector, State};
+
+/// The indexes. All clones of a state share them. They are no part of its value.
+#[derive(Clone, Default)]
+pub struct Derived {
+    placements: Arc<Mutex<Option<Placements>>>,
+    timeline: Arc<Mutex<Option<Timeline>>>,
+}
+
+impl PartialEq for Derived {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl std::fmt::Debug for Derived {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// Runs a query under the index's lock. After a panic the index is built anew.
+fn with<I: Default, T>(slot: &Mutex<Option<I>>, query: impl FnOnce(&mut I) -> T) -> T {
+    let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut index = slot.take().unwrap_or_default();
+    let answer = query(&mut index);
+    *slot = Some(index);
+    answer
+}
+
+/// Where a sector is stored and where it should be. A zone has few different ones, however old it is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Placement {
+    /// The sector is sealed, and is no system data.
+    pub is_content: bool,
+    pub copies_wanted: u8,
+    pub targets: Choice,
+    pub write_only: bool,
+    /// The zone has the key of some copy.
+    pub has_key: bool,
+    /// The target of each stored copy, sorted.
+    pub stored_on: Vec<TargetId>,
+}
+
+impl Placement {
+    fn of(sector: &RawSector, copies: &Table<CopyId, Copy>) -> Self {
+        let mut has_key = false;
+        let mut stored_on = Vec::new();
+        for copy in copies.of(sector.id) {
+            has_key |= !copy.is_keyless();
+            if copy.is_stored() {
+                stored_on.push(copy.target);
+            }
+        }
+        stored_on.sort_unstable();
+        Self {
+            is_content: sector.is_sealed() && !sector.system,
+            copies_wanted: sector.copies_wanted,
+            targets: sector.targets.clone(),
+            write_only: sector.write_only,
+            has_key,
+            stored_on,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Placements {
+    sectors: Table<SectorId, RawSector>,
+    copies: Table<CopyId, Copy>,
+    groups: BTreeMap<Placement, BTreeSet<SectorId>>,
+}
+
+impl Placements {
+    fn follow(&mut self, state: &State) {
+        let sectors = state.sectors.changes_since(&self.sectors).map(|(id, ..)| id);
+        let copies = state.copies.changes_since(&self.copies).flat_map(|(_, old, new)| old.into_iter().chain(new));
+        let touched: BTreeSet<SectorId> = sectors.chain(copies.map(|copy| copy.sector)).collect();
+        for id in touched {
+            if let Some(old) = self.sectors.get(&id) {
+                self.groups.entry(Placement::of(old, &self.copies)).or_default().remove(&id);
+            }
+            if let Some(new) = state.sectors.get(&id) {
+                self.groups.entry(Placement::of(new, &state.copies)).or_default().insert(id);
+            }
+        }
+        self.groups.retain(|_, group| !group.is_empty());
+        self.sectors = state.sectors.clone();
+        self.copies = state.copies.clone();
+    }
+}
+
+/// For each source that was put off: the checkpoint that did it, and the code of its refusal.
+pub(crate) type PutOff = BTreeMap<SourceId, (CheckpointId, u16)>;
+
+#[derive(Default)]
+struct Timeline {
+    checkpoints: Table<CheckpointId, Checkpoint>,
+    by_last_date: BTreeSet<(u64, CheckpointId)>,
+    put_off: Option<PutOff>,
+}
+
+fn last_date_ms(c: &Checkpoint) -> u64 {
+    c.tasks.iter().map(|task| task.as_of_ms).chain(c.finished_ms).fold(c.started_ms, u64::max)
+}
+
+impl Timeline {
+    fn follow(&mut self, state: &State) {
+        for (id, old, new) in state.checkpoints.changes_since(&self.checkpoints) {
+            self.put_off = None;
+            if let Some(old) = old {
+                self.by_last_date.remove(&(last_date_ms(old), id));
+            }
+            if let Some(new) = new {
+                self.by_last_date.insert((last_date_ms(new), id));
+            }
+        }
+        self.checkpoints = state.checkpoints.clone();
+    }
+}
+
+impl State {
+    /// The sectors with a wanted placement. It visits no others. `is_wanted` must not call this again.
+    pub fn sectors_placed(&self, is_wanted: impl Fn(&Placement) -> bool) -> BTreeSet<SectorId> {
+        with(&self.derived.placements, |index| {
+            index.follow(self);
+            let wanted = index.groups.iter().filter(|(placement, _)| is_wanted(placement));
+            wanted.flat_map(|(_, group)| group).copied().collect()
+        })
+    }
+
+    /// The number of sectors that have a stored copy on a target.
+    pub fn count_stored_on(&self, target: TargetId) -> usize {
+        with(&self.derived.placements, |index| {
+            index.follow(self);
+            let there = index.groups.iter().filter(|(placement, _)| placement.stored_on.contains(&target));
+            there.map(|(_, group)| group.len()).sum()
+        })
+    }
+
+    /// The latest time from `from_ms` on that `time_of` finds in any checkpoint. It visits only the checkpoints since then.
+    /// `time_of` must give no time after all dates of its checkpoint, and must not call this again.
+    pub fn latest_ms(&self, from_ms: u64, time_of: impl Fn(&Checkpoint) -> Option<u64>) -> Option<u64> {
+        with(&self.derived.timeline, |index| {
+            index.follow(self);
+            let mut latest = None;
+            for (date_ms, id) in index.by_last_date.iter().rev() {
+                if *date_ms < from_ms || Some(*date_ms) <= latest {
+                    break;
+                }
+                latest = latest.max(self.checkpoints.get(id).and_then(&time_of));
+            }
+            latest.filter(|ms| *ms >= from_ms)
+        })
+    }
+
+    /// The result of [`crate::turns::find_put_off`], which is kept until a checkpoint changes.
+    pub(crate) fn known_put_off(&self) -> PutOff {
+        with(&self.derived.timeline, |index| {
+            index.follow(self);
+            index.put_off.get_or_insert_with(|| crate::turns::find_put_off(&self.checkpoints)).clone()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::model::CheckpointKind;
+    use crate::samples as s;
+
+    /// The commands of a zone with two targets, and so many backups on the first.
+    fn backups(count: u8) -> Vec<crate::command::Command> {
+        let backups = (1..=count).flat_map(|n| s::backup(n, CheckpointKind::Full, n, true));
+        s::begin().into_iter().chain(backups).collect()
+    }
+
+    fn agrees_with_a_scan(state: &State) {
+        assert!(state.sectors_placed(|_| true).iter().eq(state.sectors.keys()));
+        for sector in state.sectors.values() {
+            let own = Placement::of(sector, &state.copies);
+            assert!(!state.sectors_placed(|placement| *placement != own).contains(&sector.id));
+        }
+        let read_ms = |c: &Checkpoint| Some(c.task(s::source(1))?.as_of_ms);
+        for from_ms in [0, state.last_time_ms] {
+            let scanned = state.checkpoints.values().filter_map(read_ms).filter(|ms| *ms >= from_ms).max();
+            assert_eq!(state.latest_ms(from_ms, read_ms), scanned);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+        #[test]
+        fn versions_that_share_the_indexes_get_their_own_answers_in_any_order(story in s::any_story()) {
+            let mut state = State::default();
+            let mut versions = Vec::new();
+            for (index, command) in (1..).zip(backups(2).iter().chain(&story)) {
+                crate::apply::apply(&mut state, index, 1000 * index, s::node(), command);
+                agrees_with_a_scan(&state);
+                versions.push(state.clone());
+                agrees_with_a_scan(&versions[versions.len() / 2]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_query_does_not_visit_the_history() {
+        let state = s::state_after(&backups(40));
+        let visits = Cell::new(0);
+        state.sectors_placed(|_| visits.replace(visits.get() + 1) > 0);
+        assert_eq!(visits.take(), 1);
+        state.latest_ms(0, |c| {
+            visits.set(visits.get() + 1);
+            Some(c.started_ms)
+        });
+        assert_eq!(visits.take(), 1);
+    }
+}
