@@ -349,6 +349,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::ForgetKeys { sectors } => keyless::forget(c, sectors),
         Command::SetWriteOnly { source, write_only, older } => keyless::set(c, *source, *write_only, *older),
         Command::AbandonCopy { copy } => sectors::abandon_copy(c, *copy),
+        Command::RemovedCopies { copies } => sectors::removed_copies(c, copies),
         Command::MarkCopy { copy, state } => sectors::mark(c, *copy, *state),
         Command::Verified { copies, read, sampled } => sectors::verified(c, copies, *read, *sampled),
         Command::Audited { results } => sectors::audited(c, results),
