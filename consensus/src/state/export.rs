@@ -243,6 +243,7 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         revision: doc.revision,
         next_seq: doc.next_seq,
         last_time_ms: doc.last_time_ms,
+        derived: Default::default(),
     };
     state.layers.extend(by_id("layer", doc.layers, |x| x.id)?);
     state.sectors.extend(by_id("sector", doc.sectors, |x| x.id)?);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use zoneward_consensus::model::{CheckpointState, State};
-use zoneward_sectors::ids::{CopyId, SectorId, SourceId, TargetId};
+use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;

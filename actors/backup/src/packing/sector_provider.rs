@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use zoneward_consensus::chosen::Choice;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Part, RawSector};
+use zoneward_consensus::model::Part;
 use zoneward_consensus::sizes::plan_sectors;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId};

@@ -204,7 +204,7 @@ impl State {
 
     /// Sealed sectors with content that have no whole copy left, as far as the zone knows.
     pub fn gone(&self) -> BTreeSet<SectorId> {
-        self.sectors.keys().copied().filter(|id| self.is_gone(*id)).collect()
+        self.sectors_placed(|placement| placement.is_content && placement.stored_on.is_empty())
     }
 
     fn is_gone(&self, sector: SectorId) -> bool {
@@ -248,8 +248,10 @@ impl State {
 
     /// Sources whose newest checkpoint is incomplete, with the sectors that have no copy left.
     pub fn lacking(&self) -> Vec<(SourceId, BTreeSet<SectorId>)> {
-        let newest = self.newest();
-        let tasks = newest.into_iter().flat_map(|c| &c.tasks).filter(|t| self.sources.contains_key(&t.source));
+        if self.gone().is_empty() {
+            return Vec::new();
+        }
+        let tasks = self.newest().into_iter().flat_map(|c| &c.tasks).filter(|t| self.sources.contains_key(&t.source));
         tasks.map(|t| (t.source, self.gone_under(&t.layers))).filter(|(_, gone)| !gone.is_empty()).collect()
     }
 

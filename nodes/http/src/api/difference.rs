@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use zoneward_actors::node::Node;
 use zoneward_consensus::model::{Copy, State};
+use zoneward_consensus::table::{Key, Record, Table};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::views::{Stored, ZoneView};
@@ -84,9 +85,24 @@ impl Event {
     ) {
         let mut ids = differing(old, new);
         ids.extend(also);
-        let (there, gone): (Vec<K>, Vec<K>) = ids.into_iter().partition(|id| new.contains_key(id));
-        there.iter().for_each(|id| self.add(topic, id, "put"));
-        gone.iter().filter(|id| old.contains_key(id)).for_each(|id| self.add(topic, id, "gone"));
+        ids.retain(|id| old.contains_key(id) || new.contains_key(id));
+        self.add_all(topic, &ids, |id| new.contains_key(id));
+    }
+
+    /// Like [`Self::topic`], without reading the unchanged records.
+    fn table<K: Key + Display, V: Record>(
+        &mut self,
+        topic: &'static str,
+        (old, new): (&Table<K, V>, &Table<K, V>),
+        also: impl Iterator<Item = K>,
+    ) {
+        let ids = new.changes_since(old).map(|(id, ..)| id).chain(also.filter(|id| new.contains_key(id)));
+        self.add_all(topic, &ids.collect(), |id: &K| new.contains_key(id));
+    }
+
+    fn add_all<K: Display>(&mut self, topic: &'static str, ids: &BTreeSet<K>, is_there: impl Fn(&K) -> bool) {
+        ids.iter().filter(|id| is_there(id)).for_each(|id| self.add(topic, id, "put"));
+        ids.iter().filter(|id| !is_there(id)).for_each(|id| self.add(topic, id, "gone"));
     }
 }
 
@@ -107,21 +123,24 @@ pub fn diff(before: &Snapshot, after: &Snapshot) -> Event {
     {
         event.add("zone", zone.id, "put");
     }
-    let both = |id| old.copies.get(&id).into_iter().chain(new.copies.get(&id));
-    let copies: Vec<&Copy> = differing(&old.copies, &new.copies).into_iter().flat_map(both).collect();
+    let copies: Vec<&Copy> =
+        new.copies.changes_since(&old.copies).flat_map(|(_, old, new)| old.into_iter().chain(new)).collect();
     let renamed = differing(&before.source_names(), &after.source_names());
     let read = differing(&Stored::of(old), &Stored::of(new));
-    let shown_otherwise = new
-        .checkpoints
-        .values()
-        .filter(|c| c.tasks.iter().any(|t| renamed.contains(&t.source)) || old.kind_made(c) != new.kind_made(c));
+    let layers = new.layers.changes_since(&old.layers).flat_map(|(_, old, new)| old.into_iter().chain(new));
+    let makers = layers.filter_map(|layer| new.checkpoints.get(&layer.checkpoint));
+    let mut shown_otherwise = Vec::from_iter(makers.filter(|c| old.kind_made(c) != new.kind_made(c)));
+    if !renamed.is_empty() {
+        shown_otherwise
+            .extend(new.checkpoints.values().filter(|c| c.tasks.iter().any(|t| renamed.contains(&t.source))));
+    }
     event.topic("nodes", (&old.nodes, &new.nodes), differing(&before.roles, &after.roles));
     event.topic("sources", (&old.sources, &new.sources), &renamed | &read);
     let leaving = new.targets.values().filter(|t| t.leaving && old.left_on(t.id) != new.left_on(t.id)).map(|t| t.id);
     let filled = copies.iter().filter(|c| c.is_stored()).map(|c| c.target);
     event.topic("targets", (&old.targets, &new.targets), filled.chain(leaving));
-    event.topic("checkpoints", (&old.checkpoints, &new.checkpoints), shown_otherwise.map(|c| c.id));
+    event.table("checkpoints", (&old.checkpoints, &new.checkpoints), shown_otherwise.iter().map(|c| c.id));
     event.topic("steps", (&old.leases, &new.leases), None);
-    event.topic("sectors", (&old.sectors, &new.sectors), copies.iter().map(|c| c.sector));
+    event.table("sectors", (&old.sectors, &new.sectors), copies.iter().map(|c| c.sector));
     event
 }
