@@ -160,10 +160,15 @@ impl Alarm {
 impl State {
     /// The different contents of a source, oldest first, each in the first checkpoint that holds it.
     pub fn readings(&self, source: SourceId) -> Vec<(&Checkpoint, &Task)> {
-        let tasks = self.history().flat_map(|c| c.tasks.iter().map(move |task| (c, task)));
-        let mut all = Vec::from_iter(tasks.filter(|(_, task)| task.source == source && !task.layers.is_empty()));
-        all.dedup_by(|(_, next), (_, task)| next.as_of_ms == task.as_of_ms && next.state == TaskState::Carried);
+        let mut all = Vec::from_iter(self.readings_back(source));
+        all.reverse();
         all
+    }
+
+    /// The same, newest first. It goes back only as far as it is read.
+    pub fn readings_back(&self, source: SourceId) -> impl Iterator<Item = (&Checkpoint, &Task)> {
+        let tasks = self.history().rev().filter_map(move |c| Some((c, c.task(source)?)));
+        without_repeats(tasks.filter(|(_, task)| !task.layers.is_empty()))
     }
 
     /// The records that still hold backups, oldest first.
@@ -208,6 +213,22 @@ impl State {
         };
         checkpoint.tasks.iter().filter_map(of_task).collect()
     }
+}
+
+/// Of one source's tasks, newest first, leaves out those that only carry the one before them.
+pub(crate) fn without_repeats<'a>(
+    tasks: impl Iterator<Item = (&'a Checkpoint, &'a Task)>,
+) -> impl Iterator<Item = (&'a Checkpoint, &'a Task)> {
+    let mut tasks = tasks.peekable();
+    std::iter::from_fn(move || {
+        loop {
+            let (checkpoint, task) = tasks.next()?;
+            let is_as_before = tasks.peek().is_some_and(|(_, before)| before.as_of_ms == task.as_of_ms);
+            if task.state != TaskState::Carried || !is_as_before {
+                return Some((checkpoint, task));
+            }
+        }
+    })
 }
 
 fn gravest<'a>(all: impl Iterator<Item = &'a Alarm>) -> Option<Alarm> {

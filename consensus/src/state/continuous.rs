@@ -136,13 +136,14 @@ impl State {
 
     /// Whether any source is continuous, or was so in a kept checkpoint.
     pub fn has_moments(&self) -> bool {
-        self.feature_level() >= LEVEL
-            && (self.sources.values().any(|source| source.continuous)
-                || self.checkpoints.values().any(|c| c.tasks.iter().any(|task| task.base.is_some())))
+        self.feature_level() >= LEVEL && (self.sources.values().any(|source| source.continuous) || self.has_base())
     }
 
     /// The bases of a source, oldest first, each in the first checkpoint that still holds it.
     pub fn bases(&self, source: SourceId) -> Vec<(&Checkpoint, &Task, Base)> {
+        if !self.has_base() {
+            return Vec::new();
+        }
         let mut seen = BTreeSet::new();
         let tasks = self.history().filter_map(|c| Some((c, c.tasks.iter().find(|t| t.source == source)?)));
         tasks.filter_map(|(c, task)| Some((c, task, *task.base.as_deref()?))).filter(|b| seen.insert(b.2.id)).collect()

@@ -17,6 +17,7 @@ use crate::model::{Checkpoint, Copy, RawSector, State};
 pub struct Derived {
     placements: Arc<Mutex<Option<Placements>>>,
     timeline: Arc<Mutex<Option<Timeline>>>,
+    bases: Arc<Mutex<Option<BaseCount>>>,
 }
 
 impl PartialEq for Derived {
@@ -131,7 +132,26 @@ impl Timeline {
     }
 }
 
+#[derive(Default)]
+struct BaseCount {
+    checkpoints: Table<CheckpointId, Checkpoint>,
+    with_base: usize,
+}
+
 impl State {
+    /// True if any checkpoint has a task that moments can build on.
+    pub(crate) fn has_base(&self) -> bool {
+        let has_base = |c: &Checkpoint| c.tasks.iter().any(|task| task.base.is_some());
+        with(&self.derived.bases, |index| {
+            for (_, old, new) in self.checkpoints.changes_since(&index.checkpoints) {
+                index.with_base += usize::from(new.is_some_and(has_base));
+                index.with_base -= usize::from(old.is_some_and(has_base));
+            }
+            index.checkpoints = self.checkpoints.clone();
+            index.with_base > 0
+        })
+    }
+
     /// The sectors with a wanted placement. It visits no others. `is_wanted` must not call this again.
     pub fn sectors_placed(&self, is_wanted: impl Fn(&Placement) -> bool) -> BTreeSet<SectorId> {
         with(&self.derived.placements, |index| {

@@ -98,7 +98,7 @@ fn is_readable(zone: &Zone, layers: &[LayerId]) -> bool {
 pub(super) fn of_ruin(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<Option<Finding>, ZoneError> {
     let state = zone.state();
     let Some((source, layers)) = packed(zone, checkpoint, source) else { return Ok(None) };
-    let Some(last) = state.readings(source.id).pop() else { return Ok(None) };
+    let Some(last) = state.readings_back(source.id).next() else { return Ok(None) };
     if !ruin::notes_forms(state) || !is_readable(zone, &last.1.layers) {
         return Ok(None);
     }
@@ -135,7 +135,7 @@ pub(super) fn of_ruin(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -
 fn just_undone(state: &State, source: &Source) -> Option<LastGood> {
     let alarm = state.alarm_records().rfind(|alarm| alarm.source == source.id)?;
     let answer = alarm.answer?;
-    let (newest, _) = state.readings(source.id).pop()?;
+    let (newest, _) = state.readings_back(source.id).next()?;
     if answer.verdict == Verdict::Undone && newest.seq <= answer.until_seq { alarm.good } else { None }
 }
 

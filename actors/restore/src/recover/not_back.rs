@@ -212,7 +212,7 @@ fn is_still_ruined(state: &State, source: SourceId, back_ms: u64) -> bool {
             None => {}
         }
     }
-    !is_answered && state.readings(source).last().is_some_and(|(_, task)| task.as_of_ms < back_ms)
+    !is_answered && state.readings_back(source).next().is_some_and(|(_, task)| task.as_of_ms < back_ms)
 }
 
 /// The devices that have left the zone and have no heir, with their names.

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::Cause;
-use crate::model::{CopyState, Layer, State, TaskState};
+use crate::alarms::without_repeats;
+use crate::model::{CopyState, Layer, State};
 
 /// The content of a source in one checkpoint.
 #[derive(Debug)]
@@ -32,19 +33,8 @@ pub struct Held<'a> {
 
 /// The versions of a source, newest first.
 fn versions(state: &State, source: Option<SourceId>) -> impl Iterator<Item = Version<'_>> {
-    let tasks =
-        state.history().rev().filter_map(move |c| Some((c.seq, c.tasks.iter().find(|t| Some(t.source) == source)?)));
-    let mut tasks = tasks.peekable();
-    std::iter::from_fn(move || {
-        loop {
-            let (seq, task) = tasks.next()?;
-            let is_repeated = task.state == TaskState::Carried
-                && tasks.peek().is_some_and(|(_, before)| before.as_of_ms == task.as_of_ms);
-            if !is_repeated {
-                return Some(Version { seq, as_of_ms: task.as_of_ms, layers: &task.layers });
-            }
-        }
-    })
+    let tasks = state.history().rev().filter_map(move |c| Some((c, c.task(source?)?)));
+    without_repeats(tasks).map(|(c, task)| Version { seq: c.seq, as_of_ms: task.as_of_ms, layers: &task.layers })
 }
 
 fn sectors_of(layer: &Layer) -> impl Iterator<Item = SectorId> {

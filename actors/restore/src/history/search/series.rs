@@ -19,17 +19,13 @@ struct Searched<T> {
     matches: Option<Vec<T>>,
 }
 
-fn task_of<'a>(checkpoint: &'a Checkpoint, held: &Held) -> Option<&'a Task> {
-    checkpoint.tasks.iter().find(|task| task.source == held.source)
-}
-
 impl<T> Searched<T> {
     /// Goes on to a checkpoint with the same sources. True if a layer is no longer used.
     fn advance(&mut self, before: &Checkpoint, now: &Checkpoint) -> bool {
         let is_nested = self.sources.len() > 1;
         let mut drops_layer = false;
         for held in &mut self.sources {
-            let Some(task) = task_of(now, held) else { continue };
+            let Some(task) = now.task(held.source) else { continue };
             if held.layers != task.layers {
                 drops_layer |= !task.layers.starts_with(&held.layers);
                 held.layers.clone_from(&task.layers);
@@ -37,7 +33,7 @@ impl<T> Searched<T> {
             }
             // Among nested sources, the time of a reading counts too.
             let is_carried = |old: &Task| task.state == TaskState::Carried && old.content == task.content;
-            if is_nested && !task_of(before, held).is_some_and(is_carried) {
+            if is_nested && !before.task(held.source).is_some_and(is_carried) {
                 self.matches = None;
             }
         }
