@@ -13,6 +13,7 @@ pub mod chosen;
 pub mod command;
 pub(crate) mod compact;
 pub mod continuous;
+pub mod credit;
 pub mod decide;
 mod derived;
 pub mod devices;

@@ -46,7 +46,7 @@ impl State {
         if !counting().any(|node| node.credit_ms.saturating_sub(zone_ms) >= LEAD_MS_MAX) {
             return None;
         }
-        let first = self.complete().into_iter().rev().take_while(|c| c.credit_ms >= zone_ms).last()?;
+        let first = self.history().rev().take_while(|c| c.credit_ms >= zone_ms).last()?;
         // Each node that is not a whole lead ahead has stopped reporting too.
         let absent = counting().filter(|node| node.credit_ms.saturating_sub(zone_ms) < LEAD_MS_MAX);
         Some(CreditStop { since_ms: first.started_ms, absent: absent.map(|node| node.id).collect() })

@@ -156,6 +156,13 @@ pub struct Zone {
     /// Oldest first. Empty below feature level 5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<crate::alarms::Alarm>,
+    /// The number of given-up checkpoints that have left the state. Zero below feature level 5.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub given_up: u64,
+}
+
+fn is_zero(n: &u64) -> bool {
+    *n == 0
 }
 
 /// A secret that some nodes hold and that is not in use yet.
@@ -184,6 +191,9 @@ pub struct Node {
     /// Time that passed by the node's own steady clock, as the node reports it, ms.
     #[serde(default)]
     pub credit_ms: u64,
+    /// The owner signed that the zone need not wait for this node's time, until the node reports again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_excused: bool,
     /// Whether the node is to delete what it has of the zone, or did so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wipe: Option<Wipe>,

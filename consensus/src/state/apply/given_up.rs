@@ -36,7 +36,7 @@ fn unneeded(state: &State, now_ms: u64) -> Vec<CheckpointId> {
         let mut is_needed = now_ms.saturating_sub(ended_ms(x)) < WEEK_MS;
         if x.is_prune() && !has_later_prune {
             has_later_prune = true;
-            let mut later = state.complete().into_iter().rev().take_while(|later| later.seq > x.seq);
+            let mut later = state.history().rev().take_while(|later| later.seq > x.seq);
             is_needed |= !later.any(Checkpoint::is_prune);
         }
         if x.rewrite.is_none() {
@@ -48,7 +48,7 @@ fn unneeded(state: &State, now_ms: u64) -> Vec<CheckpointId> {
             }
         }
         // Another backup may have taken over some of its sectors.
-        if !is_needed && !state.sectors.values().any(|sector| sector.checkpoint == x.id) {
+        if !is_needed && state.sectors.of(x.id).next().is_none() {
             unneeded.push(x.id);
         }
     }
