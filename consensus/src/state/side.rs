@@ -172,7 +172,7 @@ pub fn record(state: &State, checkpoint: &Checkpoint) -> State {
         layers: layers.filter_map(|id| Some((*id, state.layers.get(id)?.clone()))).collect(),
         sectors: sectors.iter().filter_map(|id| Some((*id, state.sectors.get(id)?.clone()))).collect(),
         copies: state.copies.values().filter(is_needed).map(|c| (c.id, c.clone())).collect(),
-        checkpoints: [(checkpoint.id, checkpoint)].into(),
+        checkpoints: [(checkpoint.id, checkpoint)].into_iter().collect(),
         ..State::default()
     }
 }

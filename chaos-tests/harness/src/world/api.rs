@@ -73,7 +73,20 @@ impl Reply {
     pub fn text(&mut self) -> Result<String> {
         let mut bytes = vec![0; self.header("content-length").parse().unwrap_or(0)];
         self.body.read_exact(&mut bytes)?;
+        if self.header("transfer-encoding") == "chunked" {
+            while self.read_chunk(&mut bytes)? > 0 {}
+        }
         Ok(String::from_utf8(bytes)?)
+    }
+
+    /// Appends the next chunk, and returns its length.
+    fn read_chunk(&mut self, bytes: &mut Vec<u8>) -> Result<u64> {
+        let mut line = String::new();
+        self.body.read_line(&mut line)?;
+        let len = u64::from_str_radix(line.trim_end(), 16).context("the answer was cut")?;
+        self.body.by_ref().take(len).read_to_end(bytes)?;
+        self.body.read_line(&mut line)?;
+        Ok(len)
     }
 
     /// The body of a success.

@@ -6,7 +6,7 @@ use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, former_rules, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
-use crate::model::{Checkpoint, Forgotten};
+use crate::model::Forgotten;
 use crate::owner::{Act, OwnerWord, UsedWord, allows};
 use crate::policy::AUTO_PRUNE_LEVEL;
 use crate::retention_rules::{self, Rules};
@@ -38,7 +38,7 @@ pub fn forget(c: &mut Change<'_>, ids: &[CheckpointId], now: bool, owner: Option
         }
     }
     // The next backup builds on the newest checkpoint, and a restore begins with it.
-    if c.state.complete().last().is_some_and(|newest| ids.contains(&newest.id)) {
+    if c.state.newest().is_some_and(|newest| ids.contains(&newest.id)) {
         return Err(Refusal::State("the newest checkpoint"));
     }
     match owner {
@@ -150,9 +150,8 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
         c.state.layers.remove(&l);
         c.rows.insert(Row::Layer(l));
     }
-    let held = |x: &Checkpoint| x.tasks.iter().map(|t| t.source).collect::<Vec<_>>();
-    let held: BTreeSet<SourceId> = c.state.checkpoints.values().flat_map(held).collect();
-    let gone: Vec<SourceId> = c.state.former.keys().copied().filter(|s| !held.contains(s)).collect();
+    let is_held = |source: &SourceId| c.state.checkpoints.values().any(|x| x.task(*source).is_some());
+    let gone: Vec<SourceId> = c.state.former.keys().copied().filter(|source| !is_held(source)).collect();
     for s in gone {
         c.state.former.remove(&s);
         c.rows.insert(Row::Former(s));

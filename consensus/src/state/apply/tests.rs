@@ -199,7 +199,7 @@ fn sources_that_are_not_asked_for_are_carried_over() {
     let carried = state.checkpoints[&s::checkpoint(3)].tasks[0].clone();
     let first = &state.checkpoints[&s::checkpoint(1)];
     assert_eq!((carried.source, carried.state), (s::source(1), TaskState::Carried));
-    assert_eq!((carried.layers, carried.as_of_ms), (vec![s::layer(1)], first.started_ms));
+    assert_eq!((carried.layers.clone(), carried.as_of_ms), (vec![s::layer(1)], first.started_ms));
     // A source that the zone forgot is in no later checkpoint.
     v.push(Command::RemoveSource { source: s::source(1) });
     v.extend(s::backup(4, CheckpointKind::Incremental, 2, false));
