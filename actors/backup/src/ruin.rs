@@ -5,19 +5,21 @@
 
 mod inquiry;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use zoneward_consensus::alarms;
+use zoneward_consensus::alarms::{self, LastGood};
 use zoneward_consensus::model::{Checkpoint, Source, State, Task};
 use zoneward_consensus::workloads::Workload;
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
-use zoneward_sectors::entry::Entry;
-use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::diff::is_large;
+use zoneward_sectors::entry::{Entry, path_cmp};
+use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::walk::Selection;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::log::{chain, dropped};
 
 use self::inquiry::{FILES_MIN, Inquiry};
 pub use self::inquiry::{Harm, Point, Ruin, RuinedFile, may_be_ruin};
@@ -43,13 +45,62 @@ pub fn alarm_threshold(files: u64) -> u64 {
 
 /// The number of files that moments have ruined since their base, or 0 if that would raise no alarm.
 pub fn in_moments(zone: &Zone, source: &Source, base: &Task, lines: &[Line]) -> Result<u64, ZoneError> {
+    Ok(alarming(zone, source, base, lines)?.evidence().count() as u64)
+}
+
+fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[Line]) -> Result<Ruin, ZoneError> {
     let threshold = alarm_threshold(base.stats.files);
     let odd = lines.iter().filter(|line| may_be_ruin(line)).count() as u64;
     if !notes_forms(zone.state()) || !has_files(source) || odd < threshold {
-        return Ok(0);
+        return Ok(Ruin::default());
     }
-    let ruined = in_changes(zone, &base.layers, lines)?.evidence().count() as u64;
-    Ok(if ruined >= threshold { ruined } else { 0 })
+    let ruin = in_changes(zone, &base.layers, lines)?;
+    Ok(if ruin.evidence().count() as u64 >= threshold { ruin } else { Ruin::default() })
+}
+
+/// Ruin that came after a source's newest backup, and so has no alarm yet.
+#[derive(Clone, Copy, Debug)]
+pub struct RuinedMoments {
+    pub source: SourceId,
+    pub files: u64,
+    /// The first moment with one of those files.
+    pub since_ms: u64,
+    pub good: LastGood,
+}
+
+/// Judges the newest moment of a source, and reads no content for that. `None` also if an alarm tells of ruin already.
+pub fn in_newest_moment(zone: &Zone, moments: &Changes, source: &Source) -> Result<Option<RuinedMoments>, ZoneError> {
+    let state = zone.state();
+    let is_known = state.alarm_records().any(|it| it.source == source.id && it.is_of_ruin() && it.stands());
+    if is_known || !notes_forms(state) {
+        return Ok(None);
+    }
+    let newest = state.newest().and_then(|c| c.content_of(source.id)?.base.as_deref());
+    let Some(run) = newest.and_then(|base| moments.timeline.newest_run(source.id, base)) else { return Ok(None) };
+    let mut last = HashMap::new();
+    let mut bad_since = HashMap::new();
+    let read = moments.each_line(zone, run, &mut |at_ms, line| {
+        if may_be_ruin(&line) || matches!(line, Line::Gone(_)) {
+            bad_since.entry(line.path().to_vec()).or_insert(at_ms);
+        } else {
+            bad_since.remove(line.path());
+        }
+        last.insert(line.path().to_vec(), line);
+    });
+    // A restore ends at the same moment, and says why.
+    dropped("compare two catalogs", read);
+    let Some((checkpoint, base, _)) = state.bases(source.id).into_iter().find(|it| it.2.id == run.base.id) else {
+        return Ok(None);
+    };
+    let mut lines = Vec::from_iter(last.into_values());
+    lines.sort_unstable_by(|a, b| path_cmp(a.path(), b.path()));
+    let ruin = alarming(zone, source, base, &lines)?;
+    let paths = ruin.evidence().flat_map(|file| file.remains.iter().chain([&file.good.path]));
+    let Some(&since_ms) = paths.filter_map(|path| bad_since.get(path)).min() else { return Ok(None) };
+    let before_ms = since_ms.saturating_sub(1);
+    let is_moment = run.whole.spans.iter().any(|span| span.holds(before_ms));
+    let good = LastGood { seq: checkpoint.seq, at_ms: if is_moment { before_ms } else { base.as_of_ms }, is_moment };
+    Ok(Some(RuinedMoments { source: source.id, files: ruin.evidence().count() as u64, since_ms, good }))
 }
 
 /// The ruin in some changes of a catalog. They are in path order.
@@ -142,4 +193,13 @@ pub fn backups_since<'a>(state: &'a State, source: &Source, seq: u64) -> Vec<Sto
     let mut all = state.readings(source.id);
     let first = all.iter().rposition(|(c, _)| c.seq <= seq).unwrap_or(0);
     all.split_off(first)
+}
+
+pub(crate) fn is_same(a: &Entry, b: &Entry) -> bool {
+    (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link) && a.extents.has_content_of(&b.extents)
+}
+
+/// Also holds across a full backup, which cuts a patched file at other places.
+pub fn has_same_content(a: &Entry, b: &Entry) -> bool {
+    is_same(a, b) || (is_large(a) && a.meta == b.meta)
 }

@@ -4,6 +4,7 @@
 //! private checkpoint, which the usual restore reads. The remains of a file go aside only once its good version is there,
 //! so an undo that was cut can be typed again.
 
+mod changed;
 mod earlier;
 mod present;
 
@@ -29,8 +30,10 @@ use zoneward_sectors::shown::show_path;
 use zoneward_sources::{Here, admit, live_path};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::log::chain;
 use zoneward_zone::paths::absolute;
 
+pub use self::changed::OtherChange;
 use self::earlier::OldName;
 use crate::moment::private::Private;
 use crate::moment::{self, View};
@@ -46,6 +49,7 @@ pub struct Undo {
     pub ruin: Ruin,
     /// Files that were deleted since the last good backup. They stay so.
     pub gone: Vec<Vec<u8>>,
+    pub other_change: Option<OtherChange>,
     /// The folder on this device was judged, and can be mended in place. If not, the newest stored state was.
     pub is_live: bool,
     /// The number of the zone's newest backup.
@@ -94,9 +98,14 @@ impl Undo {
             ruin::in_history(&zone, &backups, Some(&moments), &mut present::stored(&zone, &moments, newest)?)?
         };
         let mut gone = Vec::new();
+        let mut other_change = None;
         if let Some(alarm) = state.alarm_of(source.id).filter(|alarm| alarm.is_of_ruin()) {
             earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
             gone = earlier::gone(&zone, &alarm, &backups, &found)?;
+            match changed::beside_ruin(&zone, &alarm, &found) {
+                Ok(change) => other_change = change,
+                Err(e) => found.doubts.push(chain(&e)),
+            }
         }
         place_content(&zone, source, &moments, &mut found)?;
         if source.continuous {
@@ -108,6 +117,7 @@ impl Undo {
             name,
             ruin: found,
             gone,
+            other_change,
             is_live,
             until_seq: state.newest().map_or(0, |newest| newest.seq),
             backups: backups

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_backup::ruin::{has_files, notes_forms};
+use zoneward_backup::ruin::{RuinedMoments, has_files, notes_forms};
 use zoneward_consensus::alarms::{Alarm, AlarmCause, LEVEL, LastGood, THAT_WAS_ME};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
@@ -60,6 +60,16 @@ pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec
         lines.extend(rollback_advice(state, me, source, alarm));
     }
     lines
+}
+
+/// Names the ruin that only moments hold, under the source's `name`.
+pub fn moments_warning(name: &[u8], ruin: &RuinedMoments) -> String {
+    format!(
+        "the moments of {} since {} have files that look ruined, as by ransomware: {}",
+        show_path(name),
+        exact(ruin.since_ms),
+        count(ruin.files)
+    )
 }
 
 /// The last good state of an alarm, unless the owner has deleted it.
@@ -117,7 +127,8 @@ pub fn undo(
         found.run(to.map(crate::stored_names::absolute).transpose()?, crate::machine::threads(), progress, report)?;
     }
     let is_mended = ruin.files.is_empty() || (to.is_none() && report.failed_count == 0);
-    if is_mended && !ruin.is_cut && !ruin.has_many_unjudged() && ruin.doubts.is_empty() {
+    if is_mended && !ruin.is_cut && !ruin.has_many_unjudged() && ruin.doubts.is_empty() && found.other_change.is_none()
+    {
         note_undone(cx.home(), found.source.id);
     }
     let state = cx.state();
@@ -131,7 +142,8 @@ pub fn undo(
             count(found.gone.len() as u64)
         ));
     }
-    if !is_mended || ruin.is_cut {
+    outcome.warnings.extend(other_change_warnings(&state, cx.me(), found));
+    if !is_mended || ruin.is_cut || found.other_change.is_some() {
         return Ok(outcome);
     }
     // Without the last good backup, ruined files look as if they had always been encrypted.
@@ -150,6 +162,21 @@ pub fn undo(
         Err(failure) => outcome.warnings.push(format!("the alarm stays open: {}", failure.what)),
     }
     Ok(outcome)
+}
+
+/// Tells of the sudden change that an undo leaves, with both answers.
+pub fn other_change_warnings(state: &State, me: NodeId, found: &Undo) -> Vec<String> {
+    let Some(change) = found.other_change else { return Vec::new() };
+    let Some(alarm) = state.alarm_of(found.source.id) else { return Vec::new() };
+    let name = next::path(&found.name);
+    let mut lines = vec![format!(
+        "the alarm stays open, because most other files have changed too, and may be damaged further in: {}",
+        count(change.files)
+    )];
+    lines.extend(rollback_advice(state, me, &found.source, &Alarm { good: Some(change.before), ..alarm }));
+    lines.push(format!("after that, make a backup and end the alarm: zoneward undo {name} --apply"));
+    lines.push(format!("if they are well: zoneward undo {name} --that-was-me"));
+    lines
 }
 
 /// The folders that hold the files which an undo has replaced.

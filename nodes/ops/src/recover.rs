@@ -59,7 +59,7 @@ pub trait Person: Heir {
     fn hear_of_moment(&self, zone: &Zone, view: &View);
 
     /// Runs the plan, with its progress and its result shown.
-    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure>;
+    fn restore_files(&self, zone: &Zone, plan: &Plan, course: course::Course) -> Result<RestoreReport, Failure>;
 
     /// Whether a service of the system starts the daemon.
     fn has_service(&self) -> bool;

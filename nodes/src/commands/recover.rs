@@ -67,7 +67,7 @@ fn recover_zone(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
         gaps_of: (a.list || a.state_only).then_some(&a.checkpoint),
     });
     if let Some(search) = search.filter(|_| a.list) {
-        return list::list(out, &recover::look(dir, &search, true, person)?, &a.checkpoint);
+        return list::list(out, recover::look(dir, &search, true, person)?, &a.checkpoint);
     }
     if let Some((search, to)) = search.zip(a.to.as_deref()).filter(|_| a.salvage) {
         return super::salvage::without_state(out, dir, &search, to, person);
@@ -155,8 +155,8 @@ impl Person for Terminal<'_> {
         }
     }
 
-    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
-        page::run(self.g, self.a.and_then(|a| a.api.as_deref()), zone, plan, Arc::new(Course::of(zone, plan)))
+    fn restore_files(&self, zone: &Zone, plan: &Plan, course: Course) -> Result<RestoreReport, Failure> {
+        page::run(self.g, self.a.and_then(|a| a.api.as_deref()), zone, plan, Arc::new(course))
     }
 
     fn has_service(&self) -> bool {

@@ -40,7 +40,9 @@ pub fn undo(g: &Global, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
     let found = alarms::examine(&zone, &source, &stop())?;
     list(out, &found, if a.all { usize::MAX } else { SHOWN_MAX });
     let alarm = zone.state().alarm_of(source.id);
-    if let Some(alarm) = &alarm {
+    if let Some(alarm) = &alarm
+        && found.other_change.is_none()
+    {
         match alarms::rollback_advice(zone.state(), zone.node(), &source, alarm) {
             Some(advice) => out.say(advice),
             None => out.warn("the last good backup was deleted, so some ruined files may not be found"),
@@ -48,6 +50,9 @@ pub fn undo(g: &Global, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
     }
     if a.apply || a.to.is_some() {
         return give_back(g, out, &mut zone, &found, a.to.as_deref());
+    }
+    for line in alarms::other_change_warnings(zone.state(), zone.node(), &found) {
+        out.warn(line);
     }
     out.json(&summary(&found, None));
     let name = next::path(&name);
@@ -57,7 +62,9 @@ pub fn undo(g: &Global, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
             option += " --with-owner-key";
         }
         out.say(format!("nothing was changed. To get these files back: zoneward undo {name} {option}"));
-    } else if let Some(alarm) = alarm {
+    } else if let Some(alarm) = alarm
+        && found.other_change.is_none()
+    {
         let option = if alarm.is_of_ruin() { "--apply" } else { "--that-was-me" };
         out.say(format!("if all is well, end the alarm: zoneward undo {name} {option}"));
     }

@@ -218,3 +218,42 @@ fn the_alarm_outlasts_unjudged_files_and_the_tag_for_another_source() {
     b.says_all(3, &["undo", "--apply"], &["5.txt.locked", "29.txt", "the alarm stays open"]);
     assert_eq!(alarms(&b).len(), 1);
 }
+
+#[ignore = "slow"]
+#[test]
+fn the_alarm_outlasts_an_undo_while_most_other_files_have_changed_too() {
+    for (backup, is_earlier) in [(&["backup"][..], false), (&["backup", "--full"], false), (&["backup"], true)] {
+        let b = letters(&[], &[]);
+        for n in 6..28 {
+            b.write(&format!("src/{n}.txt"), &letter(n)[..200]);
+        }
+        if is_earlier {
+            b.expect(0, backup);
+        }
+        ruin(&b, 0..6, "");
+        b.expect(0, backup);
+        let said = b.says(3, &["undo", "--apply"], "may be damaged further in: 22");
+        assert_whole(&b, 0..6);
+        assert_eq!(alarms(&b).len(), 1);
+        let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
+        b.expect(0, &Vec::from_iter(advice.split(' ')));
+        assert_whole(&b, 0..30);
+        b.expect(0, &["backup"]);
+        b.says(0, &["undo", "--apply"], "the alarm has ended");
+        assert_eq!(alarms(&b), [] as [Value; 0]);
+    }
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_source_of_one_file_is_judged_by_its_name() {
+    let b = Bench::with_zone();
+    for remains in ["pay us", ""] {
+        for content in ["%PDF-1.4 a thesis", remains] {
+            b.write("thesis.pdf", content);
+            b.expect(0, &["backup", "thesis.pdf", "--allow-empty"]);
+        }
+        b.expect(0, &["undo", "thesis.pdf", "--apply"]);
+        assert_eq!(fs::read_to_string(b.path("thesis.pdf")).unwrap(), "%PDF-1.4 a thesis");
+    }
+}

@@ -3,8 +3,7 @@
 use zoneward_consensus::alarms::{self, AlarmCause};
 use zoneward_consensus::model::TaskStats;
 use zoneward_consensus::retention_rules::most_changed;
-use zoneward_sectors::diff::{Difference, is_large};
-use zoneward_sectors::entry::Entry;
+use zoneward_sectors::diff::Difference;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sources::sanity::{self, Reading};
 use zoneward_zone::Zone;
@@ -13,6 +12,7 @@ use zoneward_zone::errors::ZoneError;
 use super::SourceReport;
 use super::source_report::base_and_result;
 use crate::journal::changes::of_catalog;
+use crate::ruin::{has_same_content, is_same};
 
 /// Has the guards judge a packed source.
 pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, r: &mut SourceReport) -> Result<(), ZoneError> {
@@ -58,11 +58,5 @@ pub(super) fn clear_restored(zone: &Zone, checkpoint: CheckpointId, r: &mut Sour
 pub(super) fn by_content(zone: &Zone, then: &[LayerId], now: &[LayerId]) -> Result<Difference, ZoneError> {
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
-    // A full backup cuts a patched file at other places.
-    let is_kept = |a: &Entry, b: &Entry| is_same(a, b) || (is_large(a) && a.meta == b.meta);
-    Difference::by(catalogs.entries(then)?, catalogs.entries(now)?, is_kept).map_err(of_catalog)
-}
-
-fn is_same(a: &Entry, b: &Entry) -> bool {
-    (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link) && a.extents.has_content_of(&b.extents)
+    Difference::by(catalogs.entries(then)?, catalogs.entries(now)?, has_same_content).map_err(of_catalog)
 }

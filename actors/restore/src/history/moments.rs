@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use zoneward_backup::journal::changes::Changes;
 use zoneward_backup::journal::saves::{folded_line, folded_moment, moment_folder};
 use zoneward_backup::journal::timeline::{Run, Timeline};
+use zoneward_backup::ruin::{RuinedMoments, in_newest_moment};
 use zoneward_consensus::model::{Checkpoint, Layer, Part, Source, State, TaskState};
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::path_cmp;
@@ -89,6 +90,16 @@ impl History {
     /// `None` without [`Self::with_moments`].
     pub fn timeline(&self) -> Option<&Timeline> {
         self.moments.as_ref().map(|moments| &moments.changes.timeline)
+    }
+
+    /// The folders whose newest moments have ruin that no backup has judged yet.
+    pub fn ruined_moments(&self, zone: &Zone) -> Result<Vec<RuinedMoments>, ZoneError> {
+        let mut all = Vec::new();
+        let Some(moments) = &self.moments else { return Ok(all) };
+        for source in moments.sources.iter().filter_map(|id| zone.state().source_ever(*id)) {
+            self.tolerate(in_newest_moment(zone, &moments.changes, source).map(|found| all.extend(found)))?;
+        }
+        Ok(all)
     }
 
     /// Why the answers so far may lack versions.

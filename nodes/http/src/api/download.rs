@@ -7,7 +7,7 @@ mod archive;
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use actix_web::HttpResponse;
@@ -16,7 +16,7 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURI
 use actix_web::web::{Bytes, Data};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
-use zoneward_ops::moments::When;
+use zoneward_ops::moments::{TakenView, When};
 use zoneward_pictures::{Format, Size};
 use zoneward_restore::history::{History, content};
 use zoneward_restore::moment::View;
@@ -29,7 +29,7 @@ use zoneward_zone::errors::ZoneError;
 pub use self::archive::{archive, good_versions};
 use super::file_jobs::unread;
 use super::names::segment;
-use super::queries::alarms;
+use super::queries::alarms::{self, AlarmView};
 use super::queries::files::{chosen, stored_name};
 use super::share::Share;
 use super::{Api, HttpResult, Problem, pictures};
@@ -50,6 +50,9 @@ impl Default for Downloads {
 /// Some bytes, with the length of the whole. Where that is not known, an empty piece is the last.
 type Piece = Result<(Bytes, Option<u64>), Problem>;
 
+/// The alarms of a download. Ruin in a moment shows only once the reading thread has opened that.
+type Alarms = OnceLock<Vec<AlarmView>>;
+
 /// The device that answers, and what the asker may read.
 pub type Reader<'a> = (&'a Data<Api>, &'a Share);
 
@@ -60,19 +63,22 @@ pub(super) fn missing() -> Problem {
 /// Runs `read` on a thread of its own, and waits for its first piece.
 async fn begin(
     api: &Data<Api>,
-    read: impl FnOnce(&Api, &mpsc::Sender<Piece>) -> Result<(), Problem> + Send + 'static,
+    read: impl FnOnce(&Api, &Alarms, &mpsc::Sender<Piece>) -> Result<(), Problem> + Send + 'static,
 ) -> Result<Body, Problem> {
     let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this device"), 5);
     let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
     let ((to, mut pieces), own, held) = (mpsc::channel(1), api.clone(), place.clone());
+    let alarms = Arc::new(Alarms::new());
+    let found = alarms.clone();
     let feed = move || {
-        let failed = read(&own, &to).err();
+        let failed = read(&own, &found, &to).err();
         drop(held);
         failed.map(|problem| to.blocking_send(Err(problem)));
     };
     std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(e.to_string()))?;
     let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??;
-    Ok(Body { len, left: len, first: Some(first).filter(|first| !first.is_empty()), pieces, _place: place })
+    let alarms = alarms.get().cloned().unwrap_or_default();
+    Ok(Body { alarms, len, left: len, first: Some(first).filter(|first| !first.is_empty()), pieces, _place: place })
 }
 
 async fn file((api, share): Reader<'_>, of: &str, on: Option<&str>) -> Result<Body, Problem> {
@@ -83,7 +89,23 @@ async fn file((api, share): Reader<'_>, of: &str, on: Option<&str>) -> Result<Bo
         return Err(missing());
     }
     let share = share.clone();
-    begin(api, move |api, to| read(api, &share, on, &name, to)).await
+    begin(api, move |api, alarms, to| read(api, open(api, &share, on, &name, alarms)?, &name, to)).await
+}
+
+/// Opens a name in a checkpoint or at a time, and notes its alarms.
+fn open(
+    api: &Api,
+    share: &Share,
+    (checkpoint, when): (CheckpointId, When),
+    name: &[u8],
+    found: &Alarms,
+) -> Result<View, Problem> {
+    let names = [name.to_vec()];
+    let view = share.zone(&api.node).and_then(|zone| when.open(zone, checkpoint, &names, &api.node.stop));
+    let view = view.map_err(|e| unread(api, e))?;
+    let taken = TakenView::all(view.zone.state(), view.zone.node(), &view.taken);
+    found.get_or_init(|| alarms::around((api, share), (checkpoint, when), &taken, &names));
+    Ok(view)
 }
 
 fn answer(media_type: &str, header: (HeaderName, String), body: impl MessageBody + 'static) -> HttpResponse {
@@ -94,12 +116,14 @@ fn answer(media_type: &str, header: (HeaderName, String), body: impl MessageBody
     answer.body(body)
 }
 
-pub async fn download((api, share): Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
-    let name = stored_name("of", of)?;
-    let saved = (CONTENT_DISPOSITION, attachment(&name));
-    let mut answer = answer("application/octet-stream", saved, file((api, share), of, on).await?);
-    let on = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
-    for alarm in alarms::around((api, share), on, &[], &[name]) {
+pub async fn download(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpResult {
+    saved_as("application/octet-stream", &stored_name("of", of)?, file(reader, of, on).await?)
+}
+
+fn saved_as(media_type: &str, name: &[u8], mut body: Body) -> HttpResult {
+    let alarms = std::mem::take(&mut body.alarms);
+    let mut answer = answer(media_type, (CONTENT_DISPOSITION, attachment(name)), body);
+    for alarm in alarms {
         let page = HeaderValue::from_str(&alarm.page).map_err(|e| Problem::internal(e.to_string()))?;
         answer.headers_mut().append(HeaderName::from_static("x-zoneward-alarm"), page);
     }
@@ -125,13 +149,15 @@ pub async fn thumbnail(reader: Reader<'_>, of: &str, on: Option<&str>) -> HttpRe
     Ok(answer("image/jpeg", sandbox(), pictures::jpeg(reader, of, on, Size::Tile).await?))
 }
 
-/// At most the first `len_max` bytes of a file, and the length of all of it.
-pub async fn beginning(
-    reader: Reader<'_>,
-    of: &str,
-    on: Option<&str>,
-    len_max: usize,
-) -> Result<(Vec<u8>, u64), Problem> {
+pub struct Beginning {
+    pub bytes: Vec<u8>,
+    /// The length of the whole file.
+    pub size: u64,
+    pub alarms: Vec<AlarmView>,
+}
+
+/// At most the first `len_max` bytes of a file.
+pub async fn beginning(reader: Reader<'_>, of: &str, on: Option<&str>, len_max: usize) -> Result<Beginning, Problem> {
     let mut body = file(reader, of, on).await?;
     let (mut bytes, len) = (Vec::new(), body.len.unwrap_or(0));
     while (bytes.len() as u64) < len.min(len_max as u64) {
@@ -141,21 +167,13 @@ pub async fn beginning(
         };
         bytes.extend(piece.iter().take(len_max - bytes.len()));
     }
-    Ok((bytes, len))
+    Ok(Beginning { bytes, size: len, alarms: body.alarms })
 }
 
 /// Sends at least one piece, until the file ends or nobody takes it.
-fn read(
-    api: &Api,
-    share: &Share,
-    (checkpoint, when): (CheckpointId, When),
-    name: &[u8],
-    to: &mpsc::Sender<Piece>,
-) -> Result<(), Problem> {
+fn read(api: &Api, view: View, name: &[u8], to: &mpsc::Sender<Piece>) -> Result<(), Problem> {
     let failed = |e: ZoneError| unread(api, e);
-    let zone = share.zone(&api.node).map_err(failed)?;
-    let View { zone, checkpoint, .. } =
-        when.open(zone, checkpoint, &[name.to_vec()], &api.node.stop).map_err(failed)?;
+    let View { zone, checkpoint, .. } = view;
     let no_file = || Problem::value("of", "only a file can be downloaded: restore a folder or a link");
     if let Some(path) = InnerPath::below_image(name) {
         let send = |inside: &mut Inside| {
@@ -217,6 +235,7 @@ fn attachment(path: &[u8]) -> String {
 }
 
 struct Body {
+    alarms: Vec<AlarmView>,
     len: Option<u64>,
     left: Option<u64>,
     first: Option<Bytes>,

@@ -89,6 +89,9 @@ pub fn judge(book: &mut DeliveryState, view: &View<'_>, clock: &Clock) {
             book.cases.put(&t.key, case, now_ms);
         }
     }
+    if view.in_order().first() == Some(&view.me) {
+        changes::enter_claims(book, view.state, view.me, now_ms);
+    }
     changes::close(book, view.me, now_ms);
     let of_troubles = book.cases.iter().filter(|(key, _)| !changes::is_change(key));
     let absent = of_troubles.filter(|(key, case)| !present.contains(key) && view.judges(key, case.owner));

@@ -18,7 +18,9 @@ use crate::Context;
 use crate::channels::delivery_state::{Case, DeliveryFile, DeliveryState, Line, Repeat, Stage, Told, told_key};
 use crate::channels::send::Message;
 use crate::channels::{Channel, Way};
+use crate::errors::typed;
 use crate::troubles::{Severity, Subject};
+use crate::units::show_path;
 use crate::words::{self, Lang};
 
 const KEY: &str = "change#";
@@ -40,6 +42,7 @@ pub enum ChangeKind {
     RulesShortened,
     MomentsShortened,
     ShortenedByOwner,
+    RuinClaimed,
     TargetRemoved,
     TargetStopped,
     TargetMoved,
@@ -59,6 +62,7 @@ impl ChangeKind {
             Self::RulesShortened => "rules-shortened",
             Self::MomentsShortened => "moments-shortened",
             Self::ShortenedByOwner => "shortened-by-owner",
+            Self::RuinClaimed => "ruin-claimed",
             Self::TargetRemoved => "target-removed",
             Self::TargetStopped => "target-stopped",
             Self::TargetMoved => "target-moved",
@@ -73,7 +77,9 @@ impl ChangeKind {
 
     fn severity(self) -> Severity {
         match self {
-            Self::Forgotten | Self::Untagged | Self::RulesShortened | Self::MomentsShortened => Severity::Warning,
+            Self::Forgotten | Self::Untagged | Self::RulesShortened | Self::MomentsShortened | Self::RuinClaimed => {
+                Severity::Warning
+            }
             _ => Severity::Info,
         }
     }
@@ -84,6 +90,7 @@ impl ChangeKind {
             Self::Forgotten => format!("zoneward undelete {numbers}"),
             Self::Untagged => format!("zoneward tag {numbers} --add undeleted"),
             Self::RulesShortened | Self::MomentsShortened => return Vec::from_iter(names.first().cloned()),
+            Self::RuinClaimed => return names.iter().map(|name| format!(r"zoneward undo {}", typed(name))).collect(),
             Self::ShortenedByOwner => "zoneward retention show".into(),
             Self::TargetRemoved | Self::TargetStopped | Self::TargetMoved => "zoneward target ls".into(),
             Self::SourceRemoved | Self::SourceNarrowed => "zoneward source ls".into(),
@@ -162,18 +169,35 @@ pub(crate) fn enter(
         }
     }
     let key = format!("{KEY}{}", NodeId::random());
-    let case = Case {
+    book.cases.put(&key, new_case(kind.line(state, &names), me, now_ms), now_ms);
+    book.changed.put(&key, names, now_ms);
+    key
+}
+
+fn new_case(line: Line, me: NodeId, now_ms: u64) -> Case {
+    Case {
         opened_ms: now_ms,
         since_ms: now_ms,
         owner: Some(me),
         stage: Stage::Open,
         repeat: Repeat::Event,
-        line: kind.line(state, &names),
+        line,
         worded_ms: now_ms,
-    };
-    book.cases.put(&key, case, now_ms);
-    book.changed.put(&key, names, now_ms);
-    key
+    }
+}
+
+/// Enters each "that was me" that has ended an alarm of ruin without the passphrase. The state shows them, because a backup
+/// that carries the tag answers its own alarm, and that is never a trouble.
+pub(super) fn enter_claims(book: &mut DeliveryState, state: &State, me: NodeId, now_ms: u64) {
+    for alarm in state.alarm_records().filter(|alarm| alarm.is_of_ruin() && alarm.stands() && !alarm.is_open()) {
+        let key = format!("{KEY}{}-{}", alarm.source, alarm.seq);
+        if let Some(source) = state.source_ever(alarm.source)
+            && book.cases.get(&key).is_none()
+        {
+            let line = ChangeKind::RuinClaimed.line(state, &[show_path(&state.full_name(source))]);
+            book.cases.put(&key, new_case(line, me, now_ms), now_ms);
+        }
+    }
 }
 
 fn open(book: &DeliveryState) -> Vec<(String, Case)> {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
+use zoneward_consensus::model::Source;
 use zoneward_restore::{Held, RestoreRequest, Stage, sources_of};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::Progress;
@@ -44,6 +45,8 @@ pub struct Coming {
     pub bytes: Option<u64>,
     /// `None` while it waits.
     pub stage: Option<Stage>,
+    /// It comes with files that look ruined.
+    pub is_ruined: bool,
 }
 
 struct Known {
@@ -60,11 +63,11 @@ pub struct Course {
 }
 
 impl Course {
-    pub fn of(zone: &Zone, plan: &Plan) -> Self {
-        plan.with_request(|request| Self::of_request(zone, request))
+    pub fn of(zone: &Zone, plan: &Plan, ruined: &[Source]) -> Self {
+        plan.with_request(|request| Self::of_request(zone, request, ruined))
     }
 
-    fn of_request(zone: &Zone, request: &RestoreRequest<'_>) -> Self {
+    fn of_request(zone: &Zone, request: &RestoreRequest<'_>, ruined: &[Source]) -> Self {
         let (state, asked) = (zone.state(), request.within);
         let tasks = state.checkpoints.get(&request.checkpoint).map_or(&[][..], |c| &c.tasks);
         let coming = |held: Held| {
@@ -72,8 +75,14 @@ impl Course {
             let is_whole = (asked.is_empty() && !(is_imported && request.to.is_none()))
                 || asked.iter().any(|path| is_within(&held.name, path));
             let bytes = tasks.iter().find(|t| is_whole && t.source == held.source).map(|t| t.stats.bytes);
-            let source =
-                Coming { id: held.source, name: show_path(&held.name), priority: held.priority, bytes, stage: None };
+            let source = Coming {
+                id: held.source,
+                name: show_path(&held.name),
+                priority: held.priority,
+                bytes,
+                stage: None,
+                is_ruined: ruined.iter().any(|source| source.id == held.source),
+            };
             (is_whole || asked.iter().any(|path| is_within(path, &held.name))).then_some(source)
         };
         let view = Recovering {

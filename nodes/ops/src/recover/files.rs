@@ -12,6 +12,7 @@ use zoneward_sources::{Here, admit};
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
 
+use super::course::Course;
 use super::rest::{self, Rest};
 use super::{Person, Recovered, devices, exit_of, judge, ruin};
 use crate::Voice;
@@ -82,8 +83,9 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         sources.retain(|source| !is_held_back(&records, own.node(), source.id));
     }
     let mut to_undo = ruin::announce(person, &own, checkpoint.id, view.as_ref(), &sources)?;
+    let course = Course::of(zone, &plan, &to_undo);
     to_undo.retain(|source| is_all && request.to.is_none() && ruin::wants_undo(person, &own, source));
-    let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan)?));
+    let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan, course)?));
     // A recovery writes nothing to a target.
     crate::check::tell_mended(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {

@@ -3,17 +3,24 @@
 //! An alarm may be false, so a recovery still brings the newest files. But it warns, puts a row on the list of what is not back,
 //! and offers the undo. It asks before the files come, because they may take a night.
 
+use zoneward_backup::ruin::{has_files, notes_forms};
 use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_restore::history::History;
 use zoneward_restore::moment::View;
 use zoneward_restore::recover::not_back::note_ruined;
+use zoneward_restore::recover::take_over;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 use zoneward_sources::Here;
+use zoneward_sources::shared::scratch::Scratch;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 
+use super::Seen;
+use super::notes::failed;
 use super::rest::Heir;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::escape::one_line;
+use crate::moments::doubt_text;
 use crate::units::show_path;
 use crate::words::next;
 use crate::{Voice, alarms};
@@ -35,6 +42,42 @@ pub fn foretell(voice: &dyn Voice, state: &State, checkpoint: &Checkpoint) -> Ve
         }
     }
     ruined
+}
+
+/// Warns of the ruin that only the newest moments hold. Journals are read through a home, so this makes a temporary one.
+pub fn foretell_moments(voice: &dyn Voice, seen: Seen) -> Result<(), Failure> {
+    let Seen { target, place, chosen, found } = seen;
+    let state = found.state.clone();
+    let mut sources = Vec::from_iter(state.sources.values());
+    sources.retain(|source| source.continuous && has_files(source));
+    if sources.is_empty() || !notes_forms(&state) {
+        return Ok(());
+    }
+    let scratch = temporary_home()?;
+    // In the place of all devices, sources with the same path would clash.
+    let replaces = state.devices().into_iter().next();
+    take_over(&scratch.folder(), found, &chosen.keys, (&chosen.file, false), (target.id(), &place), "list", replaces)
+        .map_err(failed)?;
+    let mut zone = Zone::read_only(&scratch.folder())?;
+    zone.use_owner_keys(chosen.keys);
+    let history = History::new(&zone).with_moments(&zone, &Vec::from_iter(sources.iter().map(|source| source.id)))?;
+    for ruin in history.ruined_moments(&zone)? {
+        let Some(source) = state.source_ever(ruin.source) else { continue };
+        voice.warn(&alarms::moments_warning(&state.full_name(source), &ruin));
+        voice.warn(&format!("for its last good backup, recover with --checkpoint {}", ruin.good.seq));
+        let name = next::path(&source.path);
+        voice.warn(&format!("or keep all later work, and type after the recovery: zoneward undo {name}"));
+    }
+    for why in history.doubts() {
+        voice.warn(&doubt_text(&why));
+    }
+    Ok(())
+}
+
+/// From here on Ctrl-C lets the folder be deleted. Under a fixed id, the next run deletes a killed run's.
+pub fn temporary_home() -> Result<Scratch, Failure> {
+    crate::interrupt::stop();
+    Scratch::new(NodeId([0; 16])).map_err(|e| Failure::new(table::WORKLOAD_UNFIT, e.to_string()))
 }
 
 /// Warns of the alarms of sources that are about to come back. Returns the ruined ones, which are on the list from now on.

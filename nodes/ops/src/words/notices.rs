@@ -51,6 +51,10 @@ pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, wa
         K::ShortenedByOwner => {
             ("rules that keep less were set with the passphrase", "有人凭口令设置了保留更少内容的规则")
         }
+        K::RuinClaimed => (
+            "files look ruined, and their alarm was ended without the passphrase",
+            "有文件看起来已被毁坏，而有人未提供口令就解除了警报",
+        ),
         K::TargetRemoved => ("a target was removed", "有备份目标被移除"),
         K::TargetStopped => ("a target was paused, or is being emptied", "有备份目标被暂停或正在清空"),
         K::TargetMoved => ("a target has another address now", "有备份目标的地址被更换"),
@@ -70,7 +74,7 @@ pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, wa
         either(lang, english, format!("如果不是您本人操作，请在 {}内撤销", zh::age(ms)))
     };
     let advice = match kind {
-        K::Untagged | K::RulesShortened | K::MomentsShortened if waits => undo_within(WAIT_MS),
+        K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed if waits => undo_within(WAIT_MS),
         K::MomentsShortened => {
             either(lang, "if that was not you, undo it now".into(), "如果不是您本人操作，请立即撤销".into())
         }

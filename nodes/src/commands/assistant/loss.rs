@@ -129,8 +129,8 @@ impl Person for Browser<'_> {
         tell_taken(self.desk.g.out(), zone, view, When::Newest);
     }
 
-    fn restore_files(&self, zone: &Zone, plan: &Plan) -> Result<RestoreReport, Failure> {
-        let course = self.desk.loss.course.lock().insert(Course::of(zone, plan).into()).clone();
+    fn restore_files(&self, zone: &Zone, plan: &Plan, course: Course) -> Result<RestoreReport, Failure> {
+        let course = self.desk.loss.course.lock().insert(course.into()).clone();
         page::run(&self.desk.g, Some("off"), zone, plan, course)
     }
 

@@ -22,7 +22,7 @@ use zoneward_zone::paths::is_within;
 use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{Global, VersionsArgs};
 use crate::columns::{left, listed, right, word};
-use crate::commands::stored_names::{is_for_person, tell_doubts, versions_of, warn_of_alarms};
+use crate::commands::stored_names::{is_for_person, tell_doubts, versions_of, warn_of_alarms, warn_of_ruined_moments};
 use crate::output::Out;
 
 /// The saves that `--moments` lists one by one. Older ones are grouped.
@@ -54,6 +54,7 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
     sources.dedup();
     let zone = if sources.is_empty() { zone } else { with_journals(g, zone)? };
     let history = History::new(&zone).with_moments(&zone, &sources)?;
+    warn_of_ruined_moments(out, &zone, &history)?;
     let saves = covered::saves(&zone, &history, name)?;
     let is_merged = a.moments || is_for_person(out);
     let detail = if a.moments { Detail { before: None, singles: SINGLES_MAX } } else { Detail::default() };

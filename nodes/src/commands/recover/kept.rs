@@ -18,8 +18,6 @@ use zoneward_ops::restore::{Place, Plan, Selection, exit_code, missing};
 use zoneward_ops::stored_names::{Reach, view_of};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_restore::recover::{KeptBackup, kept_backups, take_over, zones_on};
-use zoneward_sectors::ids::NodeId;
-use zoneward_sources::shared::scratch::Scratch;
 use zoneward_targets::{KeptTarget, NotKept, Target, Url};
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Targets;
@@ -78,9 +76,7 @@ pub(super) fn recover(person: &Terminal<'_>, a: &RecoverArgs) -> Result<i32, Fai
     let found = backup.state(&kept, alias, &keys).map_err(failed)?;
     let replaces = devices::replaced(&found.state, a.replaces.as_deref(), false, person)?;
 
-    // From here on Ctrl-C lets the temporary home be deleted. Under a fixed id, the next run deletes a killed run's.
-    zoneward_ops::interrupt::stop();
-    let scratch = Scratch::new(NodeId([0; 16])).map_err(|e| Failure::new(table::WORKLOAD_UNFIT, e.to_string()))?;
+    let scratch = zoneward_ops::recover::ruin::temporary_home()?;
     take_over(&scratch.folder(), found, &keys, (&file, false), (target.id(), &way.place), "kept", replaces)
         .map_err(failed)?;
     let mut zone = open_with(&scratch.folder(), target)?;

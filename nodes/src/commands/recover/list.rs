@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use zoneward_consensus::model::{State, Task};
 use zoneward_ops::errors::Failure;
+use zoneward_ops::recover::ruin::foretell_moments;
 use zoneward_ops::recover::{Seen, exit_of};
 use zoneward_ops::targets::probe::read_some;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
@@ -13,7 +14,8 @@ use zoneward_zone::log::chain;
 
 use crate::output::Out;
 
-pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failure> {
+pub(super) fn list(out: Out, seen: Seen, checkpoint: &str) -> Result<i32, Failure> {
+    let takes_moments = checkpoint == "latest";
     let state = &seen.found.state;
     let checkpoint = state.find_checkpoint(checkpoint)?;
     let devices: Vec<String> = state.devices().into_iter().map(|id| state.label(id)).collect();
@@ -22,7 +24,7 @@ pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failu
     let size: u64 = checkpoint.tasks.iter().map(|t| t.stats.bytes).sum();
     // Neither more than the files hold is fetched, nor more than is stored.
     let to_fetch = size.min(stored_once(state));
-    let speed = speed(seen).unwrap_or_else(|e| {
+    let speed = speed(&seen).unwrap_or_else(|e| {
         out.warn(format!("the target's speed cannot be measured: {}", chain(&e)));
         None
     });
@@ -45,8 +47,12 @@ pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failu
             "fetching up to {amount} from this target takes about {time} ({speed}/s); a slow disk here takes longer"
         ));
     }
+    let code = exit_of(seen.found.doubt());
+    if takes_moments && let Err(failure) = foretell_moments(&out, seen) {
+        out.warn(format!("the newest moments could not be searched for ruined files: {}", failure.what));
+    }
     out.say("nothing was written. To recover, run this again with --in-place or --to DIR in place of --list");
-    Ok(exit_of(seen.found.doubt()))
+    Ok(code)
 }
 
 /// The target's speed is measured on at most so many bytes, and for about so long.

@@ -57,6 +57,17 @@ pub fn warn_of_alarms(
     Ok(())
 }
 
+/// Warns of ruin in a history's newest moments, which has no alarm yet.
+pub fn warn_of_ruined_moments(out: Out, zone: &Zone, history: &History) -> Result<(), Failure> {
+    for ruin in history.ruined_moments(zone)? {
+        let Some(source) = zone.state().source_ever(ruin.source) else { continue };
+        let name = zone.state().name_on(zone.node(), source);
+        out.warn(zoneward_ops::alarms::moments_warning(&name, &ruin));
+        out.warn(format!("to get their good versions: zoneward undo {}", zoneward_ops::words::next::path(&name)));
+    }
+    Ok(())
+}
+
 impl Spot {
     /// Moves to a time, or from `latest` to the newest moment, and says so. `more` are the paths besides its own.
     pub fn go_to(

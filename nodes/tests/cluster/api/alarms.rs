@@ -8,6 +8,7 @@ use zoneward_sectors::crypto::sha256;
 use super::Daemon;
 use super::console::{led_to, says};
 use super::getting_back::unpacked;
+use crate::support::letters;
 
 fn letter(n: u8) -> String {
     format!("letter {n}, with kind regards\n").repeat(100)
@@ -167,4 +168,35 @@ fn below_level_5_an_alarm_leads_to_the_last_good_backup() {
     assert_eq!(d.undo(&d.setup_token(), &id, None)["state"], "failed");
     assert_eq!(led_to(&d.form(&cookie, &address, "checkpoint=2")).0, 303);
     assert!(!says(&d.page(&cookie, "/"), &address));
+}
+
+#[ignore = "slow"]
+#[test]
+fn ruin_that_only_moments_hold_is_named_too() {
+    let (d, token) = Daemon::with_token(&["admin"]);
+    let source = d.source("docs");
+    letters::write(source.as_ref());
+    d.ok(&["source", "add", &source, "--continuous", "--before", &format!("test ! -e {source}-closed")]);
+    d.ok(&["backup", &source]);
+    // No backup can judge the moments from now on.
+    fs::write(format!("{source}-closed"), "").unwrap();
+    letters::ruin(source.as_ref(), 0..30);
+    let id = d.source_id(&source);
+    let page = format!("/sources/{id}/alarm");
+    let alarm = crate::support::until("the moments", || {
+        let covered = d.whole(&token, &format!("/api/v1/sources/{id}/covered"));
+        Some(covered["alarm"].clone()).filter(|alarm| alarm["files"] == 30)
+    });
+    assert_eq!(alarm["checkpoint"], Value::Null);
+    let cookie = d.cookie();
+    for address in [format!("/files?at={source}"), "/files?q=txt".into(), format!("/files/versions?of={source}/0.txt")]
+    {
+        crate::support::until(&address, || says(&d.page(&cookie, &address), &page).then_some(()));
+    }
+    for (on, header) in [("latest", Some(page.as_str())), (alarm["last_good"]["on"].as_str().unwrap(), None)] {
+        let file = d.get(&token, &format!("/api/v1/files/content?of={source}/0.txt&on={on}"));
+        for answer in [file, d.page(&cookie, &format!("/files/archive?of={source}&on={on}"))] {
+            assert_eq!((answer.status, answer.header("x-zoneward-alarm")), (200, header));
+        }
+    }
 }

@@ -104,8 +104,10 @@ fn ruin_that_only_moments_hold_gets_a_row() {
         o.run_with(&o.words, &["--home", "probe/home", "recover", "--target", "one", "--to", "probe/out"]);
         (letters::readable(&o.below("probe/out", "src")) == 70).then_some(())
     });
+    o.b.says(0, &["versions", "src/1.txt"], &undo(&o));
     drop(running);
     wipe(&o);
+    assert!(o.recover(0, &["--target", "one", "--list"]).contains(&undo(&o)));
     fs::remove_file(o.b.path("closed")).unwrap();
     let said = o.recover(0, &["--target", "one", "--in-place", "--yes"]);
     assert!(said.contains("this moment of") && said.contains(&undo(&o)) && !said.contains("as before"), "{said}");

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{follow, kept, mend, trouble};
-use crate::support::{Bench, exits, text};
+use crate::support::{Bench, exits, letters, text};
 
 /// A zone with three backups, of which anybody may forget the older ones, and a channel that writes to `heard`.
 fn watched(init: &[&str]) -> Bench {
@@ -164,4 +164,17 @@ fn a_flood_of_backups_is_told_and_its_advice_brings_each_day_back() {
     mend(&b, "backups-pushed-out");
     b.expect(0, &["backup"]);
     assert_eq!(kept(&b), [4, 5, 6, 7, 9, 10, 11]);
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_backup_that_answers_its_own_alarm_of_ruin_is_told_once() {
+    let b = watched(&[]);
+    letters::write(&b.path("src"));
+    b.expect(0, &["backup"]);
+    letters::ruin(&b.path("src"), 0..30);
+    stranger(&b, "backup --tag that-was-me");
+    assert_eq!(hears(&b, "heard", &["ruin-claimed"]), format!("zoneward undo {}", b.arg("src")));
+    b.expect(0, &["backup"]);
+    hears(&b, "heard", &[]);
 }

@@ -8,7 +8,6 @@ use std::collections::HashSet;
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
-use actix_web::http::header::CONTENT_DISPOSITION;
 use actix_web::web::{Bytes, Data};
 use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
@@ -21,7 +20,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-use super::{AHEAD_LEN, Piece, Reader, answer, attachment, begin, missing};
+use super::{AHEAD_LEN, Alarms, Piece, Reader, begin, missing, open, saved_as};
 use crate::api::file_jobs::unread;
 use crate::api::queries::alarms::ruin::{examine, shared_source};
 use crate::api::queries::files::{chosen, stored_name};
@@ -38,14 +37,9 @@ const LARGE_LEN: u64 = 0xffff_0000;
 /// `note` is the first line of the list of what was left out.
 pub async fn archive((api, share): Reader<'_>, of: &str, on: Option<&str>, note: String) -> HttpResult {
     let name = stored_name("of", of)?;
-    let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
+    let on = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let share = share.clone();
-    let names = [name.clone()];
-    let open = move |api: &Api| {
-        let view = share.zone(&api.node).and_then(|zone| when.open(zone, checkpoint, &names, &api.node.stop));
-        view.map_err(|e| unread(api, e))
-    };
-    send(api, name, note, open).await
+    send(api, name.clone(), note, move |api, alarms| open(api, &share, on, &name, alarms)).await
 }
 
 /// The good versions of a source's ruined files, and no other file.
@@ -54,7 +48,7 @@ pub async fn good_versions((api, share): Reader<'_>, source: &str) -> HttpResult
     let name = state.name_on(api.node.id(), shared_source(&state, share, source)?);
     let share = share.clone();
     let source = source.to_owned();
-    let open = move |api: &Api| {
+    let open = move |api: &Api, _: &Alarms| {
         let found = examine(api, &share, &source, &api.node.stop)?;
         match found.ruin.files.len() as u64 {
             0 => Err(Problem::not_found("no ruined file was found")),
@@ -71,13 +65,13 @@ async fn send(
     api: &Data<Api>,
     name: Vec<u8>,
     note: String,
-    open: impl FnOnce(&Api) -> Result<View, Problem> + Send + 'static,
+    open: impl FnOnce(&Api, &Alarms) -> Result<View, Problem> + Send + 'static,
 ) -> HttpResult {
     let top = safe_name(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
-    let saved = (CONTENT_DISPOSITION, attachment(format!("{top}.zip").as_bytes()));
-    let read = move |api: &Api, to: &mpsc::Sender<Piece>| {
+    let file_name = format!("{top}.zip");
+    let read = move |api: &Api, alarms: &Alarms, to: &mpsc::Sender<Piece>| {
         let failed = |e: ZoneError| unread(api, e);
-        let View { zone, checkpoint, .. } = open(api)?;
+        let View { zone, checkpoint, .. } = open(api, alarms)?;
         check(&zone, checkpoint, &name).map_err(failed)??;
         match write(&zone, (checkpoint, &name), (&top, &note), to) {
             Ok(()) => {
@@ -89,7 +83,7 @@ async fn send(
             Err(Stop::Unsent(e)) => Err(Problem::internal(e.to_string())),
         }
     };
-    Ok(answer("application/zip", saved, begin(api, read).await?))
+    saved_as("application/zip", file_name.as_bytes(), begin(api, read).await?)
 }
 
 /// Refuses what is no folder, or too large for one archive.

@@ -4,12 +4,14 @@ pub mod ruin;
 
 use serde::Serialize;
 use utoipa::ToSchema;
+use zoneward_backup::ruin::RuinedMoments;
 use zoneward_consensus::alarms::{Alarm, AlarmCause, LastGood, Verdict};
 use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_ops::alarms::last_good;
 use zoneward_ops::moments::{TakenView, When};
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 
 use crate::api::Api;
@@ -92,6 +94,27 @@ impl AlarmView {
     }
 }
 
+/// The ruin in the newest moments, which no backup has judged yet.
+pub fn of_moments(zone: &Zone, ruined: &[RuinedMoments]) -> Vec<AlarmView> {
+    let mut all = Vec::new();
+    for ruin in ruined {
+        let Some(source) = zone.state().source_ever(ruin.source) else { continue };
+        let name = show_path(&zone.state().name_on(zone.node(), source));
+        let first = TakenView { source: name, at: utc_time(ruin.since_ms), ruined: ruin.files, ..TakenView::default() };
+        all.push(AlarmView { last_good: Some(ruin.good.into()), ..AlarmView::of_moment(source, &first) });
+    }
+    all
+}
+
+/// Adds the alarms of those sources that have none in the list yet.
+pub fn merge(all: &mut Vec<AlarmView>, more: Vec<AlarmView>) {
+    for alarm in more {
+        if !all.iter().any(|known| known.source == alarm.source) {
+            all.push(alarm);
+        }
+    }
+}
+
 /// One alarm for each source that may still have suspect files, in the order of the sources' ids.
 pub fn standing(state: &State, me: NodeId) -> Vec<AlarmView> {
     let sources = std::collections::BTreeSet::from_iter(state.alarms().iter().map(|alarm| alarm.source));
@@ -120,9 +143,10 @@ pub fn around(
         let name = show_path(&state.name_on(me, source));
         let taken = taken.iter().find(|taken| taken.source == name);
         let alarm = content(&state, source, (checkpoint, when), taken).and_then(|it| state.alarms_in(&it).pop());
+        let tells_of_ruin = alarm.as_ref().is_some_and(Alarm::is_of_ruin);
         match (alarm, taken) {
+            (_, Some(taken)) if taken.ruined > 0 && !tells_of_ruin => all.push(AlarmView::of_moment(source, taken)),
             (Some(alarm), _) => all.push(AlarmView::of(&state, me, source, &alarm)),
-            (None, Some(taken)) if taken.ruined > 0 => all.push(AlarmView::of_moment(source, taken)),
             (None, _) => {}
         }
     }

@@ -14,8 +14,8 @@ use zoneward_restore::history::{History, Watch};
 use zoneward_sectors::ids::SourceId;
 
 use crate::api::file_jobs::{Lane, Pending, run_job_once};
-use crate::api::queries::alarms::AlarmView;
 use crate::api::queries::alarms::ruin::shared_source;
+use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::Share;
 use crate::api::{Api, Problem};
 
@@ -59,11 +59,13 @@ pub async fn covered(
             history.tolerate(tally.read(&zone, &history, source, watch))?;
             changes = tally.finish();
         }
+        let alarm = alarms::of_moments(&zone, &history.ruined_moments(&zone)?).pop();
         let doubts = history.doubts().iter().map(|why| api.outside(why)).chain(warning.map(str::to_owned)).collect();
         Ok(CoveredView {
             covered: spans.into_iter().map(SpanView::from).collect(),
             changes,
             doubts,
+            alarm,
             ..CoveredView::default()
         })
     };
@@ -71,5 +73,5 @@ pub async fn covered(
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let (name, kind) = (show_path(&state.name_on(api.node.id(), source)), state.kind_name(source).into());
     let alarm = state.alarm_of(source.id).map(|alarm| AlarmView::of(&state, api.node.id(), source, &alarm));
-    Ok(CoveredView { id: source.id.to_string(), name, kind, alarm, ..found })
+    Ok(CoveredView { id: source.id.to_string(), name, kind, alarm: found.alarm.or(alarm), ..found })
 }

@@ -316,7 +316,7 @@ async fn fill(
     found: Result<FilesView, Pending>,
     manner: &Manner,
 ) -> Result<FilesView, Problem> {
-    let FilesView { this, owner_only, mut items, next, more, taken, doubts, .. } = match found {
+    let FilesView { this, owner_only, mut items, next, more, taken, doubts, alarms, .. } = match found {
         Ok(found) => found,
         Err(reading) => return Ok(FilesView { reading: Some(reading), ..view }),
     };
@@ -340,13 +340,14 @@ async fn fill(
         .for_each(|(f, n)| f.versions = Some(n).filter(|n| *n > 0));
     api.pictures.reopen();
     let lacking = crate::api::pictures::lacking_converter(items.iter().map(|item| &*item.path));
-    Ok(FilesView { this, owner_only, items, next, more, taken, doubts, counting, lacking, ..view })
+    Ok(FilesView { this, owner_only, items, next, more, taken, doubts, alarms, counting, lacking, ..view })
 }
 
 impl FilesView {
-    fn with_alarms(self, api: &Api, share: &Share, (on, when): (Moment, When), names: &[Vec<u8>]) -> Self {
+    fn with_alarms(mut self, api: &Api, share: &Share, (on, when): (Moment, When), names: &[Vec<u8>]) -> Self {
         let when = if self.moments { When::Newest } else { when };
-        Self { alarms: alarms::around((api, share), (on.checkpoint, when), &self.taken, names), ..self }
+        alarms::merge(&mut self.alarms, alarms::around((api, share), (on.checkpoint, when), &self.taken, names));
+        self
     }
 }
 
@@ -461,7 +462,8 @@ fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneErro
     };
     let owner_only = shut.among(stored, |source| is_within(&q.at, source));
     let (items, next) = (all.into_iter().map(|(view, _)| view).collect(), next.as_deref().map(show_path));
-    Ok(FilesView { this, owner_only, items, next, doubts: history.doubts(), ..FilesView::default() })
+    let alarms = alarms::of_moments(zone, &history.ruined_moments(zone)?);
+    Ok(FilesView { this, owner_only, items, next, alarms, doubts: history.doubts(), ..FilesView::default() })
 }
 
 /// The devices of those sources whose names are chosen.
@@ -586,5 +588,7 @@ fn find(zone: &Zone, history: &History, q: Query) -> Result<FilesView, ZoneError
         items.push(FileView { owner_only: shut.holds(stored, &hit.name), devices, ..view });
     }
     let owner_only = history.closed(on.checkpoint).iter().map(|held| show_path(&held.name)).collect();
-    Ok(FilesView { items, more, owner_only, doubts: history.doubts(), ..FilesView::default() })
+    let mut alarms = alarms::of_moments(zone, &history.ruined_moments(zone)?);
+    alarms.retain(|alarm| items.iter().any(|hit| is_within(hit.path.as_bytes(), alarm.name.as_bytes())));
+    Ok(FilesView { items, more, owner_only, alarms, doubts: history.doubts(), ..FilesView::default() })
 }

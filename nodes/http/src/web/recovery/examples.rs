@@ -103,6 +103,12 @@ pub fn examples() -> Vec<Example> {
         }),
         ("recovery-bad", |v| page(v, &RecoveryView { kit: Some("on_device"), all_read: None, ..ready() })),
         ("recovering-busy", |v| running::page(v, &recovering(None))),
+        ("recovering-ruined", |v| {
+            let mut ruined = recovering(Some(true));
+            ruined.sources.truncate(1);
+            ruined.sources[0].is_ruined = true;
+            running::page(v, &ruined)
+        }),
         ("recovering-bad", |v| running::page(v, &recovering(Some(false)))),
         ("recovering-part", |v| running::page(v, &recovered_in_part())),
         ("recovery-sheet", |v| sheet::page(v, &ready())),

@@ -16,6 +16,12 @@ pub fn page(v: &Visit, r: &Recovering) -> Page {
     let all = v.many(r.sources.len() as u64, "source", "sources", "个备份源");
     let terminal = || say!(v, "The terminal names the next step.", "下一步请看终端里的提示。");
     let (tone, shape, first, second) = match r.ended {
+        Some(true) if r.sources.iter().any(|s| s.is_ruined) => (
+            Tone::Warn,
+            Tone::Warn.icon(),
+            say!(v, "Some files came back ruined", "恢复的文件中有些已被毁坏"),
+            terminal(),
+        ),
         Some(true) if r.is_part => {
             (Tone::Plain, Icon::Tick, say!(v, "Only the chosen files are back", "只恢复了所选的文件"), terminal())
         }
@@ -69,6 +75,9 @@ pub fn sources(v: &Visit, r: &Recovering) -> Markup {
                     span.hush {
                         (say!(v, "Priority {n}", "优先级 {n}", n = source.priority))
                         @if let Some(len) = source.bytes { " · " (bytes(len)) }
+                        @if source.is_ruined {
+                            " · " (say!(v, "Files look ruined, as by ransomware. You can undo that afterwards.", "有文件看起来已被毁坏，像是勒索软件所为。恢复之后可以撤销。"))
+                        }
                     }
                 }
                 td.nowrap { (standing(v, source, r.ended.is_some())) }
@@ -80,6 +89,9 @@ pub fn sources(v: &Visit, r: &Recovering) -> Markup {
 
 fn standing(v: &Visit, source: &Coming, is_over: bool) -> Markup {
     match source.stage {
+        Some(Stage::Ended { failed: 0 }) if source.is_ruined => {
+            state(Tone::Warn, say!(v, "Partly ruined", "部分被毁坏"))
+        }
         Some(Stage::Ended { failed: 0 }) if source.bytes.is_none() => {
             state(Tone::Good, say!(v, "Partly back", "部分已恢复"))
         }

@@ -160,7 +160,7 @@ pub struct UndoneView {
     pub failed: u64,
     /// Files that look odd, have no good version, and stay as they are.
     pub unjudged: u64,
-    /// Not all files or backups could be searched.
+    /// Not all files or backups could be searched, or most other files have changed too.
     pub more: bool,
     /// The folders that hold the files which were replaced.
     pub kept_in: Vec<String>,
@@ -178,7 +178,7 @@ impl UndoneView {
             restored: report.files + report.others,
             failed: report.failed_count,
             unjudged: ruin.unjudged.len() as u64,
-            more: ruin.is_cut || !ruin.doubts.is_empty(),
+            more: ruin.is_cut || !ruin.doubts.is_empty() || found.other_change.is_some(),
             kept_in: kept_folders(report).into_iter().collect(),
             alarm_ended,
         };

@@ -6,8 +6,8 @@ use zoneward_ops::units::{show_path, utc_time};
 use zoneward_pictures::{Format, Size};
 
 use super::{chosen, put_back_on, stored_name};
-use crate::api::download::beginning;
-use crate::api::queries::alarms::{self, AlarmView};
+use crate::api::download::{Beginning, beginning};
+use crate::api::queries::alarms::AlarmView;
 use crate::api::share::Share;
 use crate::api::{Api, Problem, pictures};
 
@@ -47,7 +47,7 @@ pub async fn content_preview(
     let (state, name) = (api.now(), stored_name("of", of)?);
     let (checkpoint, when) = chosen(&state, on)?;
     let on = when.at_ms().and(on).map_or_else(|| checkpoint.seq.to_string(), str::to_owned);
-    let (bytes, size) = beginning((api, share), of, Some(&on), TEXT_LEN_MAX).await?;
+    let Beginning { bytes, size, alarms } = beginning((api, share), of, Some(&on), TEXT_LEN_MAX).await?;
     let mut content = content(&bytes, size > bytes.len() as u64);
     if Format::of_content(&bytes).is_some_and(|format| format.in_browsers().is_none()) {
         match pictures::jpeg((api, share), of, Some(&on), Size::Screen).await {
@@ -61,7 +61,7 @@ pub async fn content_preview(
         at: utc_time(when.at_ms().unwrap_or(checkpoint.date_ms())),
         size,
         content,
-        alarms: alarms::around((api, share), (checkpoint.id, when), &[], std::slice::from_ref(&name)),
+        alarms,
         put_back_on: put_back_on(api, share, &[name]),
     })
 }

@@ -177,27 +177,29 @@ fn mark_suspect(api: &Api, share: &Share, names: &[Vec<u8>], view: &mut Versions
         let on = version.moment.as_ref().map_or(&version.first.id, |moment| &moment.at);
         // The backup was deleted meanwhile.
         let Ok((checkpoint, when)) = chosen(&state, Some(on)) else { continue };
-        for alarm in alarms::around((api, share), (checkpoint.id, when), &[], names) {
-            version.suspect = true;
-            if !view.alarms.iter().any(|known| known.source == alarm.source) {
-                view.alarms.push(alarm);
-            }
-        }
+        let found = alarms::around((api, share), (checkpoint.id, when), &[], names);
+        version.suspect |= !found.is_empty();
+        alarms::merge(&mut view.alarms, found);
     }
 }
 
 fn list(zone: &Zone, history: &History, q: Question) -> Result<VersionsView, ZoneError> {
     let detail = if q.before.is_some() { Detail { before: q.before, singles: q.limit } } else { Detail::default() };
     let life = history.life(&q.name, history.versions(&q.name)?, detail)?;
+    let ruined = history.ruined_moments(zone)?;
     let item = |step: &Step| {
         let item = match step {
             Step::Stored(version) => view(zone, history, &q, version),
-            Step::Saved(saved) => saved_view(saved),
+            Step::Saved(saved) => {
+                let suspect = ruined.iter().any(|ruin| saved.save.at_ms >= ruin.since_ms);
+                VersionView { suspect, ..saved_view(saved) }
+            }
         };
         VersionView { cursor: cursor_of(step.since()), ..item }
     };
     let items: Vec<_> = life.steps.iter().rev().take(q.limit).map(item).collect();
     Ok(VersionsView {
+        alarms: if items.iter().any(|item| item.suspect) { alarms::of_moments(zone, &ruined) } else { Vec::new() },
         versions: life.versions,
         closed: life.closed.len(),
         next: items.last().filter(|_| life.steps.len() > q.limit).map(|last| last.cursor.clone()),
