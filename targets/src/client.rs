@@ -429,6 +429,19 @@ impl Target for ServerTarget {
         self.shared.ask(Op::PutObject, &what, ask).map(drop)
     }
 
+    fn reserve_for(&self, alias: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
+        // Each server has room for short system data. Whole MiB spare most requests.
+        let is_short = system_len <= crate::limits::SYSTEM_LEN_MAX / 2;
+        let len = if is_short { 0 } else { system_len.next_multiple_of(1 << 20) };
+        let announced = self.shared.known().document.system_bytes;
+        if announced.is_some_and(|announced| announced != len) {
+            let ask = Ask::new(Method::PUT, format!("{ROOT}/zones/{alias}/reserve/{len}"));
+            self.shared.ask(Op::Ask, &self.shared.url, ask)?;
+            self.document()?;
+        }
+        Ok(())
+    }
+
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
         let (op, what) = (Op::GetObject, object(alias, name));
         let path = format!("{ROOT}/zones/{alias}/objects/{}", name.file_name());

@@ -84,6 +84,8 @@ struct Kept {
     largest: AtomicU8,
     /// Bytes by which the reserve gave way and that it did not get back yet.
     lent: AtomicU64,
+    /// Bytes of the longest system data that a zone has announced.
+    system_len: AtomicU64,
 }
 
 /// The subject of an operation, for messages.
@@ -250,7 +252,8 @@ impl DirectoryTarget {
             return Err(away(format!("the directory is the target {found}, not {id}")));
         }
         let largest = AtomicU8::new(room::largest(&root));
-        let kept = Arc::new(Kept { objects: Mutex::new(()), largest, lent: AtomicU64::new(0) });
+        let kept =
+            Arc::new(Kept { objects: Mutex::new(()), largest, lent: AtomicU64::new(0), system_len: AtomicU64::new(0) });
         let shared = OpenDirectory { path, url, id: found, root, kept };
         Ok(Self { shared: Arc::new(shared) })
     }
@@ -294,6 +297,12 @@ impl Target for DirectoryTarget {
         self.shared.check(Op::Read)?;
         self.tend(alias, work).map_err(|e| TargetError::from_io(Op::Write, Subject::Dir(PARITY, alias), e))?;
         Ok(mending::mended(&self.shared.url, alias))
+    }
+
+    fn reserve_for(&self, _: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
+        self.shared.check(Op::Write)?;
+        self.shared.reserve_for(system_len);
+        Ok(())
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {

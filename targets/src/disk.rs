@@ -74,6 +74,10 @@ impl Target for Disk {
         self.call(Op::Read, move |d| d.parity(alias, work))
     }
 
+    fn reserve_for(&self, alias: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
+        self.call(Op::Write, move |d| d.reserve_for(alias, system_len))
+    }
+
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
         self.call(Op::Read, DirectoryTarget::reserve_is_whole)
     }

@@ -37,6 +37,10 @@ pub const RESERVE_LEN_MIN: u64 = 256 << 10;
 /// Bytes of it that give way at once: about a segment of a sector.
 pub const RESERVE_PIECE: u64 = 1 << 20;
 pub const RESERVE_PART: u64 = 32;
+/// The reserve grows to so many times a zone's system data: two writes, with room for parity and growth.
+pub const RESERVE_SYSTEMS: u64 = 3;
+/// Bytes of system data for which room is kept at most: no recovery reads a longer state.
+pub const RESERVED_SYSTEM_LEN_MAX: u64 = 1 << 30;
 /// Characters of the text that names a target: URL and credentials in base32, and blanks among them.
 pub const CODE_TEXT_MAX: usize = 160 << 10;
 const _: () =
@@ -151,7 +155,7 @@ pub const KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Free bytes that a server leaves on its disk, so that there is room to remove things and to note it.
 pub const DISK_RESERVE: u64 = 64 << 20;
 /// Bytes of a sector of system data that may take this room, and so many of them beyond an account's quota: without them a zone
-/// could not forget anything.
+/// could not forget anything. A zone with longer system data says so, and gets the rest from within its quota.
 pub const SYSTEM_LEN_MAX: u64 = 16 << 20;
 pub const SYSTEM_BEYOND_QUOTA: u64 = 64 << 20;
 /// Zone aliases of an account, unless its operator says otherwise.

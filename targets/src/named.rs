@@ -159,6 +159,10 @@ impl Target for Named<dyn Target> {
         self.say(self.inner.parity(alias, work))
     }
 
+    fn reserve_for(&self, alias: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
+        self.say(self.inner.reserve_for(alias, system_len))
+    }
+
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
         self.say(self.inner.reserve_is_whole())
     }

@@ -75,6 +75,9 @@ pub struct Document {
     /// It lists and reads removed files without taking them back.
     #[serde(default)]
     pub kept: bool,
+    /// Bytes of system data that this account's zones have announced; none: it takes no such announcement.
+    #[serde(default)]
+    pub system_bytes: Option<u64>,
 }
 
 /// A price as the operator states it. Text, because nothing is computed from it here.

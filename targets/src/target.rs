@@ -319,6 +319,11 @@ pub trait Target: Send + Sync {
         Ok(false)
     }
 
+    /// Keeps room for system data of this length from now on, if the target keeps a reserve.
+    fn reserve_for(&self, _: ZoneAlias, _system_len: u64) -> Result<(), TargetError> {
+        Ok(())
+    }
+
     /// Reads the room that the target keeps in reserve, if it keeps any. `false`: its disk has changed bytes of it.
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
         Ok(true)

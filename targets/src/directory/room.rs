@@ -16,7 +16,9 @@ use super::dir::{Dir, Found, Taken};
 use super::marker::replace_content;
 use super::{DirectoryTarget, OpenDirectory};
 use crate::errors::TargetError;
-use crate::limits::{RESERVE_LEN_MAX, RESERVE_LEN_MIN, RESERVE_PART, RESERVE_PIECE};
+use crate::limits::{
+    RESERVE_LEN_MAX, RESERVE_LEN_MIN, RESERVE_PART, RESERVE_PIECE, RESERVE_SYSTEMS, RESERVED_SYSTEM_LEN_MAX,
+};
 
 pub(super) const RESERVE: &str = "zoneward-reserve";
 pub(super) const LIMITS: &str = "zoneward-limits.json";
@@ -99,16 +101,25 @@ impl OpenDirectory {
         gone
     }
 
+    pub fn reserve_for(&self, system_len: u64) {
+        self.kept.system_len.fetch_max(system_len.min(RESERVED_SYSTEM_LEN_MAX), Ordering::SeqCst);
+        if system_len.saturating_mul(RESERVE_SYSTEMS) >= RESERVE_LEN_MIN {
+            self.keep_reserve();
+        }
+    }
+
     /// Keeps a reserve again, where there is room and none, or only what fitted when there was less. What it gave way by comes
     /// back first. A target can be used without one.
     pub fn keep_reserve(&self) {
         let keep = || -> std::io::Result<()> {
             let wanted = |have: u64| -> std::io::Result<Option<u64>> {
                 let (free, _) = self.root.room()?;
-                let back = have + self.kept.lent.load(Ordering::SeqCst).min(free / 2);
-                let len = (free.saturating_add(have) / RESERVE_PART).max(back).min(RESERVE_LEN_MAX);
-                // For a little more it is left as it is.
-                Ok(Some(len).filter(|len| *len >= RESERVE_LEN_MIN && have <= len / 2))
+                Ok(grown_len(
+                    have,
+                    free,
+                    self.kept.lent.load(Ordering::SeqCst),
+                    self.kept.system_len.load(Ordering::SeqCst),
+                ))
             };
             let have = match self.root.file_len(RESERVE)? {
                 None => 0,
@@ -131,6 +142,16 @@ impl OpenDirectory {
         };
         let _ = keep();
     }
+}
+
+/// The length to which a reserve of `have` bytes should grow. For a little more it is left as it is.
+fn grown_len(have: u64, free: u64, lent: u64, system_len: u64) -> Option<u64> {
+    let usual = (free.saturating_add(have) / RESERVE_PART).max(have + lent.min(free / 2)).min(RESERVE_LEN_MAX);
+    // This room goes before new backups: without it, no old one could be deleted.
+    let for_system = (system_len * RESERVE_SYSTEMS).min(have.saturating_add(free.saturating_sub(RESERVE_PIECE)));
+    let is_short = have <= usual / 2 || have + system_len / 4 < for_system;
+    let len = usual.max(for_system);
+    (is_short && len >= RESERVE_LEN_MIN).then_some(len)
 }
 
 impl DirectoryTarget {
@@ -173,8 +194,11 @@ fn filler(at: u64, out: &mut [u8]) {
 pub(super) fn reserve_is_whole(root: &Dir) -> std::io::Result<bool> {
     let Found::File(file, _) = root.read(RESERVE)? else { return Ok(true) };
     let [mut piece, mut right, zeros] = [(); 3].map(|()| vec![0; RESERVE_LEN_MIN as usize]);
-    for at in (0..=RESERVE_LEN_MAX).step_by(piece.len()) {
+    for at in (0..=RESERVE_SYSTEMS * RESERVED_SYSTEM_LEN_MAX).step_by(piece.len()) {
         let len = fsx::read_full_at(&file, &mut piece, at)?;
+        if len == 0 {
+            break;
+        }
         if piece.get(..len) != zeros.get(..len) {
             filler(at, &mut right);
             if piece.iter().zip(&right).take(len).any(|(is, right)| *is != 0 && is != right) {
@@ -188,6 +212,21 @@ pub(super) fn reserve_is_whole(root: &Dir) -> std::io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_reserve_follows_the_system_data_as_far_as_there_is_room() {
+        for (have, free, system, grown) in [
+            (0, 9000, 1, Some(16)),
+            (16, 9000, 1, None),
+            (16, 9000, 18, Some(54)),
+            (54, 9000, 19, None),
+            (54, 9000, 1, None),
+            (16, 21, 18, Some(36)),
+            (36, 1, 18, None),
+        ] {
+            assert_eq!(grown_len(have << 20, free << 20, 0, system << 20), grown.map(|mib: u64| mib << 20));
+        }
+    }
 
     #[test]
     fn one_wrong_bit_is_found_in_allocated_and_in_written_parts_of_the_reserve() {

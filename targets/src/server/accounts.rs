@@ -13,6 +13,7 @@ use super::tokens::Who;
 use crate::directory::DirectoryTarget;
 use crate::errors::TargetError;
 use crate::journal::Pieces;
+use crate::limits::{RESERVE_SYSTEMS, RESERVED_SYSTEM_LEN_MAX, SYSTEM_BEYOND_QUOTA};
 use crate::protocol::Code;
 use crate::target::Target;
 
@@ -23,12 +24,16 @@ const CLAIM_LEN_MAX: u64 = 4096;
 struct Claim {
     format: u32,
     account: String,
+    /// The length of the zone's system data, as it announced it.
+    #[serde(default)]
+    system_bytes: u64,
 }
 
 #[derive(Default)]
 struct Inner {
     owners: BTreeMap<ZoneAlias, String>,
     used: BTreeMap<String, u64>,
+    system_lens: BTreeMap<ZoneAlias, u64>,
 }
 
 /// The zones and the used space of a server's accounts.
@@ -68,7 +73,11 @@ impl Accounts {
     pub fn open(own: &std::path::Path, target: &DirectoryTarget) -> std::io::Result<Self> {
         let dir = own.join("zones");
         fsx::create_dir_all(&dir, 0o700)?;
-        Self::read(dir, target)
+        let accounts = Self::read(dir, target)?;
+        for (alias, len) in &accounts.inner().system_lens {
+            target.reserve_for(*alias, *len).map_err(std::io::Error::other)?;
+        }
+        Ok(accounts)
     }
 
     fn read(dir: PathBuf, target: &DirectoryTarget) -> std::io::Result<Self> {
@@ -82,6 +91,7 @@ impl Accounts {
             let claim: Claim = serde_json::from_slice(&fsx::read_limited(&path, CLAIM_LEN_MAX)?)?;
             let used = kept(target, alias).map_err(std::io::Error::other)?;
             *inner.used.entry(claim.account.clone()).or_default() += used;
+            inner.system_lens.insert(alias, claim.system_bytes.min(RESERVED_SYSTEM_LEN_MAX));
             inner.owners.insert(alias, claim.account);
         }
         Ok(Self { dir, inner: Mutex::new(inner) })
@@ -116,17 +126,50 @@ impl Accounts {
             return Err(Refusal::new(Code::Forbidden, "the zone is here and no account's: its operator can give it"));
         }
         let used = kept(target, alias)?;
-        let claim = Claim { format: 1, account: who.name.clone() };
-        let dir = self.dir.join(alias.to_string());
-        let written = serde_json::to_vec(&claim).map_err(std::io::Error::from).and_then(|bytes| {
-            fsx::create_dir_all(&dir, 0o700)?;
-            fsx::write_durably(&dir.join("account.json"), &bytes, 0o600)?;
-            fsx::sync_dir(&self.dir)
-        });
-        written.map_err(|e| Refusal::from_io(&e))?;
+        self.write_claim(who, alias, 0).map_err(|e| Refusal::from_io(&e))?;
         *inner.used.entry(who.name.clone()).or_default() += used;
         inner.owners.insert(alias, who.name.clone());
         Ok(())
+    }
+
+    fn write_claim(&self, who: &Who, alias: ZoneAlias, system_bytes: u64) -> std::io::Result<()> {
+        let bytes = serde_json::to_vec(&Claim { format: 1, account: who.name.clone(), system_bytes })?;
+        let dir = self.dir.join(alias.to_string());
+        fsx::create_dir_all(&dir, 0o700)?;
+        fsx::write_durably(&dir.join("account.json"), &bytes, 0o600)?;
+        fsx::sync_dir(&self.dir)
+    }
+
+    /// Keeps room for a zone's system data, on the disk and in the quota.
+    pub fn set_system_len(
+        &self,
+        target: &DirectoryTarget,
+        who: &Who,
+        alias: ZoneAlias,
+        len: u64,
+    ) -> Result<(), Refusal> {
+        self.claim(target, who, alias)?;
+        // An account must not block more of the disk than it may fill.
+        let len = len.min(RESERVED_SYSTEM_LEN_MAX).min(who.account.quota_bytes.unwrap_or(u64::MAX) / RESERVE_SYSTEMS);
+        let mut inner = self.inner();
+        if inner.system_lens.get(&alias) != Some(&len) {
+            target.urgently(|| self.write_claim(who, alias, len)).map_err(|e| Refusal::from_io(&e))?;
+            inner.system_lens.insert(alias, len);
+        }
+        drop(inner);
+        Ok(target.reserve_for(alias, len)?)
+    }
+
+    /// The announced bytes of system data, of all zones of an account.
+    pub fn system_len(&self, account: &str) -> u64 {
+        let zones = self.zones_of(account);
+        let inner = self.inner();
+        zones.iter().filter_map(|alias| inner.system_lens.get(alias)).sum()
+    }
+
+    /// The bytes of an account's quota that only system data may take.
+    pub fn held_back(&self, account: &str) -> u64 {
+        (self.system_len(account) * RESERVE_SYSTEMS).saturating_sub(SYSTEM_BEYOND_QUOTA)
     }
 
     pub fn zones_of(&self, account: &str) -> Vec<ZoneAlias> {
@@ -141,12 +184,16 @@ impl Accounts {
         self.inner().used.get(account).copied().unwrap_or(0)
     }
 
-    /// Takes room for `bytes` within the account's quota, or `beyond` it by so many.
-    pub fn reserve(&self, who: &Who, bytes: u64, beyond: u64) -> Result<Reservation<'_>, Refusal> {
+    /// Takes room for `bytes` within the account's quota. System data may go beyond it.
+    pub fn reserve(&self, who: &Who, bytes: u64, is_system: bool) -> Result<Reservation<'_>, Refusal> {
+        let held_back = self.held_back(&who.name);
+        let limit = |quota: u64| {
+            if is_system { quota.saturating_add(SYSTEM_BEYOND_QUOTA) } else { quota.saturating_sub(held_back) }
+        };
         let mut inner = self.inner();
         let used = inner.used.entry(who.name.clone()).or_default();
         let wanted = used.saturating_add(bytes);
-        if let Some(quota) = who.account.quota_bytes.filter(|q| wanted > q.saturating_add(beyond)) {
+        if let Some(quota) = who.account.quota_bytes.filter(|q| wanted > limit(*q)) {
             let mut refusal = Refusal::new(Code::Quota, "the account's quota is used up");
             refusal.limit = Some(quota);
             return Err(refusal);

@@ -17,8 +17,7 @@ use super::uploads::{Key, Sink, filled, too_long};
 use super::{Server, failed_thread};
 use crate::errors::TargetError;
 use crate::limits::{
-    APPEND_LEN_MAX, APPEND_PAUSE_MAX, DISK_RESERVE, PIECE_LEN, RATE_MIN, REQUEST_TIME, SYSTEM_BEYOND_QUOTA,
-    SYSTEM_LEN_MAX, WRITER_HOLD,
+    APPEND_LEN_MAX, APPEND_PAUSE_MAX, DISK_RESERVE, PIECE_LEN, RATE_MIN, REQUEST_TIME, SYSTEM_LEN_MAX, WRITER_HOLD,
 };
 use crate::protocol::Code;
 use crate::target::Target;
@@ -107,12 +106,13 @@ impl Server {
             return Err(Refusal::offset(held, a.offset));
         }
         // Before a zone can forget anything it has to write system data: for that, room is kept.
-        let system = self.uploads.is_system(a.key) && a.offset.saturating_add(a.len) <= SYSTEM_LEN_MAX;
+        let len_max = SYSTEM_LEN_MAX.max(2 * self.accounts.system_len(&a.who.name));
+        let system = self.uploads.is_system(a.key) && a.offset.saturating_add(a.len) <= len_max;
         let free = self.target.capabilities().free_bytes.unwrap_or(0);
         if !system && free < a.len.saturating_add(DISK_RESERVE) {
             return Err(Refusal::new(Code::Full, "the disk is full"));
         }
-        let mut room = self.accounts.reserve(&a.who, a.len, if system { SYSTEM_BEYOND_QUOTA } else { 0 })?;
+        let mut room = self.accounts.reserve(&a.who, a.len, system)?;
         let (server, spare) = (self.clone(), Vec::with_capacity(PIECE_LEN));
         let mut writing = Writing { server, sink: slot.take(), spare, running: None };
         // A client that sends a byte now and then must not hold its turn for ever.

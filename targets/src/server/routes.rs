@@ -90,6 +90,7 @@ pub(super) fn app(
         )
         .route(&zone("objects/{name}/replaced"), web::get().to(replaced))
         .route(&zone("objects/{name}/replaced/{mark}"), web::get().to(get_replaced))
+        .route(&zone("reserve/{len}"), web::put().to(reserve))
         .route(&zone("scrub"), web::get().to(scrub))
         .default_service(web::to(nothing))
 }
@@ -231,7 +232,10 @@ async fn document(server: ServerData, req: HttpRequest) -> Reply {
             lock_days: s.settings.lock_days,
             writer_hold_s: WRITER_HOLD.as_secs(),
             append_len_max: APPEND_LEN_MAX,
-            free_bytes: who.account.quota_bytes.map_or(free, |q| free.min(q.saturating_sub(used))),
+            free_bytes: who
+                .account
+                .quota_bytes
+                .map_or(free, |q| free.min(q.saturating_sub(used + s.accounts.held_back(&who.name)))),
             quota_bytes: who.account.quota_bytes,
             used_bytes: used,
             price: s.settings.price.clone(),
@@ -240,6 +244,7 @@ async fn document(server: ServerData, req: HttpRequest) -> Reply {
             objects: ObjectName::ALL.map(|n| n.file_name().to_owned()).into(),
             journals: !s.settings.fixed_sectors,
             kept: true,
+            system_bytes: Some(s.accounts.system_len(&who.name)),
         })
     });
     json(&document.await?)
@@ -508,6 +513,14 @@ async fn get_object(server: ServerData, req: HttpRequest) -> Reply {
     }
     let bytes = on_disk(&server, move |s| Ok(s.target.get_object(alias, name, OBJECT_LEN_MAX)?)).await?;
     Ok(HttpResponse::Ok().content_type("application/json").insert_header(("cache-control", "no-store")).body(bytes))
+}
+
+async fn reserve(server: ServerData, req: HttpRequest) -> Reply {
+    let who = server.who(&req, Some(Role::Writer))?;
+    let alias = part(&req, "alias")?;
+    let len = part(&req, "len")?;
+    on_disk(&server, move |s| s.accounts.set_system_len(&s.target, &who, alias, len)).await?;
+    Ok(HttpResponse::NoContent().finish())
 }
 
 async fn put_object(server: ServerData, req: HttpRequest, payload: Payload) -> Reply {

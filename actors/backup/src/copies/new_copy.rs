@@ -161,6 +161,9 @@ pub(crate) fn mint_copy(
     let stripes = stripes(t.as_ref(), &keys, copy);
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let first = zone.state().sectors.get(&sector).filter(|s| !s.is_sealed());
+    if zone.state().sectors.get(&sector).is_some_and(|s| s.system) {
+        keep_reserve(zone, t.as_ref(), alias);
+    }
     // Only the packer turns to another target.
     let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector), probe: first.is_some_and(|s| !s.system) };
     let incoming = t.open_new(alias, copy, new)?;
@@ -170,6 +173,19 @@ pub(crate) fn mint_copy(
     }
     let out = TargetOut::new(incoming, zone.pace().clone(), stripes);
     Ok(Minted { copy, header, keys, out })
+}
+
+/// Tells a target the length of the system data, so that a prune finds room for it when the target is full.
+pub(crate) fn keep_reserve(
+    zone: &Zone,
+    target: &dyn zoneward_targets::Target,
+    alias: zoneward_sectors::ids::ZoneAlias,
+) {
+    // The newest may be a small difference.
+    let longest = zone.state().sectors.unsettled().filter(|s| s.system).map(|s| s.raw_len).max();
+    if let Some(len) = longest.filter(|len| *len > 0) {
+        zoneward_zone::log::dropped("keep room for the system data", target.reserve_for(alias, len));
+    }
 }
 
 /// System data, and what a synthetic checkpoint writes, may take the room that a full target keeps for it: nothing goes before

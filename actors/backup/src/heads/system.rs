@@ -208,6 +208,7 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
     }
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     sealed_key::put_back(zone, target, t.as_ref(), faults)?;
+    crate::copies::new_copy::keep_reserve(zone, t.as_ref(), alias);
     fsx::point("publish:before");
     t.put_object(alias, ObjectName::Pointer, &bytes)?;
     fsx::point("publish:after");

@@ -39,7 +39,7 @@ pub(super) async fn append(server: ServerData, req: HttpRequest, payload: Payloa
         if s.target.capabilities().free_bytes.is_some_and(|free| free < len + DISK_RESERVE) {
             return Err(Refusal::new(Code::Full, "the disk is full"));
         }
-        let mut room = s.accounts.reserve(&who, len, 0)?;
+        let mut room = s.accounts.reserve(&who, len, false)?;
         s.target.append_journal(alias, id, offset, &bytes)?;
         room.keep(len);
         Ok(())
