@@ -184,15 +184,20 @@ fn see_backup(
 /// The number of the newest backup that is at least so old, by the clock that nobody can set forward. 0 if none is.
 pub fn seq_before(state: &State, age_ms: u64) -> u64 {
     let now_ms = state.zone.as_ref().map_or(0, |zone| zone.credit_ms);
-    let old = state.checkpoints.values().filter(|c| c.is_complete() && now_ms.saturating_sub(c.credit_ms) >= age_ms);
-    old.map(|c| c.seq).max().unwrap_or(0)
+    state.history().rfind(|c| now_ms.saturating_sub(c.credit_ms) >= age_ms).map_or(0, |c| c.seq)
 }
 
 /// The backups of a source, from its content in backup `seq` on.
 pub fn backups_since<'a>(state: &'a State, source: &Source, seq: u64) -> Vec<StoredSource<'a>> {
-    let mut all = state.readings(source.id);
-    let first = all.iter().rposition(|(c, _)| c.seq <= seq).unwrap_or(0);
-    all.split_off(first)
+    let mut all = Vec::new();
+    for (c, task) in state.readings_back(source.id) {
+        all.push((c, task));
+        if c.seq <= seq {
+            break;
+        }
+    }
+    all.reverse();
+    all
 }
 
 pub(crate) fn is_same(a: &Entry, b: &Entry) -> bool {

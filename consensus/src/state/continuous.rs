@@ -149,12 +149,6 @@ impl State {
         tasks.filter_map(|(c, task)| Some((c, task, *task.base.as_deref()?))).filter(|b| seen.insert(b.2.id)).collect()
     }
 
-    /// The number of the first moment that no checkpoint holds, for each run that has been folded.
-    pub fn folded(&self) -> BTreeMap<LayerId, u32> {
-        let runs = self.history().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
-        runs.map(|run| (run.run, run.next)).collect()
-    }
-
     /// The checkpoints without which a moment of the kept time, or one that waits in a journal, would be lost.
     pub fn for_moments(&self) -> BTreeSet<CheckpointId> {
         let now = self.zone.as_ref().map_or(0, |z| z.credit_ms);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use zoneward_base::ids::{CheckpointId, CopyId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
 
 use super::table::Table;
 use crate::chosen::Choice;
@@ -111,6 +111,7 @@ struct Timeline {
     checkpoints: Table<CheckpointId, Checkpoint>,
     by_last_date: BTreeSet<(u64, CheckpointId)>,
     put_off: Option<PutOff>,
+    folded: Option<Arc<BTreeMap<LayerId, u32>>>,
 }
 
 fn last_date_ms(c: &Checkpoint) -> u64 {
@@ -121,6 +122,7 @@ impl Timeline {
     fn follow(&mut self, state: &State) {
         for (id, old, new) in state.checkpoints.changes_since(&self.checkpoints) {
             self.put_off = None;
+            self.folded = None;
             if let Some(old) = old {
                 self.by_last_date.remove(&(last_date_ms(old), id));
             }
@@ -183,6 +185,15 @@ impl State {
                 latest = latest.max(self.checkpoints.get(id).and_then(&time_of));
             }
             latest.filter(|ms| *ms >= from_ms)
+        })
+    }
+
+    /// The number of the first moment that no checkpoint holds, for each run that has been folded.
+    pub fn folded(&self) -> Arc<BTreeMap<LayerId, u32>> {
+        let runs = self.history().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
+        with(&self.derived.timeline, |index| {
+            index.follow(self);
+            index.folded.get_or_insert_with(|| Arc::new(runs.map(|run| (run.run, run.next)).collect())).clone()
         })
     }
 

@@ -141,7 +141,10 @@ impl State {
 
     /// The sources for which a journal has changes that no backup holds.
     pub fn waiting_in<'a>(&'a self, journal: &'a Journal) -> impl Iterator<Item = &'a Source> {
-        let has_base = |run: &&Run| self.bases(run.source).iter().any(|found| found.2.id == run.base);
+        let has_base = |run: &&Run| {
+            let mut bases = self.history().rev().filter_map(|c| c.task(run.source)?.base.as_deref());
+            bases.any(|base| base.id == run.base)
+        };
         journal.runs.iter().filter(|run| run.waits).filter(has_base).filter_map(|run| self.sources.get(&run.source))
     }
 

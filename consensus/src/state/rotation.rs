@@ -90,32 +90,47 @@ impl State {
     }
 }
 
-/// Finds the backups that lie whole in some sectors.
+/// Finds the backups that lie whole in some sectors, or on some targets.
 #[derive(Debug)]
 pub struct Within<'a> {
     state: &'a State,
     sectors: BTreeSet<SectorId>,
+    targets: BTreeSet<TargetId>,
     /// Whether each layer that was tried lies in them. Checkpoints share most of their layers.
     tried: BTreeMap<LayerId, bool>,
 }
 
 impl<'a> Within<'a> {
     pub fn new(state: &'a State, sectors: BTreeSet<SectorId>) -> Self {
-        Self { state, sectors, tried: BTreeMap::new() }
+        Self { state, sectors, targets: BTreeSet::new(), tried: BTreeMap::new() }
     }
 
     pub fn target(state: &'a State, target: TargetId) -> Self {
-        Self::new(state, state.sectors_on(|t| t == target))
+        Self::on(state, |id| id == target)
+    }
+
+    pub fn on(state: &'a State, is_meant: impl Fn(TargetId) -> bool) -> Self {
+        let targets = state.targets.keys().copied().filter(|id| is_meant(*id)).collect();
+        Self { targets, ..Self::new(state, BTreeSet::new()) }
     }
 
     /// The sectors that a chain needs besides these.
     pub fn lacks(&self, chain: &[LayerId]) -> BTreeSet<SectorId> {
-        &self.state.needed_by(chain).0 - &self.sectors
+        let is_there = |c: &Copy| c.is_stored() && self.targets.contains(&c.target);
+        let mut needed = self.state.needed_by(chain).0;
+        needed.retain(|id| !self.sectors.contains(id) && !self.state.copies.of(*id).any(is_there));
+        needed
     }
 
     pub fn holds(&mut self, chain: &[LayerId]) -> bool {
-        let is_whole = |l: &LayerId| self.state.needed_by([l]).0.is_subset(&self.sectors);
-        chain.iter().all(|l| *self.tried.entry(*l).or_insert_with(|| is_whole(l)))
+        for layer in chain {
+            let is_whole = self.tried.get(layer).copied().unwrap_or_else(|| self.lacks(&[*layer]).is_empty());
+            self.tried.insert(*layer, is_whole);
+            if !is_whole {
+                return false;
+            }
+        }
+        true
     }
 
     /// The last of these checkpoints in which a source is whole.
@@ -164,7 +179,7 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
     let mut kept = state.complete();
     kept.retain(|c| c.forgotten.is_none());
     let current = state.up_to_date();
-    let mut at_hand = Within::new(state, state.sectors_on(|t| current.contains(&t)));
+    let mut at_hand = Within::on(state, |t| current.contains(&t));
     let mut out = BTreeSet::new();
     for target in state.targets.values().filter(|t| !t.leaving && has_head(state, t) && state.targets.len() > 1) {
         let mut within = Within::target(state, target.id);

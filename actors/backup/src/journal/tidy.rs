@@ -41,7 +41,7 @@ enum Need {
 
 /// Tells for each moment of a journal whether it is still needed.
 fn needs<'s>(state: &'s State, timeline: &Timeline) -> impl Fn(SourceId, &Moment) -> Need + use<'s> {
-    let mut folded = state.folded();
+    let mut folded = BTreeMap::clone(&state.folded());
     let (superseded, others): (Vec<_>, Vec<_>) = timeline.runs.iter().partition(|run| timeline.is_superseded(run));
     folded.extend(superseded.iter().map(|run| (run.whole.run, run.whole.next)));
     let foldable = others.iter().filter(|run| state.sources.contains_key(&run.source)).flat_map(|run| &run.unfolded);

@@ -17,12 +17,12 @@ pub fn lacking(state: &State, alone: &Alone<'_>) -> Vec<String> {
 /// Names the swapped disks that each of these checkpoints needs, besides the targets that stay.
 pub fn disks_needed(state: &State, checkpoints: &[&Checkpoint]) -> Vec<Option<String>> {
     let stays = |id| state.targets.get(&id).is_some_and(|t| !t.is_swapped());
-    let with = |disk: &Target| Within::new(state, state.sectors_on(|id| id == disk.id || stays(id)));
+    let with = |disk: &Target| Within::on(state, |id| id == disk.id || stays(id));
     let mut disks: Vec<_> = state.targets.values().filter(|t| t.is_swapped()).map(|t| (&*t.name, with(t))).collect();
     if disks.is_empty() {
         return vec![None; checkpoints.len()];
     }
-    let mut steady = Within::new(state, state.sectors_on(stays));
+    let mut steady = Within::on(state, stays);
     let needs = |c: &&Checkpoint| {
         let layers: Vec<_> = c.tasks.iter().flat_map(|t| &t.layers).copied().collect();
         if steady.holds(&layers) {
