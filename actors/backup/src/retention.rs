@@ -264,6 +264,7 @@ pub fn kept_by_former(state: &State) -> Vec<CheckpointId> {
 
 /// Those of these forgotten checkpoints that the rules would keep if they were taken back.
 pub fn would_keep(state: &State, rules: &Rules, ids: &[CheckpointId]) -> Vec<CheckpointId> {
+    let ids = BTreeSet::from_iter(ids.iter().copied());
     let mut back = state.clone();
     back.checkpoints.values_mut().filter(|c| ids.contains(&c.id)).for_each(|c| c.forgotten = None);
     let kept = judge(&back, rules, &TimeZone::system()).into_iter().rev().filter(|j| !j.reasons.is_empty());
@@ -284,7 +285,6 @@ pub struct Unkept {
 pub fn unkept(state: &State) -> Unkept {
     let mut due = due(state);
     due.reverse();
-    due.truncate(FORGET_MAX);
     let hold = |ids: &[CheckpointId]| if ids.is_empty() { None } else { held_back(state, ids) };
     match hold(&due) {
         None => Unkept { goes: due, waits: None },
@@ -319,9 +319,14 @@ pub struct Applied {
 /// Forgets the checkpoints that the zone's rules no longer keep.
 pub fn apply(authority: &dyn Authority) -> Result<Applied, ZoneError> {
     let checkpoints = unkept(&authority.view()).goes;
-    let count = checkpoints.len();
-    let done = count > 0 && authority.offer(Command::Forget { checkpoints, now: false, owner: None })?;
-    Ok(Applied { forgotten: if done { count } else { 0 } })
+    let mut forgotten = 0;
+    for batch in checkpoints.chunks(FORGET_MAX) {
+        if !authority.offer(Command::Forget { checkpoints: batch.to_vec(), now: false, owner: None })? {
+            break;
+        }
+        forgotten += batch.len();
+    }
+    Ok(Applied { forgotten })
 }
 
 #[cfg(test)]

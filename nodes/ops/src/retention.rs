@@ -4,11 +4,14 @@ mod forget;
 pub mod former;
 pub mod freed;
 mod halves;
+mod numbers;
 mod owner;
 pub mod prune;
 pub mod room;
 mod rules;
 mod tags;
+
+use std::collections::BTreeSet;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -19,7 +22,8 @@ use crate::Context;
 use crate::errors::Failure;
 use crate::notices::changes::{self, ChangeKind};
 pub use forget::{Forget, Plan, Selection, forget, plan, undelete};
-pub use owner::{Unlock, owner_word};
+pub use numbers::{find, numbers};
+pub use owner::{Unlock, excuse, owner_word};
 pub use rules::{SetRetention, set};
 pub use tags::{Tags, check_tags, tag, tag_as_owner};
 
@@ -54,14 +58,9 @@ pub fn records<'a>(state: &'a State, ids: &'a [CheckpointId]) -> impl Iterator<I
     ids.iter().filter_map(|id| state.checkpoints.get(id))
 }
 
-/// The numbers of checkpoints, as they are typed in a command.
-pub fn numbers(state: &State, ids: &[CheckpointId]) -> String {
-    records(state, ids).map(|c| c.seq.to_string()).collect::<Vec<_>>().join(" ")
-}
-
 /// Forgotten checkpoints that can still be taken back, oldest first.
 fn in_grace(state: &State) -> Vec<CheckpointId> {
-    let over = over(state);
+    let over = BTreeSet::from_iter(over(state));
     let all = state.complete().into_iter();
     all.filter(|c| c.forgotten.is_some() && !over.contains(&c.id)).map(|c| c.id).collect()
 }

@@ -58,6 +58,11 @@ pub enum NodeCommand {
         #[arg(long)]
         undo: bool,
     },
+    /// Let old backups be deleted while a device is away. It counts again as soon as it is back. Needs the passphrase
+    Excuse {
+        /// Name or id of the device
+        node: String,
+    },
     /// Mark a device as broken. The zone no longer waits for it. Use this if it will not come back soon
     MarkFaulty {
         /// Name or id of the device

@@ -8,7 +8,7 @@ use zoneward_backup::retention::{Judged, UNDELETED};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::retention as operations;
-use zoneward_ops::retention::{Forget, Plan, Selection, Unlock, numbers, records};
+use zoneward_ops::retention::{Forget, Plan, Selection, Unlock, find, numbers, records};
 use zoneward_ops::units::{local_time, plural, span};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::owner::OwnerKeys;
@@ -23,24 +23,13 @@ pub(super) use tags::add_tags;
 pub use tags::tag;
 
 /// Asks for the owner's passphrase when an operation needs it.
-fn owner_keys(g: &Global) -> impl Fn(&Zone) -> Result<OwnerKeys, Failure> {
+pub(super) fn owner_keys(g: &Global) -> impl Fn(&Zone) -> Result<OwnerKeys, Failure> {
     |zone| Ok(unlock(g, zone)?.keys)
 }
 
 /// Whether [`owner_keys`] would ask no question.
 fn is_at_hand(g: &Global) -> bool {
     crate::passphrase::is_given(g.passphrase_file.as_deref(), super::keys::VARIABLE)
-}
-
-fn find(state: &State, names: &[String]) -> Result<Vec<CheckpointId>, Failure> {
-    let mut out = Vec::new();
-    for name in names {
-        let id = state.find_checkpoint(name)?.id;
-        if !out.contains(&id) {
-            out.push(id);
-        }
-    }
-    Ok(out)
 }
 
 /// A checkpoint as one line.

@@ -40,6 +40,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
         NodeCommand::Ls => ls(g, out),
         NodeCommand::Invite(a) => invite::invite(g, out, &a, &mut Comparison::new(out, &a)).map(|()| 0),
         NodeCommand::Confirm => confirm::confirm(g, out),
+        NodeCommand::Excuse { node } => excuse(g, out, &node),
         NodeCommand::Rename { node, name } => {
             set(g, out, &node, Some(name.clone()), None, &format!("it is called {name} now"))
         }
@@ -101,6 +102,15 @@ fn change(
     let request = request(node_by_name(zone.state(), node)?);
     operate(g, &mut zone, |cx| nodes::change(cx, request))?;
     out.say(said);
+    show(out, &zone, serving(g).and_then(|c| c.status().ok()).as_ref());
+    Ok(0)
+}
+
+fn excuse(g: &Global, out: Out, node: &str) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    let node = node_by_name(zone.state(), node)?;
+    operate(g, &mut zone, |cx| zoneward_ops::retention::excuse(cx, node, &super::forget::owner_keys(g)))?;
+    out.say("rules and graces go on without it, until it is back");
     show(out, &zone, serving(g).and_then(|c| c.status().ok()).as_ref());
     Ok(0)
 }

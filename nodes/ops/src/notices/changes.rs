@@ -161,7 +161,7 @@ pub(crate) fn enter(
     }
     if kind == ChangeKind::Forgotten {
         // `undelete` refuses a backup that is back, or gone.
-        names.retain(|seq| state.checkpoints.values().any(|c| c.forgotten.is_some() && seq.parse() == Ok(c.seq)));
+        names.retain(|seq| seq.parse().is_ok_and(|seq| state.checkpoints.of(seq).any(|c| c.forgotten.is_some())));
     }
     for name in new {
         if names.len() <= NUMBERS_MAX && !names.contains(&name) {

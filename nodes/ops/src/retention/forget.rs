@@ -1,14 +1,17 @@
 //! Chooses checkpoints to forget, forgets them, and takes that back.
 
+use std::collections::BTreeSet;
+
 use jiff::tz::TimeZone;
 use zoneward_backup::retention::{FORMER, Judged, UNDELETED, judge, kept_by_former, own_rules, would_keep};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::Act;
 use zoneward_consensus::retention_rules::{Rules, held_back};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
-use super::owner::{Unlock, ask_owner};
+use super::owner::{Unlock, owner_word};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
 use super::{as_conflict, credit_time, halves, in_grace, numbers, propose_in_order, records, tell};
 use crate::errors::{Failure, table};
@@ -58,7 +61,7 @@ pub fn plan(cx: &Context, selection: Selection, now: bool) -> Result<Outcome<Pla
 }
 
 fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>, Vec<Judged>), Failure> {
-    let by_former = if given.keep_something() { Vec::new() } else { kept_by_former(state) };
+    let by_former = if given.keep_something() { BTreeSet::new() } else { BTreeSet::from_iter(kept_by_former(state)) };
     let rules = Some(given).filter(Rules::keep_something).or_else(|| own_rules(state)).ok_or_else(|| {
         Failure::new(table::BAD_FORGET_RULES, "neither backups nor rules were given")
             .why("rules that keep nothing would forget everything")
@@ -71,7 +74,7 @@ fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>
     let mut ids: Vec<CheckpointId> = judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect();
     if now {
         let waiting = in_grace(state);
-        let kept = would_keep(state, &rules, &waiting);
+        let kept = BTreeSet::from_iter(would_keep(state, &rules, &waiting));
         ids.extend(waiting.into_iter().rev().filter(|id| !kept.contains(id)));
     }
     Ok((ids, judged))
@@ -122,15 +125,29 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
             .help("confirm with the owner's passphrase: add --owner")
             .for_owner(why, format!("zoneward forget {seqs} --apply --owner")));
     }
-    let act = Act::Forget { checkpoints: &checkpoints, now };
-    let owner = owner.map(|unlock| ask_owner(cx, unlock, act)).transpose()?;
-    let is_signed = owner.is_some();
+    let keys = owner.map(|unlock| cx.read_zone(unlock)).transpose()?;
     credit_time(cx)?;
-    cx.propose_if(seen, Command::Forget { checkpoints: checkpoints.clone(), now, owner })?;
-    if !is_signed {
-        tell(cx, ChangeKind::Forgotten, &checkpoints);
+    let mut state = cx.state();
+    for batch in batches(&checkpoints) {
+        // A signature counts once, so each batch is signed for the state that the last one left.
+        let act = Act::Forget { checkpoints: batch, now };
+        let owner = keys.as_ref().map(|keys| owner_word(keys, &state, act)).transpose()?;
+        state = cx.propose_if(seen, Command::Forget { checkpoints: batch.to_vec(), now, owner })?;
+        if keys.is_none() {
+            tell(cx, ChangeKind::Forgotten, batch);
+        }
     }
     Ok(Outcome::new(()))
+}
+
+/// Splits a list that is too long for one command. The state keeps the last signed batch, so that one is short.
+fn batches(ids: &[CheckpointId]) -> Vec<&[CheckpointId]> {
+    match ids.split_last() {
+        Some((last, rest)) if ids.len() > FORGET_MAX => {
+            rest.chunks(FORGET_MAX).chain([std::slice::from_ref(last)]).collect()
+        }
+        _ => vec![ids],
+    }
 }
 
 /// Takes forgotten checkpoints back. Returns those that got a tag, because the zone's rules would forget them again.
@@ -145,12 +162,27 @@ pub fn undelete(
         return Err(as_conflict(Failure::new(table::NOT_FORGOTTEN, what)).help(LIST_FORGOTTEN));
     }
     let safe = own_rules(&state).map_or_else(|| ids.to_vec(), |rules| would_keep(&state, &rules, ids));
+    let safe = BTreeSet::from_iter(safe);
     let tagged: Vec<CheckpointId> = ids.iter().copied().filter(|id| !safe.contains(id)).collect();
     let mut commands = Vec::new();
     for c in records(&state, &tagged) {
         commands.push(tags_command(c, c.tags.iter().cloned().chain([UNDELETED.to_owned()]).collect())?);
     }
-    commands.push(Command::Remember { checkpoints: ids.to_vec() });
+    commands.extend(ids.chunks(FORGET_MAX).map(|batch| Command::Remember { checkpoints: batch.to_vec() }));
     propose_in_order(cx, seen, commands)?;
     Ok(Outcome::new(tagged))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_checkpoint_is_in_one_batch_that_fits_a_command() {
+        for (count, lens) in [(10_000, vec![10_000]), (10_001, vec![10_000, 1]), (12_000, vec![10_000, 1_999, 1])] {
+            let ids = Vec::from_iter((0..count).map(|n: u128| CheckpointId(n.to_le_bytes())));
+            assert_eq!(Vec::from_iter(batches(&ids).iter().map(|batch| batch.len())), lens);
+            assert_eq!(batches(&ids).concat(), ids);
+        }
+    }
 }

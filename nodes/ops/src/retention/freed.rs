@@ -1,6 +1,6 @@
 //! The room on the targets that a prune frees once checkpoints are forgotten and their grace is over.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use zoneward_backup::repack::{MAX_WASTE, Outlook, outlook_without};
 use zoneward_consensus::model::State;
@@ -35,6 +35,7 @@ impl Room {
 /// The stored bytes of the sectors that only these checkpoints need. This takes no catalog.
 fn of_whole_sectors(state: &State, ids: &[CheckpointId]) -> u64 {
     let goes = needed(state, ids.iter().filter_map(|id| state.checkpoints.get(id)));
+    let ids = BTreeSet::from_iter(ids);
     let stays = needed(state, state.checkpoints.values().filter(|c| !ids.contains(&c.id)));
     let is_freed = |sector| !stays.unknown && goes.sectors.contains(sector) && !stays.sectors.contains(sector);
     state.copies.values().filter(|c| c.is_stored() && is_freed(&c.sector)).map(|c| c.stored_len).sum()

@@ -1,6 +1,6 @@
 //! The choice of `forget --older-half`. It has to free room today, so moments keep no backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use zoneward_backup::retention::{Judged, judge, own_rules};
@@ -28,7 +28,7 @@ pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<Judged>) 
     let judged = halves.judge(zone.state().clone());
     let mut ids = unkept(&judged);
     if now {
-        let waiting = in_grace(zone.state());
+        let waiting = BTreeSet::from_iter(in_grace(zone.state()));
         let mut back = zone.state().clone();
         back.checkpoints.values_mut().filter(|c| waiting.contains(&c.id)).for_each(|c| c.forgotten = None);
         ids.extend(unkept(&halves.judge(back)).into_iter().filter(|id| waiting.contains(id)));
@@ -60,8 +60,12 @@ impl Halves {
             counts.max().unwrap_or(0) / 2
         };
         let mut tags = own_rules(state).map(|rules| rules.tags).unwrap_or_default();
-        let is_rare = |tag: &&String| 2 * all.iter().filter(|c| c.tags.contains(*tag)).count() <= all.len();
-        tags.extend(all.iter().flat_map(|c| &c.tags).filter(is_rare).filter(|t| !t.starts_with("zoneward-")).cloned());
+        let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+        for tag in all.iter().flat_map(|c| &c.tags) {
+            *counts.entry(tag).or_default() += 1;
+        }
+        counts.retain(|tag, count| 2 * *count <= all.len() && !tag.starts_with("zoneward-"));
+        tags.extend(counts.into_keys().cloned());
         Self { backups: half(false), folds: half(true), tags, under_absent: under_absent(zone) }
     }
 

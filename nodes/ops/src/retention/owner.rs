@@ -2,15 +2,18 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::credit;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::{Act, OwnerWord, message};
 use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 
-use crate::Context;
 use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
 
 /// How long a word of the owner is valid, ms: long enough for one command.
 const WORD_MS: u64 = 600_000;
@@ -20,6 +23,23 @@ pub type Unlock<'a> = &'a dyn Fn(&Zone) -> Result<OwnerKeys, Failure>;
 
 pub(super) fn ask_owner(cx: &Context, unlock: Unlock<'_>, act: Act<'_>) -> Result<OwnerWord, Failure> {
     cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), act))
+}
+
+/// Lets graces and rules go on without a device, until it is back.
+pub fn excuse(cx: &Context, node: NodeId, unlock: Unlock<'_>) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    if node == cx.me() {
+        return Err(Failure::new(table::CHANGE_REFUSED, "this device is not away"));
+    }
+    if state.feature_level() < credit::LEVEL {
+        let name = crate::errors::typed(&crate::troubles::device_name(&state, node)).to_string();
+        return Err(Failure::new(table::CHANGE_REFUSED, "only a zone of feature level 5 can excuse a device")
+            .help(format!("put it on standby until it is back: zoneward node standby {name}")));
+    }
+    if state.nodes.get(&node).is_some_and(|record| record.counts_time()) {
+        cx.propose(Command::Excuse { node, owner: ask_owner(cx, unlock, Act::Excuse { node })? })?;
+    }
+    Ok(Outcome::new(()))
 }
 
 /// The keys by a passphrase that is at hand. A wrong one only adds a warning: the change needs none.

@@ -1,0 +1,67 @@
+//! Lists of checkpoints on a command line. Thousands of numbers do not fit there, so `7..900` stands for a range.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::model::{NoSuchCheckpoint, State};
+use zoneward_sectors::ids::CheckpointId;
+
+use super::records;
+
+/// A longer list is written with ranges.
+const PLAIN_MAX: usize = 100;
+
+/// The numbers of checkpoints, as they are typed in a command.
+pub fn numbers(state: &State, ids: &[CheckpointId]) -> String {
+    if ids.len() <= PLAIN_MAX {
+        return Vec::from_iter(records(state, ids).map(|c| c.seq.to_string())).join(" ");
+    }
+    let ids = BTreeSet::from_iter(ids);
+    let mut words = Vec::new();
+    for run in state.complete().split(|c| !ids.contains(&c.id)) {
+        match run {
+            [] => {}
+            [only] => words.push(only.seq.to_string()),
+            [first, .., last] => words.push(format!("{}..{}", first.seq, last.seq)),
+        }
+    }
+    words.join(" ")
+}
+
+/// The checkpoints that these words name, each once. Both ends of a range must exist.
+pub fn find(state: &State, words: &[String]) -> Result<Vec<CheckpointId>, NoSuchCheckpoint> {
+    let mut ids = Vec::new();
+    for word in words {
+        let Some((first, last)) = word.split_once("..") else {
+            ids.push(state.find_checkpoint(word)?.id);
+            continue;
+        };
+        let range = state.find_checkpoint(first)?.seq..=state.find_checkpoint(last)?.seq;
+        if range.is_empty() {
+            return Err(NoSuchCheckpoint::Unknown(word.clone()));
+        }
+        ids.extend(range.flat_map(|seq| state.checkpoints.of(seq)).map(|c| c.id));
+    }
+    let mut seen = BTreeSet::new();
+    ids.retain(|id| seen.insert(*id));
+    Ok(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::troubles::fixtures::add_checkpoint;
+
+    #[test]
+    fn a_long_list_is_written_with_ranges_that_name_the_same_checkpoints() {
+        let mut state = State::default();
+        let mut ids = Vec::from_iter((0..200).map(|_| add_checkpoint(&mut state, 0).id));
+        state.checkpoints.remove(&ids.remove(149));
+        ids.remove(1);
+        assert_eq!(numbers(&state, &ids[..3]), "1 3 4");
+        assert_eq!(numbers(&state, &ids), "1 3..200");
+        assert_eq!(find(&state, &["1", "3..200", "7"].map(String::from)), Ok(ids));
+        for wrong in ["5..3", "..3", "3..", "3..201", "1..2..3"] {
+            assert!(find(&state, &[wrong.to_owned()]).is_err(), "{wrong}");
+        }
+    }
+}
