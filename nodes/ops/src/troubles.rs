@@ -18,6 +18,7 @@ mod rules;
 mod store;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 mod view;
 
 use std::cmp::Reverse;

@@ -67,6 +67,8 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             || matches!(kind, Kind::SourceUnfed { .. } | Kind::UpgradeReady { .. } | Kind::BackupsPushedOut { .. })
             || matches!(kind, Kind::SourcePolled { .. } | Kind::ChangesMissed { .. } | Kind::FilesLate { .. })
             || matches!(kind, Kind::DrillNotRun { .. } | Kind::NotBack { .. } | Kind::TargetMended { .. })
+            || matches!(kind, Kind::DeletingWaits { .. } | Kind::StateLarge { .. })
+            || matches!(kind, Kind::HandoversMany {} | Kind::TokenExpires { .. })
             || matches!(kind.area(), Area::Notices | Area::Store)
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()

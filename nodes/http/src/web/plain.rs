@@ -93,6 +93,15 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         Kind::TargetExpires { .. } => {
             say!(v, "{name} takes backups only for a limited time", "{name} 只在有限的期限内接收备份")
         }
+        Kind::DeletingWaits { device, .. } => {
+            let what =
+                say!(v, "old backups are not deleted while {device} is off", "{device} 关机期间，旧备份不会被删除");
+            return (what, Some(say!(v, "switch it on", "请把它开机")));
+        }
+        Kind::StateLarge { .. } => say!(v, "there are too many old backups", "旧备份太多了"),
+        Kind::TokenExpires { label, .. } => {
+            say!(v, "the access of the program {label} runs out", "程序 {label} 的访问权限到期")
+        }
         Kind::PruneDue { .. } => say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放"),
         Kind::UpgradeReady { .. } => {
             say!(v, "the features of the new release can be switched on", "可以启用新版本的功能")
@@ -108,6 +117,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         Kind::RosterMissing {}
         | Kind::RemovalUnconfirmed { .. }
         | Kind::WipeUnconfirmed { .. }
+        | Kind::HandoversMany {}
         | Kind::VotersUnconfirmed {} => {
             say!(v, "the list of computers waits for the owner's approval", "电脑名单正在等待所有者确认")
         }

@@ -56,6 +56,8 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
 
         Level(Cause::SameDisk { .. } | Cause::DiskUnknown { .. } | Cause::LoginUnprinted { .. })
         | Kind::KitInHome { .. }
+        | Kind::DeletingWaits { .. }
+        | Kind::HandoversMany {}
         | Kind::KitOutdated {}
         | Kind::TargetServerOlder {} => (2 * DAY_MS, Monthly),
         // The list has waited two days already.

@@ -130,6 +130,7 @@ fn asks(sight: Sight<'_>, trouble: &Trouble) -> bool {
         Kind::TargetFull { .. }
         | Kind::SourceLate { .. }
         | Kind::BacklogGrows { .. }
+        | Kind::DeletingWaits { .. }
         | Kind::PruneDue { .. }
         | Kind::UpgradeReady { .. } => true,
         _ => trouble.severity > Severity::Info,

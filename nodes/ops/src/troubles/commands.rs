@@ -1,6 +1,9 @@
 //! The commands that mend a trouble, or that show more where no command can mend it.
 
 use zoneward_consensus::alarms::THAT_WAS_ME;
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::limits::TOKEN_MS_MAX;
+use zoneward_consensus::model::Scope;
 use zoneward_restore::rollback::Phase;
 
 use super::{Kind, Trouble};
@@ -38,6 +41,18 @@ impl Trouble {
                 format!("zoneward undelete {}", Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" "))
             }
             Kind::PatchesOff { .. } | Kind::UpgradeReady { .. } => "zoneward zone upgrade".into(),
+            Kind::DeletingWaits { device, can_excuse: true } => format!("zoneward node excuse {}", typed(device)),
+            Kind::DeletingWaits { device, .. } => format!("zoneward node standby {}", typed(device)),
+            Kind::StateLarge { .. } => format!("{FORGET_NOW} && {}", prune_command(true)),
+            Kind::TokenExpires { id, label, scopes, life_days, .. } => {
+                let known = Scope::ALL.into_iter().filter(|scope| scopes.iter().any(|name| name == scope.name()));
+                let scopes = String::from_iter(known.flat_map(|scope| [" --scope ", scope.name()]));
+                let days = (*life_days).clamp(1, TOKEN_MS_MAX / DAY_MS);
+                return vec![
+                    format!("zoneward token create --label={}{scopes} --days {days}", typed(label)),
+                    format!("zoneward token revoke {}", typed(id)),
+                ];
+            }
             Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             Kind::TargetFails { has_credentials: true, .. } => {
                 return vec![
@@ -61,6 +76,7 @@ impl Trouble {
             Kind::RosterMissing {}
             | Kind::RemovalUnconfirmed { .. }
             | Kind::WipeUnconfirmed { .. }
+            | Kind::HandoversMany {}
             | Kind::VotersUnconfirmed {} => "zoneward node confirm".into(),
             Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => "zoneward rollback --apply".into(),
             Kind::Rollback { phase: Phase::Undoing, .. } => "zoneward rollback --undo".into(),

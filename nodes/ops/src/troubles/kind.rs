@@ -76,6 +76,10 @@ kinds! {
     NoRoom { checkpoint: u64 } = "no-room", Warning, Zone;
     RulesWait { checkpoints: u64, unchecked: bool } = "rules-wait", Warning, Zone;
     BackupsPushedOut { checkpoints: Vec<u64> } = "backups-pushed-out", Warning, Zone;
+    DeletingWaits { device: String, can_excuse: bool } = "deleting-waits", Warning, Zone;
+    StateLarge { bytes: u64, limit: u64 } = "state-large", Warning, Zone;
+    HandoversMany {} = "handovers-many", Warning, Devices;
+    TokenExpires { id: String, label: String, scopes: Vec<String>, life_days: u64, until_ms: u64 } = "token-expires", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;

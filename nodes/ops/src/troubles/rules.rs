@@ -75,6 +75,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     let count = Count::of(sight.state, sight.reports, sight.now_ms);
     all.extend(super::of_store(sight.state, sight.reports, &count, sight.now_ms));
     sight.of_retention(&mut all);
+    sight.of_upkeep(&mut all);
     let grows = |(bytes, before)| Trouble::new(Kind::BacklogGrows { bytes, before }, Subject::Zone);
     all.extend(sight.here.notes.growing_backlog(sight.now_ms).map(grows));
     all.extend(sight.of_secret());

@@ -82,6 +82,22 @@ pub fn text(t: &Trouble) -> String {
             "a backup stored {} for changes in large files: after an upgrade of the zone, only their changed blocks are stored",
             bytes(*len)
         ),
+        Kind::DeletingWaits { device, can_excuse } => format!(
+            "rules and graces wait for {device} since {}, so old backups stay: switch it on, or {}",
+            day(since_ms),
+            if *can_excuse { "go on without it" } else { "put it on standby, which may end running graces at once" }
+        ),
+        Kind::StateLarge { bytes: len, limit } => format!(
+            "the zone's own records take {}, and at {} no backup can finish: delete old backups for good",
+            bytes(*len),
+            bytes(*limit)
+        ),
+        Kind::HandoversMany {} => {
+            "votes have moved between devices so often that the owner must sign again: zoneward node confirm".into()
+        }
+        Kind::TokenExpires { label, until_ms, .. } => {
+            format!("the token {label} is valid only until {}: give its program a new one, or revoke it", day(*until_ms))
+        }
         Kind::PruneDue { bytes: len, of, .. } => {
             format!("a prune is due: about {} of {} belong to forgotten backups", bytes(*len), bytes(*of))
         }

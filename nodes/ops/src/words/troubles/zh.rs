@@ -67,6 +67,21 @@ pub fn text(t: &Trouble) -> String {
         Kind::PatchesOff { bytes: len } => {
             format!("一次备份为大文件的改动存储了 {}：升级区域后，只存储改动过的块", bytes(*len))
         }
+        Kind::DeletingWaits { device, can_excuse } => format!(
+            "保留规则和宽限期从 {since} 起一直在等 {device}，旧备份因此不会删除：请把它开机，或者{}",
+            if *can_excuse {
+                "不再等它"
+            } else {
+                "把它设为备用，这可能立即结束正在进行的宽限期"
+            }
+        ),
+        Kind::StateLarge { bytes: len, limit } => {
+            format!("区域自身的记录已有 {}，达到 {} 后备份将无法完成：请永久删除旧备份", bytes(*len), bytes(*limit))
+        }
+        Kind::HandoversMany {} => "投票权在设备之间转移的次数太多，所有者需要重新签名：zoneward node confirm".into(),
+        Kind::TokenExpires { label, until_ms, .. } => {
+            format!("令牌 {label} 的有效期只到 {}：请给使用它的程序换一个新令牌，或者吊销它", day(*until_ms))
+        }
         Kind::PruneDue { bytes: len, of, .. } => {
             format!("该清理空间了：{} 中约有 {} 属于已遗忘的备份", bytes(*of), bytes(*len))
         }
