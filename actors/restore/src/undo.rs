@@ -78,7 +78,9 @@ fn first_seq(state: &State, source: &Source) -> u64 {
 
 impl Undo {
     pub fn examine(own: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
-        let (zone, moments) = moment::open(own)?;
+        // An infected device is taken off the network, and its newest good versions may be in side backups.
+        let with_side = own.with_private(own.state().clone(), Default::default())?.with_side_backups()?;
+        let (zone, moments) = moment::open(&with_side)?;
         let state = zone.shared_state();
         let name = state.name_on(zone.node(), source);
         let backups = ruin::backups_since(&state, source, first_seq(&state, source));
@@ -101,7 +103,7 @@ impl Undo {
         let mut other_change = None;
         if let Some(alarm) = state.alarm_of(source.id).filter(|alarm| alarm.is_of_ruin()) {
             earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
-            gone = earlier::gone(&zone, &alarm, &backups, &found)?;
+            gone = earlier::gone(&zone, &alarm, &backups, place.as_deref(), &found)?;
             match changed::beside_ruin(&zone, &alarm, &found) {
                 Ok(change) => other_change = change,
                 Err(e) => found.doubts.push(chain(&e)),
@@ -136,6 +138,11 @@ impl Undo {
             Some(at_ms) => LastGood { seq: backup.seq, at_ms, is_moment: true },
             None => backup,
         }
+    }
+
+    /// Whether side backups were judged, which the zone does not know yet.
+    pub fn is_aside(&self) -> bool {
+        self.zone.is_aside()
     }
 
     pub fn bytes(&self) -> u64 {

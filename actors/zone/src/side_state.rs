@@ -65,14 +65,6 @@ pub fn read(home: &Home) -> Result<Option<State>, ZoneError> {
     }
 }
 
-/// The number of finished side backups in a home. A state that cannot be read is the trouble of the next backup.
-pub fn count(home: &Home) -> u64 {
-    read(home)
-        .ok()
-        .flatten()
-        .map_or(0, |private| private.side_backups().iter().filter(|c| c.is_complete()).count() as u64)
-}
-
 /// The private state, unless the zone's has moved on since that was made.
 pub fn current(home: &Home, zone: &State) -> Result<Option<State>, ZoneError> {
     Ok(read(home)?.filter(|private| continues(private, zone)))

@@ -257,3 +257,34 @@ fn a_source_of_one_file_is_judged_by_its_name() {
         assert_eq!(fs::read_to_string(b.path("thesis.pdf")).unwrap(), "%PDF-1.4 a thesis");
     }
 }
+
+#[ignore = "slow"]
+#[test]
+fn excluding_ruined_files_does_not_undo_them() {
+    let b = letters(&[], &[]);
+    ruin(&b, 0..9, "");
+    b.expect(0, &["backup"]);
+    b.expect(0, &["source", "set", "src", "--exclude", "?.txt"]);
+    assert!(!b.says(3, &["undo", "--apply"], "stay as they are: 9").contains("deleted"));
+}
+
+#[ignore = "slow"]
+#[test]
+fn a_backup_that_was_killed_raises_the_alarm_when_it_is_finished() {
+    let b = letters(&[], &[]);
+    ruin(&b, 0..9, "");
+    assert!(!b.command(&["backup"]).env("ZONEWARD_POINT", "finish-task:before:1").output().unwrap().status.success());
+    b.says(0, &["backup"], WARNING);
+}
+
+#[ignore = "slow"]
+#[test]
+fn the_list_of_kept_backups_names_the_suspect_ones() {
+    let b = letters(&[], &[]);
+    for numbers in [0..3, 3..9] {
+        ruin(&b, numbers, "");
+        b.expect(0, &["backup"]);
+    }
+    let said = b.expect(0, &["recover", "--kept", "--target", "first"]);
+    assert_eq!([1, 2, 3].map(|seq| said.contains(&format!("backup {seq} is later"))), [false, true, true], "{said}");
+}

@@ -72,6 +72,11 @@ pub(super) fn add_stored(
                 unjudged.remove(&file.good.path);
                 file.good_at.backup += stretch.start;
                 found.files.push(file);
+            } else if is_excluded(&file.good, folder, found)
+                && !known.contains(&file.good.path)
+                && unjudged.insert(file.good.path.clone())
+            {
+                found.unjudged.push(file.good.path);
             }
         }
         for (path, entry) in stored.folders {
@@ -80,6 +85,11 @@ pub(super) fn add_stored(
     }
     found.unjudged.retain(|path| unjudged.contains(path));
     Ok(())
+}
+
+/// Whether a file is on the disk, and the scan has left it out.
+fn is_excluded(file: &Entry, folder: Option<&Path>, found: &Ruin) -> bool {
+    !found.is_present(&file.path) && folder.is_some_and(|folder| OldName::of(folder, file) != OldName::Free)
 }
 
 fn is_unmended(file: &RuinedFile, folder: Option<&Path>, found: &Ruin) -> bool {
@@ -96,6 +106,7 @@ pub(super) fn gone(
     zone: &Zone,
     alarm: &Alarm,
     backups: &[StoredSource<'_>],
+    folder: Option<&Path>,
     found: &Ruin,
 ) -> Result<Vec<Vec<u8>>, ZoneError> {
     let good_seq = alarm.good.map_or(0, |good| good.seq);
@@ -104,7 +115,11 @@ pub(super) fn gone(
     let mut all = Vec::new();
     for entry in zone.catalogs(&zone.opener()).entries(&good.layers)? {
         let entry = entry.map_err(of_catalog)?;
-        if found.misses(&entry) && !coming.contains(&entry.path[..]) && all.len() < GONE_MAX {
+        if found.misses(&entry)
+            && !coming.contains(&entry.path[..])
+            && all.len() < GONE_MAX
+            && !is_excluded(&entry, folder, found)
+        {
             all.push(entry.path);
         }
     }

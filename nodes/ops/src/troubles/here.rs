@@ -48,6 +48,8 @@ pub struct Here {
     pub(super) refused_by: Vec<String>,
     /// The number of its side backups that it has not handed over.
     pub(super) side_backups: u64,
+    /// The open alarms of ruin, as its side backups have them.
+    pub(super) side_alarms: Vec<zoneward_consensus::alarms::Alarm>,
     /// The sources with large files that may change in place.
     pub(super) tracked: BTreeSet<SourceId>,
     /// The database servers that run on it.
@@ -140,6 +142,8 @@ impl Here {
         let failing = |book: &DeliveryState| {
             book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
         };
+        // A state that cannot be read is the trouble of the next backup.
+        let side = zoneward_zone::side_state::read(home).ok().flatten().unwrap_or_default();
         Self {
             is_guest: home.is_guest(),
             suspicions: suspicions(home.dir()),
@@ -150,7 +154,8 @@ impl Here {
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
             notes: Notes::read(home.dir()),
-            side_backups: zoneward_zone::side_state::count(home),
+            side_backups: side.side_backups().iter().filter(|c| c.is_complete()).count() as u64,
+            side_alarms: side.alarm_records().filter(|it| it.is_open() && it.is_of_ruin()).cloned().collect(),
             tracked: zoneward_backup::packing::patches::tracked(home),
             servers: discovery::servers(),
             cut_loads: unfinished::cut(home.dir()),

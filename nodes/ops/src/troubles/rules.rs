@@ -451,6 +451,16 @@ impl Sight<'_> {
         all.extend(signs().filter(|(_, s)| s.takes_turns).map(|(id, _)| doubled(id, false)));
         let backups = self.here.side_backups;
         all.extend((backups > 0).then(|| self.on_device(self.here.me, Kind::SideBackups { backups })));
+        for alarm in &self.here.side_alarms {
+            let is_known =
+                self.state.alarm_records().any(|it| it.source == alarm.source && it.since_ms == alarm.since_ms);
+            if !is_known {
+                let Evidence { files, of, .. } = alarm.evidence;
+                let before = alarm.good.map(|good| good.seq);
+                let kind = Kind::SuddenChange { checkpoint: alarm.seq, before, files, of, ruined: true };
+                all.push(self.on_source(alarm.source, kind).since(alarm.since_ms).part(alarm.seq));
+            }
+        }
     }
 
     fn of_roster(&self) -> Option<Trouble> {
