@@ -34,7 +34,7 @@ pub struct KeepArgs {
 
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// Backups to forget: numbers, ids or beginnings of ids [default: all that no rule keeps]
+    /// Backups to forget: numbers, ranges such as 7..90, ids or beginnings of ids [default: all that no rule keeps]
     #[arg(conflicts_with = "KeepArgs")]
     pub checkpoints: Vec<String>,
     #[command(flatten)]
@@ -56,7 +56,7 @@ pub struct ForgetArgs {
 
 #[derive(Debug, Args)]
 pub struct UndeleteArgs {
-    /// Backups to bring back: numbers, ids or beginnings of ids
+    /// Backups to bring back: numbers, ranges such as 7..90, ids or beginnings of ids
     #[arg(required = true)]
     pub checkpoints: Vec<String>,
 }

@@ -410,6 +410,13 @@ fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit
         return Ok(());
     }
     if let KeyCommand::Rotate { rsa_bits, .. } = command {
+        if rotations_left(&u.keys) == 0 {
+            return Err(Failure::new(table::KEY_NOT_MADE, "no new key could be made")
+                .why("the key file has no room for a further old key")
+                .help(
+                    "if the key is known to others, begin a new zone. For new words alone: zoneward key show-recovery",
+                ));
+        }
         let rotated = u.keys.rotate(rsa_size(rsa_bits));
         rotated.map_err(|e| Failure::new(table::KEY_NOT_MADE, "no new key could be made").why(e.to_string()))?;
     }
@@ -421,11 +428,21 @@ fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit
     if let KeyCommand::Rotate { .. } = command {
         let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
         out.say(format!("{old} stored copies still open with the old key; the new kit holds both"));
+        let left = rotations_left(&u.keys);
+        if left <= 3 {
+            out.warn(format!(
+                "rotations that this zone has left: {left}. New words alone need none: zoneward key show-recovery"
+            ));
+        }
     }
     if passphrase.is_none() {
         out.warn(NO_PASSPHRASE);
     }
     Ok(())
+}
+
+fn rotations_left(keys: &OwnerKeys) -> usize {
+    zoneward_sectors::owner::PREVIOUS_MAX.saturating_sub(keys.previous().count())
 }
 
 /// Writes a new key file, and the kit whose words open it. The kit is there first: words that nobody has seen must never
