@@ -12,7 +12,7 @@ use super::{
 };
 use crate::model::{Standing, State};
 
-pub fn level(state: &State, seen: &Seen, content: &Content, now_ms: u64) -> Level {
+pub fn level<'a>(state: &'a State, seen: &'a Seen, content: &'a Content<'a>, now_ms: u64) -> Level {
     let now = Now { state, seen, content, alive: alive(state, seen, now_ms), now_ms };
     let mut found = now.of_nodes();
     found.extend(now.of_targets());

@@ -17,7 +17,13 @@ use crate::limits::COPIES_MAX;
 use crate::model::{Node, RefusedSource, Source, Standing, State, Target, TaskState};
 
 /// Computes the level of these sources. `now_ms` must not be before the zone's own time.
-pub fn level(state: &State, seen: &Seen, content: &Content, sources: &[&Source], now_ms: u64) -> Level {
+pub fn level<'a>(
+    state: &'a State,
+    seen: &'a Seen,
+    content: &'a Content<'a>,
+    sources: &[&Source],
+    now_ms: u64,
+) -> Level {
     let world = World::of(state, seen, content, now_ms);
     let mut found = world.of_zone();
     let mut lost = 0;
