@@ -40,6 +40,7 @@ mod slow_disks;
 mod sources;
 mod states;
 mod steps;
+pub(crate) mod systems;
 #[cfg(test)]
 mod tests;
 mod troubles;
@@ -148,6 +149,11 @@ impl Plan {
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
         Self { seed, story, nodes: None, minutes, bug: None }
+    }
+
+    /// True if the zone rises to the level at which system data may be a difference.
+    fn has_differences(&self) -> bool {
+        self.story == Story::Faults && self.bug.is_none() && matches!(self.seed % 16, 2 | 8 | 10)
     }
 
     /// True if two nodes begin with the first release.
@@ -290,6 +296,7 @@ async fn run(plan: Plan) -> Report {
         return mirrors::run(plan).await;
     }
     let mut world = World::new(plan).await;
+    eyes::with(|e| e.systems.rises = plan.has_differences());
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
     let mut nights = nights::Nights::default();

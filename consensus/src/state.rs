@@ -48,6 +48,7 @@ pub mod secrets;
 pub mod side;
 pub mod sizes;
 pub mod stripes;
+pub mod system_data;
 pub mod table;
 pub mod terms;
 pub mod time;

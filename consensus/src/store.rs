@@ -4,7 +4,7 @@ mod backend;
 pub mod events;
 pub(crate) mod ledger;
 mod read_only;
-mod rows;
+pub(crate) mod rows;
 pub(crate) mod seal;
 mod seed;
 pub(crate) mod snapshot;

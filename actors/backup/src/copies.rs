@@ -24,3 +24,10 @@ pub const SAMPLES: u64 = 16;
 pub(crate) fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
     owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).ok()
 }
+
+/// Any number below `n`.
+pub(crate) fn any_of(n: u64) -> u64 {
+    let mut b = [0u8; 8];
+    zoneward_sectors::crypto::fill_random(&mut b);
+    u64::from_le_bytes(b) % n.max(1)
+}

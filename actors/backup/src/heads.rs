@@ -2,8 +2,10 @@
 
 pub mod adoption;
 pub mod alone;
+pub mod base;
 pub mod freshness;
 pub mod headchain;
 pub mod record;
 pub mod settings;
 pub mod system;
+mod system_tar;

@@ -17,10 +17,12 @@ use super::reach::Reach;
 use super::segments::Segments;
 use super::slots::Slots;
 use super::sources::Sources;
+use super::systems::Systems;
 use super::{logs, states};
 use crate::command::{Command, Entry};
 use crate::model::State;
 use crate::raft::{LogEntry, Reply};
+use crate::system_data::SystemForm;
 
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +77,7 @@ pub struct Eyes {
     sources: Sources,
     copies: Copies,
     pub reach: Reach,
+    pub systems: Systems,
     pub levels: Levels,
     replies: BTreeMap<u64, Reply>,
     /// Number of the next entry that no node has applied yet.
@@ -102,6 +105,7 @@ pub fn open() {
         sources: Sources::default(),
         copies: Copies,
         reach: Reach::default(),
+        systems: Systems::default(),
         levels: Levels::default(),
         replies: BTreeMap::new(),
         next: None,
@@ -203,6 +207,7 @@ fn kind(command: &Command) -> &'static str {
     match inner(command).1 {
         Command::Claim { .. } => "claims",
         Command::EndLease { .. } => "leases ended",
+        Command::OpenSector { form: Some(SystemForm::Difference { .. }), .. } => "differences begun",
         Command::SealSector { .. } => "sectors sealed",
         Command::StoreCopy { .. } => "copies stored",
         Command::Staged { .. } => "sectors staged",

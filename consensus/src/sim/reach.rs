@@ -11,7 +11,7 @@ use crate::retention_rules::{self, Needed};
 
 #[derive(Default)]
 pub struct Reach {
-    /// For each system sector: the sectors that its checkpoints needed.
+    /// For each system sector: its base, and the sectors that its checkpoints needed.
     told: BTreeMap<SectorId, BTreeSet<SectorId>>,
     /// The system sector of each head.
     heads: BTreeMap<u64, SectorId>,
@@ -24,7 +24,9 @@ impl Reach {
                 whole(e.state, found);
             }
             Command::OpenSector { sector, system: true, .. } => {
-                self.told.insert(*sector, complete(e.state).sectors);
+                let mut needed = complete(e.state).sectors;
+                needed.extend(e.state.sectors.get(sector).and_then(|system| system.base));
+                self.told.insert(*sector, needed);
             }
             Command::PublishHead { n, sector, .. } => drop(self.heads.insert(*n, *sector)),
             _ => {}

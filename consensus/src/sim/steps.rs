@@ -14,6 +14,7 @@ use crate::audits::{Audited, Found, reads_all};
 use crate::command::Command;
 use crate::model::{CheckpointKind, Copy, CopyState, Part, Rebased, State, TaskStats};
 use crate::plan::{Work, newest_system};
+use crate::system_data::{BASE_LEN_MIN, LEVEL, SystemForm};
 
 /// Sectors of one source in one checkpoint.
 const SLICES: u64 = 2;
@@ -111,15 +112,17 @@ impl Step<'_> {
         }
     }
 
-    /// Makes a sector with its first copy. `parts` is empty for system data.
+    /// Makes a sector with its first copy, on `first` or any target. `parts` is empty for system data.
     async fn sector(
         &self,
         open: Command,
         sector: SectorId,
+        first: Option<(TargetId, ZoneAlias)>,
         parts: Vec<(LayerId, Part)>,
         refs: BTreeMap<LayerId, BTreeSet<SectorId>>,
     ) -> Result<(), Lost> {
         let state = self.voice.state();
+        let is_base = matches!(open, Command::OpenSector { form: Some(SystemForm::Whole { .. }), .. });
         // Continues a sector that was already begun under this lease.
         let begun = state.sectors.values().find(|s| s.lease == Some(self.epoch) && !s.is_sealed()).map(|s| s.id);
         let begun = begun.and_then(|s| state.copies.values().find(|k| k.sector == s && k.state == CopyState::Open));
@@ -127,7 +130,7 @@ impl Step<'_> {
             Some(k) => (k.sector, k.id),
             None => {
                 self.say(open).await?;
-                let (target, alias) = self.target(&state)?;
+                let (target, alias) = first.map_or_else(|| self.target(&state), Ok)?;
                 (sector, self.open_copy(sector, target, alias).await?)
             }
         };
@@ -149,7 +152,7 @@ impl Step<'_> {
         let seal = Command::SealSector {
             sector,
             raw_id: raw,
-            raw_len: 900,
+            raw_len: if is_base { BASE_LEN_MIN } else { 900 },
             tar_len: 1000,
             index: (800, 100),
             seek_table: (850, 50),
@@ -190,7 +193,7 @@ impl Step<'_> {
             // Now and then, the layer names content that is stored already.
             let known = base.get(self.voice.net.roll(2 * base.len() as u64 + 1) as usize).copied();
             let refs = BTreeMap::from([(layer, known.into_iter().collect())]);
-            self.sector(open, sector, vec![(layer, part)], refs).await?;
+            self.sector(open, sector, None, vec![(layer, part)], refs).await?;
         }
         let stats = TaskStats { files: 7, bytes: 70, ..TaskStats::default() };
         let finish = Command::FinishTask { checkpoint, source, stats, warnings: vec![], ground: None, entries: 8 };
@@ -216,7 +219,7 @@ impl Step<'_> {
             rebased.push(Rebased { source, old, new: vec![layer] });
         }
         if !rebased.is_empty() {
-            self.sector(open_sector(sector, checkpoint, false, 2, 0), sector, parts, refs).await?;
+            self.sector(open_sector(sector, checkpoint, false, 2, 0), sector, None, parts, refs).await?;
             self.say(Command::Rebase { checkpoint, chains: rebased }).await?;
         }
         let (stats, warnings) = (TaskStats::default(), Vec::new());
@@ -248,7 +251,21 @@ impl Step<'_> {
 
     async fn system(&self, checkpoint: CheckpointId) -> Result<(), Lost> {
         let sector = SectorId(self.voice.fresh());
-        self.sector(open_sector(sector, checkpoint, true, 3, 50), sector, Vec::new(), BTreeMap::new()).await
+        let mut open = open_sector(sector, checkpoint, true, 3, 50);
+        let mut first = None;
+        if eyes::with(|e| e.systems.rises) == Some(true)
+            && let Command::OpenSector { form, .. } = &mut open
+        {
+            let upgrade = self.voice.state().upgrade(LEVEL);
+            if self.voice.state().feature_level() < LEVEL && self.voice.may_propose(&upgrade) {
+                let _ = self.voice.insist(&upgrade).await;
+            }
+            let state = self.voice.state();
+            let target = self.target(&state)?;
+            *form = eyes::with(|e| e.systems.write(&state, sector, target.0, &mut e.found)).flatten();
+            first = Some(target);
+        }
+        self.sector(open, sector, first, Vec::new(), BTreeMap::new()).await
     }
 
     async fn publish(&self, target: TargetId) -> Result<(), Lost> {
@@ -316,5 +333,6 @@ fn open_sector(sector: SectorId, checkpoint: CheckpointId, system: bool, copies:
         targets: Default::default(),
         min_priority,
         write_only: false,
+        form: None,
     }
 }

@@ -44,6 +44,7 @@ fn zones_keep_all_invariants_under_faults() {
         "checkpoints finished",
         "claims",
         "copies stored",
+        "differences begun",
         "heads published",
         "leases ended",
         "leftovers removed",

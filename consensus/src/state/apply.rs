@@ -37,6 +37,7 @@ use crate::command::Command;
 use crate::limits::{COPIES_MAX, NAME_LEN_MAX};
 use crate::model::{Pointer, State, Zone};
 use crate::reading::{ReadFault, ReadOptions};
+use crate::system_data::changes;
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +120,8 @@ pub enum Row {
     Policy,
     Token(TokenId),
     User(UserId),
+    Bases,
+    Changed(changes::Changed),
 }
 
 /// A state under change, with the list of records that were touched.
@@ -158,6 +161,9 @@ pub fn apply(state: &mut State, index: u64, time_ms: u64, node: NodeId, command:
     let now = time_ms.max(state.last_time_ms);
     let mut change = Change { state, rows: &mut rows, now, node, index, lease: None };
     let done = dispatch(&mut change, command);
+    if done.is_ok() {
+        changes::note(&mut change, command);
+    }
     // Only `Redate` sets the time back.
     let now = change.now;
     state.revision = index;

@@ -227,6 +227,9 @@ pub enum Command {
         /// The zone deletes the sector's keys once all copies are made.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         write_only: bool,
+        /// Only for system data.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        form: Option<crate::system_data::SystemForm>,
     },
     /// Records a copy's header and sealed key, before its first byte is written. A relayed copy has the header of the
     /// copy whose bytes it repeats, and no key.

@@ -240,6 +240,7 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         invites: BTreeMap::new(),
         // A token that was revoked after the export must not become valid again.
         tokens: BTreeMap::new(),
+        changes: Default::default(),
         revision: doc.revision,
         next_seq: doc.next_seq,
         last_time_ms: doc.last_time_ms,

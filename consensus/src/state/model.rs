@@ -21,6 +21,7 @@ use crate::reading::ReadOptions;
 use crate::reunion::Reunion;
 use crate::roster::Roster;
 use crate::side::Departure;
+use crate::system_data::changes::Changes;
 use crate::table::Table;
 use crate::terms::Terms;
 use crate::users::User;
@@ -69,6 +70,9 @@ pub struct State {
     pub next_seq: u64,
     /// Latest time that any command carried, in milliseconds since 1970.
     pub last_time_ms: u64,
+    /// The records that changed since the whole system sectors. Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "Changes::is_empty")]
+    pub changes: Changes,
     #[serde(skip)]
     pub derived: Derived,
 }

@@ -62,9 +62,8 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
         let bad = |c: &Copy| matches!(c.state, CopyState::Damaged | CopyState::Lost);
         s.system && s.is_sealed() && !replaced.contains(&s.id) && state.copies.of(s.id).any(bad)
     };
-    let mut systems: Vec<&RawSector> = state.sectors.unsettled().filter(hurt).collect();
-    systems.retain(|s| newest.is_none_or(|n| n.id != s.id));
-    systems.extend(newest);
+    let wanted = state.newest_systems();
+    let systems = state.sectors.unsettled().filter(|s| wanted.contains(&s.id) || hurt(s)).collect();
     copies(state, systems, &placed, &busy, &mut out);
     heads(state, newest, &placed, &mut out);
     unneeded(state, &placed, &mut shares, &mut out);
@@ -264,12 +263,20 @@ pub fn newest_system(state: &State) -> Option<&RawSector> {
 /// written one. Otherwise no head would ever be published.
 fn systems(state: &State, written: Option<&RawSector>, placed: &Placed<'_>, out: &mut Vec<Work>) {
     let Some(c) = state.newest().filter(|c| c.state == CheckpointState::Stored) else { return };
-    let speaks = |s: &RawSector| s.checkpoint == c.id;
-    if !written.is_some_and(speaks)
-        && written.is_none_or(|s| is_shown(state, s) || is_away(s, placed) || is_orphan(state))
-    {
+    let is_due = match written {
+        None => true,
+        Some(s) if has_lost_base(state, s, placed) => true,
+        Some(s) => s.checkpoint != c.id && (is_shown(state, s) || is_away(s, placed) || is_orphan(state)),
+    };
+    if is_due {
         out.push(Work::WriteSystem { checkpoint: c.id });
     }
+}
+
+/// True if a difference is at hand and its base is not, so that no target can show its head.
+fn has_lost_base(state: &State, system: &RawSector, placed: &Placed<'_>) -> bool {
+    let Some(base) = system.base else { return false };
+    !is_away(system, placed) && state.sectors.get(&base).is_none_or(|base| is_away(base, placed))
 }
 
 /// True if the head's checkpoint has left the state. Older system data must not take its place.
@@ -303,8 +310,7 @@ fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, out: &m
     let current = state.head.as_ref().filter(|h| h.sector == newest.id).map(|h| h.n);
     for t in &placed.targets {
         let up_to_date = current.is_some() && t.pointer.map(|p| p.n) == current;
-        let has_copy = state.copies.of(newest.id).any(|c| c.target == t.id && c.is_stored());
-        if !up_to_date && has_copy {
+        if !up_to_date && state.has_system(t.id, newest.id) {
             out.push(Work::Publish { target: t.id });
         }
     }

@@ -104,6 +104,7 @@ pub fn depart(zone: &State, me: NodeId) -> State {
         (z.feature_level, z.separate, z.parallel) = (z.feature_level.max(LEVEL), true, true);
         z.departure = Some(departure);
     }
+    state.changes = Default::default();
     state.checkpoints.retain(|_, c| c.is_complete());
     let needed = crate::retention_rules::needed(&state, state.checkpoints.values());
     state.layers.retain(|id, _| needed.layers.contains(id));

@@ -60,6 +60,18 @@ impl CopyStripes {
     }
 }
 
+/// A difference leaves out audits. So a state that was read from one skips the keys that they may have used.
+pub fn skip_unrecorded_keys(state: &mut crate::model::State) {
+    // Audits come a little earlier than their period.
+    let pause_ms = (u64::from(state.policy.audits.every_s) * 500).max(1);
+    for copy in state.copies.select_mut(|copy| copy.stripes.is_some()) {
+        let audits = state.last_time_ms.saturating_sub(copy.proved_ms()) / pause_ms;
+        if let Some(stripes) = &mut copy.stripes {
+            stripes.next = stripes.next.saturating_add(u16::try_from(audits).unwrap_or(u16::MAX).into());
+        }
+    }
+}
+
 /// Records new sets. A set that includes a used key is refused.
 pub(crate) fn set(c: &mut Change<'_>, sets: &[StripeSet]) -> Applied {
     for s in sets {
@@ -122,6 +134,15 @@ mod tests {
         all.extend(s::backup(1, crate::model::CheckpointKind::Incremental, 1, true));
         all.push(Command::StartNode { incarnation: 1, version: "1".into() });
         s::state_after(&all)
+    }
+
+    #[test]
+    fn keys_that_unrecorded_audits_may_have_used_are_skipped() {
+        let mut state = zone();
+        assert_eq!(say(&mut state, sets(0)), Outcome::Done);
+        state.last_time_ms += 3 * u64::from(state.policy.audits.every_s) * 1000;
+        skip_unrecorded_keys(&mut state);
+        assert_eq!(state.copies[&s::copy(1)].stripes.as_ref().unwrap().next, 6);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::model::{
     Checkpoint, CheckpointId, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, Target, Token,
 };
 use crate::state::compact::{self, ReadCheckpoints, WrittenTasks, compact};
+use crate::system_data::changes::Changed;
 use crate::table::Table;
 use crate::users::User;
 
@@ -31,6 +32,8 @@ pub fn key(row: &Row) -> String {
         Row::Policy => "policy".into(),
         Row::Token(id) => format!("token/{id}"),
         Row::User(id) => format!("user/{id}"),
+        Row::Bases => "bases".into(),
+        Row::Changed(record) => format!("changed/{record}"),
     }
 }
 
@@ -60,6 +63,8 @@ pub fn value_at_level(state: &State, row: &Row, level: u32) -> serde_json::Resul
         Row::Policy => json(Some(&state.policy)),
         Row::Token(id) => json(state.tokens.get(id)),
         Row::User(id) => json(state.users.get(id)),
+        Row::Bases => json(state.changes.bases.as_ref()),
+        Row::Changed(record) => json(state.changes.records.get(record)),
     }
 }
 
@@ -87,6 +92,10 @@ pub fn between(old: &State, new: &State) -> Vec<Row> {
     rows.extend(new.layers.changes_since(&old.layers).map(|(id, ..)| Row::Layer(id)));
     rows.extend(new.sectors.changes_since(&old.sectors).map(|(id, ..)| Row::Sector(id)));
     rows.extend(new.copies.changes_since(&old.copies).map(|(id, ..)| Row::Copy(id)));
+    rows.extend(new.changes.records.changes_since(&old.changes.records).map(|(record, ..)| Row::Changed(record)));
+    if old.changes.bases != new.changes.bases {
+        rows.push(Row::Bases);
+    }
     rows
 }
 
@@ -159,6 +168,14 @@ impl Loader {
                 (_, Some(record)) => self.checkpoints.push(record),
                 (id, None) => _ = state.checkpoints.remove(&id),
             },
+            "bases" => state.changes.bases = read(key, value)?,
+            "changed" => {
+                let record = Changed::try_from(key.trim_start_matches("changed/").to_owned())?;
+                match read(key, value)? {
+                    Some(revision) => state.changes.records.insert(record, revision),
+                    None => _ = state.changes.records.remove(&record),
+                }
+            }
             other => return Err(format!("records of the unknown kind {other:?}: was it written by a newer zoneward?")),
         }
         Ok(())

@@ -53,7 +53,7 @@ fn list(zone: &Zone, out: Out) -> Result<i32, Failure> {
         let copies: Vec<_> = zone.state().copies.of(s.id).filter(|c| !c.is_open()).collect();
         rows.push(serde_json::json!({
             "id": s.id, "raw_id": s.raw_id, "class_bytes": 1u64 << s.class_log2, "raw_bytes": s.raw_len, "tar_bytes": s.tar_len,
-            "system": s.system, "keyless": keyless.contains(&s.id), "checkpoint": s.checkpoint, "created": utc_time(s.created_ms), "copies_wanted": s.copies_wanted,
+            "system": s.system, "base": s.base, "keyless": keyless.contains(&s.id), "checkpoint": s.checkpoint, "created": utc_time(s.created_ms), "copies_wanted": s.copies_wanted,
             "copies": copies.iter().map(|c| serde_json::json!({
                 "id": c.id, "target": target(&c.target), "state": c.state, "bytes": c.stored_len,
                 "verified": c.verified_ms.map(utc_time), "audited": c.audited_ms.map(utc_time),

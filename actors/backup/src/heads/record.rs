@@ -14,6 +14,7 @@ use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, SectorId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::pax;
 use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
 use zoneward_sectors::sector_writer::{SectorFacts, SectorWriteError, SectorWriter};
 use zoneward_sectors::stream::RecordKeys;
@@ -24,7 +25,7 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::{OnTarget, to_io};
 use zoneward_zone::errors::ZoneError;
 
-use super::system::{add_member, class_for};
+use super::system::class_for;
 use crate::copies::new_copy::{TargetOut, mint_header};
 use crate::copies::unwrapped;
 
@@ -50,7 +51,7 @@ pub(crate) fn write(
     let record = Some(add_member(&mut tar, ".zoneward/side/state.json", &json));
     let (copy, sector, keys) = (CopyId::random(), SectorId::random(), zone.keys());
     let dek = keys.record_deks(copy).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
-    let header = mint_header(zone, (target.id(), copy), class_for(zone.state(), &tar), &dek);
+    let header = mint_header(zone, (target.id(), copy), class_for(zone.state(), tar.len() as u64), &dek);
     let (catalogs, above, accounts) = Default::default();
     let index = IndexJson { format: 1, sector, catalogs, system: None, record, above, accounts };
     let index = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
@@ -111,4 +112,13 @@ pub(crate) fn read(
     let file = Copy::new(copy, reader.trailer().sector, (id, alias), (STANDARD.encode(header.used()), header.hash()));
     let file = Copy { state: CopyState::Abandoned, stored_len, ..file };
     Ok(Some(Record { state, sealer, file }))
+}
+
+/// Adds a member and answers where its content lies.
+fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
+    pax::append_simple(tar, name, content.len() as u64);
+    let at = tar.len() as u64;
+    tar.extend_from_slice(content);
+    tar.resize(tar.len() + pax::padding(content.len() as u64), 0);
+    (at, content.len() as u64)
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::export::export_state;
 use zoneward_consensus::heads::{
     Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
 };
@@ -13,11 +12,11 @@ use zoneward_consensus::limits::HANDOVERS_MAX;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::{IndexJson, IndexSystem};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriter};
 use zoneward_sectors::stream::stored_id;
-use zoneward_sectors::{fsx, pax};
 use zoneward_targets::{ObjectName, TargetError};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::device_records::DeviceRecords;
@@ -28,9 +27,11 @@ use zoneward_zone::{Zone, at_once, sealed_key};
 
 use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
+use crate::heads::base::{self, IndexBase, SystemIndex};
 use crate::heads::freshness::{older_home, read_head, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
 use crate::heads::settings;
+use crate::heads::system_tar::{StateMember, TarStream};
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
@@ -45,25 +46,23 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
 pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target: TargetId) -> Result<(), ZoneError> {
     zoneward_zone::secrets::demand_newest(zone)?;
     dropped("note this device's settings", settings::note_own(zone));
-    let mut state = Vec::new();
-    export_state(zone.state(), &mut state).map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
-    if state.len() as u64 > zoneward_consensus::limits::EXPORT_LEN_MAX {
+    let state = zone.shared_state();
+    let member = StateMember { state: &state, difference: base::next_difference(zone, &state, target)? };
+    let state_len = member.count_bytes().map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
+    if state_len > zoneward_consensus::limits::EXPORT_LEN_MAX {
         return Err(ZoneError::Sector(
             "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups".into(),
         ));
     }
     let secret = zone.keys().secrets().to_json();
-    let mut tar = Vec::with_capacity(state.len() + 8192);
-    let state_at = add_member(&mut tar, ".zoneward/system/state.json", &state);
-    let secret_at = add_member(&mut tar, ".zoneward/system/zone-secret.json", &secret);
     // A file that cannot be read is a trouble of its own, and stops no backup.
     let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
     let records = DeviceRecords::read(zone.home.dir());
-    let held = settings::digest(zone.state(), &records, notices.as_deref().map(Vec::as_slice));
-    let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
-    let devices = Some(add_member(&mut tar, ".zoneward/system/devices.json", &records.to_json()));
+    let held = settings::digest(&state, &records, notices.as_deref().map(Vec::as_slice));
+    let devices = records.to_json();
     let sector = settings::stamped(zone, SectorId::random(), held);
-    let class_log2 = class_for(zone.state(), &tar);
+    let rest_len = secret.len() + devices.len() + notices.as_ref().map_or(0, |bytes| bytes.len());
+    let class_log2 = class_for(&state, state_len + rest_len as u64);
     let copies = zone.state().targets.len().clamp(1, 255) as u8;
     fsx::point("system:before");
     zone.propose(Command::OpenSector {
@@ -75,6 +74,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         targets: Default::default(),
         min_priority: SYSTEM_PRIORITY,
         write_only: false,
+        form: member.form(),
     })?;
     let minted = mint_copy(zone, sector, class_log2, target)?;
     let facts = SectorFacts {
@@ -89,10 +89,16 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
     let write = || -> Result<Finished, ZoneError> {
         let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::sector_writer::SectorWriteError::Io)?;
         let mut w = SectorWriter::begin(facts, &minted.header, minted.keys, minted.out.clone(), None)?;
-        w.add_tar(&mut frames, &tar)?;
-        let system = Some(IndexSystem { state: state_at, secret: secret_at, notices, devices });
-        let index = IndexJson {
-            format: index_format(zone.state()),
+        let mut tar = TarStream::new(&mut w, &mut frames);
+        let system = Some(IndexSystem {
+            state: tar.add_with(member.name(), state_len, |out| member.write(out))?,
+            secret: tar.add(".zoneward/system/zone-secret.json", &secret)?,
+            notices: notices.map(|bytes| tar.add(".zoneward/system/notices.json", &bytes)).transpose()?,
+            devices: Some(tar.add(".zoneward/system/devices.json", &devices)?),
+        });
+        tar.finish()?;
+        let common = IndexJson {
+            format: index_format(&state),
             sector,
             catalogs: Vec::new(),
             system,
@@ -100,6 +106,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
             above: Vec::new(),
             accounts: Default::default(),
         };
+        let index = SystemIndex { common, base: member.difference.as_ref().map(|it| IndexBase::of(&state, it.base)) };
         let json = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
         let done = w.finish(&mut frames, &json)?;
         fsx::point("system-seal:before");
@@ -139,19 +146,10 @@ fn index_format(state: &State) -> u32 {
     if state.feature_level() >= NEW_RESCUE_SCRIPT_LEVEL { 2 } else { 1 }
 }
 
-/// The class of a sector that holds this tar stream.
-pub(super) fn class_for(state: &State, tar: &[u8]) -> u8 {
+/// The class of a sector that holds a tar stream of about this length.
+pub(super) fn class_for(state: &State, tar_len: u64) -> u8 {
     let min = state.zone.as_ref().map_or(31, |z| z.sector_min_log2);
-    min.max((tar.len() as u64 + (64 << 10)).next_power_of_two().trailing_zeros() as u8)
-}
-
-/// Adds a member and answers where its content lies.
-pub(super) fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
-    pax::append_simple(tar, name, content.len() as u64);
-    let at = tar.len() as u64;
-    tar.extend_from_slice(content);
-    tar.resize(tar.len() + pax::padding(content.len() as u64), 0);
-    (at, content.len() as u64)
+    min.max((tar_len + (64 << 10)).next_power_of_two().trailing_zeros() as u8)
 }
 
 /// The ids by which a head names the newest sealed system sector.
@@ -177,16 +175,16 @@ pub(crate) fn is_taken_over(state: &State) -> bool {
     state.head.as_ref().is_some_and(|head| !state.sectors.contains_key(&head.sector))
 }
 
-fn has_copy(state: &State, sector: SectorId, target: TargetId) -> bool {
-    state.copies.values().any(|c| c.sector == sector && c.target == target && c.is_stored())
-}
-
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
 pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
     let is_new = catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
         newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
-    if is_new && !has_copy(zone.state(), sector, target) {
+    let base = zone.state().sectors.get(&sector).and_then(|system| system.base);
+    if let Some(base) = base {
+        base::probe(zone, base, target)?;
+    }
+    if (is_new || base.is_some()) && !zone.state().has_system(target, sector) {
         // The copy is planned next, and then the head again.
         return Ok(());
     }
@@ -226,8 +224,8 @@ pub fn publish_all(zone: &mut Zone) -> Vec<String> {
     let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
     let mut behind = Vec::new();
     for t in zone.state().targets.values().cloned().collect::<Vec<_>>() {
-        let done = (has_copy(zone.state(), sector, t.id) && !t.paused).then(|| publish(zone, t.id));
-        if !matches!(done, Some(Ok(()))) {
+        let done = (zone.state().has_system(t.id, sector) && !t.paused).then(|| publish(zone, t.id));
+        if !matches!(done, Some(Ok(()))) || !zone.state().has_system(t.id, sector) {
             behind.push(t.name);
         }
         dropped("publish a head", done.unwrap_or(Ok(())));

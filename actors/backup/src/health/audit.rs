@@ -29,9 +29,10 @@ use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, archived};
 
 use crate::copies::SAMPLES;
+use crate::copies::any_of;
 use crate::copies::copy_sector::CopyProgress;
 use crate::heads::freshness::POINTER_LEN_MAX;
-use crate::health::verify_copy::{Examined, Room, any_of, are_whole_together};
+use crate::health::verify_copy::{Examined, Room, are_whole_together};
 use crate::health::{identify, mending};
 
 /// Segments that are read where the target has proved the whole copy: it must also hand out what it has.

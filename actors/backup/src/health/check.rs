@@ -22,9 +22,10 @@ use zoneward_zone::home::files;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, archived};
 
+use crate::copies::any_of;
 use crate::copies::listing;
 use crate::health::mending;
-use crate::health::verify_copy::{Examined, Room, any_of};
+use crate::health::verify_copy::{Examined, Room};
 use crate::journal::timeline::Timeline;
 use lost::{Lost, Reach};
 

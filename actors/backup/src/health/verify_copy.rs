@@ -214,10 +214,3 @@ pub(crate) fn are_whole_together(zone: &Zone, sector: SectorId, stop: &AtomicBoo
     }
     Some(true)
 }
-
-/// Any number below `n`.
-pub(crate) fn any_of(n: u64) -> u64 {
-    let mut b = [0u8; 8];
-    zoneward_sectors::crypto::fill_random(&mut b);
-    u64::from_le_bytes(b) % n.max(1)
-}

@@ -172,6 +172,7 @@ impl<'a> Provider<'a> {
             targets: self.group.targets.clone(),
             min_priority: self.min_priority,
             write_only: self.group.write_only,
+            form: None,
         })?;
         fsx::point("open-sector:after");
         let minted = mint_copy(self.zone, sector, class_log2, self.target)?;

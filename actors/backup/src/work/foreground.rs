@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CopyState, RawSector, Standing, State, TaskState};
-use zoneward_consensus::plan::{Takes, Work, newest_system, plan, plan_for};
+use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
@@ -198,11 +198,16 @@ pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
     give_up_cut_work(zone, |sector| sector.system)?;
     settings::save(zone)?;
     let away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
-    let newest = newest_system(zone.state()).map(|sector| sector.id);
-    let is_copy = |w: &Work| matches!(w, Work::Copy { sector, .. } if Some(*sector) == newest);
+    let newest = zone.state().newest_systems();
+    let is_copy = |w: &Work| matches!(w, Work::Copy { sector, .. } if newest.contains(sector));
     let is_head = |w: &Work| matches!(w, Work::Publish { .. });
-    for is_due in [&is_copy as &dyn Fn(&Work) -> bool, &is_head] {
+    let mut tried = BTreeSet::new();
+    // A difference is planned once its target has the base.
+    for is_due in [&is_copy as &dyn Fn(&Work) -> bool, &is_copy, &is_head] {
         for work in plan_without(zone, &away, &Takes::default()).into_iter().filter(is_due) {
+            if !tried.insert(work) {
+                continue;
+            }
             // The next backup plans it again, and reports a target that fails.
             let done = run(zone, &[work], Surveyed::new(), 1, &Arc::default(), &mut |_| {});
             zoneward_zone::log::dropped("bring the settings to a target", done);

@@ -126,6 +126,7 @@ impl Sectors for Private<'_> {
             staged: Default::default(),
             lease: None,
             write_only: false,
+            base: None,
         };
         self.state.sectors.insert(sector, record);
         for PlacedPart { layer, part, offset, length, entries, refs, .. } in parts {

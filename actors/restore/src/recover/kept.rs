@@ -91,7 +91,7 @@ fn read_state(
 ) -> Result<System, RecoverError> {
     let open = Open::new(target.describe(), alias, target.clone());
     let (header, _, reader) = any_sector(&open, copy, owner, true).ok_or(RecoverError::NothingFound)?;
-    system_in(&header, &reader, &open, owner)
+    system_in(&header, &reader, &open, &Opened::new(), owner)
 }
 
 impl KeptBackup {

@@ -7,16 +7,17 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use zoneward_backup::heads::base::{IndexBase, SystemIndex};
 use zoneward_backup::heads::headchain::HeadPayload;
-use zoneward_consensus::export::import_state;
+use zoneward_consensus::export::{import_difference, import_state};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
-use zoneward_consensus::roster;
+use zoneward_consensus::{roster, stripes};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::pack::IndexSystem;
 use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::Target;
@@ -111,8 +112,8 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
         let Some(o) = opened.get(&c.target) else { continue };
         let expected =
             Expected { sector: Some(head.sector), raw_id: Some(head.raw_id), header_hash: Some(c.header_hash) };
-        let opened = open_sector(o, c.copy, owner, &expected, true).map_err(RecoverError::from);
-        match opened.and_then(|(header, _, r)| system_in(&header, &r, o, owner)) {
+        let sector = open_sector(o, c.copy, owner, &expected, true).map_err(RecoverError::from);
+        match sector.and_then(|(header, _, r)| system_in(&header, &r, o, opened, owner)) {
             done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
             Err(e) => why = format!("{}: {}", o.name, chain(&e)),
         }
@@ -123,7 +124,7 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
             let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { continue };
             let it = reader.trailer();
             if (it.sector, it.raw_id) == (head.sector, head.raw_id) {
-                match system_in(&header, &reader, o, owner) {
+                match system_in(&header, &reader, o, opened, owner) {
                     done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
                     Err(e) => why = format!("{}: {}", o.name, chain(&e)),
                 }
@@ -149,7 +150,7 @@ pub(super) fn search_beside(
     let mut best: Option<System> = None;
     let is_whole = each_candidate(o.target.list(o.alias)?.sectors, state, time, |copy| {
         let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { return Ok(()) };
-        match reader.trailer().system.then(|| system_in(&header, &reader, o, owner)) {
+        match reader.trailer().system.then(|| system_in(&header, &reader, o, &Opened::new(), owner)) {
             Some(Ok(system)) if system.is_by_member() && best.as_ref().is_none_or(|b| system.rank() > b.rank()) => {
                 best = Some(system);
             }
@@ -186,10 +187,12 @@ fn each_candidate(
 }
 
 /// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
+/// The base of a difference may also come from `others`.
 pub(super) fn system_in(
     header: &Header,
     reader: &SectorReader,
     o: &Open,
+    others: &Opened,
     owner: &OwnerKeys,
 ) -> Result<System, RecoverError> {
     let (target, alias) = (o.target.id(), o.alias);
@@ -197,11 +200,9 @@ pub(super) fn system_in(
     let bad = |what: &str| RecoverError::State(what.to_owned());
     // Whoever has this copy's key can make right tags. Only the leaves tie its bytes to the head.
     let reader = &reader.comparing_plain()?;
-    let index: IndexJson =
-        serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
-    let at = index.system.filter(|_| reader.trailer().system).ok_or_else(|| bad("it is no system sector"))?;
-    let state = reader.read_tar(at.state.0, at.state.1, EXPORT_LEN_MAX)?;
-    let state = import_state(&state).map_err(|e| RecoverError::State(e.to_string()))?;
+    let (at, base) = members_of(reader)?;
+    let base = base.map(|base| read_base(&base, o, others, owner)).transpose()?;
+    let state = state_in(reader, at, base)?;
     let secret = zeroize::Zeroizing::new(reader.read_tar(at.secret.0, at.secret.1, SECRET_LEN_MAX)?);
     let secret = ZoneSecrets::from_json(&secret).map_err(ZoneError::from)?;
     let zone = state.zone.as_ref().ok_or_else(|| bad("it tells of no zone"))?;
@@ -224,6 +225,50 @@ pub(super) fn system_in(
     devices
         .merge(serde_json::from_slice(&stored.unwrap_or_default()).unwrap_or_default(), owner.public().sign_public());
     Ok(System { state, secret, notices: at.notices.map(read), devices, time_ms: reader.trailer().created_ms, sealer })
+}
+
+fn members_of(reader: &SectorReader) -> Result<(IndexSystem, Option<IndexBase>), RecoverError> {
+    let bad = |what: &str| RecoverError::State(what.to_owned());
+    let index: SystemIndex =
+        serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
+    match index.common.system {
+        Some(at) if reader.trailer().system => Ok((at, index.base)),
+        _ => Err(bad("it is no system sector")),
+    }
+}
+
+fn state_in(reader: &SectorReader, at: IndexSystem, base: Option<State>) -> Result<State, RecoverError> {
+    let json = reader.read_tar(at.state.0, at.state.1, EXPORT_LEN_MAX)?;
+    let bad = |e: std::io::Error| RecoverError::State(e.to_string());
+    let Some(base) = base else { return import_state(&json).map_err(bad) };
+    let mut state = import_difference(base, &json).map_err(bad)?;
+    stripes::skip_unrecorded_keys(&mut state);
+    Ok(state)
+}
+
+/// The whole state that a difference builds on, from any copy that can be read.
+fn read_base(base: &IndexBase, here: &Open, others: &Opened, owner: &OwnerKeys) -> Result<State, RecoverError> {
+    let read = |o: &Open, copy: CopyId| {
+        let (_, _, reader) = any_sector(o, copy, owner, true)?;
+        if reader.trailer().sector != base.sector || reader.trailer().raw_id != base.raw_id {
+            return None;
+        }
+        let reader = reader.comparing_plain().ok()?;
+        state_in(&reader, members_of(&reader).ok()?.0, None).ok()
+    };
+    for o in std::iter::once(here).chain(others.values().filter(|o| o.alias != here.alias)) {
+        let mut named = base.copies.iter().filter(|named| named.target == o.target.id());
+        if let Some(state) = named.find_map(|named| read(o, named.copy)) {
+            return Ok(state);
+        }
+        for (copy, len) in o.target.list(o.alias).map(|listing| listing.sectors).unwrap_or_default() {
+            let may_be_later_copy = len == base.stored_len && base.copies.iter().all(|named| named.copy != copy);
+            if may_be_later_copy && let Some(state) = read(o, copy) {
+                return Ok(state);
+            }
+        }
+    }
+    Err(RecoverError::State(format!("it builds on sector {}, which is missing or damaged", base.sector)))
 }
 
 pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {

@@ -150,10 +150,10 @@ pub struct Repair {
     pub gone: BTreeSet<SectorId>,
 }
 
-/// The newest system sector, if it has no whole copy left and no newer one is to come.
+/// The newest system sector, if it or its base has no whole copy left and no newer one is to come.
 fn lost_system(state: &State) -> Option<SectorId> {
     let system = zoneward_consensus::plan::newest_system(state)?;
-    let is_whole = state.copies.of(system.id).any(|c| c.is_stored());
+    let is_whole = system.with_base().all(|part| state.copies.of(part).any(|c| c.is_stored()));
     let is_last = || state.newest().is_some_and(|c| c.id == system.checkpoint);
     (!is_whole && is_last()).then_some(system.id)
 }

@@ -75,6 +75,7 @@ pub fn set(c: &mut Change<'_>, source: SourceId, write_only: bool, older: bool) 
     let mut marked = c.state.older_of(source);
     // Earlier system data contains the keys of these sectors, sealed to the zone.
     marked.extend(c.state.sectors.values().filter(|s| s.system && s.is_sealed()).map(|s| s.id));
+    crate::system_data::changes::clear(c);
     for id in marked {
         if let Some(s) = c.state.sectors.get_mut(&id).filter(|s| !s.write_only) {
             s.write_only = true;

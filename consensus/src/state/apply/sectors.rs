@@ -11,6 +11,7 @@ use crate::command::Command;
 use crate::limits::{COPIES_MAX, TROUBLE_LEN_MAX};
 use crate::model::{CheckpointState, Copy, CopyState, Part, RawSector, SectorState, Silent, Source};
 use crate::planted::{Bug, planted};
+use crate::system_data::{SystemForm, changes};
 use crate::work::Work;
 
 pub fn open(c: &mut Change<'_>, command: &Command) -> Applied {
@@ -23,6 +24,7 @@ pub fn open(c: &mut Change<'_>, command: &Command) -> Applied {
         targets,
         min_priority,
         write_only,
+        form,
     } = command
     else {
         return Err(Refusal::Unknown("the command"));
@@ -38,6 +40,16 @@ pub fn open(c: &mut Change<'_>, command: &Command) -> Applied {
     if !(12..=36).contains(class_log2) || *copies_wanted == 0 {
         return Err(Refusal::Range("the sector's class or number of copies"));
     }
+    if let Some(form) = *form {
+        if !*system {
+            return Err(Refusal::State("the system sector"));
+        }
+        changes::open(c, *sector, form, *copies_wanted)?;
+    }
+    let base = match *form {
+        Some(SystemForm::Difference { base }) => Some(base),
+        Some(SystemForm::Whole { .. }) | None => None,
+    };
     let record = RawSector {
         id: *sector,
         checkpoint: *checkpoint,
@@ -57,6 +69,7 @@ pub fn open(c: &mut Change<'_>, command: &Command) -> Applied {
         staged: BTreeMap::new(),
         lease: c.lease,
         write_only: *write_only,
+        base,
     };
     c.state.sectors.insert(*sector, record);
     c.rows.insert(Row::Sector(*sector));
@@ -164,6 +177,7 @@ pub fn seal(c: &mut Change<'_>, command: &Command) -> Applied {
         s.lease = None;
     }
     c.rows.insert(Row::Sector(*sector));
+    changes::count_sent(c, *sector);
     stored(c, *copy, *stored_len, *stored_id);
     Ok(())
 }

@@ -33,6 +33,7 @@ impl Command {
             Self::RaiseLevel {} | Self::IdentifyCopy { .. } => crate::keyless::LEVEL,
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => crate::time::LEVEL,
+            Self::OpenSector { form: Some(_), .. } => crate::system_data::LEVEL,
             Self::SetSwap { .. } => crate::rotation::LEVEL,
             Self::MapBucket { .. } => crate::names::BUCKET_LEVEL,
             Self::SetTerms { terms, .. } if terms.in_return.is_some() => crate::terms::RETURN_LEVEL,

@@ -98,7 +98,7 @@ pub struct Content<'a> {
     /// Those, and the system sector that describes them.
     needed: BTreeSet<SectorId>,
     /// The system sectors, each with the number of its checkpoint.
-    systems: Vec<(SectorId, u64)>,
+    systems: Vec<(&'a crate::model::RawSector, u64)>,
     /// The answer for sources without any backup.
     nothing: Held<'a>,
 }
@@ -107,9 +107,9 @@ impl<'a> Content<'a> {
     pub fn of(state: &'a State) -> Self {
         let held = BTreeMap::from_iter(state.sources.keys().map(|id| (*id, Held::of(state, *id))));
         let in_use: BTreeSet<_> = held.values().filter_map(|h| Some(h.needs(h.newest.as_ref()?))).flatten().collect();
-        let needed = in_use.iter().copied().chain(crate::plan::newest_system(state).map(|s| s.id)).collect();
+        let needed = in_use.iter().copied().chain(state.newest_systems()).collect();
         let systems = state.sectors.unsettled().filter(|s| s.system && s.is_sealed());
-        let systems = systems.filter_map(|s| Some((s.id, state.checkpoints.get(&s.checkpoint)?.seq))).collect();
+        let systems = systems.filter_map(|s| Some((s, state.checkpoints.get(&s.checkpoint)?.seq))).collect();
         let nothing = Held { state, source: None, newest: None, older: Vec::new().into() };
         Self { state, held, in_use, needed, systems, nothing }
     }
@@ -195,7 +195,8 @@ impl<'a> Content<'a> {
 
     /// The newest checkpoint whose system data lies on these targets.
     pub fn told_by(&self, target: impl Fn(TargetId) -> bool) -> u64 {
-        let there = self.systems.iter().filter(|(sector, _)| self.targets_of(*sector).any(&target));
+        let is_there = |sector| self.targets_of(sector).any(&target);
+        let there = self.systems.iter().filter(|(sector, _)| sector.with_base().all(is_there));
         there.map(|(_, seq)| *seq).max().unwrap_or(0)
     }
 }

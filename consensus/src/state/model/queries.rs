@@ -139,8 +139,8 @@ impl State {
     /// Counts the needed sectors and journals on this target that lack stored copies elsewhere, as far as other targets
     /// can take them.
     pub fn left_on(&self, target: TargetId) -> usize {
-        let newest = crate::plan::newest_system(self).map(|s| s.id);
-        let needed = |c: &&Copy| self.sectors.get(&c.sector).is_some_and(|s| !s.system || Some(s.id) == newest);
+        let newest = self.newest_systems();
+        let needed = |c: &&Copy| self.sectors.get(&c.sector).is_some_and(|s| !s.system || newest.contains(&s.id));
         let others = |choice| self.usable_of(choice).filter(|t| t.id != target).count();
         let mut here: BTreeMap<SectorId, usize> = BTreeMap::new();
         let stored = || self.copies.values().filter(|c| c.is_stored()).filter(needed);
@@ -155,8 +155,8 @@ impl State {
 
     /// Sealed and needed sectors whose only stored copies are on this target.
     pub fn only_on(&self, target: TargetId) -> BTreeSet<SectorId> {
-        let newest = crate::plan::newest_system(self).map(|s| s.id);
-        let needed = |c: &&Copy| self.sectors.get(&c.sector).is_some_and(|s| !s.system || Some(s.id) == newest);
+        let newest = self.newest_systems();
+        let needed = |c: &&Copy| self.sectors.get(&c.sector).is_some_and(|s| !s.system || newest.contains(&s.id));
         let stored = || self.copies.values().filter(|c| c.is_stored()).filter(needed);
         let elsewhere: BTreeSet<SectorId> = stored().filter(|c| c.target != target).map(|c| c.sector).collect();
         stored().filter(|c| c.target == target && !elsewhere.contains(&c.sector)).map(|c| c.sector).collect()
@@ -253,13 +253,6 @@ impl State {
         }
         let tasks = self.newest().into_iter().flat_map(|c| &c.tasks).filter(|t| self.sources.contains_key(&t.source));
         tasks.map(|t| (t.source, self.gone_under(&t.layers))).filter(|(_, gone)| !gone.is_empty()).collect()
-    }
-
-    /// System sectors that newer ones replaced: all but the newest two.
-    pub fn replaced_systems(&self) -> BTreeSet<SectorId> {
-        let mut systems: Vec<_> = self.sectors.unsettled().filter(|s| s.system && s.is_sealed()).collect();
-        systems.sort_by_key(|s| (self.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq), s.created_ms));
-        systems.iter().rev().skip(2).map(|s| s.id).collect()
     }
 
     /// Nodes that are changing their sources now, and why. Nobody waits for a broken node.

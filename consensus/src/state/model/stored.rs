@@ -44,6 +44,9 @@ pub struct RawSector {
     /// The zone deletes the keys of the copies once all are made ([`crate::keyless`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub write_only: bool,
+    /// The system sector from which this one is a [difference](crate::system_data).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<SectorId>,
 }
 
 impl Record for RawSector {

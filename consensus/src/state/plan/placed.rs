@@ -106,8 +106,11 @@ impl<'a> Placed<'a> {
         self.of(sector).iter().any(is_at_hand) && !self.takes.unreadable.contains(&sector.id)
     }
 
-    /// True if a target takes a sector. System data is short, and targets keep room for it.
+    /// True if a target takes a sector. Targets keep room for system data. A difference follows its base.
     pub fn takes(&self, sector: &RawSector, target: TargetId) -> bool {
+        if let Some(base) = sector.base {
+            return self.state.is_stored_on(base, target);
+        }
         let fits = || self.of(sector).iter().all(|c| self.takes.fits(target, c.stored_len));
         sector.system || (self.state.is_chosen(&sector.targets, target) && fits())
     }

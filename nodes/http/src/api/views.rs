@@ -70,8 +70,8 @@ impl ZoneView {
             *by_sector.entry(c.sector).or_default() += 1;
         }
         // Older system data gets no further copy.
-        let newest = zoneward_consensus::plan::newest_system(state).map(|s| s.id);
-        let is_wanted = |s: &&RawSector| s.is_sealed() && (!s.system || Some(s.id) == newest);
+        let newest = state.newest_systems();
+        let is_wanted = |s: &&RawSector| s.is_sealed() && (!s.system || newest.contains(&s.id));
         let lacks =
             |s: &RawSector| u64::from(s.copies_wanted).saturating_sub(by_sector.get(&s.id).copied().unwrap_or(0));
         Some(Self {

@@ -33,6 +33,7 @@ fn backed_up(state: &mut State) {
             targets: Default::default(),
             min_priority: 0,
             write_only: false,
+            form: None,
         },
         Command::OpenCopy {
             copy,

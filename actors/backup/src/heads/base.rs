@@ -1,0 +1,100 @@
+//! The whole system sector that a difference builds on (decision 0402).
+//!
+//! Hundreds of heads may lead to one base, and a zone without a daemon audits nothing. So the base is probed before each
+//! difference is written, and on each target before a head leads to it.
+
+use std::io::ErrorKind;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Copy, CopyState, RawSector, State};
+use zoneward_consensus::plan::stored_len;
+use zoneward_consensus::system_data::NextDifference;
+use zoneward_sectors::ids::{Digest, SectorId, TargetId};
+use zoneward_sectors::pack::IndexJson;
+use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::{Zone, failure_log};
+
+use super::headchain::HeadCopy;
+
+/// The index of a system sector.
+#[derive(Serialize, Deserialize)]
+pub struct SystemIndex {
+    #[serde(flatten)]
+    pub common: IndexJson,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<IndexBase>,
+}
+
+/// How the reader of a difference finds its base.
+#[derive(Serialize, Deserialize)]
+pub struct IndexBase {
+    pub sector: SectorId,
+    pub raw_id: Digest,
+    /// The copies that there were when the difference was written. Later ones are found by their length.
+    pub copies: Vec<HeadCopy>,
+    pub stored_len: u64,
+}
+
+impl IndexBase {
+    pub(super) fn of(state: &State, base: &RawSector) -> Self {
+        let named = |c: &Copy| HeadCopy { target: c.target, copy: c.id, header_hash: c.header_hash };
+        Self {
+            sector: base.id,
+            raw_id: base.raw_id.unwrap_or_default(),
+            copies: state.copies.of(base.id).filter(|c| c.is_stored()).map(named).collect(),
+            stored_len: stored_len(state, base.id),
+        }
+    }
+}
+
+/// The difference that is due in `state`, if its base can be read on this target.
+pub(super) fn next_difference<'a>(
+    zone: &mut Zone,
+    state: &'a State,
+    target: TargetId,
+) -> Result<Option<NextDifference<'a>>, ZoneError> {
+    let others_reach = |id| state.targets.get(&id).is_some_and(|t| t.reached_by.iter().any(|n| *n != zone.node()));
+    match state.next_difference(target, |id| zone.target(id).is_some() || others_reach(id)) {
+        Some(next) if probe(zone, next.base.id, target)? => Ok(Some(next)),
+        _ => Ok(None),
+    }
+}
+
+/// True if a target's copy of a base answers and looks right. One that is gone or damaged is reported to the zone.
+pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result<bool, ZoneError> {
+    let copy = zone.state().copies.of(base).find(|c| c.target == target && c.is_stored()).cloned();
+    let Some(copy) = copy else { return Ok(false) };
+    let Err(e) = read_sample(zone, &copy) else { return Ok(true) };
+    let found = match &e {
+        // A disk that was taken out has lost nothing.
+        SectorReadError::Io(io) if io.kind() == ErrorKind::NotFound => {
+            let is_there = zone.target(target).is_some_and(|t| t.mend().is_ok());
+            is_there.then_some(CopyState::Lost)
+        }
+        SectorReadError::Key => None,
+        _ => e.is_damage().then_some(CopyState::Damaged),
+    };
+    failure_log::failed("read the base of the system data", &ZoneError::from(e));
+    if let Some(state) = found {
+        zone.propose(Command::MarkCopy { copy: copy.id, state })?;
+    }
+    Ok(false)
+}
+
+/// Checks header and length. On a disk of this device, where reading is free, also the end and one random segment.
+fn read_sample(zone: &Zone, copy: &Copy) -> Result<(), SectorReadError> {
+    let opener = zone.opener_with(None);
+    let len = opener.sealed(copy)?.len();
+    if len != copy.stored_len {
+        return Err(SectorReadError::Length(len));
+    }
+    let is_disk = zone.state().targets.get(&copy.target).is_some_and(|t| t.is_disk());
+    if is_disk && zone.target(copy.target).is_some_and(|t| t.through().is_none()) {
+        let reader = opener.copy(copy)?.1.comparing(opener.fingerprint_key())?;
+        let segment = crate::copies::any_of(reader.layout().segments());
+        reader.read_segment(segment, &mut Vec::new(), &mut vec![0; reader.layout().segment_len(segment)])?;
+    }
+    Ok(())
+}

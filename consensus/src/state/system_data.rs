@@ -1,0 +1,108 @@
+//! System data as a whole state and one difference from it (decision 0402).
+//!
+//! A backup that sends the whole state costs more with each year. So from feature level 5, a system sector may hold only
+//! the records that changed since an earlier, whole one: its *base*. [`changes`] tells which records those are.
+//!
+//! The newest two system sectors never need the same sector, so one damaged file cannot take both. Differences therefore
+//! alternate between two bases.
+
+pub mod changes;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{SectorId, TargetId};
+
+use crate::apply::Row;
+use crate::model::{RawSector, State};
+use crate::plan::newest_system;
+
+pub const LEVEL: u32 = 5;
+
+/// Below this many compressed bytes of a whole state, a difference saves too little to depend on a second file.
+pub const BASE_LEN_MIN: u64 = 16 << 10;
+
+/// The content of a system sector from [`LEVEL`] on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum SystemForm {
+    Whole { revision: u64 },
+    Difference { base: SectorId },
+}
+
+/// A difference that is worth writing.
+#[derive(Debug)]
+pub struct NextDifference<'a> {
+    pub base: &'a RawSector,
+    pub changed: BTreeSet<Row>,
+}
+
+impl RawSector {
+    /// The sectors that a reader of this one needs: its base, if it has one, and itself.
+    pub fn with_base(&self) -> impl Iterator<Item = SectorId> + use<> {
+        self.base.into_iter().chain([self.id])
+    }
+}
+
+impl State {
+    /// The newest system sector and its base. Every target is to have them.
+    pub fn newest_systems(&self) -> BTreeSet<SectorId> {
+        newest_system(self).into_iter().flat_map(RawSector::with_base).collect()
+    }
+
+    /// Sealed system sectors, the newest first.
+    fn systems(&self) -> Vec<&RawSector> {
+        let mut systems: Vec<_> = self.sectors.unsettled().filter(|s| s.system && s.is_sealed()).collect();
+        systems.sort_by_key(|s| (self.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq), s.created_ms));
+        systems.reverse();
+        systems
+    }
+
+    /// System sectors that newer ones replaced: all but the newest two, and the bases that are still needed.
+    pub fn replaced_systems(&self) -> BTreeSet<SectorId> {
+        let systems = self.systems();
+        let of_head = self.head.as_ref().and_then(|head| self.sectors.get(&head.sector));
+        let open = self.sectors.unsettled().filter(|s| !s.is_sealed());
+        let in_use = systems.iter().copied().take(2).chain(of_head).chain(open);
+        let bases: BTreeSet<SectorId> = in_use.filter_map(|s| s.base).collect();
+        systems.iter().skip(2).map(|s| s.id).filter(|id| !bases.contains(id)).collect()
+    }
+
+    pub fn is_stored_on(&self, sector: SectorId, target: TargetId) -> bool {
+        self.copies.of(sector).any(|c| c.target == target && c.is_stored())
+    }
+
+    /// True if a target has a system sector and its base, so that it can show their head.
+    pub fn has_system(&self, target: TargetId, system: SectorId) -> bool {
+        self.sectors.get(&system).is_some_and(|s| s.with_base().all(|part| self.is_stored_on(part, target)))
+    }
+
+    /// The difference that the next system sector should hold, if its first copy goes to `first`. `None`: a whole state
+    /// is due. `answers` tells whether any device can use a target now.
+    pub fn next_difference(&self, first: TargetId, answers: impl Fn(TargetId) -> bool) -> Option<NextDifference<'_>> {
+        let second = *self.systems().get(1)?;
+        let base = self.sectors.get(&second.base.unwrap_or(second.id))?;
+        let is_independent = !self.newest_systems().contains(&base.id);
+        let is_at_hand = self.is_stored_on(base.id, first) && !self.shuts_out_a_target(base.id, answers);
+        let tracked = self.changes.base(base.id)?;
+        let pays = base.raw_len >= BASE_LEN_MIN && tracked.sent < base.raw_len;
+        if !(is_independent && is_at_hand && pays) {
+            return None;
+        }
+        let changed = self.changes.since(tracked.revision);
+        // After a large prune, a whole state is hardly longer, and frees the room of the base.
+        let records = self.checkpoints.len() + self.layers.len() + self.sectors.len() + self.copies.len();
+        (changed.len() <= records / 2).then_some(NextDifference { base, changed })
+    }
+
+    /// True if a usable target cannot get a sector, because the one copy of its failure domain is out of reach.
+    fn shuts_out_a_target(&self, sector: SectorId, answers: impl Fn(TargetId) -> bool) -> bool {
+        let at_hand: Vec<TargetId> = self.usable_targets().map(|t| t.id).filter(|id| answers(*id)).collect();
+        let staying = self.copies.of(sector).filter(|c| c.is_stored() && self.stays(c));
+        let mut away = staying.filter(|c| !at_hand.contains(&c.target));
+        away.any(|copy| at_hand.iter().any(|target| self.exclude_each_other(*target, copy.target)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

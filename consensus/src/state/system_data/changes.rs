@@ -1,0 +1,254 @@
+//! Tracks which records changed since each whole system sector, so that any node writes a difference without reading
+//! its base.
+//!
+//! The list is replicated, but never exported. Clearing it is always safe: the next system data is then whole. Whoever
+//! changes a stored state outside [`apply`](crate::apply::apply) must clear it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId};
+
+use super::{LEVEL, SystemForm};
+use crate::apply::{Applied, Change, Refusal, Row};
+use crate::command::Command;
+use crate::model::{Copy, State};
+use crate::table::{Record, Table};
+
+/// More changed records clear the list. At 36,000 backups on four targets, it has about 6,000.
+pub(super) const CHANGED_MAX: usize = 32_768;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Changes {
+    /// `None` while nothing is tracked.
+    pub(crate) bases: Option<Bases>,
+    pub(crate) records: Table<Changed, Revision>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Bases {
+    /// All changes after this revision are listed.
+    since: u64,
+    keys: KeysInUse,
+    sectors: BTreeMap<SectorId, TrackedBase>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct TrackedBase {
+    /// The revision of the state in it.
+    pub revision: u64,
+    /// The bytes of all differences from it so far.
+    pub sent: u64,
+}
+
+/// A base must not outlast these: it holds the old secret, opens with the old kit, or comes from a removed device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct KeysInUse {
+    owner: Digest,
+    generation: u32,
+    secret_epoch: u32,
+    secret_stale: bool,
+}
+
+impl KeysInUse {
+    fn of(state: &State) -> Self {
+        let Some(zone) = &state.zone else { return Self::default() };
+        Self {
+            owner: zone.owner_fingerprint,
+            generation: zone.generation,
+            secret_epoch: zone.secret_epoch,
+            secret_stale: zone.secret_stale,
+        }
+    }
+}
+
+/// A record of a kind that a difference does not repeat. Its text is the record's key in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub enum Changed {
+    Checkpoint(CheckpointId),
+    Layer(LayerId),
+    Sector(SectorId),
+    Copy(CopyId),
+}
+
+impl Default for Changed {
+    fn default() -> Self {
+        Self::Checkpoint(CheckpointId::default())
+    }
+}
+
+impl fmt::Display for Changed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Checkpoint(id) => write!(f, "checkpoint/{id}"),
+            Self::Layer(id) => write!(f, "layer/{id}"),
+            Self::Sector(id) => write!(f, "sector/{id}"),
+            Self::Copy(id) => write!(f, "copy/{id}"),
+        }
+    }
+}
+
+impl From<Changed> for String {
+    fn from(changed: Changed) -> Self {
+        changed.to_string()
+    }
+}
+
+impl TryFrom<String> for Changed {
+    type Error = String;
+
+    fn try_from(key: String) -> Result<Self, String> {
+        let changed = match key.split_once('/') {
+            Some(("checkpoint", id)) => id.parse().ok().map(Self::Checkpoint),
+            Some(("layer", id)) => id.parse().ok().map(Self::Layer),
+            Some(("sector", id)) => id.parse().ok().map(Self::Sector),
+            Some(("copy", id)) => id.parse().ok().map(Self::Copy),
+            _ => None,
+        };
+        changed.ok_or_else(|| format!("the record {key} holds another one"))
+    }
+}
+
+/// The entry that last changed a record.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Revision(u64);
+
+impl Record for Revision {
+    type Group = ();
+
+    fn group(&self) -> Option<()> {
+        None
+    }
+
+    fn is_unsettled(&self) -> bool {
+        false
+    }
+}
+
+impl Changes {
+    pub fn is_empty(&self) -> bool {
+        self.bases.is_none()
+    }
+
+    pub(super) fn base(&self, sector: SectorId) -> Option<TrackedBase> {
+        self.bases.as_ref()?.sectors.get(&sector).copied()
+    }
+
+    /// The records that changed after a revision.
+    pub(super) fn since(&self, revision: u64) -> BTreeSet<Row> {
+        let later = self.records.iter().filter(|(_, at)| at.0 > revision);
+        let rows = later.map(|(changed, _)| match *changed {
+            Changed::Checkpoint(id) => Row::Checkpoint(id),
+            Changed::Layer(id) => Row::Layer(id),
+            Changed::Sector(id) => Row::Sector(id),
+            Changed::Copy(id) => Row::Copy(id),
+        });
+        rows.collect()
+    }
+}
+
+/// Records the form of a system sector that is being opened. This is the command's last check.
+pub(crate) fn open(c: &mut Change<'_>, sector: SectorId, form: SystemForm, copies_wanted: u8) -> Applied {
+    if c.state.feature_level() < LEVEL {
+        return Err(Refusal::Range("the feature level"));
+    }
+    match form {
+        SystemForm::Whole { revision } if revision >= c.index => return Err(Refusal::State("the system sector")),
+        SystemForm::Whole { revision } => {
+            let new = Bases { since: c.index - 1, keys: KeysInUse::of(c.state), sectors: BTreeMap::new() };
+            let bases = c.state.changes.bases.get_or_insert(new);
+            // Otherwise changes between the export and this command were not tracked.
+            if revision >= bases.since {
+                bases.sectors.insert(sector, TrackedBase { revision, sent: 0 });
+            }
+            c.rows.insert(Row::Bases);
+        }
+        SystemForm::Difference { base } => {
+            let whole = c.state.sectors.get_mut(&base).ok_or(Refusal::Unknown("the system sector"))?;
+            if !whole.system || !whole.is_sealed() || whole.base.is_some() {
+                return Err(Refusal::State("the system sector"));
+            }
+            // Targets may have come or gone since.
+            whole.copies_wanted = copies_wanted;
+            c.rows.insert(Row::Sector(base));
+        }
+    }
+    Ok(())
+}
+
+/// Counts the bytes of a sector that was just sealed, if it is a difference.
+pub(crate) fn count_sent(c: &mut Change<'_>, sector: SectorId) {
+    if let Some(sealed) = c.state.sectors.get(&sector)
+        && let Some(base) = sealed.base
+        && let Some(bases) = &mut c.state.changes.bases
+        && let Some(tracked) = bases.sectors.get_mut(&base)
+    {
+        tracked.sent = tracked.sent.saturating_add(sealed.raw_len);
+        c.rows.insert(Row::Bases);
+    }
+}
+
+/// Notes the records that a command has touched.
+pub(crate) fn note(c: &mut Change<'_>, command: &Command) {
+    let Some(bases) = &c.state.changes.bases else { return };
+    let mut touched = Vec::new();
+    for row in c.rows.iter() {
+        match *row {
+            Row::Checkpoint(id) => touched.push(Changed::Checkpoint(id)),
+            Row::Layer(id) => touched.push(Changed::Layer(id)),
+            Row::Sector(id) => touched.push(Changed::Sector(id)),
+            // Audits and listings visit every copy within days. Only the loss of one is worth sending.
+            Row::Copy(id) if is_audit(command) && c.state.copies.get(&id).is_some_and(Copy::is_stored) => {}
+            Row::Copy(id) => touched.push(Changed::Copy(id)),
+            _ => {}
+        }
+    }
+    if bases.keys != KeysInUse::of(c.state) || c.state.changes.records.len() + touched.len() > CHANGED_MAX {
+        clear(c);
+        return;
+    }
+    for changed in touched {
+        c.state.changes.records.insert(changed, Revision(c.index));
+        c.rows.insert(Row::Changed(changed));
+    }
+    drop_removed_bases(c);
+}
+
+fn is_audit(command: &Command) -> bool {
+    match command {
+        Command::Under { command, .. } => is_audit(command),
+        Command::Verified { .. } | Command::Audited { .. } => true,
+        Command::SetStripes { .. } | Command::SpendStripes { .. } => true,
+        _ => false,
+    }
+}
+
+/// Forgets the bases that have left the state, and the changes that all others contain.
+fn drop_removed_bases(c: &mut Change<'_>) {
+    let Some(bases) = &mut c.state.changes.bases else { return };
+    let before = bases.sectors.len();
+    bases.sectors.retain(|id, _| c.state.sectors.contains_key(id));
+    if bases.sectors.len() == before {
+        return;
+    }
+    bases.since = bases.sectors.values().map(|base| base.revision).min().unwrap_or(c.index);
+    let since = bases.since;
+    c.rows.insert(Row::Bases);
+    drop_records(c, since);
+}
+
+/// No system sector that exists now will be the base of a further difference.
+pub(crate) fn clear(c: &mut Change<'_>) {
+    if c.state.changes.bases.take().is_some() {
+        c.rows.insert(Row::Bases);
+        drop_records(c, u64::MAX);
+    }
+}
+
+fn drop_records(c: &mut Change<'_>, up_to: u64) {
+    let old = c.state.changes.records.iter().filter(|(_, at)| at.0 <= up_to);
+    c.rows.extend(old.map(|(changed, _)| Row::Changed(*changed)));
+    c.state.changes.records.retain(|_, at| at.0 > up_to);
+}
