@@ -273,7 +273,7 @@ pub fn abandon_copy(c: &mut Change<'_>, copy: CopyId) -> Applied {
 
 /// Refused unless each of them is given up, or has left already.
 pub fn removed_copies(c: &mut Change<'_>, copies: &[CopyId]) -> Applied {
-    if c.state.feature_level() < crate::compact::LEVEL {
+    if c.state.feature_level() < crate::state::compact::LEVEL {
         return Err(Refusal::State("the zone"));
     }
     for copy in copies.iter().filter_map(|id| c.state.copies.get(id)) {

@@ -63,7 +63,7 @@ impl Command {
             Self::Excuse { .. } => crate::credit::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
-            Self::RemovedCopies { .. } => crate::compact::LEVEL,
+            Self::RemovedCopies { .. } => crate::state::compact::LEVEL,
             Self::Journals { .. } => crate::journals::LEVEL,
             Self::Upgrade { level, .. } => crate::journals::LEVEL.max(*level),
             Self::Mirror { .. } | Self::MoveSources { .. } => mirrors::LEVEL,
