@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::leaving_nodes::epochs;
 use crate::support::{
-    Running, Zone, copy_all, ended_with, exits, first_line, freeze, last_json, noise, rescue_script, sector_files,
-    settled, text, thaw, until, until_or_tell, words_in, write_file,
+    Running, Zone, copy_all, ended_with, exits, first_line, freeze, last_json, letters, noise, rescue_script,
+    sector_files, settled, text, thaw, until, until_or_tell, words_in, write_file,
 };
 
 const LAPTOP: usize = 2;
@@ -449,4 +449,31 @@ fn a_clone_that_restarts_does_not_push_out_the_original_and_all_devices_name_it(
     }
     let made = backs_up(&zone, LAPTOP, 3);
     restores(&zone, LAPTOP, &made, 3);
+}
+
+#[ignore = "slow"]
+#[test]
+fn ruin_on_a_trip_is_shown_and_undone_by_the_side_backups() {
+    let zone = Zone::three();
+    let source = zone.path("source");
+    work(&zone, 0);
+    letters::write(&source);
+    backs_up(&zone, LAPTOP, 1);
+    signal(&zone, &[0, 1], freeze);
+    fs::write(source.join("0.txt"), "written on the trip").unwrap();
+    backs_up_aside(&zone, LAPTOP, 2);
+    letters::ruin(&source, 0..30);
+    let ruined = backs_up_aside(&zone, LAPTOP, 3);
+    trouble(&zone, LAPTOP, "sudden-change", true);
+    for answer in ["--that-was-me", "--apply"] {
+        let done = zone.run(LAPTOP, &["undo", answer]);
+        assert!(!done.status.success() && text(&done).contains("when the other devices answer"), "{}", text(&done));
+    }
+    assert_eq!(fs::read_to_string(source.join("0.txt")).unwrap(), "written on the trip");
+    assert_eq!(letters::readable(&source), 99);
+    signal(&zone, &[0, 1], thaw);
+    knows(&zone, 0, &[ruined]);
+    trouble(&zone, LAPTOP, "side-backups", false);
+    zone.ok(LAPTOP, &["undo", "--apply"]);
+    trouble(&zone, 0, "sudden-change", false);
 }

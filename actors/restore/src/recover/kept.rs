@@ -23,6 +23,8 @@ pub struct KeptBackup {
     pub stored_ms: u64,
     /// The target has each of its sectors.
     pub is_whole: bool,
+    /// An alarm has doubted it, in its own state or in a later one.
+    pub is_suspect: bool,
     /// The system sector to restore it from.
     system: CopyId,
 }
@@ -69,12 +71,23 @@ pub fn kept_backups(
                 continue;
             }
         };
+        let first_doubted = state.alarms().iter().map(|alarm| alarm.good.map_or(alarm.seq, |good| good.seq)).min();
         let mut within = Within::new(&state, sectors.clone());
         for checkpoint in state.complete() {
-            let first = || KeptBackup { checkpoint: checkpoint.clone(), stored_ms, is_whole: false, system };
+            let first =
+                || KeptBackup { checkpoint: checkpoint.clone(), stored_ms, is_whole: false, is_suspect: false, system };
             let backup = backups.entry(checkpoint.id).or_insert_with(first);
+            if !backup.is_suspect && first_doubted.is_some_and(|seq| checkpoint.seq >= seq) {
+                backup.is_suspect = !state.alarms_in(checkpoint).is_empty();
+            }
             if !backup.is_whole && checkpoint.tasks.iter().all(|task| within.holds(&task.layers)) {
-                *backup = KeptBackup { checkpoint: checkpoint.clone(), stored_ms, is_whole: true, system };
+                *backup = KeptBackup {
+                    checkpoint: checkpoint.clone(),
+                    stored_ms,
+                    is_whole: true,
+                    is_suspect: backup.is_suspect,
+                    system,
+                };
             }
         }
     }

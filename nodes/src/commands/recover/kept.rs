@@ -219,12 +219,12 @@ fn named<'b>(backups: &'b [KeptBackup], a: &RecoverArgs) -> Result<&'b KeptBacku
 
 fn list(out: Out, backups: &[KeptBackup]) {
     let mut rows = Vec::new();
-    for KeptBackup { checkpoint: c, stored_ms, is_whole, .. } in backups {
+    for KeptBackup { checkpoint: c, stored_ms, is_whole, is_suspect, .. } in backups {
         let files: u64 = c.tasks.iter().map(|task| task.stats.files).sum();
         let size: u64 = c.tasks.iter().map(|task| task.stats.bytes).sum();
         rows.push(json!({
             "seq": c.seq, "id": c.id, "content": utc_time(c.content_ms()), "stored": utc_time(*stored_ms),
-            "files": files, "bytes": size, "whole": is_whole,
+            "files": files, "bytes": size, "whole": is_whole, "suspect": is_suspect,
         }));
         out.row(format!(
             "backup {} ({:.8}) of {}: {}, {}; on the target by {}",
@@ -235,6 +235,9 @@ fn list(out: Out, backups: &[KeptBackup]) {
             bytes(size),
             exact(*stored_ms)
         ));
+        if *is_suspect {
+            out.warn(format!("backup {} is later than the last good one of an alarm", c.seq));
+        }
         if !is_whole {
             out.warn(format!("this target has only a part of backup {}", c.seq));
         }
