@@ -42,6 +42,9 @@ pub fn pushed_out(state: &State) -> Vec<u64> {
         }
     }
     let now_ms = state.zone.as_ref().map_or(0, |zone| zone.credit_ms);
+    // Sources that are always read together are judged once.
+    let mut seen = BTreeSet::new();
+    of_sources.retain(|_, series| seen.insert(Vec::from_iter(series.iter().map(|c| c.seq))));
     let all = BTreeSet::from_iter(of_sources.values().flat_map(|series| lost_days(series, &rules, now_ms)));
     all.into_iter().take(NUMBERS_MAX).collect()
 }
