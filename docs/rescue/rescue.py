@@ -10,7 +10,7 @@ passphrase.
 """
 import argparse, array, base64, bisect, codecs, collections, contextlib, copy, errno, functools, getpass, hashlib, heapq
 import itertools, json, os, re, stat, struct, sys, time, unicodedata, zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 
 import zstandard
@@ -1008,24 +1008,120 @@ def names_unread(told, path):
     return told.get(path) is False or any(folder in told for folder in above)
 
 
-class State:
-    """What a restore needs of state.json, read in two passes so that memory stays small."""
+def system_index(sector: Sector) -> dict:
+    check(sector.trailer.get("system") is True, "no system sector")
+    index = parse(b"".join(sector.tar(*span(sector.trailer, "index"), MAX_INDEX)))
+    check(index.get("format") in (1, 2), "made by a newer Zoneward: get a newer rescue.py")
+    check(index.get("sector") == sector.id, "the index is odd")
+    return index
 
-    def __init__(self, sector, wanted):
-        self.sector = sector
-        check(sector.trailer.get("system") is True, "no system sector")
-        index = parse(b"".join(sector.tar(*span(sector.trailer, "index"), MAX_INDEX)))
-        check(index.get("format") in (1, 2), "made by a newer Zoneward: get a newer rescue.py")
-        check(index.get("sector") == sector.id, "the index is odd")
-        self.range = span(need(index, "system", dict), "state")
+
+def state_bytes(sector: Sector) -> "Iterator[bytes]":
+    return sector.tar(*span(need(system_index(sector), "system", dict), "state"), MAX_STATE)
+
+
+def open_base(base: dict, sectors: Sectors) -> Sector:
+    """A readable copy of the whole state that a difference builds on (§6)."""
+    name, size = hex_id(base, "sector"), need(base, "stored_len", int)
+    named = [sectors.path(hex_id(known, "copy")) for known in need(base, "copies", list)]
+    later = (p for p in sectors.files() if p not in named and os.path.isfile(p) and os.path.getsize(p) == size)
+    why = Absent("it builds on sector %s, which is missing" % name)
+    for path in filter(os.path.lexists, itertools.chain(named, later)):
+        sector = None
+        try:
+            sector = Sector(path, sectors.owner)
+            if sector.id == name and sector.trailer.get("raw_id") == need(base, "raw_id", str):
+                for _ in state_bytes(sector):  # another copy may be whole
+                    pass
+                return sector
+        except Bad as e:
+            why = Bad("it builds on sector %s, which cannot be read: %s" % (name, e))
+        if sector:
+            os.close(sector.fd)
+    raise why
+
+
+def rank(checkpoint: dict) -> "tuple[int, str]":
+    return need(checkpoint, "seq", int), hex_id(checkpoint, "id")
+
+
+def expanded(checkpoints: "Iterable[dict]") -> "Iterator[dict]":
+    """Gives checkpoints, which come by rank, their full lists of tasks. A task that is carried again is shared."""
+    before: dict = {}
+    for checkpoint in checkpoints:
+        compact = checkpoint.get("tasks")
+        if isinstance(compact, dict):
+            check(need(compact, "after", str) == before.get("id"), "a checkpoint does not fit the one before it")
+            without, tasks = need({"without": [], **compact}, "without", list), {}
+            for task in need(before, "tasks", list):
+                if need(task, "source", str) not in without:
+                    tasks[task["source"]] = task if task.get("state") == "carried" else dict(task, state="carried")
+            for own in need(compact, "own", list):
+                earlier = tasks.get(need(own, "source", str), {"layers": []})
+                task = {"layers": [], "stats": earlier.get("stats"), "warnings": earlier.get("warnings"), **own}
+                kept = number(need(own, "kept", int), 0, len(need(earlier, "layers", list)))
+                task["layers"] = earlier["layers"][:kept] + need(task, "layers", list)
+                tasks[own["source"]] = task
+            checkpoint["tasks"] = [tasks[source] for source in sorted(tasks)]
+        if checkpoint.get("state") not in ("running", "abandoned"):
+            before = checkpoint
+        yield checkpoint
+
+
+def state_items(sector: Sector, checkpoints: list) -> Iterator:
+    """The items of one document. From level 5 its checkpoints go into a list instead, as texts, to be sorted."""
+    level = 1
+    for key, value in JsonStream(state_bytes(sector)).items():
+        if key == "format":
+            check(value in range(1, LEVEL + 1), "made by a newer Zoneward: get a newer rescue.py")
+            level = value
+        if key == "checkpoints" and level >= 5:
+            checkpoints.append((rank(value), json.dumps(value, separators=(",", ":"))))
+        else:
+            yield key, value
+
+
+def joined_items(sector: Sector, base: "Sector | None") -> Iterator:
+    """The items of a whole state, or of a difference and what it leaves of its base."""
+    replaced: dict = {table: set() for table in ("checkpoints", "layers", "sectors", "copies")}
+    own, older, rest, counts = [], [], None, collections.Counter()
+    for key, value in state_items(sector, own):
+        if key == "difference":
+            rest = value
+        elif base and key in replaced:
+            replaced[key].add(hex_id(value, "id"))
+        yield key, value
+    misfit = "the two parts of the state do not belong together"
+    check((base is None) == (rest is None), misfit)
+    if base:
+        replaced["checkpoints"].update(name for (_, name), _ in own)
+        for table, names in replaced.items():
+            counts[table] = len(names)
+            names.update(map(str, need(need(rest, table, dict), "removed", list)))
+        for key, value in state_items(base, older):
+            if key in replaced and hex_id(value, "id") not in replaced[key]:
+                counts[key] += 1
+                yield key, value
+        counts["checkpoints"] += sum(name not in replaced["checkpoints"] for (_, name), _ in older)
+        check(all(counts[table] == rest[table].get("count") for table in replaced), misfit)
+    of_base = expanded(json.loads(text) for _, text in sorted(older))
+    staying = (checkpoint for checkpoint in of_base if checkpoint["id"] not in replaced["checkpoints"])
+    for checkpoint in expanded(heapq.merge(staying, (json.loads(text) for _, text in sorted(own)), key=rank)):
+        yield "checkpoints", checkpoint
+
+
+class State:
+    """What a restore needs of the state, read in several passes so that memory stays small."""
+
+    def __init__(self, sector, wanted, sectors):
+        base = system_index(sector).get("base")
+        self.sector, self.base = sector, None if base is None else open_base(base, sectors)
         self.zone, self.sources, self.checkpoints, self.chosen, newest, self.read = None, {}, [], None, None, {}
-        self.tasks, self.nodes, same = {}, {}, {}
+        self.tasks, self.nodes, same, last = {}, {}, {}, {}
         self.files, self.full, self.wanted = set(), set(), wanted
         ends = sector.trailer.get("checkpoint")
         for key, value in self.items():
-            if key == "format":
-                check(value in range(1, LEVEL + 1), "made by a newer Zoneward: get a newer rescue.py")
-            elif key == "zone":
+            if key == "zone":
                 self.zone = value
             elif key == "nodes":
                 self.nodes[hex_id(value, "id")] = need(value, "name", str)
@@ -1039,8 +1135,12 @@ class State:
                 if value.get("state") in ("running", "abandoned"):  # it holds only a part of its files
                     continue
                 seq, name = need(value, "seq", int), hex_id(value, "id")
-                self.checkpoints.append((seq, name, [need(t, "source", str) for t in need(value, "tasks", list)]))
+                held = tuple(need(t, "source", str) for t in need(value, "tasks", list))
+                self.checkpoints.append((seq, name, same.setdefault(held, held)))
                 for task in value["tasks"]:
+                    if last.get(task["source"]) is task:  # carried once more
+                        continue
+                    last[task["source"]] = task
                     if task.get("state") == "done":
                         self.read.setdefault(task["source"], []).append(seq)
                     told = unread(task)  # the same ones stand in many checkpoints
@@ -1052,10 +1152,12 @@ class State:
         if not wanted and self.chosen is None:
             self.chosen = newest
         self.newest = newest
+        for numbers in self.read.values():
+            numbers.sort()
         check(hex_id(self.zone, "id") == sector.zone, "the state is of another zone")
 
     def items(self):
-        return JsonStream(self.sector.tar(*self.range, MAX_STATE)).items()
+        return joined_items(self.sector, self.base)
 
     def adopt(self, record: "Record", tell: "Tell") -> int:
         """Lays a side backup over the state, and returns its number. An older reading does not become the newest."""
@@ -1118,7 +1220,9 @@ class State:
 
     def last_read(self, source, up_to):
         """Number of the newest checkpoint, up to this one, that read a source."""
-        return max((seq for seq in self.read.get(source, []) if seq <= up_to), default=0)
+        numbers = self.read.get(source, [])
+        at = bisect.bisect_right(numbers, up_to)
+        return numbers[at - 1] if at else 0
 
     def readings(self, source, up_to):
         """When a source was read, and the paths that it could not read then: the last time first, and those before it as
@@ -2376,7 +2480,7 @@ def run(args, tell):
     sectors, state = Sectors(folder, owner, [other for other, _ in more]), None
     for sector in system_sectors(sectors, tell):
         try:
-            found = State(sector, args.checkpoint)
+            found = State(sector, args.checkpoint, sectors)
             check_roster(owner, found.zone, sector.signer)
             state = found
             break

@@ -80,7 +80,7 @@ class Tar:
 
     def __init__(self):
         self.id, self.buffer, self.catalogs, self.system = os.urandom(16).hex(), io.BytesIO(), [], None
-        self.made = None
+        self.made, self.base = None, None
 
     def add(self, name, data):
         """[offset, length] of the content in the tar stream."""
@@ -108,6 +108,8 @@ class Tar:
         index = {"format": 1, "sector": self.id, "catalogs": self.catalogs}
         if self.system:
             index["system"] = self.system
+        if self.base:
+            index["base"] = self.base
         self.index = self.add(".zoneward/index.json", json.dumps(index).encode())
         tar = self.buffer.getvalue() + bytes(1024)
         cuts = [tar[i:i + frame] for i in range(0, len(tar), frame)]
@@ -184,9 +186,16 @@ class Zone:
         state = {"format": level, "zone": {"id": ZONE, "name": "home"}, "unknown": {"a": [1, {"b": "]}"}]}, "none": [],
                  "checkpoints": self.checkpoints, "sources": sources or [{"id": SOURCE, "path": source, "priority": 15}],
                  "layers": self.layers, "copies": self.copies, "number": 1}
+        return self.system(state, checkpoint, n, None, header_hash, **head_changes)
+
+    def system(self, state: dict, checkpoint: str, n: int, base: "dict | None", header_hash: "str | None" = None,
+               **head_changes: object) -> str:
         tar = Tar()
-        tar.system = {"state": tar.add(".zoneward/system/state.json", json.dumps(state).encode())}
+        tar.system, tar.base = {"state": tar.add(".zoneward/system/state.json", json.dumps(state).encode())}, base
         copy, h, trailer = self.seal(tar, checkpoint)
+        self.state = json.loads(json.dumps(state))
+        self.as_base = {"sector": tar.id, "raw_id": trailer["raw_id"], "copies": [{"copy": copy}],
+                        "stored_len": self.copies[-1]["stored_len"]}
         payload = json.dumps({"n": n, "previous": "00" * 32, "sector": tar.id, "raw_id": trailer["raw_id"],
                               "copies": [{"target": TARGET, "copy": copy, "header_hash": header_hash or h.hex()}],
                               "checkpoint": checkpoint, "time_ms": self.time, **head_changes})
@@ -916,6 +925,45 @@ class Rescue(unittest.TestCase):
         self.assertEqual(code, 5, err)
         self.assertIn("get a newer rescue.py", err)
 
+    def difference(self, count: int = 2, **base_changes: object) -> str:
+        """Checkpoint 1 is removed, though 2 builds on it in the base, and 3 is new. Returns the file of the base."""
+        zone, third = self.zone, "c3" * 16
+        own = {"source": SOURCE, "state": "done", "kept": 1, "layers": [zone.layers[1]["id"]]}
+        second = dict(zone.checkpoints[1], tasks={"after": CHECK1, "own": [own]})
+        whole = dict(zone.state, format=5, checkpoints=[second, zone.checkpoints[0]], sectors=[])
+        base = zone.system(whole, CHECK2, 3, None)
+        rest = {table: {"removed": ["ee" * 16], "count": len(whole[table])} for table in ("layers", "sectors", "copies")}
+        rest["checkpoints"] = {"removed": [CHECK1], "count": count}
+        new = {"id": third, "seq": 3, "tasks": {"after": CHECK2, "own": []}}
+        state = dict(whole, checkpoints=[new], layers=whole["layers"][:1], copies=[], difference=rest)
+        zone.system(state, third, 4, {**zone.as_base, **base_changes})
+        return zone.file(base)
+
+    def lists(self, code: int, numbers: "list[int]", words: str = "") -> None:
+        found, err, told = self.run_it("--list", write=False)
+        self.assertEqual((found, [checkpoint["seq"] for checkpoint in told["checkpoints"]]), (code, numbers), err)
+        self.assertIn(words, err)
+
+    def test_difference_whose_base_was_copied_later(self) -> None:
+        self.difference(copies=[])
+        self.lists(0, [2, 3])
+        code, err, _ = self.run_it()
+        self.assertEqual(code, 0, err)
+        with open(os.path.join(self.out, "home/ann/both"), "rb") as file:
+            self.assertEqual(file.read(), GOOD[b"both"])
+
+    def test_difference_without_its_base(self) -> None:
+        os.remove(self.difference())
+        self.lists(5, [1, 2], "which is missing")
+
+    def test_difference_of_another_base(self) -> None:
+        self.difference(raw_id="00" * 32)
+        self.lists(5, [1, 2], "using the system sector made")
+
+    def test_difference_with_a_wrong_count(self) -> None:
+        self.difference(count=3)
+        self.lists(5, [1, 2], "do not belong together")
+
     def test_state_only_from_system_sectors(self):
         tar = Tar()
         tar.system = {"state": tar.add(".zoneward/system/state.json", b"{}")}
@@ -923,7 +971,7 @@ class Rescue(unittest.TestCase):
         path = os.path.join(self.zone.dir, "sectors", self.zone.copies[-1]["id"][:2], self.zone.copies[-1]["id"])
         sector = rescue.Sector(path + ".zws", rescue.Owner(self.zone.dir + "/owner-key.json", WORDS, None))
         with self.assertRaisesRegex(rescue.Bad, "no system sector"):
-            rescue.State(sector, None)
+            rescue.State(sector, None, None)
 
     def test_part_under_another_number_and_long_extent(self):
         zone, tar, layer = Zone(tempfile.mkdtemp(dir=self.tmp)), Tar(), os.urandom(16).hex()

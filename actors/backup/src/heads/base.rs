@@ -86,7 +86,7 @@ pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result
 /// Checks header and length. On a disk of this device, where reading is free, also the end and one random segment.
 fn read_sample(zone: &Zone, copy: &Copy) -> Result<(), SectorReadError> {
     let opener = zone.opener_with(None);
-    let len = opener.sealed(copy)?.len();
+    let len = opener.sealed(copy)?.len()?;
     if len != copy.stored_len {
         return Err(SectorReadError::Length(len));
     }

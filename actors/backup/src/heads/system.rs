@@ -13,7 +13,7 @@ use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::{IndexJson, IndexSystem};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriter};
 use zoneward_sectors::stream::stored_id;

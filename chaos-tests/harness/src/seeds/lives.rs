@@ -37,6 +37,7 @@ fn possible(zone: &Zone, fate: Fate) -> Vec<&'static str> {
         // Only a device can make its only copy again.
         ("dead-disk", is_alive || zone.targets().len() > 1),
         ("rot", is_alive),
+        ("lose-system", true),
         ("trip", has_other && is_alive),
         ("dies", has_other && is_alive),
         ("stolen", has_other && is_alive),
@@ -52,7 +53,7 @@ fn event(kind: &str, last: &str, fate: Fate, dice: &mut Dice) -> Step {
         "backup" => step(kind, "devices"),
         "offline" | "kill" => step(kind, living),
         "power-cut" => step(kind, if dice.one_in(2) { "all" } else { living }),
-        "evacuate" | "dead-disk" | "rot" => step(kind, "red"),
+        "evacuate" | "dead-disk" | "rot" | "lose-system" => step(kind, "red"),
         "trip" | "dies" | "stolen" | "remove" | "replace" => step(kind, last),
         _ => step(kind, DEVICES[0]),
     };

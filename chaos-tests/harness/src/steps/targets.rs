@@ -7,8 +7,8 @@ use anyhow::{Context, Result, bail, ensure};
 use super::{Act, Kind};
 use crate::ending;
 use crate::history::What;
-use crate::util::{each, text};
-use crate::workload::{backups, database, life};
+use crate::util::{each, items, text};
+use crate::workload::{backups, database, life, rescue};
 use crate::world::disk::Disk;
 use crate::world::image::Image;
 use crate::world::{World, place};
@@ -21,6 +21,10 @@ pub const KINDS: &[Kind] = &[
     of_disk(Kind::event("evacuate", evacuate, "a new disk is added, and this one is evacuated, removed and sold")),
     of_disk(Kind::event("dead-disk", dead_disk, "the disk dies, is removed with its copies, and a new one is added")),
     of_disk(Kind::event("rot", rot, "a byte of a journal changes, and after a `check` the zone must mend it")),
+    Kind {
+        with: &["base", "difference"],
+        ..of_disk(Kind::event("lose-system", lose_system, "the newest system data loses its `base` or `difference`"))
+    },
     Kind::event("turns", turns, "takes its steps with one of two disks alone, and then with the other"),
 ];
 
@@ -126,6 +130,52 @@ fn rot(act: &Act) -> Result<String> {
         Ok(entry.name.clone())
     })?;
     ending::check(host).map(|()| format!("{} was hit", name.display()))
+}
+
+/// The name of the file with that part of the newest system data, if this is a difference.
+fn system_file(act: &Act, disk: &Disk) -> Result<Option<String>> {
+    let listed = life::first(act.world)?.run("sector ls")?;
+    let sectors = items(&listed["sectors"]);
+    let newest = sectors.iter().rfind(|s| s["system"] == true).context("there is no system data")?;
+    let Some(base) = sectors.iter().find(|s| s["id"] == newest["base"]) else { return Ok(None) };
+    let part = if act.with == "base" { base } else { newest };
+    let copy = items(&part["copies"]).iter().find(|c| c["target"] == *disk.name && c["state"] == "stored");
+    Ok(copy.map(|copy| format!("{}.zws", text(&copy["id"]))))
+}
+
+fn lose_system(act: &Act) -> Result<String> {
+    let world = act.world;
+    let host = life::first(world)?;
+    let disk = target(act)?;
+    let mut round = 0;
+    // A young zone writes whole states.
+    let name = loop {
+        round += 1;
+        ensure!(round <= 40, "the zone writes no difference");
+        life::write_note(host, &format!("work-{}-{round}", act.number))?;
+        life::back_up(host)?;
+        if let Some(name) = world.until(|| system_file(act, disk))? {
+            break name;
+        }
+    };
+    let file = super::damage::sectors(disk).into_iter().find(|file| file.name == *name).context("it is gone")?;
+    world.history.note(&disk.name, What::Harmed);
+    disk.state().image.name(vec![(file.folder, file.name, None)]);
+    disk.state().image.sync(file.folder);
+    world.demand("fire", &disk.name, "rescue.py falls back to older system data", || {
+        let typed = rescue::run(world, disk, &["--list"])?;
+        ensure!(matches!(typed.code, Some(0 | 3)) && !typed.said.contains("no system data"), "{}", typed.said);
+        Ok(())
+    })?;
+    // Nobody tells the zone. The second backup would build on the same base.
+    life::back_up(host)?;
+    life::back_up(host)?;
+    world.demand("fire", &disk.name, "the head leads to whole system data again", || {
+        let typed = rescue::run(world, disk, &["--list"])?;
+        ensure!(typed.code == Some(0) && !typed.said.contains("LOOKING THROUGH"), "{}", typed.said);
+        Ok(())
+    })?;
+    Ok(format!("{name} was lost after {round} backups"))
 }
 
 fn turns(act: &Act) -> Result<String> {

@@ -89,12 +89,16 @@ fn mark(host: &Host, folder: &str, is_sent: bool) -> Result<()> {
     Ok(())
 }
 
+pub fn write_note(host: &Host, work: &str) -> Result<()> {
+    files::write(host.world, host.world.folder_of(&host.name), NOTE, Some(work.as_bytes()))
+}
+
 /// Saves new work in the device's folder. With `is_sent`, it waits until a target has it.
 pub fn save(host: &Host, work: &str, is_sent: bool) -> Result<()> {
     let world = host.world;
     let folder = world.folder_of(&host.name);
     host.start()?;
-    files::write(world, folder, NOTE, Some(work.as_bytes()))?;
+    write_note(host, work)?;
     if is_sent {
         world.demand("kept", &host.name, "a save can be restored", || {
             let line = format!("restore latest:{}", host.source());
