@@ -197,7 +197,10 @@ fn new_keys_forgotten_keys_and_a_recovery_bring_whole_states() {
         fs::remove_dir_all(b.path("zone")).unwrap();
         b.expect(0, &["recover", "--target", "first", "--state-only"]);
     });
-    bases_are_replaced(&|| drop(b.expect(0, &["source", "set", "src", "--write-only", "--forget-keys"])));
+    bases_are_replaced(&|| {
+        b.expect(0, &["source", "set", "src", "--write-only"]);
+        b.expect(0, &["source", "forget-keys", "src"]);
+    });
 }
 
 #[test]
