@@ -65,7 +65,7 @@ impl View {
         let id = CheckpointId::random();
         let mut state = self.zone.state().clone();
         let moment = state.checkpoints.remove(&self.checkpoint);
-        state.checkpoints.extend(moment.map(|c| (id, Checkpoint { id, ..c })));
+        state.checkpoints.extend(moment.map(|c| (id, Checkpoint { id, ..Checkpoint::clone(&c) })));
         state.checkpoints.extend(own.checkpoints.get(&self.checkpoint).map(|c| (c.id, c.clone())));
         Self { zone: self.zone.showing(state), checkpoint: id, taken: self.taken, doubts: self.doubts }
     }
@@ -225,9 +225,10 @@ fn view(
             }
             private.add_layer(&mut task, changes, replayed.lines, stop)?;
         }
-        task.as_of_ms = until_ms.map_or(task.as_of_ms, |until| at_ms.unwrap_or(until));
+        let as_of_ms = until_ms.map_or(task.as_of_ms, |until| at_ms.unwrap_or(until));
+        task.as_of_ms = as_of_ms;
         // A database is replayed to the end of its log.
-        task.base.iter_mut().flat_map(|base| &mut base.log).for_each(|log| log.until_ms = task.as_of_ms);
+        task.base.iter_mut().flat_map(|base| &mut base.log).for_each(|log| log.until_ms = as_of_ms);
         let (late_count, late) = moment.map(|moment| (moment.late_count, moment.late)).unwrap_or_default();
         count_as_unread(&mut task, late_count, &late);
         let (source, seq, is_moment) = (task.source, checkpoint.seq, until_ms.is_some());
