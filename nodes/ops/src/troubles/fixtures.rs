@@ -142,13 +142,12 @@ pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
         record(json!({"source": id, "state": "done", "layers": [], "as_of_ms": at_ms, "stats": {}, "warnings": []}))
     };
     let tasks: Vec<Task> = state.sources.keys().map(task).collect();
-    state.checkpoints.insert_new(
-        id,
-        record(json!({
-            "id": id, "seq": state.next_seq, "kind": "full", "state": "published", "node": node(0), "started_ms": at_ms,
-            "tasks": tasks,
-        })),
-    )
+    let checkpoint = record(json!({
+        "id": id, "seq": state.next_seq, "kind": "full", "state": "published", "node": node(0), "started_ms": at_ms,
+        "tasks": tasks,
+    }));
+    state.checkpoints.insert_new(id, checkpoint);
+    state.checkpoints.get_mut(&id).unwrap()
 }
 
 /// A desk, a NAS with a disk, and a laptop whose source was backed up at 02:00 on the first day.

@@ -21,7 +21,7 @@ impl Sight<'_> {
         }
         // A recovery reads a whole state and a difference from it.
         let newest = zoneward_consensus::plan::newest_system(self.state);
-        let whole = newest.and_then(|sector| self.state.sectors.get(&sector.base()?));
+        let whole = newest.and_then(|sector| self.state.sectors.get(&sector.base?));
         let bytes: u64 = newest.into_iter().chain(whole).map(|sector| sector.tar_len).sum();
         if bytes >= EXPORT_LEN_MAX / 2 {
             let trouble = Trouble::new(Kind::StateLarge { bytes, limit: EXPORT_LEN_MAX }, Subject::Zone);
