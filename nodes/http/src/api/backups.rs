@@ -20,7 +20,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
     let once = Once::of(&req, &*body)?;
     let mut state = api.view(None).await?;
     let made = CheckpointId(once.id(|| CheckpointId::random().0));
-    match once.before(&state.checkpoints, CheckpointId) {
+    match once.before(state.checkpoints.keys().map(|id| id.0)) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => {}
         Before::Nothing => state = backups::begin(&api, of_token(&api, &req), made, &body).await?,

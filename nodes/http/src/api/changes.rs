@@ -1,6 +1,5 @@
 //! Bringing a change to the zone, and requests that are sent twice.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix_web::{HttpMessage, HttpRequest, web};
@@ -110,21 +109,23 @@ impl Once {
     }
 
     /// Looks for a record that this key has already created.
-    pub fn before<K: Ord, V>(&self, all: &BTreeMap<K, V>, of: impl Fn([u8; 16]) -> K) -> Before {
+    pub fn before(&self, ids: impl Iterator<Item = [u8; 16]>) -> Before {
         let Some(id) = self.id else { return Before::Nothing };
-        let (mut from, mut to) = (id, id);
-        from[8..].fill(0);
-        to[8..].fill(0xff);
-        match all.range(of(from)..=of(to)).next() {
-            None => Before::Nothing,
-            Some(_) if all.contains_key(&of(id)) => Before::Same,
-            Some(_) => Before::Other,
+        let mut found = Before::Nothing;
+        for other in ids.filter(|other| other[..8] == id[..8]) {
+            if other == id {
+                return Before::Same;
+            }
+            found = Before::Other;
         }
+        found
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use actix_web::test::TestRequest;
     use zoneward_sectors::ids::{SourceId, TokenId};
@@ -142,12 +143,12 @@ mod tests {
         let first = once("k", 1, "body");
         let id = first.id(|| panic!("not random"));
         let all: BTreeMap<SourceId, ()> = [(SourceId(id), ())].into();
-        assert!(matches!(once("k", 1, "body").before(&all, SourceId), Before::Same));
-        assert!(matches!(once("k", 1, "other").before(&all, SourceId), Before::Other));
-        assert!(matches!(once("l", 1, "body").before(&all, SourceId), Before::Nothing));
-        assert!(matches!(once("k", 2, "body").before(&all, SourceId), Before::Nothing));
+        assert!(matches!(once("k", 1, "body").before(all.keys().map(|id| id.0)), Before::Same));
+        assert!(matches!(once("k", 1, "other").before(all.keys().map(|id| id.0)), Before::Other));
+        assert!(matches!(once("l", 1, "body").before(all.keys().map(|id| id.0)), Before::Nothing));
+        assert!(matches!(once("k", 2, "body").before(all.keys().map(|id| id.0)), Before::Nothing));
         let none = Once::of(&TestRequest::default().to_http_request(), &"body").unwrap();
-        assert!(matches!(none.before(&all, SourceId), Before::Nothing));
+        assert!(matches!(none.before(all.keys().map(|id| id.0)), Before::Nothing));
     }
 
     #[test]

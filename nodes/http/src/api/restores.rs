@@ -95,7 +95,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
         return reply::of_now(&dry_run(&api, ask).await?);
     }
     let made = RestoreId(once.id(|| RestoreId::random().0));
-    if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
+    if let Before::Other = once.before(api.node.restores.all().keys().map(|id| id.0)) {
         return Err(Problem::key_reused());
     }
     let revision = state.revision;

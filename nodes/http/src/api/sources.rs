@@ -32,7 +32,7 @@ use super::{Api, HttpResult, Problem, files, queries, reply};
 pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewSource>) -> HttpResult {
     let (once, state) = (Once::of(&req, &*body)?, api.now());
     let made = SourceId(once.id(|| SourceId::random().0));
-    let state = match once.before(&state.sources, SourceId) {
+    let state = match once.before(state.sources.keys().map(|id| id.0)) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => state,
         Before::Nothing => actions::sources::add(&api, of_token(&api, &req), made, body.into_inner()).await?,

@@ -109,7 +109,6 @@ pub fn node(name: &str) -> NodeView {
         id: id(name),
         name: name.into(),
         standing: "member".into(),
-        is_excused: false,
         wipe: None,
         domain: None,
         joined: hours_ago(2000.0),
