@@ -37,9 +37,10 @@ pub(crate) fn put_back(
 ) -> Result<(), Failure> {
     zone.refresh();
     for change in changes.into_iter().filter(Change::is_undoable) {
-        match zone.state().checkpoints.values().any(|c| counts(c) && has_taken(c, change.source.id)) {
-            true => notes::tell_dropped(zone.state(), &change),
-            false => operate(g, zone, |cx| sources::undo(cx, change))?,
+        if zone.state().checkpoints.values().any(|c| counts(c) && has_taken(c, change.source.id)) {
+            notes::tell_dropped(zone.state(), &change);
+        } else {
+            operate(g, zone, |cx| sources::undo(cx, change))?;
         }
     }
     Ok(())
