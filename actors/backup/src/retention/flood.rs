@@ -54,29 +54,40 @@ fn lost_days(series: &[&Checkpoint], rules: &[Rules], now_ms: u64) -> Vec<u64> {
     if series.iter().all(|c| c.forgotten.is_none()) {
         return Vec::new();
     }
-    let days_left = one_a_day(kept(series, rules)).len();
-    let is_loss = |days_before: usize| days_before >= (2 * days_left).max(days_left + LOST_DAYS_MIN);
-    if !is_loss(one_a_day(series.to_vec()).len()) {
+    let all_days = one_a_day(series.to_vec());
+    let today = now_ms / DAY_MS;
+    let first_day = (today + 1).saturating_sub(DAYS_BACK);
+    // The history grows again after a flood, so it is also measured before each recent day's first backup.
+    let recent = all_days.iter().filter(|c| c.credit_ms >= first_day * DAY_MS);
+    let ends = Vec::from_iter(recent.map(|first| series.partition_point(|c| c.seq < first.seq)).chain([series.len()]));
+    let days_until = |end: usize| one_a_day(kept(&series[..end], rules)).len();
+    // A long history ends here: it cannot have grown by more than those days.
+    if !is_loss(all_days.len(), days_until(series.len()).saturating_sub(ends.len())) {
         return Vec::new();
     }
+    let days_left = BTreeMap::from_iter(ends.into_iter().map(|end| (end, days_until(end))));
     // After a long pause `--keep-within` lets many days go at once, and that is no flood.
     let counting = Vec::from_iter(rules.iter().map(|rules| Rules { within_s: 0, ..rules.clone() }));
-    let today = now_ms / DAY_MS;
     let mut most_days = 0;
-    let mut before = Vec::new();
-    for day in (today + 1).saturating_sub(DAYS_BACK)..=today {
-        let (earlier, later) = series.split_at(series.partition_point(|c| c.credit_ms < day * DAY_MS));
-        let days = one_a_day(kept(earlier, &counting));
-        if days.len() >= most_days {
+    let mut lost = Vec::new();
+    for day in first_day..=today {
+        let start = series.partition_point(|c| c.credit_ms < day * DAY_MS);
+        let days = one_a_day(kept(&series[..start], &counting));
+        if let Some((end, _)) = days_left.range(start..).rfind(|(_, left)| is_loss(days.len(), **left))
+            && days.len() >= most_days
+        {
             most_days = days.len();
-            before = [&days, later].concat();
+            lost = [&days, &series[start..*end]].concat();
         }
     }
-    if !is_loss(most_days) {
-        return Vec::new();
-    }
-    let can_come_back = |c: &&Checkpoint| c.forgotten.is_some_and(|mark| !mark.now);
-    one_a_day(before).into_iter().filter(can_come_back).map(|c| c.seq).collect()
+    // One that was kept after the flood goes at its usual time.
+    let end_ms = lost.last().map_or(0, |c| c.credit_ms).saturating_add(APART_MS);
+    let can_come_back = |c: &&Checkpoint| c.forgotten.is_some_and(|mark| !mark.now && mark.credit_ms < end_ms);
+    one_a_day(lost).into_iter().filter(can_come_back).map(|c| c.seq).collect()
+}
+
+fn is_loss(days_before: usize, days_left: usize) -> bool {
+    days_before >= (2 * days_left).max(days_left + LOST_DAYS_MIN)
 }
 
 fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[Rules]) -> Vec<&'a Checkpoint> {
@@ -125,6 +136,7 @@ mod tests {
             assert_eq!(lost(rules, &[1, 2, 3, 4, 5, 6]), [16, 17, 18, 19, 20], "{rules:?}");
         }
         assert!(!lost(&[last(12)], &Vec::from_iter((1..12).map(|n| n * 8))).is_empty(), "a slow one");
+        assert_eq!(lost(&[last(3)], &[1, 2, 3, 24, 48, 72]), [17, 18, 19, 20], "three nights later");
     }
 
     #[test]

@@ -150,6 +150,8 @@ pub(super) fn line(t: &Trouble) -> Line {
         commands: match t.kind {
             // Their commands would say where the kit or a socket lies.
             Kind::KitInHome { .. } | Kind::DatabaseInFolder { .. } => vec!["zoneward status".into()],
+            // The flood may still go on, so its command would name too few backups.
+            Kind::BackupsPushedOut { .. } => vec!["zoneward status".into()],
             _ => t.commands(),
         },
         en: said(Lang::En),
