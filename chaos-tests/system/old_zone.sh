@@ -11,7 +11,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 trap 'echo "old_zone.sh: line $LINENO failed" >&2' ERR
 work=$(realpath "${4-$scratch/work}")
-mkdir "$work"
+mkdir "$work" "$work/zone"
 export ZONEWARD_HOME=$work/zone/home XDG_STATE_HOME=$work/zone/state
 export ZONEWARD_PASSPHRASE="a passphrase for the years" ZONEWARD_NO_DISCOVERY=true
 target=$work/zone/target

@@ -2,8 +2,9 @@
 //!
 //!     many_checkpoints HOME COUNT
 //!
-//! The zone must have one device, one target and one backup. Each further backup rewrites `note.txt` in one source, and
-//! the real packer reads a fifth of the sources. There are 20 a day, and the last one is made now.
+//! The zone must have one device, one target and one backup. Each further backup rewrites `note.txt` in one source, which
+//! the real packer reads. The backup covers a fifth of the sources: the others are recorded as unchanged, without a scan.
+//! There are 20 a day, and the last one is an ordinary backup.
 //!
 //! It differs from a zone that has lived so long in these ways: only the first and the last backup write system data, no
 //! copy was audited, the chunk index knows only recent chunks, and the dates inside sectors are today's. The store is
@@ -18,7 +19,7 @@ use zoneward_backup::work::checkpoint::{BackupRequest, backup};
 use zoneward_backup::work::{Context, run_one, under_lease};
 use zoneward_consensus::apply::{Outcome, apply};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, State};
+use zoneward_consensus::model::{CheckpointKind, State, TaskStats};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::retention_rules::needed;
 use zoneward_consensus::store::{Store, StoreError};
@@ -118,14 +119,15 @@ fn gather(all: &mut State, working: &mut State) {
     working.copies.retain(|_, copy| working.sectors.contains_key(&copy.sector));
 }
 
-/// Changes a file in one of the sources whose turn it is, and returns all of those.
+/// Changes a file in one of the sources whose turn it is, and returns all of those, the changed one first.
 fn change(state: &State, number: usize) -> Done<Vec<SourceId>> {
     let mut all = Vec::from_iter(state.sources.values());
     all.sort_by_key(|source| (source.path.len(), &source.path));
     let turns = all.len().clamp(1, TURNS);
-    let some = Vec::from_iter(all.into_iter().skip(number % turns).step_by(turns));
-    let changed = some[(number / turns).checked_rem(some.len()).ok_or("the zone has no source")?];
-    std::fs::write(source_path(changed).join("note.txt"), format!("{number}\n"))?;
+    let mut some = Vec::from_iter(all.into_iter().skip(number % turns).step_by(turns));
+    let changed = (number / turns).checked_rem(some.len()).ok_or("the zone has no source")?;
+    some.swap(0, changed);
+    std::fs::write(source_path(some[0]).join("note.txt"), format!("{number}\n"))?;
     Ok(some.iter().map(|source| source.id).collect())
 }
 
@@ -136,7 +138,12 @@ fn back_up(zone: &mut Zone, number: usize) -> Done {
     let sources = change(zone.state(), number)?;
     let work = Vec::from_iter(sources.iter().map(|source| Work::Pack { checkpoint, source: *source }));
     let checkpoint_kind = CheckpointKind::Incremental;
-    zone.propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })?;
+    zone.propose(Command::OpenCheckpoint {
+        checkpoint,
+        checkpoint_kind,
+        sources: sources.clone(),
+        allow_empty: false,
+    })?;
     let cx = Context {
         threads: 1,
         pack: &Arc::default(),
@@ -146,7 +153,22 @@ fn back_up(zone: &mut Zone, number: usize) -> Done {
         unfinished: Unfinished::Delete,
         daemon: None,
     };
-    let done = under_lease(zone, me.incarnation, &work, |zone, _| run_one(zone, &work, cx))?;
+    let done = under_lease(zone, me.incarnation, &work, |zone, _| {
+        for &source in &sources[1..] {
+            let last = zone.state().newest().and_then(|c| c.task(source)).map(|task| task.stats.clone());
+            let stats = TaskStats { new_files: 0, changed_files: 0, new_bytes: 0, ..last.unwrap_or_default() };
+            let entries = zone.state().sources[&source].last_entries;
+            zone.propose(Command::FinishTask {
+                checkpoint,
+                source,
+                stats,
+                warnings: Vec::new(),
+                ground: None,
+                entries,
+            })?;
+        }
+        run_one(zone, &work[..1], cx)
+    })?;
     if let Some(refusal) = done.unwrap_or_default().packed.refused.pop() {
         return Err(refusal.into());
     }
