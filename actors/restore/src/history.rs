@@ -137,13 +137,12 @@ struct Sources {
 }
 
 impl History {
-    /// Also deletes the indexes that the home must not keep any more. Targets are opened only when one is needed.
+    /// Targets are opened only when one is needed.
     pub fn new(zone: &Zone) -> Self {
-        sweep(&zone.home, zone.state());
         Self::watched(zone, Arc::default())
     }
 
-    /// For a daemon. It deletes old indexes by itself, so a question does not list all local catalogs.
+    /// For a question that another thread follows.
     pub fn watched(zone: &Zone, watch: Arc<Watch>) -> Self {
         let (home, table) = (zone.home.clone(), zone.table().clone());
         let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());

@@ -118,7 +118,8 @@ impl Plan {
 fn is_out_of_reach(zone: &Zone, catalogs: Catalogs<'_>, held: &Held) -> bool {
     let state = zone.state();
     let parts = held.layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts).map(|p| p.sector);
-    let far = &parts.collect::<BTreeSet<_>>() - &state.sectors_on(|t| zone.target(t).is_some());
+    let is_near = |sector| state.copies.of(sector).any(|c| c.is_stored() && zone.target(c.target).is_some());
+    let far = BTreeSet::from_iter(parts.filter(|sector| !is_near(*sector)));
     !far.is_empty() && !catalogs.are_readable(&held.layers, &far)
 }
 

@@ -317,7 +317,10 @@ impl Scanner {
 
     /// Takes parts from a list that other threads take from too. A failure ends the list for all.
     fn scan_some(&self, (todo, next): &(Vec<PartId>, AtomicUsize), enough: usize) -> Result<(), CatalogError> {
-        let wants_more = || self.known.lock().found.values().map(|found| found.lines.len()).sum::<usize>() < enough;
+        let wants_more = || {
+            enough == usize::MAX
+                || self.known.lock().found.values().map(|found| found.lines.len()).sum::<usize>() < enough
+        };
         while let Some(part) =
             todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
         {

@@ -359,7 +359,6 @@ impl Sight<'_> {
     }
 
     fn of_checkpoints(&self, all: &mut Vec<Trouble>) {
-        let complete = || self.state.checkpoints.values().filter(|c| c.is_complete());
         // Folds come each hour. Those of one day are one trouble, which the tag on the newest ends.
         let mut of_folds = BTreeMap::new();
         let mut changes = sudden(self.state);
@@ -380,8 +379,8 @@ impl Sight<'_> {
             all.push(self.on_source(alarm.source, kind).since(alarm.since_ms).part(alarm.seq));
         }
         for change @ Sudden { source, seq, files, of } in changes {
-            let before = complete().map(|c| c.seq).filter(|n| *n < seq).max();
-            let Some(c) = complete().find(|c| c.seq == seq) else { continue };
+            let before = self.state.history().map(|c| c.seq).rfind(|n| *n < seq);
+            let Some(c) = self.state.checkpoints.of(seq).next() else { continue };
             let day = c.tags.contains(FOLD).then_some((source, c.started_ms / DAY_MS));
             let earlier = day.and_then(|day| of_folds.remove(&day));
             if self.state.is_answered(&change) {
@@ -396,7 +395,7 @@ impl Sight<'_> {
             }
         }
         all.extend(of_folds.into_values().map(|(_, trouble)| trouble));
-        let Some(newest) = complete().max_by_key(|c| c.seq) else { return };
+        let Some(newest) = self.state.newest() else { return };
         let files = newest.tasks.iter().map(|t| t.stats.unsteady).sum();
         if files > 0 {
             all.push(Trouble::new(Kind::FilesUnsteady { files }, Subject::Zone).since(newest.started_ms));

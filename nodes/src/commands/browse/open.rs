@@ -10,7 +10,14 @@ use crate::cli::Global;
 use crate::commands::{Purpose, home, node, open_for, serving};
 
 /// Takes no lock and opens no target. So a look keeps no backup out, and waits for no target that is away.
+/// It also deletes the indexes that the home must not keep any more.
 pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
+    let zone = without_targets(g)?;
+    zoneward_restore::history::sweep(&zone.home, zone.state());
+    Ok(zone)
+}
+
+fn without_targets(g: &Global) -> Result<Zone, Failure> {
     let dir = home(g)?;
     if g.with_owner_key || is_being_wiped(&dir) {
         return open_for(g, Purpose::Read);

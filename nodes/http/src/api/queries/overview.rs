@@ -156,7 +156,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         can_back_up: !state.sources.is_empty() && !state.targets.is_empty(),
         running: activity::running(api, &state, &reports, &crate::api::steps::of(api, &state, &reports)).await?,
         restoring: activity::restoring(api),
-        last_backup: state.checkpoints.values().filter(|c| c.is_complete()).map(|c| c.content_ms()).max().map(utc_time),
+        last_backup: state.latest_ms(0, |c| c.is_complete().then(|| c.content_ms())).map(utc_time),
         backlog: BacklogView::of(&state, &reports),
         room: room.min_by_key(|room| room.free_bytes),
         paid: paid.min_by_key(|paid| paid.days),
