@@ -37,8 +37,8 @@ pub const RESERVE_LEN_MIN: u64 = 256 << 10;
 /// Bytes of it that give way at once: about a segment of a sector.
 pub const RESERVE_PIECE: u64 = 1 << 20;
 pub const RESERVE_PART: u64 = 32;
-/// The reserve grows to so many times a zone's system data: two writes, with room for parity and growth.
-pub const RESERVE_SYSTEMS: u64 = 3;
+/// The reserve grows to so many times a zone's system data: two writes, and room for parity and for growth.
+pub const RESERVE_SYSTEMS: u64 = 4;
 /// Bytes of system data for which room is kept at most: no recovery reads a longer state.
 pub const RESERVED_SYSTEM_LEN_MAX: u64 = 1 << 30;
 /// Characters of the text that names a target: URL and credentials in base32, and blanks among them.

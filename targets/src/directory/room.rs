@@ -149,7 +149,9 @@ fn grown_len(have: u64, free: u64, lent: u64, system_len: u64) -> Option<u64> {
     let usual = (free.saturating_add(have) / RESERVE_PART).max(have + lent.min(free / 2)).min(RESERVE_LEN_MAX);
     // This room goes before new backups: without it, no old one could be deleted.
     let for_system = (system_len * RESERVE_SYSTEMS).min(have.saturating_add(free.saturating_sub(RESERVE_PIECE)));
-    let is_short = have <= usual / 2 || have + system_len / 4 < for_system;
+    // While two writes and their parity fit, the room that a prune has freed is left to backups.
+    let fits_two = have >= system_len * 5 / 2;
+    let is_short = have <= usual / 2 || (!fits_two && have + system_len / 4 < for_system);
     let len = usual.max(for_system);
     (is_short && len >= RESERVE_LEN_MIN).then_some(len)
 }
@@ -218,7 +220,8 @@ mod tests {
         for (have, free, system, grown) in [
             (0, 9000, 1, Some(16)),
             (16, 9000, 1, None),
-            (16, 9000, 18, Some(54)),
+            (16, 9000, 18, Some(72)),
+            (44, 9000, 18, Some(72)),
             (54, 9000, 19, None),
             (54, 9000, 1, None),
             (16, 21, 18, Some(36)),

@@ -321,17 +321,17 @@ fn an_account_without_room_can_still_write_what_it_needs_to_forget_something() {
 #[test]
 fn announced_system_data_finds_room_in_a_quota_that_is_used_up() {
     let home = Home::new();
-    let token = home.token(NewToken { account: "ann".into(), quota_bytes: Some(66 << 20), ..NewToken::default() });
+    let token = home.token(NewToken { account: "ann".into(), quota_bytes: Some(80 << 20), ..NewToken::default() });
     let target = home.open(&token).unwrap();
     let alias = ZoneAlias::random();
     target.reserve_for(alias, 1 << 40).unwrap();
     let document = target.document().unwrap();
-    assert_eq!((document.system_bytes, document.free_bytes), (Some(22 << 20), 64 << 20));
+    assert_eq!((document.system_bytes, document.free_bytes), (Some(20 << 20), 64 << 20));
     home.server.accounts.charge("ann", 64 << 20);
     let write =
         |writer: Box<dyn Incoming>, data: &[u8]| writer.write_at(0, data).and_then(|()| writer.seal(data.len() as u64));
     assert!(matches!(err(write(target.open(alias, CopyId::random()).unwrap(), b"content")), TargetError::Full { .. }));
-    write(target.open_urgent(alias, CopyId::random(), None).unwrap(), &vec![7; 22 << 20]).unwrap();
+    write(target.open_urgent(alias, CopyId::random(), None).unwrap(), &vec![7; 20 << 20]).unwrap();
     target.reserve_for(alias, 1000).unwrap();
     assert_eq!(target.document().unwrap().system_bytes, Some(0));
 }

@@ -85,7 +85,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::DeletingWaits { device, can_excuse } => format!(
             "rules and graces wait for {device} since {}, so old backups stay: switch it on, or {}",
             day(since_ms),
-            if *can_excuse { "go on without it" } else { "put it on standby, which may end running graces at once" }
+            if *can_excuse { "go on without it" } else { "put it on standby. That may end running graces at once, and stops its backups until you undo it" }
         ),
         Kind::StateLarge { bytes: len, limit } => format!(
             "the zone's own records take {}, and at {} no backup can finish: delete old backups for good",

@@ -69,7 +69,11 @@ pub fn text(t: &Trouble) -> String {
         }
         Kind::DeletingWaits { device, can_excuse } => format!(
             "保留规则和宽限期从 {since} 起一直在等 {device}，旧备份因此不会删除：请把它开机，或者{}",
-            if *can_excuse { "不再等它" } else { "让它待命，这可能立即结束正在进行的宽限期" }
+            if *can_excuse {
+                "不再等它"
+            } else {
+                "让它待命。这可能立即结束正在进行的宽限期，而且撤销之前它不会备份"
+            }
         ),
         Kind::StateLarge { bytes: len, limit } => {
             format!("区域自身的记录已有 {}，达到 {} 后备份将无法完成：请永久删除旧备份", bytes(*len), bytes(*limit))
