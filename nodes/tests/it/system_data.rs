@@ -196,6 +196,7 @@ fn new_keys_forgotten_keys_and_a_recovery_bring_whole_states() {
     bases_are_replaced(&|| {
         fs::remove_dir_all(b.path("zone")).unwrap();
         b.expect(0, &["recover", "--target", "first", "--state-only"]);
+        b.expect(0, &["recover", "--finish"]);
     });
     bases_are_replaced(&|| {
         b.expect(0, &["source", "set", "src", "--write-only"]);
