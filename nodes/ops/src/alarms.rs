@@ -27,8 +27,6 @@ use crate::units::{count, show_path, shown};
 use crate::words::next;
 use crate::{Context, Outcome};
 
-const AWAY: &str = "an alarm can be ended only when the other devices answer. Type this command again then";
-
 /// The warnings for whoever gets these sources from a checkpoint. That may be the one of a moment's view.
 pub fn warnings(state: &State, me: NodeId, checkpoint: CheckpointId, sources: &[&Source]) -> Vec<String> {
     let Some(checkpoint) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
@@ -157,7 +155,9 @@ pub fn undo(
         return Ok(outcome);
     }
     if found.is_aside() {
-        outcome.warnings.push(AWAY.to_owned());
+        outcome
+            .warnings
+            .push("an alarm can be ended only when the other devices answer. Type this command again then".into());
         return Ok(outcome);
     }
     let answer =
@@ -204,9 +204,6 @@ pub fn that_was_me(
     unlock: Option<Unlock<'_>>,
 ) -> Result<Outcome<()>, Failure> {
     let state = cx.state();
-    if state.departure().is_some() {
-        return Err(Failure::new(table::CHANGE_REFUSED, AWAY));
-    }
     if state.feature_level() < LEVEL {
         let changes = state.unanswered_changes();
         let is_meant = |seq: u64| seq <= until_seq && changes.iter().any(|it| it.source == source && it.seq == seq);

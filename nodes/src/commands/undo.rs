@@ -30,8 +30,10 @@ use crate::progress::{Display, Meter};
 const SHOWN_MAX: usize = 10;
 
 pub fn undo(g: &Global, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
-    let purpose = if a.apply || a.that_was_me { Purpose::Change } else { Purpose::Read };
-    let mut zone = open_for(g, purpose)?.with_side_backups()?;
+    let mut zone = open_for(g, if a.apply || a.that_was_me { Purpose::Change } else { Purpose::Read })?;
+    if a.apply {
+        zone = zone.with_side_backups()?;
+    }
     let source = chosen(&zone, a)?;
     if a.that_was_me {
         return that_was_me(g, out, &mut zone, &source);

@@ -465,10 +465,8 @@ fn ruin_on_a_trip_is_shown_and_undone_by_the_side_backups() {
     letters::ruin(&source, 0..30);
     let ruined = backs_up_aside(&zone, LAPTOP, 3);
     trouble(&zone, LAPTOP, "sudden-change", true);
-    for answer in ["--that-was-me", "--apply"] {
-        let done = zone.run(LAPTOP, &["undo", answer]);
-        assert!(!done.status.success() && text(&done).contains("when the other devices answer"), "{}", text(&done));
-    }
+    let done = zone.run(LAPTOP, &["undo", "--apply"]);
+    assert!(done.status.code() == Some(3) && text(&done).contains("when the other devices answer"), "{}", text(&done));
     assert_eq!(fs::read_to_string(source.join("0.txt")).unwrap(), "written on the trip");
     assert_eq!(letters::readable(&source), 99);
     signal(&zone, &[0, 1], thaw);
