@@ -216,9 +216,9 @@ mod tests {
     use crate::model::CheckpointKind;
     use crate::samples as s;
 
-    /// The commands of a zone with two targets, and so many backups on the first.
+    /// The commands of a zone with three targets, and so many backups on the first.
     fn backups(count: u8) -> Vec<crate::command::Command> {
-        let backups = (1..=count).flat_map(|n| s::backup(n, CheckpointKind::Full, n, true));
+        let backups = (1..=count).flat_map(|n| s::backup(n, CheckpointKind::Full, 1, true));
         s::begin().into_iter().chain(backups).collect()
     }
 

@@ -390,7 +390,7 @@ proptest! {
         sectors in proptest::collection::vec((1u8..4, 0u8..8, proptest::array::uniform4(0usize..6)), 1..12),
     ) {
         let mut state = after(&s::begin());
-        all_done(&mut state, &[s::add_target(3, None), s::add_target(4, None)]);
+        all_done(&mut state, &[s::add_target(4, None)]);
         all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
         let mut takes = Takes::default();
         for (target, (domain, kind)) in state.targets.values_mut().zip(targets) {
@@ -431,7 +431,7 @@ fn a_sector_that_wants_more_copies_than_there_are_targets_is_not_planned_for() {
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
     let takes = Takes::default();
     assert_eq!(Placed::new(&state, &takes).unfinished().len(), 1);
-    state.targets.remove(&s::target(2));
+    state.targets.retain(|id, _| *id == s::target(1));
     let placed = Placed::new(&state, &takes);
     assert!(placed.unfinished().is_empty() && placed.short_of_copies().is_empty());
 }
