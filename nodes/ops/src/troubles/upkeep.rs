@@ -72,10 +72,11 @@ impl Sight<'_> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use zoneward_consensus::model::Scope;
-    use zoneward_sectors::ids::TokenId;
+    use zoneward_sectors::ids::{Digest, SectorId, TokenId, ZoneId};
 
-    use super::super::fixtures::{House, node};
+    use super::super::fixtures::{House, node, record};
     use super::*;
 
     fn on_day(house: &mut House, day: u64, kind: &str) -> Option<Trouble> {
@@ -85,6 +86,11 @@ mod tests {
     #[test]
     fn rules_that_wait_name_the_absent_device_and_a_way_on() {
         let mut h = House::new();
+        h.state.zone = Some(record(json!({
+            "id": ZoneId([1; 16]), "name": "home", "created_ms": 0, "owner_fingerprint": Digest::default(), "owner_public": "",
+            "owner_sign_public": "", "sector_min_log2": 20, "sector_max_log2": 30, "zstd_level": 3, "feature_level": 5,
+            "secret_epoch": 0,
+        })));
         h.state.nodes.remove(&node(1));
         h.state.nodes.get_mut(&node(0)).unwrap().credit_ms = DAY_MS;
         assert!(on_day(&mut h, 9, "deleting-waits").is_none(), "nothing is to be deleted");
@@ -129,10 +135,13 @@ mod tests {
     fn a_state_is_named_from_half_its_limit() {
         let mut h = House::new();
         for (mib, severity) in [(511, None), (512, Some(Severity::Warning)), (950, Some(Severity::Error))] {
-            for sector in h.state.sectors.values_mut() {
-                sector.system = true;
-                sector.tar_len = mib << 20;
-            }
+            let id = SectorId([1; 16]);
+            let sector = json!({
+                "id": id, "checkpoint": h.state.newest().unwrap().id, "class_log2": 30, "system": true, "state": "sealed",
+                "raw_len": 1, "tar_len": mib << 20, "index": [0, 0], "seek_table": [0, 0], "entries": 0, "min_priority": 50,
+                "copies_wanted": 1, "created_ms": 0,
+            });
+            h.state.sectors.insert(id, record(sector));
             assert_eq!(on_day(&mut h, 1, "state-large").map(|t| t.severity), severity);
         }
     }
