@@ -229,11 +229,10 @@ fn a_locked_bucket_gives_a_difference_and_its_base_back() {
     assert_same(&b.path("src"), &b.restored("kept"));
 }
 
-/// Kills the two backups that follow a new base, and delete the old ones, at every `STEP`th file call.
+/// Kills the two backups that follow a new base, and delete the old ones, after each sector and each head.
 #[test]
 #[ignore = "slow"]
 fn a_fire_during_any_backup_finds_that_one_or_the_one_before() {
-    const STEP: usize = 7;
     let b = aged(&["second"]);
     let put = |from: &str, to: &str| {
         for name in ["zone", "first", "second"] {
@@ -241,20 +240,21 @@ fn a_fire_during_any_backup_finds_that_one_or_the_one_before() {
         }
     };
     assert!((0..20).any(|_| back_up(&b)["base"].is_null()));
-    for round in 1..=2 {
+    let sectors = (1..=4).map(|n| format!("target-seal:renamed:{n}"));
+    let points: Vec<String> = sectors.chain((1..=2).map(|n| format!("publish:after:{n}"))).collect();
+    for _ in 0..2 {
         change(&b);
         put("", ".before");
-        for call in (round..).step_by(STEP) {
-            let cut = b.command(&["backup"]).env("ZONEWARD_FAULT", format!("{call}:kill")).output().unwrap();
-            if cut.status.success() {
-                break;
-            }
-            assert_eq!(cut.status.code(), None, "{}", text(&cut));
+        for point in &points {
+            put(".before", "");
+            let cut = b.command(&["backup"]).env("ZONEWARD_POINT", point).output().unwrap();
+            assert_eq!(cut.status.code(), None, "{point}: {}", text(&cut));
             for target in ["first", "second"] {
                 let (len, said) = fire(&b, target);
-                assert!(len + 1 >= note(&b) && !said.contains("cannot be read"), "call {call}: {said}");
+                assert!(len + 1 >= note(&b) && !said.contains("cannot be read"), "{point}: {said}");
             }
-            put(".before", "");
+            b.expect(0, &["backup"]);
         }
+        gives(&b, "second", 0);
     }
 }
