@@ -35,7 +35,8 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
     if is_limited && (is_new || before.is_some_and(|old| old.copies != source.copies)) {
         notes.push(format!("{path} gets one copy on each chosen target, so only {copies}"));
     }
-    let own = state.needed_by(state.layers.values().filter(|l| is_new && l.source == source.id).map(|l| &l.id)).0;
+    let layers = state.layers.values().filter(|l| l.source == source.id).map(|l| &l.id);
+    let own = if is_new { state.needed_by(layers).0 } else { Default::default() };
     for target in state.targets_with(&own).into_iter().filter(|t| !state.is_chosen(&source.targets, t.id)) {
         notes.push(format!("older data of {path} stays on target {} for as long as a backup needs it", target.name));
     }
@@ -44,7 +45,9 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
             "{path} shares stored data with sources of other targets: its next backup stores that again"
         ));
     }
-    notes.extend(unbound(state, source).filter(|_| is_new));
+    if is_new {
+        notes.extend(unbound(state, source));
+    }
     for (outer, inner) in state.sources.values().flat_map(|other| [(other, source), (source, other)]) {
         let goes_further =
             !inner.targets.is_empty() && (outer.targets.is_empty() || !outer.targets.is_subset(&inner.targets));
@@ -58,7 +61,10 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
 
 /// A warning if some of a source's data lies in sectors that any target gets, although the source has chosen.
 pub(crate) fn unbound(state: &State, source: &Source) -> Option<String> {
-    let layers = state.layers.values().filter(|l| l.source == source.id && !source.targets.is_empty());
+    if source.targets.is_empty() {
+        return None;
+    }
+    let layers = state.layers.values().filter(|l| l.source == source.id);
     let own = state.needed_by(layers.map(|l| &l.id)).0;
     let len: u64 =
         own.iter().filter_map(|id| state.sectors.get(id)).filter(|s| s.targets.is_empty()).map(|s| s.raw_len).sum();
