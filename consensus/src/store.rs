@@ -32,8 +32,8 @@ use tables::SCHEMA;
 pub use backend::FileBackend;
 pub use seed::taken_over;
 
-/// Bytes of page cache. Little is enough for a small file.
-const CACHE_LEN: usize = 8 << 20;
+/// Bytes of page cache. Most pages are read only once, at the start, where fresh memory for each would cost more.
+const CACHE_LEN: usize = 1 << 20;
 
 /// Why a call to the store failed.
 #[derive(Debug, thiserror::Error)]

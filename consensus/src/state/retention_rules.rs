@@ -304,11 +304,12 @@ pub(crate) fn live(state: &State) -> impl Iterator<Item = &Checkpoint> {
 }
 
 /// Sectors that nothing needs: no layer of a checkpoint, no head, and no checkpoint that is being made.
-pub fn unneeded(state: &State) -> BTreeSet<SectorId> {
+pub(crate) fn unneeded(state: &State, by_live: &Needed) -> BTreeSet<SectorId> {
     if !state.is_parallel() && state.running().is_some() {
         return BTreeSet::new();
     }
-    let needed = needed(state, live(state).filter(|c| !(c.is_running() && planted(Bug::OpenCheckpointFreed))));
+    let mistaken = planted(Bug::OpenCheckpointFreed).then(|| needed(state, state.history()));
+    let needed = mistaken.as_ref().unwrap_or(by_live);
     let replaced = state.replaced_systems();
     let head = state.head.as_ref().map(|h| h.sector);
     let goes = |s: &&RawSector| {

@@ -147,11 +147,9 @@ impl Reunited {
         covered.retain(|it| kept.state.checkpoints.contains_key(&it.checkpoint));
         for it in &covered {
             // No rule forgets a backup with this tag.
-            kept.state
-                .checkpoints
-                .get_mut(&it.checkpoint)
-                .into_iter()
-                .for_each(|c| _ = c.tags.insert(UNDELETED.into()));
+            if let Some(checkpoint) = kept.state.checkpoints.get_mut(&it.checkpoint) {
+                checkpoint.tags.insert(UNDELETED.into());
+            }
         }
         let (History { state, secrets }, other) = (kept, other.map(|other| other.state));
         Ok(Self { state, from, other, adopted, covered, removed, unasked, secrets })

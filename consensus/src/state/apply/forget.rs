@@ -157,7 +157,7 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
         c.rows.insert(Row::Former(s));
         super::users::forget_source(c, s);
     }
-    for s in retention_rules::unneeded(c.state) {
+    for s in retention_rules::unneeded(c.state, &needed) {
         let copies = super::checkpoints::copies_of(c, s);
         sectors::give_up(c, s);
         for k in copies {

@@ -61,11 +61,13 @@ impl Task {
     }
 
     /// This task as a later checkpoint takes it over.
+    #[inline]
     pub fn carried(&self) -> Self {
         Self { state: TaskState::Carried, ..self.clone() }
     }
 
     /// True if both have their content at one place in memory. Equal content need not be, so this is only a shortcut.
+    #[inline]
     pub fn shares(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.content, &other.content)
     }
@@ -93,6 +95,7 @@ impl PartialEq for Task {
 impl Deref for Task {
     type Target = TaskContent;
 
+    #[inline]
     fn deref(&self) -> &TaskContent {
         &self.content
     }
