@@ -153,7 +153,8 @@ impl Plan {
 
     /// True if the zone rises to the level at which system data may be a difference.
     fn has_differences(&self) -> bool {
-        self.story == Story::Faults && self.bug.is_none() && matches!(self.seed % 16, 2 | 8 | 10)
+        let is_chosen = matches!(self.story, Story::Faults | Story::Household) && self.seed % 32 < 16;
+        is_chosen && !self.is_mixed() && self.bug.is_none() && !regressions().contains(&self.seed)
     }
 
     /// True if two nodes begin with the first release.

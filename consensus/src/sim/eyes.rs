@@ -208,6 +208,7 @@ fn kind(command: &Command) -> &'static str {
         Command::Claim { .. } => "claims",
         Command::EndLease { .. } => "leases ended",
         Command::OpenSector { form: Some(SystemForm::Difference { .. }), .. } => "differences begun",
+        Command::OpenSector { form: Some(SystemForm::Whole { .. }), .. } => "bases begun",
         Command::SealSector { .. } => "sectors sealed",
         Command::StoreCopy { .. } => "copies stored",
         Command::Staged { .. } => "sectors staged",

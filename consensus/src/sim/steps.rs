@@ -14,7 +14,7 @@ use crate::audits::{Audited, Found, reads_all};
 use crate::command::Command;
 use crate::model::{CheckpointKind, Copy, CopyState, Part, Rebased, State, TaskStats};
 use crate::plan::{Work, newest_system};
-use crate::system_data::{BASE_LEN_MIN, LEVEL, SystemForm};
+use crate::system_data::LEVEL;
 
 /// Sectors of one source in one checkpoint.
 const SLICES: u64 = 2;
@@ -122,7 +122,6 @@ impl Step<'_> {
         refs: BTreeMap<LayerId, BTreeSet<SectorId>>,
     ) -> Result<(), Lost> {
         let state = self.voice.state();
-        let is_base = matches!(open, Command::OpenSector { form: Some(SystemForm::Whole { .. }), .. });
         // Continues a sector that was already begun under this lease.
         let begun = state.sectors.values().find(|s| s.lease == Some(self.epoch) && !s.is_sealed()).map(|s| s.id);
         let begun = begun.and_then(|s| state.copies.values().find(|k| k.sector == s && k.state == CopyState::Open));
@@ -152,7 +151,7 @@ impl Step<'_> {
         let seal = Command::SealSector {
             sector,
             raw_id: raw,
-            raw_len: if is_base { BASE_LEN_MIN } else { 900 },
+            raw_len: 900,
             tar_len: 1000,
             index: (800, 100),
             seek_table: (850, 50),

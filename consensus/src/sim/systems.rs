@@ -18,12 +18,13 @@ pub struct Systems {
 }
 
 impl Systems {
-    /// Chooses the form of a system sector as the product does, and checks a difference.
+    /// Chooses the form of a system sector and checks a difference. These zones are too young for one to pay.
     pub fn write(&mut self, state: &State, sector: SectorId, first: TargetId, found: &mut Found) -> Option<SystemForm> {
         if state.feature_level() < LEVEL {
             return None;
         }
-        let Some(next) = state.next_difference(first, |target| !state.targets[&target].reached_by.is_empty()) else {
+        let Some(next) = state.possible_difference(first, |target| !state.targets[&target].reached_by.is_empty())
+        else {
             self.wholes.insert(sector, state.clone());
             return Some(SystemForm::Whole { revision: state.revision });
         };

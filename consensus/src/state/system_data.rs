@@ -30,7 +30,7 @@ pub enum SystemForm {
     Difference { base: SectorId },
 }
 
-/// A difference that is worth writing.
+/// The base and the records of a difference.
 #[derive(Debug)]
 pub struct NextDifference<'a> {
     pub base: &'a RawSector,
@@ -80,19 +80,27 @@ impl State {
     /// The difference that the next system sector should hold, if its first copy goes to `first`. `None`: a whole state
     /// is due. `answers` tells whether any device can use a target now.
     pub fn next_difference(&self, first: TargetId, answers: impl Fn(TargetId) -> bool) -> Option<NextDifference<'_>> {
+        let next = self.possible_difference(first, answers)?;
+        let pays = next.base.raw_len >= BASE_LEN_MIN && self.changes.base(next.base.id)?.sent < next.base.raw_len;
+        // After a large prune, a whole state is hardly longer, and frees the room of the base.
+        let records = self.checkpoints.len() + self.layers.len() + self.sectors.len() + self.copies.len();
+        (pays && next.changed.len() <= records / 2).then_some(next)
+    }
+
+    /// Likewise, however little it saves.
+    pub(crate) fn possible_difference(
+        &self,
+        first: TargetId,
+        answers: impl Fn(TargetId) -> bool,
+    ) -> Option<NextDifference<'_>> {
         let second = *self.systems().get(1)?;
         let base = self.sectors.get(&second.base.unwrap_or(second.id))?;
         let is_independent = !self.newest_systems().contains(&base.id);
         let is_at_hand = self.is_stored_on(base.id, first) && !self.shuts_out_a_target(base.id, answers);
-        let tracked = self.changes.base(base.id)?;
-        let pays = base.raw_len >= BASE_LEN_MIN && tracked.sent < base.raw_len;
-        if !(is_independent && is_at_hand && pays) {
+        if !(is_independent && is_at_hand) {
             return None;
         }
-        let changed = self.changes.since(tracked.revision);
-        // After a large prune, a whole state is hardly longer, and frees the room of the base.
-        let records = self.checkpoints.len() + self.layers.len() + self.sectors.len() + self.copies.len();
-        (changed.len() <= records / 2).then_some(NextDifference { base, changed })
+        Some(NextDifference { base, changed: self.changes.since(self.changes.base(base.id)?.revision) })
     }
 
     /// True if a usable target cannot get a sector, because the one copy of its failure domain is out of reach.
