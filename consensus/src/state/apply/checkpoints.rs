@@ -432,6 +432,7 @@ pub fn finish(c: &mut Change<'_>, id: CheckpointId) -> Applied {
         return Err(Refusal::State("the checkpoint"));
     }
     x.state = CheckpointState::Published;
+    super::forget::collect_systems(c, id);
     c.rows.insert(Row::Checkpoint(id));
     Ok(())
 }

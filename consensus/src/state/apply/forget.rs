@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, former_rules, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
@@ -157,7 +157,25 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
         c.rows.insert(Row::Former(s));
         super::users::forget_source(c, s);
     }
-    for s in retention_rules::unneeded(c.state, &needed) {
+    let unneeded = retention_rules::unneeded(c.state, &needed);
+    release(c, unneeded, seq);
+}
+
+/// Frees the system data that a published prune has replaced. On a full target, that must not wait for the next backup.
+pub(super) fn collect_systems(c: &mut Change<'_>, published: CheckpointId) {
+    let Some(x) = c.state.checkpoints.get(&published) else { return };
+    if !x.is_prune() || c.state.feature_level() < crate::system_data::LEVEL {
+        return;
+    }
+    let seq = x.seq;
+    let all_data = retention_rules::Needed { unknown: true, ..Default::default() };
+    let replaced = retention_rules::unneeded(c.state, &all_data);
+    release(c, replaced, seq);
+}
+
+/// Gives up sectors. Each file stays until its target shows the head of checkpoint `seq`, or a later one.
+fn release(c: &mut Change<'_>, unneeded: BTreeSet<SectorId>, seq: u64) {
+    for s in unneeded {
         let copies = super::checkpoints::copies_of(c, s);
         sectors::give_up(c, s);
         for k in copies {

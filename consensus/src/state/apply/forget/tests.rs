@@ -277,6 +277,18 @@ fn anybody_lengthens_the_grace_and_only_the_owner_shortens_it() {
 }
 
 #[test]
+fn from_level_5_a_published_prune_frees_the_system_data_that_it_replaced() {
+    for (level, kept) in [(4, vec![1, 2, 21, 22, 23]), (5, vec![1, 2, 22, 23])] {
+        let mut state = zone(2);
+        state.zone.as_mut().unwrap().feature_level = level;
+        let prune = Command::OpenRewrite { checkpoint: s::checkpoint(3), max_waste: Some(10), owner: None };
+        all_done(&mut state, &[prune, s::finish_task(3, 1), s::store(3)]);
+        all_done(&mut state, &publish(3));
+        assert!(state.sectors.keys().copied().eq(kept.into_iter().map(s::sector)), "level {level}");
+    }
+}
+
+#[test]
 fn credited_time_is_the_time_that_a_majority_saw() {
     let mut state = zone(1);
     for n in [2u8, 3] {
