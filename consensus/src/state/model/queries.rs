@@ -79,6 +79,11 @@ impl State {
         if let Some(c) = text.parse::<u64>().ok().and_then(|n| self.checkpoints.of(n).next()) {
             return Ok(c);
         }
+        // Among thousands of ids, one is likely to begin with the number of a deleted backup.
+        let was_given_out = !text.starts_with('0') && text.parse().is_ok_and(|n: u64| n <= self.next_seq);
+        if was_given_out {
+            return Err(NoSuchCheckpoint::Unknown(text.to_owned()));
+        }
         let mut fits = self.history().filter(|c| text.len() >= 4 && c.id.to_string().starts_with(&text.to_lowercase()));
         match (fits.next(), fits.next()) {
             (Some(c), None) => Ok(c),

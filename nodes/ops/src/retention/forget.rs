@@ -140,10 +140,13 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
     Ok(Outcome::new(()))
 }
 
-/// Splits a list that is too long for one command. The state keeps the last signed batch, so that one is short.
+/// The state keeps the last signed batch, and each backup sends it along.
+const LAST_BATCH_MAX: usize = 1_000;
+
+/// Splits a list that is too long for one command.
 fn batches(ids: &[CheckpointId]) -> Vec<&[CheckpointId]> {
     match ids.split_last() {
-        Some((last, rest)) if ids.len() > FORGET_MAX => {
+        Some((last, rest)) if ids.len() > LAST_BATCH_MAX => {
             rest.chunks(FORGET_MAX).chain([std::slice::from_ref(last)]).collect()
         }
         _ => vec![ids],
@@ -179,7 +182,9 @@ mod tests {
 
     #[test]
     fn each_checkpoint_is_in_one_batch_that_fits_a_command() {
-        for (count, lens) in [(10_000, vec![10_000]), (10_001, vec![10_000, 1]), (12_000, vec![10_000, 1_999, 1])] {
+        for (count, lens) in
+            [(1_000, vec![1_000]), (1_001, vec![1_000, 1]), (10_001, vec![10_000, 1]), (12_000, vec![10_000, 1_999, 1])]
+        {
             let ids = Vec::from_iter((0..count).map(|n: u128| CheckpointId(n.to_le_bytes())));
             assert_eq!(Vec::from_iter(batches(&ids).iter().map(|batch| batch.len())), lens);
             assert_eq!(batches(&ids).concat(), ids);

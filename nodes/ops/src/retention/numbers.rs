@@ -35,7 +35,7 @@ pub fn find(state: &State, words: &[String]) -> Result<Vec<CheckpointId>, NoSuch
             ids.push(state.find_checkpoint(word)?.id);
             continue;
         };
-        let range = state.find_checkpoint(first)?.seq..=state.find_checkpoint(last)?.seq;
+        let range = end_of_range(state, first)?..=end_of_range(state, last)?;
         if range.is_empty() {
             return Err(NoSuchCheckpoint::Unknown(word.clone()));
         }
@@ -46,10 +46,27 @@ pub fn find(state: &State, words: &[String]) -> Result<Vec<CheckpointId>, NoSuch
     Ok(ids)
 }
 
+/// An end is a number or `latest`, and never the beginning of an id.
+fn end_of_range(state: &State, word: &str) -> Result<u64, NoSuchCheckpoint> {
+    let seq = state.find_checkpoint(word)?.seq;
+    if word == "latest" || word.parse() == Ok(seq) { Ok(seq) } else { Err(NoSuchCheckpoint::Unknown(word.to_owned())) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::troubles::fixtures::add_checkpoint;
+
+    #[test]
+    fn the_number_of_a_deleted_backup_is_not_taken_for_the_beginning_of_an_id() {
+        let mut state = State { next_seq: 0x11, ..State::default() };
+        let id = add_checkpoint(&mut state, 0).id;
+        assert_eq!(find(&state, &["1212".into()]), Ok(vec![id]));
+        assert!(find(&state, &["1212..latest".into()]).is_err());
+        state.next_seq = 1500;
+        assert!(find(&state, &["1212".into()]).is_err());
+        assert_eq!(find(&state, &["12121212".into()]), Ok(vec![id]));
+    }
 
     #[test]
     fn a_long_list_is_written_with_ranges_that_name_the_same_checkpoints() {
