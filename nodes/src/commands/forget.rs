@@ -8,7 +8,7 @@ use zoneward_backup::retention::{Judged, UNDELETED};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::retention as operations;
-use zoneward_ops::retention::{Forget, Plan, Selection, Unlock, find, numbers, records};
+use zoneward_ops::retention::{Forget, Plan, Selection, Unlock, find, find_where, numbers, records};
 use zoneward_ops::units::{local_time, plural, span};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::owner::OwnerKeys;
@@ -44,7 +44,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     let selection = match (&a.checkpoints[..], a.older_half) {
         ([], true) => Selection::OlderHalf,
         ([], false) => Selection::Unkept(rules::of(&a.keep)),
-        (names, _) => Selection::Named(find(zone.state(), names)?),
+        (names, _) => Selection::Named(find_where(zone.state(), names, |c| operations::can_forget(c, a.now))?),
     };
     let Plan { checkpoints: ids, judged, needs_owner } =
         operate(g, &mut zone, |cx| operations::plan(cx, selection, a.now))?;
@@ -114,7 +114,7 @@ fn tell_judged(out: Out, state: &State, judged: &[Judged]) {
 
 pub fn undelete(g: &Global, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
-    let ids = find(zone.state(), &a.checkpoints)?;
+    let ids = find_where(zone.state(), &a.checkpoints, |c| c.forgotten.is_some())?;
     let tagged = operate(g, &mut zone, |cx| operations::undelete(cx, &ids, None))?;
     out.json(&serde_json::json!({"schema": "zoneward.undelete/1", "checkpoints": ids}));
     let state = zone.state();

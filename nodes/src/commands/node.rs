@@ -143,6 +143,7 @@ pub(crate) struct Known {
     pub standing: &'static str,
     /// Whether a wipe of its home was asked for, or is done.
     pub wipe: Option<Wipe>,
+    pub is_excused: bool,
     pub role: String,
     pub version: String,
     /// Seconds since it was last heard; `None`: never, or no daemon runs here.
@@ -190,6 +191,7 @@ pub(crate) fn known(zone: &Zone, status: Option<&Status>) -> Vec<(NodeId, Known)
                     name,
                     standing,
                     wipe: n.wipe,
+                    is_excused: n.is_excused,
                     role: role.to_owned(),
                     version,
                     heard_s,
@@ -235,6 +237,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(&str) -> Cow<'_,
         },
     };
     let heard = match n.wipe {
+        None if n.is_excused => format!("excused until it is back; {heard}"),
         None => heard,
         Some(Wipe::Asked) => format!("to be wiped; {heard}"),
         Some(Wipe::Done) => "wiped: zoneward node wipe takes it out".to_owned(),

@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use zoneward_backup::retention::{FORMER, Judged, UNDELETED, judge, kept_by_former, own_rules, would_keep};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::FORGET_MAX;
-use zoneward_consensus::model::State;
+use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::Act;
 use zoneward_consensus::retention_rules::{Rules, held_back};
 use zoneward_sectors::ids::{CheckpointId, Digest};
@@ -94,6 +94,11 @@ fn needs_owner(state: &State, ids: &[CheckpointId]) -> Option<String> {
     held_back(state, ids).filter(|_| !ids.is_empty()).map(|hold| hold_text(state, &hold))
 }
 
+/// A checkpoint whose grace is running can still be forgotten with `now`.
+pub fn can_forget(c: &Checkpoint, now: bool) -> bool {
+    c.forgotten.is_none_or(|mark| now && !mark.now)
+}
+
 /// A request to forget checkpoints.
 #[derive(Default)]
 pub struct Forget<'a> {
@@ -113,7 +118,7 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
         if !c.is_complete() {
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the backup is not complete")));
         }
-        if c.forgotten.is_some_and(|mark| mark.now || !now) {
+        if !can_forget(c, now) {
             let what = format!("backup {} is forgotten already", c.seq);
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)).help(LIST_FORGOTTEN));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::model::{NoSuchCheckpoint, State};
+use zoneward_consensus::model::{Checkpoint, NoSuchCheckpoint, State};
 use zoneward_sectors::ids::CheckpointId;
 
 use super::records;
@@ -29,6 +29,15 @@ pub fn numbers(state: &State, ids: &[CheckpointId]) -> String {
 
 /// The checkpoints that these words name, each once. Both ends of a range must exist.
 pub fn find(state: &State, words: &[String]) -> Result<Vec<CheckpointId>, NoSuchCheckpoint> {
+    find_where(state, words, |_| true)
+}
+
+/// Like [`find`], but a range names only the checkpoints that `fits`.
+pub fn find_where(
+    state: &State,
+    words: &[String],
+    fits: impl Fn(&Checkpoint) -> bool,
+) -> Result<Vec<CheckpointId>, NoSuchCheckpoint> {
     let mut ids = Vec::new();
     for word in words {
         let Some((first, last)) = word.split_once("..") else {
@@ -39,7 +48,7 @@ pub fn find(state: &State, words: &[String]) -> Result<Vec<CheckpointId>, NoSuch
         if range.is_empty() {
             return Err(NoSuchCheckpoint::Unknown(word.clone()));
         }
-        ids.extend(range.flat_map(|seq| state.checkpoints.of(seq)).map(|c| c.id));
+        ids.extend(range.flat_map(|seq| state.checkpoints.of(seq)).filter(|c| fits(c)).map(|c| c.id));
     }
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
@@ -76,6 +85,7 @@ mod tests {
         ids.remove(1);
         assert_eq!(numbers(&state, &ids[..3]), "1 3 4");
         assert_eq!(numbers(&state, &ids), "1 3..200");
+        assert_eq!(find_where(&state, &["1", "3..200"].map(String::from), |c| c.seq == 3), Ok(ids[..2].to_vec()));
         assert_eq!(find(&state, &["1", "3..200", "7"].map(String::from)), Ok(ids));
         for wrong in ["5..3", "..3", "3..", "3..201", "1..2..3"] {
             assert!(find(&state, &[wrong.to_owned()]).is_err(), "{wrong}");
