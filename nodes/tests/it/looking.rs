@@ -55,7 +55,7 @@ fn versions_follow_edits_deletions_full_backups_forget_and_prune() {
     let before = indexes(&b);
     b.expect(0, &["backup"]);
     assert_eq!(versions(&b, "src/note"), ["3-3 one", "5-5 ", "6-7 one"]);
-    assert_eq!(before.iter().filter(|f| !f.exists()).count(), 2, "the layers of 1 and 2 have left");
+    assert_eq!(before.iter().filter(|f| !f.exists()).count(), 1, "layer 1 has left; the short layer 2 had no index");
     let listing = b.expect(0, &["ls", "-l", "5"]);
     b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
     assert_eq!(b.expect(0, &["ls", "-l", "5"]), listing);
