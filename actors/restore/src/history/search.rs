@@ -262,7 +262,8 @@ impl Scanner {
 
     /// Forgets the candidates of all other layers.
     fn keep_only<'a>(&self, sources: impl Iterator<Item = &'a Held>) {
-        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<HashSet<_>>(), &mut *self.known.lock());
+        let layers: HashSet<_> = sources.flat_map(|held| &held.layers).collect();
+        let known = &mut *self.known.lock();
         known.found.retain(|(layer, _), _| layers.contains(layer));
         known.weight = known.found.values().map(|found| found.weight).sum();
     }
