@@ -23,7 +23,7 @@ use zoneward_zone::log::{chain, dropped};
 use zoneward_zone::read_only::LateOpener;
 
 use super::Watch;
-use super::index::{Block, Index};
+use super::index::{Block, Index, as_indexed};
 
 const EXTENSION: &str = "idx";
 /// Bytes that each cache in memory holds at most.
@@ -166,11 +166,23 @@ impl Parts {
         self.blocks.get((id, block), || self.index(id)?.block(block).map(|block| (block.weight(), block)))
     }
 
+    fn require_running(&self) -> io::Result<()> {
+        if self.watch.stop.load(Ordering::Relaxed) { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    }
+
+    /// The lines of a short local part, as its index would give them. Making that index would take longer.
+    pub fn short_lines(&self, id: PartId) -> Result<Option<Vec<Line>>, CatalogError> {
+        self.require_running()?;
+        let (layer, part) = self.record(id)?;
+        if self.unstored.contains_key(&layer.id) || !is_short(layer, part) || !is_local(&self.home, layer, part) {
+            return Ok(None);
+        }
+        self.lines(id)?.map(|line| line.map(as_indexed)).collect::<Result<_, _>>().map(Some)
+    }
+
     /// Like [`Self::index`], for an index that is used once.
     pub fn load(&self, id: PartId) -> Result<Index, CatalogError> {
-        if self.watch.stop.load(Ordering::Relaxed) {
-            return Err(io::Error::from(io::ErrorKind::Interrupted).into());
-        }
+        self.require_running()?;
         if let Some(index) = self.unstored.get(&id.0) {
             return Index::open("", index.bytes().to_vec()).ok_or(CatalogError::Other);
         }

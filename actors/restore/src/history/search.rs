@@ -18,6 +18,7 @@ use zoneward_zone::log::dropped;
 use zoneward_zone::paths::absolute;
 
 use super::chain::Run;
+use super::index::Index;
 use super::parts::{PartId, Parts, weight};
 use super::plain::plain;
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
@@ -276,21 +277,36 @@ impl Scanner {
         if let Some(found) = self.known.lock().found.get(&part) {
             return Ok(found.clone());
         }
-        let index = self.parts.load(part)?;
-        let mut positions = self.sought.candidates(&index.names()?);
+        let found = Arc::new(match self.parts.short_lines(part)? {
+            Some(lines) => self.among_lines(lines),
+            None => self.in_index(&self.parts.load(part)?)?,
+        });
         self.parts.watch.done.fetch_add(1, Ordering::Relaxed);
-        if index.first_path().is_some_and(<[u8]>::is_empty) && positions.first() != Some(&0) {
-            positions.insert(0, 0);
-        }
-        let rest = positions.split_off(positions.len().min(AT_ONCE));
-        let lines = index.lines_at(&positions)?;
-        let found = Arc::new(Found { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest });
         if self.has_room() {
             let mut known = self.known.lock();
             known.weight += found.weight;
             known.found.insert(part, found.clone());
         }
         Ok(found)
+    }
+
+    fn among_lines(&self, mut lines: Vec<Line>) -> Found {
+        lines.retain(|line| {
+            let name = line.path().rsplit(|b| *b == b'/').next().unwrap_or_default();
+            name.is_empty() || !self.sought.candidates(&[name, b"\0"].concat()).is_empty()
+        });
+        lines.shrink_to_fit();
+        Found { weight: weight(&lines), lines, rest: Vec::new() }
+    }
+
+    fn in_index(&self, index: &Index) -> Result<Found, CatalogError> {
+        let mut positions = self.sought.candidates(&index.names()?);
+        if index.first_path().is_some_and(<[u8]>::is_empty) && positions.first() != Some(&0) {
+            positions.insert(0, 0);
+        }
+        let rest = positions.split_off(positions.len().min(AT_ONCE));
+        let lines = index.lines_at(&positions)?;
+        Ok(Found { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest })
     }
 
     /// Scans new parts side by side, as long as their candidates can be remembered.
