@@ -1,6 +1,13 @@
 //! Reads the state from a file that another process uses, or that lies on a disk that cannot be written.
+//!
+//! The file is read in place, since that of an old zone has hundreds of MiB. If a commit comes between, the file is
+//! copied to memory instead: that is quick enough to fit between two commits.
 
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
 use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
@@ -14,25 +21,122 @@ const HEADER_LEN: usize = 320;
 /// How often the file may be copied again, because a commit changed it meanwhile.
 const TRIES: usize = 50;
 const PIECE_LEN: usize = 128 << 10;
+const PAGE_LEN: u64 = 4096;
+
+type Header = [u8; HEADER_LEN];
+
+fn header_of(file: &File) -> io::Result<Header> {
+    let mut header = [0; HEADER_LEN];
+    fsx::read_exact_at(file, &mut header, 0)?;
+    Ok(header)
+}
+
+/// One commit of the file, copy-on-write: redb writes even when it only opens and closes. Reads fail after the next commit.
+#[derive(Debug)]
+struct Overlay {
+    file: Arc<File>,
+    header: Header,
+    written: Mutex<Written>,
+}
+
+#[derive(Debug)]
+struct Written {
+    /// By their offsets.
+    pages: BTreeMap<u64, Vec<u8>>,
+    len: u64,
+    /// The file shows through up to here, and zeros follow.
+    file_len: u64,
+}
+
+impl Overlay {
+    fn new(file: Arc<File>) -> io::Result<Self> {
+        let header = header_of(&file)?;
+        let len = file.metadata()?.len();
+        Ok(Self { file, header, written: Mutex::new(Written { pages: BTreeMap::new(), len, file_len: len }) })
+    }
+
+    fn written(&self) -> MutexGuard<'_, Written> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn read_through(&self, written: &Written, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let in_file = written.file_len.saturating_sub(offset).min(out.len() as u64);
+        let (stored, beyond) = out.split_at_mut(in_file as usize);
+        fsx::read_exact_at(&self.file, stored, offset)?;
+        beyond.fill(0);
+        // redb must never see a page of a later commit.
+        if header_of(&self.file)? != self.header {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        for (start, page) in written.pages.range(offset - offset % PAGE_LEN..offset + out.len() as u64) {
+            copy_overlap(page, *start, out, offset);
+        }
+        Ok(())
+    }
+}
+
+/// Copies the bytes that two buffers have in common. Each has its offset in the file.
+fn copy_overlap(from: &[u8], from_offset: u64, to: &mut [u8], to_offset: u64) {
+    let from = from.iter().skip(to_offset.saturating_sub(from_offset) as usize);
+    let to = to.iter_mut().skip(from_offset.saturating_sub(to_offset) as usize);
+    for (to, from) in to.zip(from) {
+        *to = *from;
+    }
+}
+
+impl StorageBackend for Overlay {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.written().len)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let written = self.written();
+        if offset.saturating_add(out.len() as u64) > written.len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.read_through(&written, offset, out)
+    }
+
+    /// redb's lengths are whole pages.
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let mut written = self.written();
+        written.pages.retain(|start, _| *start < len);
+        written.file_len = written.file_len.min(len);
+        written.len = len;
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let mut written = self.written();
+        for start in (offset - offset % PAGE_LEN..offset + data.len() as u64).step_by(PAGE_LEN as usize) {
+            let mut page = vec![0; PAGE_LEN as usize];
+            self.read_through(&written, start, &mut page)?;
+            copy_overlap(data, offset, &mut page, start);
+            written.pages.insert(start, page);
+        }
+        Ok(())
+    }
+}
 
 /// Copies the file as the last commit left it. A commit does not change the pages of the one before, so the copy is
 /// whole if no further commit came meanwhile.
-fn copy(path: &Path) -> std::io::Result<Option<InMemoryBackend>> {
-    let file = fsx::open_read(path)?;
+fn copy(file: &File) -> io::Result<Option<InMemoryBackend>> {
     let memory = InMemoryBackend::new();
     let mut piece = vec![0; PIECE_LEN];
     for _ in 0..TRIES {
-        let mut before = [0; HEADER_LEN];
-        fsx::read_exact_at(&file, &mut before, 0)?;
+        let before = header_of(file)?;
         let len = file.metadata()?.len();
         memory.set_len(len)?;
         for offset in (0..len).step_by(PIECE_LEN) {
             piece.resize((len - offset).min(PIECE_LEN as u64) as usize, 0);
-            fsx::read_exact_at(&file, &mut piece, offset)?;
+            fsx::read_exact_at(file, &mut piece, offset)?;
             memory.write(offset, &piece)?;
         }
-        let mut after = [0; HEADER_LEN];
-        fsx::read_exact_at(&file, &mut after, 0)?;
+        let after = header_of(file)?;
         let mut copied = [0; HEADER_LEN];
         memory.read(0, &mut copied)?;
         if before == after && before == copied {
@@ -45,10 +149,15 @@ fn copy(path: &Path) -> std::io::Result<Option<InMemoryBackend>> {
 impl Store {
     /// The state of the last commit. This neither locks nor writes anything.
     pub fn read_only(path: &Path) -> Result<State, StoreError> {
-        let memory = copy(path).map_err(|source| StoreError::Open { path: path.to_owned(), source })?;
-        let memory = memory.ok_or(StoreError::Busy)?;
-        let Self { state, .. } = Self::open_on(memory)?;
-        Ok(std::sync::Arc::unwrap_or_clone(state))
+        let fail = |source| StoreError::Open { path: path.to_owned(), source };
+        let file = Arc::new(fsx::open_read(path).map_err(fail)?);
+        let overlay = Overlay::new(file.clone()).map_err(fail)?;
+        let header = overlay.header;
+        let mut opened = Self::open_on(overlay);
+        if opened.is_err() && header_of(&file).map_err(fail)? != header {
+            opened = Self::open_on(copy(&file).map_err(fail)?.ok_or(StoreError::Busy)?);
+        }
+        Ok(Arc::unwrap_or_clone(opened?.state))
     }
 }
 
@@ -58,6 +167,27 @@ mod tests {
 
     use super::*;
     use crate::command::Command;
+
+    #[test]
+    fn an_overlay_keeps_its_writes_from_the_file_and_ends_with_the_next_commit() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("zone.redb");
+        std::fs::write(&path, [1; 8192]).unwrap();
+        let overlay = Overlay::new(Arc::new(File::open(&path).unwrap())).unwrap();
+        let read = |offset: u64| {
+            let mut bytes = [9; 4];
+            overlay.read(offset, &mut bytes).map(|()| bytes).map_err(|e| e.kind())
+        };
+        overlay.write(4095, &[2, 3]).unwrap();
+        assert_eq!(read(4094), Ok([1, 2, 3, 1]));
+        overlay.set_len(4096).unwrap();
+        assert_eq!(read(4094), Err(io::ErrorKind::UnexpectedEof));
+        overlay.set_len(16384).unwrap();
+        assert_eq!(read(4094), Ok([1, 2, 0, 0]));
+        assert_eq!(std::fs::read(&path).unwrap(), [1; 8192]);
+        std::fs::write(&path, [4; 8192]).unwrap();
+        assert_eq!(read(4094), Err(io::ErrorKind::ResourceBusy));
+    }
 
     #[test]
     fn a_glance_shows_the_last_commit_while_another_writes() {
@@ -84,6 +214,20 @@ mod tests {
             let seen = Store::read_only(&path).unwrap();
             assert_eq!(serde_json::to_value(&seen).unwrap(), serde_json::to_value(store.state()).unwrap());
         }
+        let writer = std::thread::spawn(move || {
+            for n in 22..42 {
+                let command = Command::MapName { name: "media".into(), node: None, path: Some(format!("/{n}")) };
+                store.propose(n, node, command).unwrap();
+            }
+            store
+        });
+        let mut last_ms = 21;
+        while !writer.is_finished() {
+            let seen_ms = Store::read_only(&path).unwrap().last_time_ms;
+            assert!(seen_ms >= last_ms);
+            last_ms = seen_ms;
+        }
+        drop(writer.join().unwrap());
         std::fs::write(&path, "no state").unwrap();
         assert!(Store::read_only(&path).is_err());
     }
