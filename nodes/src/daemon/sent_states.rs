@@ -31,6 +31,8 @@ pub const CHANGES: &str = "zoneward-changes";
 /// States that are kept, and for how long. Each holds on to the records that have changed since.
 const KEPT_MAX: usize = 32;
 const KEPT: Duration = Duration::from_secs(600);
+/// Once a command has a newer state, only its requests that are under way can still show the old ticket.
+const KEPT_REPLACED: Duration = Duration::from_secs(5);
 /// Bytes that are sent together, and such pieces that may wait for the socket.
 const PIECE_LEN: usize = 64 << 10;
 const PIECES_MAX: usize = 8;
@@ -66,12 +68,14 @@ impl SentStates {
         let mut all = self.0.lock();
         let sent = all.iter_mut().find(|sent| sent.ticket == ticket)?;
         sent.is_replaced = true;
+        sent.expiry.abort();
+        sent.expiry = actix_web::rt::spawn(self.clone().expire(ticket.to_owned(), KEPT_REPLACED));
         Some(sent.state.clone())
     }
 
     fn keep(&self, state: Arc<State>) -> String {
         let ticket = request_id();
-        let expiry = actix_web::rt::spawn(self.clone().expire(ticket.clone()));
+        let expiry = actix_web::rt::spawn(self.clone().expire(ticket.clone(), KEPT));
         let mut all = self.0.lock();
         if all.len() == KEPT_MAX {
             let least_needed = all.iter().position(|sent| sent.is_replaced).unwrap_or(0);
@@ -81,8 +85,8 @@ impl SentStates {
         ticket
     }
 
-    async fn expire(self, ticket: String) {
-        tokio::time::sleep(KEPT).await;
+    async fn expire(self, ticket: String, after: Duration) {
+        tokio::time::sleep(after).await;
         self.0.lock().retain(|sent| sent.ticket != ticket);
     }
 }
