@@ -34,7 +34,7 @@ fn header_of(file: &File) -> io::Result<Header> {
 /// One commit of the file, copy-on-write: redb writes even when it only opens and closes. Reads fail after the next commit.
 #[derive(Debug)]
 struct Overlay {
-    file: Arc<File>,
+    file: File,
     header: Header,
     written: Mutex<Written>,
 }
@@ -49,7 +49,8 @@ struct Written {
 }
 
 impl Overlay {
-    fn new(file: Arc<File>) -> io::Result<Self> {
+    fn new(path: &Path) -> io::Result<Self> {
+        let file = fsx::open_read(path)?;
         let header = header_of(&file)?;
         let len = file.metadata()?.len();
         Ok(Self { file, header, written: Mutex::new(Written { pages: BTreeMap::new(), len, file_len: len }) })
@@ -124,19 +125,20 @@ impl StorageBackend for Overlay {
 
 /// Copies the file as the last commit left it. A commit does not change the pages of the one before, so the copy is
 /// whole if no further commit came meanwhile.
-fn copy(file: &File) -> io::Result<Option<InMemoryBackend>> {
+fn copy(path: &Path) -> io::Result<Option<InMemoryBackend>> {
+    let file = fsx::open_read(path)?;
     let memory = InMemoryBackend::new();
     let mut piece = vec![0; PIECE_LEN];
     for _ in 0..TRIES {
-        let before = header_of(file)?;
+        let before = header_of(&file)?;
         let len = file.metadata()?.len();
         memory.set_len(len)?;
         for offset in (0..len).step_by(PIECE_LEN) {
             piece.resize((len - offset).min(PIECE_LEN as u64) as usize, 0);
-            fsx::read_exact_at(file, &mut piece, offset)?;
+            fsx::read_exact_at(&file, &mut piece, offset)?;
             memory.write(offset, &piece)?;
         }
-        let after = header_of(file)?;
+        let after = header_of(&file)?;
         let mut copied = [0; HEADER_LEN];
         memory.read(0, &mut copied)?;
         if before == after && before == copied {
@@ -150,14 +152,12 @@ impl Store {
     /// The state of the last commit. This neither locks nor writes anything.
     pub fn read_only(path: &Path) -> Result<State, StoreError> {
         let fail = |source| StoreError::Open { path: path.to_owned(), source };
-        let file = Arc::new(fsx::open_read(path).map_err(fail)?);
-        let overlay = Overlay::new(file.clone()).map_err(fail)?;
-        let header = overlay.header;
-        let mut opened = Self::open_on(overlay);
-        if opened.is_err() && header_of(&file).map_err(fail)? != header {
-            opened = Self::open_on(copy(&file).map_err(fail)?.ok_or(StoreError::Busy)?);
-        }
-        Ok(Arc::unwrap_or_clone(opened?.state))
+        let store = match Self::open_on(Overlay::new(path).map_err(fail)?) {
+            Ok(store) => store,
+            // A commit that is under way can look like damage. Real damage shows in the copy too.
+            Err(_) => Self::open_on(copy(path).map_err(fail)?.ok_or(StoreError::Busy)?)?,
+        };
+        Ok(Arc::unwrap_or_clone(store.state))
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("zone.redb");
         std::fs::write(&path, [1; 8192]).unwrap();
-        let overlay = Overlay::new(Arc::new(File::open(&path).unwrap())).unwrap();
+        let overlay = Overlay::new(&path).unwrap();
         let read = |offset: u64| {
             let mut bytes = [9; 4];
             overlay.read(offset, &mut bytes).map(|()| bytes).map_err(|e| e.kind())
