@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::catalog::{DATA_EXTENT_LEN, hole_len};
 use crate::entry::Extent;
-use crate::{fsx, scratch};
+use crate::{fsx, room, scratch};
 
 /// Extents that stay in memory: 1.8 MB.
 const MEMORY_MAX: usize = 32 << 10;
@@ -272,7 +272,7 @@ impl Spilled {
                 bytes.extend_from_slice(field);
             }
         }
-        fsx::write_all_at(&self.file, &bytes, (self.count * RECORD_LEN) as u64)?;
+        room::write_at(&self.file, &bytes, (self.count * RECORD_LEN) as u64)?;
         self.count += extents.len();
         self.first = self.first.or(extents.first().copied());
         self.sums = extents.iter().fold(self.sums, Sums::with);

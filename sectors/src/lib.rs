@@ -36,6 +36,7 @@ pub mod owner;
 pub mod pack;
 pub mod pax;
 pub mod restore;
+pub mod room;
 pub mod salvage;
 pub mod scratch;
 pub mod sector_reader;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::fsx;
+use crate::room;
 use crate::scratch::{self, Section};
 
 /// Names in one batch.
@@ -114,7 +114,7 @@ impl Runs {
 
     /// Returns where the bytes end.
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<u64> {
-        fsx::write_all_at(&self.file, bytes, at).map(|()| at + bytes.len() as u64)
+        room::write_at(&self.file, bytes, at).map(|()| at + bytes.len() as u64)
     }
 
     /// Writes all names in one order, behind the runs.
@@ -176,7 +176,7 @@ mod tests {
         }
         let batches = sorter.finish().unwrap();
         assert!(batches.iter().all(|batch| matches!(batch, Names::File(..))));
-        assert!(fsx::list(dir.path()).unwrap().is_empty());
+        assert!(crate::fsx::list(dir.path()).unwrap().is_empty());
         names.sort();
         assert_eq!(batches.into_iter().flat_map(|batch| batch.read().unwrap()).collect::<Vec<_>>(), names);
     }

@@ -1,0 +1,100 @@
+//! Free space on the disks where Zoneward keeps its own files.
+//!
+//! A full disk stops the zone's state, and every other program of the device. So there are two limits. Files that only
+//! save time leave the *reserve* free. Files that a backup or a restore needs may use that, down to the *floor*.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use rustix::fs::{StatVfs, fstatvfs, statvfs};
+
+use crate::fsx;
+
+/// The reserve is a tenth of the disk, within these bytes.
+const RESERVE_MIN: u64 = 64 << 20;
+const RESERVE_MAX: u64 = 2 << 30;
+/// The floor is a twentieth of the disk, up to these bytes. The state can grow for a while in them.
+const FLOOR_MAX: u64 = 64 << 20;
+
+/// The bytes of a file system.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskSpace {
+    pub size: u64,
+    pub free: u64,
+    /// Includes the blocks that only root may use.
+    free_for_root: u64,
+}
+
+impl DiskSpace {
+    pub fn new(size: u64, free: u64) -> Self {
+        Self { size, free, free_for_root: free }
+    }
+
+    pub fn at(path: &Path) -> Self {
+        Self::reported(statvfs(path))
+    }
+
+    /// A file system that reports no size counts as endless. There, only a failed write shows that it is full.
+    fn reported(answer: rustix::io::Result<StatVfs>) -> Self {
+        match answer {
+            Ok(disk) if disk.f_blocks > 0 => Self {
+                size: disk.f_blocks.saturating_mul(disk.f_frsize),
+                free: disk.f_bavail.saturating_mul(disk.f_frsize),
+                free_for_root: disk.f_bfree.saturating_mul(disk.f_frsize),
+            },
+            _ => Self::new(u64::MAX, u64::MAX),
+        }
+    }
+
+    pub fn reserve(self) -> u64 {
+        (self.size / 10).clamp(RESERVE_MIN, RESERVE_MAX)
+    }
+
+    /// Fails like a full disk unless `len` more bytes leave the floor free.
+    pub fn check(self, len: u64) -> io::Result<()> {
+        // Root must still be able to back up and restore on a disk that others have filled.
+        let free = if self.free == 0 { self.free_for_root } else { self.free };
+        if free.saturating_sub(len) < (self.size / 20).min(FLOOR_MAX) {
+            return Err(full());
+        }
+        Ok(())
+    }
+}
+
+/// The error of a full disk.
+pub fn full() -> io::Error {
+    rustix::io::Errno::NOSPC.into()
+}
+
+/// The free bytes beyond the reserve.
+pub fn spare(dir: &Path) -> u64 {
+    let disk = DiskSpace::at(dir);
+    disk.free.saturating_sub(disk.reserve())
+}
+
+/// [`DiskSpace::check`] for the disk of an open file.
+pub fn check(file: &File, len: u64) -> io::Result<()> {
+    DiskSpace::reported(fstatvfs(file)).check(len)
+}
+
+/// Writes to a scratch file, if that leaves the floor free.
+pub fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    check(file, bytes.len() as u64)?;
+    fsx::write_all_at(file, bytes, offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn needed_files_may_use_the_reserve_but_not_the_floor() {
+        let disk = DiskSpace::new(4000 << 20, 100 << 20);
+        assert_eq!(disk.reserve(), 400 << 20);
+        assert!(disk.check(36 << 20).is_ok());
+        assert_eq!(disk.check(37 << 20).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(DiskSpace { free: 0, ..disk }.check(1).is_ok(), "root has blocks of its own");
+        assert!(DiskSpace::new(4000 << 20, 0).check(1).is_err());
+    }
+}
