@@ -125,7 +125,11 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         }
         Command::Excuse { node, .. } => state.nodes.get(node).is_some_and(|n| n.is_excused),
         Command::Credit { credit_ms } => state.nodes.get(&node).is_some_and(|n| n.credit_ms >= *credit_ms),
-        Command::OpenLayer { layer, .. } => state.layers.contains_key(layer),
+        Command::OpenLayer { layer, .. } | Command::OpenMerge { layer, .. } => state.layers.contains_key(layer),
+        Command::FinishMerge { layer, .. } => {
+            let task = state.layers.get(layer).and_then(|l| state.checkpoints.get(&l.checkpoint)?.task(l.source));
+            task.is_some_and(|task| task.layers.contains(layer))
+        }
         Command::OpenSector { sector, .. } => state.sectors.contains_key(sector),
         Command::OpenCopy { copy, header_hash, .. } => {
             state.copies.get(copy).is_some_and(|c| c.header_hash == *header_hash)

@@ -15,6 +15,7 @@ mod given_up;
 mod journals;
 mod keyless;
 pub(crate) mod leases;
+pub(crate) mod merges;
 mod mirrors;
 mod nodes;
 mod parallel;
@@ -324,6 +325,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::OpenLayer { layer, checkpoint, source, full } => {
             checkpoints::open_layer(c, *layer, *checkpoint, *source, *full)
         }
+        Command::OpenMerge { layer, checkpoint, source } => merges::open(c, *layer, *checkpoint, *source),
+        Command::FinishMerge { layer, replaces } => merges::finish(c, *layer, replaces),
         Command::FinishTask { .. } => checkpoints::finish_task(c, command),
         Command::StoreCheckpoint { checkpoint } => checkpoints::store(c, *checkpoint),
         Command::FinishCheckpoint { checkpoint } => checkpoints::finish(c, *checkpoint),

@@ -215,6 +215,17 @@ pub enum Command {
         source: SourceId,
         full: bool,
     },
+    /// Opens a layer that is in no chain yet. Needs level 5, and a zone that has it.
+    OpenMerge {
+        layer: LayerId,
+        checkpoint: CheckpointId,
+        source: SourceId,
+    },
+    /// Puts that layer in the place of consecutive layers of its task's chain, which say the same together.
+    FinishMerge {
+        layer: LayerId,
+        replaces: Vec<LayerId>,
+    },
     OpenSector {
         sector: SectorId,
         checkpoint: CheckpointId,

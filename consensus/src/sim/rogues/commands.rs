@@ -41,6 +41,8 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::Drilled { source: s::source(1), seq: 1, failure: None },
         Command::Mirror { source: s::source(1), change: mirrors::Change::Hold {} },
         Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::How::Takeover },
+        Command::OpenMerge { layer: s::layer(9), checkpoint, source: s::source(1) },
+        Command::FinishMerge { layer: s::layer(9), replaces: vec![s::layer(2)] },
         Command::RemovedCopies { copies: vec![s::copy(1)] },
         Command::AnswerAlarm { source: s::source(1), until_seq: 1, is_undone: false, owner: None },
         Command::SetAutoPrune { on: true },

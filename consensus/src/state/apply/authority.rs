@@ -59,7 +59,7 @@ table! {
             RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, SetLimits,
             SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
-            RemovedCopies,
+            RemovedCopies, OpenMerge, FinishMerge,
             RaiseCopies, FinishTask, PassTask, Verified, Audited, SetStripes, SpendStripes, HandOver,
             PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled,
             SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals];

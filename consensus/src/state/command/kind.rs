@@ -38,6 +38,8 @@ impl Command {
             Self::Excuse { .. } => "excuse",
             Self::Credit { .. } => "credit",
             Self::OpenLayer { .. } => "open_layer",
+            Self::OpenMerge { .. } => "open_merge",
+            Self::FinishMerge { .. } => "finish_merge",
             Self::OpenSector { .. } => "open_sector",
             Self::OpenCopy { .. } => "open_copy",
             Self::SealSector { .. } => "seal_sector",

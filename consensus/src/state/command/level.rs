@@ -63,6 +63,7 @@ impl Command {
             Self::Excuse { .. } => crate::credit::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
+            Self::OpenMerge { .. } | Self::FinishMerge { .. } => crate::apply::merges::LEVEL,
             Self::RemovedCopies { .. } => crate::state::compact::LEVEL,
             Self::Journals { .. } => crate::journals::LEVEL,
             Self::Upgrade { level, .. } => crate::journals::LEVEL.max(*level),
