@@ -11,7 +11,7 @@ use crate::extents::{Builder, Overflow};
 use crate::ids::SectorId;
 
 pub use merge::{Lines, Merge};
-pub use reader::{CatalogError, Earlier, Line, PartReader, path_is_inside};
+pub use reader::{CatalogError, Earlier, Line, OpenPart, PartReader, path_is_inside};
 pub use writer::{DATA_EXTENT_LEN, PartWriter, hole_len};
 
 /// The sectors that extents refer to, numbered from 0 for this process. Shared by readers and writers.

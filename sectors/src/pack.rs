@@ -31,7 +31,7 @@ mod untold;
 mod work;
 
 pub use disk::{Blocks, Disk, DiskTally, is_zero};
-pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexSystem};
+pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts, IndexSystem};
 pub use moving::{Alive, Overlaps};
 pub use tracking::Hashing;
 pub use untold::Untold;
@@ -112,6 +112,10 @@ pub trait Sectors {
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError>;
     /// Whether the open sector, which has `len` bytes, has taken so long that it should end before it is full.
     fn is_due(&self, len: u64) -> bool;
+    /// Whether the index of a sector gets [`IndexStarts`]. That needs feature level 5.
+    fn lists_starts(&self) -> bool {
+        false
+    }
     /// Takes the zstd frames of a catalog part, for the local copy. The part counts only once its sector is sealed.
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError>;
     /// A complete sector: make it durable, then acknowledge it.

@@ -362,10 +362,19 @@ impl SectorReader {
 
     /// Frame `i` of the tar stream, decompressed.
     pub fn read_frame(&self, i: usize, frames: &mut FrameReader) -> Result<Vec<u8>, SectorReadError> {
+        self.read_frame_with(i, frames, &mut RawBuffer::default())
+    }
+
+    fn read_frame_with(
+        &self,
+        i: usize,
+        frames: &mut FrameReader,
+        buffer: &mut RawBuffer,
+    ) -> Result<Vec<u8>, SectorReadError> {
         let (raw, tar) = self.table.frame(i).ok_or(SectorReadError::Range)?;
-        let bytes = self.read_raw(raw)?;
+        let bytes = self.read_raw_into(raw, buffer)?;
         let mut out = vec![0u8; (tar.end - tar.start) as usize];
-        frames.read(&bytes, &mut out)?;
+        frames.read(bytes, &mut out)?;
         Ok(out)
     }
 
@@ -378,11 +387,12 @@ impl SectorReader {
         let mut out = Vec::with_capacity(len as usize);
         let mut frames = FrameReader::new()?;
         let _ahead = self.announce_frames(offset..end);
+        let mut buffer = RawBuffer::default();
         let mut at = offset;
         while at < end {
             let i = self.table.find(at).ok_or(SectorReadError::Range)?;
             let (_, tar) = self.table.frame(i).ok_or(SectorReadError::Range)?;
-            let frame = self.read_frame(i, &mut frames)?;
+            let frame = self.read_frame_with(i, &mut frames, &mut buffer)?;
             let stop = end.min(tar.end);
             out.extend_from_slice(&frame[(at - tar.start) as usize..(stop - tar.start) as usize]);
             at = stop;

@@ -1,5 +1,7 @@
 //! Reads untrusted catalog parts. Every line is checked before it is used.
 
+mod open_part;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,6 +22,8 @@ use crate::limits::{
     CATALOG_LINE_MAX, CATALOG_PART_MAX, EXTENTS_PER_LINE, FRAME_TAR_MAX, PATH_LEN_MAX, XATTRS_LEN_MAX,
 };
 use crate::walk::Selection;
+
+pub use open_part::OpenPart;
 
 /// Why a catalog is refused.
 #[derive(Debug, thiserror::Error)]

@@ -39,7 +39,16 @@ fn ids() -> (SectorId, SourceId, LayerId) {
 
 fn read_all(bytes: &[u8], table: &SectorTable) -> Result<Vec<Line>, CatalogError> {
     let (own, source, layer) = ids();
-    PartReader::new(bytes, table, own, source, layer, 0)?.collect()
+    let lines: Vec<Line> = PartReader::new(bytes, table, own, source, layer, 0)?.collect::<Result<_, _>>()?;
+    // Random access must give the same lines.
+    let open = OpenPart::new(bytes.to_vec(), table, own, source, layer, 0).unwrap();
+    assert_eq!(open.row_count(), lines.len());
+    for (row, line) in lines.iter().enumerate() {
+        assert_eq!(open.rows_before(line.path()), row);
+        assert_eq!(open.is_gone(row), matches!(line, Line::Gone(_)));
+        assert_eq!(open.line(row, Box::new(|_| Err(CatalogError::Other))).unwrap(), *line);
+    }
+    Ok(lines)
 }
 
 #[test]

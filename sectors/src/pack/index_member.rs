@@ -1,5 +1,7 @@
 //! The last member of a sector, which says where its catalog parts and system data lie.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use crate::above::Above;
@@ -21,6 +23,30 @@ pub struct IndexJson {
     pub above: Vec<IndexAbove>,
     #[serde(default, skip_serializing_if = "IndexAccounts::is_empty")]
     pub accounts: IndexAccounts,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub starts: Vec<IndexStarts>,
+}
+
+/// The first path of each part of a layer that ends in this sector. With them, a search for a path fetches one part.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct IndexStarts {
+    pub layer: LayerId,
+    /// In base64. A part without entries has the empty path.
+    paths: Vec<String>,
+}
+
+impl IndexStarts {
+    pub(super) fn new(layer: LayerId, paths: &[Vec<u8>]) -> Self {
+        Self { layer, paths: paths.iter().map(|path| STANDARD.encode(path)).collect() }
+    }
+
+    pub fn of_part(&self, part: u32) -> Option<Vec<u8>> {
+        STANDARD.decode(self.paths.get(part as usize)?).ok()
+    }
+
+    pub fn json_len_max(&self) -> u64 {
+        80 + self.paths.iter().map(|path| path.len() as u64 + 3).sum::<u64>()
+    }
 }
 
 /// The folders above the source of a layer that begins in this sector.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use crossbeam_channel::{Receiver, Sender};
 
 use super::budget::TOO_LARGE;
-use super::index_member::{IndexAbove, IndexJson, IndexPart};
+use super::index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts};
 use super::links::Holders;
 use super::tracking::{Hashing, Tracker};
 use super::unit::{Chunk, Frame, HERE, News, Unit};
@@ -43,6 +43,9 @@ struct Open {
     refs: HashSet<(LayerId, SectorId)>,
     above: Vec<IndexAbove>,
     accounts: IndexAccounts,
+    starts: Vec<IndexStarts>,
+    /// The bytes that they take in the index.
+    starts_len: u64,
     holders: Holders,
     /// The bytes that it took before it was due.
     in_time: u64,
@@ -56,6 +59,8 @@ struct Current {
     above: Vec<Above>,
     accounts: Accounts,
     next_part: u32,
+    /// The first path of each part that is written.
+    starts: Vec<Vec<u8>>,
     part: Option<PartWriter>,
     /// Bytes still expected, with later tasks.
     remaining: u64,
@@ -127,6 +132,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             above: task.above.clone(),
             accounts: task.accounts.clone(),
             next_part: 0,
+            starts: Vec::new(),
             part: None,
             remaining: task.estimate + estimate_after,
             extents: self.table.extents(),
@@ -161,6 +167,8 @@ impl<'a, S: Sectors> Layout<'a, S> {
             refs: HashSet::new(),
             above: Vec::new(),
             accounts: IndexAccounts::default(),
+            starts: Vec::new(),
+            starts_len: 0,
             holders: Holders::default(),
             in_time: 0,
         });
@@ -178,7 +186,8 @@ impl<'a, S: Sectors> Layout<'a, S> {
         let parts = self.open.as_ref().map_or(0, |o| o.parts.len()) as u64;
         let folders: usize = self.open.iter().flat_map(|o| &o.above).map(|a| a.folders.len() + 2).sum();
         let accounts = self.open.as_ref().map_or(0, |o| o.accounts.json_len_max());
-        CLOSING_ROOM + accounts + part + part / 64 + 256 * parts + Above::JSON_LEN_MAX * folders as u64
+        let starts = self.open.as_ref().map_or(0, |o| o.starts_len);
+        CLOSING_ROOM + accounts + starts + part + part / 64 + 256 * parts + Above::JSON_LEN_MAX * folders as u64
     }
 
     fn room(&self) -> u64 {
@@ -247,6 +256,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
         }
         self.flush_part()?;
         if let Some(c) = self.current.take() {
+            self.list_starts(c.layer, &c.starts);
             (self.report.tracked, self.report.untracked_why) = c.tracker.finish();
         }
         Ok(std::mem::take(&mut self.report))
@@ -513,6 +523,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             system: None,
             above: open.above,
             accounts: open.accounts,
+            starts: open.starts,
         };
         let json = serde_json::to_vec(&index).map_err(|e| PackError::Compress(e.into()))?;
         let sector = open.writer.sector();

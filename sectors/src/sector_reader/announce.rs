@@ -41,9 +41,10 @@ impl SectorReader {
 
     /// Announces that a range of the tar stream will be read frame by frame.
     pub(super) fn announce_frames(&self, tar: Range<u64>) -> Announced {
-        let first = self.table.find(tar.start)?;
-        let last = self.table.find(tar.end.saturating_sub(1)).filter(|last| *last > first)?;
-        let frames = (first..=last).filter_map(|i| self.table.frame(i));
-        self.announce(frames.flat_map(|(_, tar)| self.segments_of(tar)), SEGMENTS_AHEAD)
+        let segments = self.segments_of(tar);
+        if segments.end <= segments.start + 1 {
+            return None;
+        }
+        self.announce(segments, SEGMENTS_AHEAD)
     }
 }

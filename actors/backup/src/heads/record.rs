@@ -53,7 +53,7 @@ pub(crate) fn write(
     let dek = keys.record_deks(copy).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
     let header = mint_header(zone, (target.id(), copy), class_for(zone.state(), tar.len() as u64), &dek);
     let (catalogs, above, accounts) = Default::default();
-    let index = IndexJson { format: 1, sector, catalogs, system: None, record, above, accounts };
+    let index = IndexJson { format: 1, sector, catalogs, system: None, record, above, accounts, starts: Vec::new() };
     let index = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
     target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let incoming =

@@ -105,6 +105,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
             record: None,
             above: Vec::new(),
             accounts: Default::default(),
+            starts: Vec::new(),
         };
         let index = SystemIndex { common, base: member.difference.as_ref().map(|it| IndexBase::of(&state, it.base)) };
         let json = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;

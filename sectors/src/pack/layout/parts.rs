@@ -1,9 +1,11 @@
 //! Writes the lines of a layer into parts, and the parts into sectors.
 
 use super::Layout;
-use crate::catalog::{CatalogError, PartWriter};
+use crate::catalog::{CatalogError, PartReader, PartWriter};
 use crate::entry::Entry;
-use crate::pack::index_member::IndexAbove;
+use crate::ids::LayerId;
+use crate::limits::INDEX_LEN_MAX;
+use crate::pack::index_member::{IndexAbove, IndexStarts};
 use crate::pack::{PackError, PlacedPart, Sectors};
 use crate::pax;
 use crate::sector_writer::SectorWriteError;
@@ -65,6 +67,23 @@ impl<S: Sectors> Layout<'_, S> {
         Ok(added)
     }
 
+    /// Puts the first paths of a finished layer's parts into the index, if they fit. Readers can do without them.
+    pub(super) fn list_starts(&mut self, layer: LayerId, paths: &[Vec<u8>]) {
+        if paths.len() < 2 || !self.sectors.lists_starts() {
+            return;
+        }
+        let starts = IndexStarts::new(layer, paths);
+        let len = starts.json_len_max();
+        let room = self.room();
+        if let Some(open) = &mut self.open
+            && len <= room
+            && open.starts_len + len <= INDEX_LEN_MAX / 4
+        {
+            open.starts_len += len;
+            open.starts.push(starts);
+        }
+    }
+
     /// Writes the part under way as a member.
     pub(super) fn flush_part(&mut self) -> Result<(), PackError> {
         let (Some(c), Some(open)) = (&mut self.current, &mut self.open) else { return Ok(()) };
@@ -94,6 +113,8 @@ impl<S: Sectors> Layout<'_, S> {
             entries,
             refs,
         };
+        let reader = PartReader::new(&lines[..], &self.table, open.writer.sector(), c.source, c.layer, c.next_part)?;
+        c.starts.push(reader.first_path()?.unwrap_or_default());
         c.next_part += 1;
         if !c.above.is_empty() {
             open.above.push(IndexAbove { layer: c.layer, folders: std::mem::take(&mut c.above) });
