@@ -63,6 +63,11 @@ impl State {
         self.checkpoints.unsettled().find(|c| c.is_running() && c.rewrite.is_some())
     }
 
+    /// The prune that is being made.
+    pub fn pruning(&self) -> Option<&Checkpoint> {
+        self.rewriting().filter(|c| c.is_prune())
+    }
+
     /// Why no checkpoint of this source can begin now; `None` if one can.
     pub fn obstacle(&self, source: SourceId) -> Option<Obstacle<'_>> {
         let running =
@@ -90,8 +95,8 @@ impl State {
     }
 }
 
-/// True if one device would wait for another, or important sources for minor ones, unless the zone switches.
-/// `wanted` are the sources to back up now, and `asker` is the device on which somebody waits.
+/// True if one device would wait for another, important sources for minor ones, or a backup for a prune, unless the zone
+/// switches. `wanted` are the sources to back up now, and `asker` is the device on which somebody waits.
 pub fn is_needed(state: &State, wanted: &[SourceId], asker: Option<NodeId>) -> bool {
     if state.is_parallel() {
         return false;
@@ -102,7 +107,7 @@ pub fn is_needed(state: &State, wanted: &[SourceId], asker: Option<NodeId>) -> b
     };
     let running: Vec<SourceId> = state.running().into_iter().flat_map(Checkpoint::reads).collect();
     let one_device = state.nodes.keys().any(|node| reads_all(*node, wanted) && reads_all(*node, &running));
-    (!wanted.is_empty() && !one_device)
+    (!wanted.is_empty() && (!one_device || state.pruning().is_some()))
         || state.running().is_some_and(|c| state.overtakes(wanted, c))
         || asker.is_some_and(|node| !reads_all(node, &running))
         || state.in_maintenance().any(|(node, _)| !reads_all(node, wanted))
