@@ -167,6 +167,11 @@ impl Reading {
         Self { home: zone.home.clone(), state, opener: zone.opener(), absent, unwritable, held, merge_room }
     }
 
+    /// The beginning of the names of a source's members.
+    fn prefix(&self, source: SourceId) -> Vec<u8> {
+        self.state.source_ever(source).map(|s| zoneward_consensus::names::inside(&s.path)).unwrap_or_default()
+    }
+
     fn held_layers(&self) -> BTreeSet<LayerId> {
         self.held.iter().flat_map(|(_, chain)| chain).copied().collect()
     }
@@ -227,9 +232,53 @@ fn still_billed(state: &State) -> BTreeSet<SectorId> {
     all
 }
 
+/// The live lines of a sector's catalog parts, and the header bytes of those without content.
+#[derive(Default)]
+struct Listed {
+    lines: u64,
+    headers: u64,
+}
+
+/// Adds the entries of a run to `alive`. Those of a single layer also count for the sector that lists them.
+fn count_run(
+    reading: &Reading,
+    run: &Run,
+    alive: &mut Alive,
+    bare: &mut BTreeMap<SectorId, Listed>,
+) -> Result<(), ZoneError> {
+    let prefix = reading.prefix(run.source);
+    let first = run.layers.first().and_then(|id| reading.state.layers.get(id));
+    let parts = first.map(|layer| layer.parts.as_slice()).unwrap_or_default();
+    let mut sectors = parts.iter().flat_map(|part| std::iter::repeat_n(part.sector, part.entries as usize));
+    let mut own: BTreeMap<SectorId, Listed> = BTreeMap::new();
+    for line in reading.lines(run)? {
+        let headers = match line? {
+            Line::Entry(entry) => alive.add_entry(&prefix, &entry).map_err(CatalogError::Io)?,
+            Line::Gone(_) => 0,
+        };
+        if let Some(sector) = sectors.next() {
+            let listed = own.entry(sector).or_default();
+            listed.lines += 1;
+            listed.headers += headers;
+        }
+    }
+    if let Some(last) = parts.last() {
+        alive.end_catalog(reading.opener.table().number(last.sector), last.offset);
+    }
+    if run.layers.len() == 1 && sectors.next().is_none() {
+        for (sector, more) in own {
+            let listed = bare.entry(sector).or_default();
+            listed.lines += more.lines;
+            listed.headers += more.headers;
+        }
+    }
+    Ok(())
+}
+
 fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneError> {
     let state = &reading.state;
     let mut alive = Alive::default();
+    let mut bare = BTreeMap::new();
     let closed = reading.closed(runs);
     let mut away = reading.away(runs);
     let spares_target = !away.is_empty();
@@ -237,12 +286,15 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     let mine = |r: &&Run| closed.contains(&r.source) || r.layers.iter().any(|l| away.contains(l));
     let (fixed, all_known) = state.needed_by(runs.runs.iter().filter(mine).flat_map(|r| &r.layers));
     for run in runs.runs.iter().filter(|r| !mine(r)) {
-        for line in reading.lines(run)? {
-            let Line::Entry(e) = line? else { continue };
-            alive.add(&e.extents).map_err(CatalogError::Io)?;
-        }
+        count_run(reading, run, &mut alive, &mut bare)?;
     }
     let mut used = alive.bytes();
+    // A prune writes no such headers. So where a line is gone, counting them could hide dead content.
+    for (sector, listed) in bare {
+        if state.sectors.get(&sector).is_some_and(|s| s.entries == listed.lines) {
+            *used.entry(reading.opener.table().number(sector)).or_default() += listed.headers;
+        }
+    }
     let layers: BTreeSet<LayerId> = runs.runs.iter().flat_map(|r| r.layers.iter().copied()).collect();
     for p in layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts) {
         *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + Alive::AROUND;
@@ -307,7 +359,7 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             out.merged += merged.into_iter().filter(|sector| out.leave.insert(*sector)).count();
         }
     }
-    out.overlaps = alive.overlaps(&out.leave.iter().map(|s| reading.opener.table().number(*s)).collect());
+    out.overlaps = alive.overlaps(out.leave.iter().map(|s| (reading.opener.table().number(*s), *s)).collect());
     Ok(out)
 }
 

@@ -218,8 +218,7 @@ fn stretch_of(shared: &Shared<'_>, x: &Extent) -> Option<(Stretch, u64)> {
     let Some((start, len)) = shared.moving?.overlaps.and_then(|all| all.around(sector, offset, len)) else {
         return Some((Stretch { sector, offset, len, fingerprint, is_overlap: false }, 0));
     };
-    // Unkeyed, so that no content has this fingerprint.
-    let fingerprint = blake3::hash([u64::from(sector), start].map(u64::to_le_bytes).as_flattened()).into();
+    let fingerprint = shared.moving?.overlaps?.key(sector, start)?;
     Some((Stretch { sector, offset: start, len, fingerprint, is_overlap: true }, offset - start))
 }
 

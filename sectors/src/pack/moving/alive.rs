@@ -1,14 +1,22 @@
 //! The content that catalogs name, with each byte counted once. Extents overlap where one names a part of another.
+//!
+//! Catalogs do not say where tar headers lie. But members are in path order, so a file's content follows its own header,
+//! and those of the folders and links before it. They count as alive as far as the gap before that content holds them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 
-use crate::entry::Extent;
+use crate::entry::{Entry, Extent, Kind};
 use crate::extents::Extents;
+use crate::ids::SectorId;
 use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
+use crate::pack::work::member_name;
+use crate::pax;
 
 /// Stretches that are remembered before those that overlap are joined.
 const JOIN_AT: usize = 4 << 20;
+/// Bytes of a tar block.
+const BLOCK: u64 = 512;
 
 /// A range of a sector's tar stream. There are millions, so they are packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,8 +25,8 @@ struct Range {
     sector: u32,
     offset: u64,
     len: u32,
-    /// It probably has a member of its own.
-    is_member: bool,
+    /// Blocks of live headers that may lie right before it.
+    head: u32,
     /// Extents name different parts of it.
     is_overlap: bool,
 }
@@ -34,25 +42,70 @@ impl Range {
 pub struct Alive {
     ranges: Vec<Range>,
     joined: usize,
+    /// Bytes of the headers of entries without content, since the last file that has a member.
+    bare: u64,
+    /// The highest offset at which a file of the present catalog begins, by sector.
+    reached: HashMap<u32, u64>,
+    /// A buffer for measuring headers.
+    header: Vec<u8>,
 }
 
 impl Alive {
-    /// Tar bytes around a member's content: its headers and padding, about.
+    /// Tar bytes around the content of a member without a file's name: its header and padding, at most.
     pub const AROUND: u64 = 1024;
 
-    /// Adds the extents of one file.
-    pub fn add(&mut self, extents: &Extents) -> io::Result<()> {
-        let mut is_first = true;
+    /// Adds the next entry of a catalog whose members' names begin with `prefix`. Returns the bytes of its header if it
+    /// has no content, and else 0.
+    pub fn add_entry(&mut self, prefix: &[u8], entry: &Entry) -> io::Result<u64> {
+        let link = match entry.meta.kind {
+            Kind::HardLink => member_name(prefix, &entry.link),
+            _ => entry.link.clone(),
+        };
+        let name = member_name(prefix, &entry.path);
+        self.header.clear();
+        pax::append_header(&mut self.header, &name, &entry.meta, &link, &entry.xattrs, entry.meta.size, None);
+        let header = self.header.len() as u64;
+        // A file of several extents may have a map of its holes.
+        let map = if entry.extents.len() > 1 { Self::AROUND + BLOCK } else { 0 };
+        if self.add(&entry.extents, header + map)? {
+            return Ok(0);
+        }
+        self.bare += header;
+        Ok(header)
+    }
+
+    /// Ends a catalog. Its last entries without content lie before this place, that of its last part.
+    pub fn end_catalog(&mut self, sector: u32, offset: u64) {
+        let head = blocks(std::mem::take(&mut self.bare));
+        if head > 0 {
+            self.ranges.push(Range { sector, offset, len: 0, head, is_overlap: false });
+        }
+        self.reached.clear();
+    }
+
+    /// Adds the extents of one file with a header of this length. False if they name no content.
+    pub(in crate::pack) fn add(&mut self, extents: &Extents, header: u64) -> io::Result<bool> {
+        let mut has_content = false;
         for extent in extents {
             let Extent::Data { sector, offset, len, .. } = extent? else { continue };
-            let is_member = std::mem::take(&mut is_first) || len >= CHUNK_MIN as u64;
+            let mut head = if len >= CHUNK_MIN as u64 { BLOCK } else { 0 };
+            if !has_content {
+                has_content = true;
+                head = header;
+                // A duplicate points back, and has no member that would follow those headers.
+                let reached = self.reached.entry(sector).or_default();
+                if offset > *reached {
+                    *reached = offset;
+                    head += std::mem::take(&mut self.bare);
+                }
+            }
             let len = u32::try_from(len).unwrap_or(u32::MAX);
-            self.ranges.push(Range { sector, offset, len, is_member, is_overlap: false });
-            if self.ranges.len() >= JOIN_AT.max(self.joined * 2) {
+            self.ranges.push(Range { sector, offset, len, head: blocks(head), is_overlap: false });
+            if self.ranges.len() >= JOIN_AT.max(self.joined + self.joined / 2) {
                 self.join();
             }
         }
-        Ok(())
+        Ok(has_content)
     }
 
     fn join(&mut self) {
@@ -65,7 +118,7 @@ impl Alive {
                 next.sector == last.sector && (is_equal || (next.offset < last.end() && len <= FRAME_TAR_MAX as u64));
             if joins {
                 last.is_overlap |= next.is_overlap || !is_equal;
-                last.is_member |= next.is_member;
+                last.head = u32::max(last.head, next.head);
                 last.len = u32::try_from(len).unwrap_or(u32::MAX);
             }
             joins
@@ -77,36 +130,56 @@ impl Alive {
     pub fn bytes(&mut self) -> HashMap<u32, u64> {
         self.join();
         let mut out: HashMap<u32, u64> = HashMap::new();
-        let mut last = None;
-        for range in &self.ranges {
-            let len = u64::from(range.len);
-            // A gap that holds no more than a header is that of the member of these patches.
-            let end =
-                last.replace((range.sector, range.end())).filter(|(of, _)| *of == range.sector).map(|(_, end)| end);
-            let header = end.and_then(|end| range.offset.checked_sub(end)).filter(|gap| *gap <= Self::AROUND);
-            *out.entry(range.sector).or_default() +=
-                if range.is_member { len.next_multiple_of(512) + Self::AROUND } else { len + header.unwrap_or(0) };
+        for ranges in self.ranges.chunk_by(|a, b| a.sector == b.sector) {
+            let mut end = 0;
+            for range in ranges {
+                let gap = range.offset.saturating_sub(end);
+                let before = match range.head {
+                    // Such a gap is too short for a dead member.
+                    _ if gap < Self::AROUND => gap,
+                    0 => 0,
+                    head => gap.min(pax::padding(end) as u64 + u64::from(head) * BLOCK),
+                };
+                *out.entry(range.sector).or_default() += before + u64::from(range.len);
+                end = range.end();
+            }
         }
         out
     }
 
-    /// The overlaps in these sectors.
-    pub fn overlaps(mut self, sectors: &HashSet<u32>) -> Overlaps {
+    /// The overlaps in these sectors, which are given by their numbers.
+    pub fn overlaps(mut self, sectors: HashMap<u32, SectorId>) -> Overlaps {
         self.join();
-        Overlaps(self.ranges.into_iter().filter(|r| r.is_overlap && sectors.contains(&{ r.sector })).collect())
+        self.ranges.retain(|r| r.is_overlap && sectors.contains_key(&{ r.sector }));
+        self.ranges.shrink_to_fit();
+        Overlaps { ranges: self.ranges, sectors }
     }
+}
+
+fn blocks(bytes: u64) -> u32 {
+    u32::try_from(bytes / BLOCK).unwrap_or(u32::MAX)
 }
 
 /// Stretches of which extents name different parts. Each is moved as a whole, once.
 #[derive(Clone, Debug, Default)]
-pub struct Overlaps(Vec<Range>);
+pub struct Overlaps {
+    ranges: Vec<Range>,
+    sectors: HashMap<u32, SectorId>,
+}
 
 impl Overlaps {
     /// The offset and length of the stretch that holds this range.
     pub(super) fn around(&self, sector: u32, offset: u64, len: u64) -> Option<(u64, u64)> {
-        let after = self.0.partition_point(|r| (r.sector, r.offset) <= (sector, offset));
-        let range = self.0.get(after.checked_sub(1)?)?;
+        let after = self.ranges.partition_point(|r| (r.sector, r.offset) <= (sector, offset));
+        let range = self.ranges.get(after.checked_sub(1)?)?;
         (range.sector == sector && offset.checked_add(len)? <= range.end()).then(|| (range.offset, range.len.into()))
+    }
+
+    /// The key of a stretch in the chunk index. The index outlives the process, and a sector's number does not. The hash
+    /// is unkeyed, so that no content has this fingerprint.
+    pub(super) fn key(&self, sector: u32, offset: u64) -> Option<[u8; 32]> {
+        let id = self.sectors.get(&sector)?;
+        Some(blake3::Hasher::new().update(&id.0).update(&offset.to_le_bytes()).finalize().into())
     }
 }
 
@@ -122,22 +195,22 @@ mod tests {
     fn content_named_twice_counts_as_live_once() {
         let mut a = Alive::default();
         for _ in 0..3 {
-            [data(1, 512, 100), data(1, 2048, 600), data(2, 512, 100)]
-                .iter()
-                .for_each(|x| a.add(&vec![*x].into()).unwrap());
+            for x in [data(1, 1536, 100), data(1, 3584, 600), data(2, 9216, 100)] {
+                a.add(&vec![x].into(), 1536).unwrap();
+            }
         }
         let bytes = a.bytes();
-        assert_eq!((bytes[&1], bytes[&2]), (512 + 1024 + 2 * Alive::AROUND, 512 + Alive::AROUND));
-        assert!(a.overlaps(&[1, 2].into()).0.is_empty());
+        assert_eq!((bytes[&1], bytes[&2]), (3584 + 600, 1536 + 100));
+        assert!(a.overlaps([(1, SectorId([1; 16]))].into()).ranges.is_empty());
     }
 
     #[test]
     fn parts_that_overlap_count_and_move_as_one_and_neighbours_do_not() {
         let mut a = Alive::default();
-        a.add(&vec![data(9, 0, 1), data(1, 1000, 3000), data(1, 4000, 500), data(2, 1000, 9000)].into()).unwrap();
-        a.add(&vec![data(9, 0, 1), data(1, 500, 1000), data(1, 2000, 100), data(2, 1000, 10)].into()).unwrap();
-        assert_eq!((a.bytes()[&1], a.bytes()[&2]), (4000, 9000));
-        let overlaps = a.overlaps(&[1].into());
+        a.add(&vec![data(9, 0, 1), data(1, 1000, 3000), data(1, 4000, 500), data(2, 1000, 9000)].into(), 0).unwrap();
+        a.add(&vec![data(9, 0, 1), data(1, 500, 1000), data(1, 2000, 100), data(2, 1000, 10)].into(), 0).unwrap();
+        assert_eq!((a.bytes()[&1], a.bytes()[&2]), (4500, 10_000));
+        let overlaps = a.overlaps([(1, SectorId([1; 16]))].into());
         let around = [(1, 2000, 100), (1, 500, 1000), (1, 4000, 500), (2, 1000, 10), (0, 600, 1)];
         let around = around.map(|(sector, offset, len)| overlaps.around(sector, offset, len));
         assert_eq!(around, [Some((500, 3500)), Some((500, 3500)), None, None, None]);

@@ -94,9 +94,11 @@ impl History {
     fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
         let (old, table, mut alive) = (self.sealed(), self.shelf.table.clone(), Alive::default());
         let leaves: HashSet<u32> = old.sectors.keys().filter(|_| chosen()).map(|id| table.number(*id)).collect();
-        self.kept.iter().for_each(|(layer, _)| alive.add(&self.extents(*layer)).unwrap());
+        for (layer, _) in &self.kept {
+            alive.add(&self.extents(*layer), 512).unwrap();
+        }
         let live = alive.bytes().into_iter().filter(|(sector, _)| leaves.contains(sector)).map(|(_, len)| len).sum();
-        let overlaps = alive.overlaps(&leaves);
+        let overlaps = alive.overlaps(leaves.iter().map(|number| (*number, table.id(*number).unwrap())).collect());
         let moving = Moving { sectors: &old, leaves: &leaves, overlaps: Some(&overlaps), foreign: None };
         let (settings, progress) =
             (Settings { patches: true, bounds: self.shelf.bounds, ..Settings::of_stored(2, 2) }, Progress::default());
