@@ -110,6 +110,10 @@ pub struct PlacedPart {
 pub trait Sectors {
     /// Opens a sector. About `estimate` bytes are still to come; it must take at least `at_least`.
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError>;
+    /// The number of a layer's next part. It is not 0 for a layer that goes on after an interruption.
+    fn next_part(&self, _layer: LayerId) -> u32 {
+        0
+    }
     /// Whether the open sector, which has `len` bytes, has taken so long that it should end before it is full.
     fn is_due(&self, len: u64) -> bool;
     /// Whether the index of a sector gets [`IndexStarts`]. That needs feature level 5.

@@ -131,7 +131,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             layer: task.layer,
             above: task.above.clone(),
             accounts: task.accounts.clone(),
-            next_part: 0,
+            next_part: self.sectors.next_part(task.layer),
             starts: Vec::new(),
             part: None,
             remaining: task.estimate + estimate_after,
