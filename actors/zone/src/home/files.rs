@@ -167,6 +167,8 @@ table! {
     EXPORT_NOTE = "export.json", WithFolder, len_max(MIB), synced(), unreadable(Error), initial();
     /// The last measurement of data that no checkpoint needs, in a home without a daemon.
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
+    /// The plan of an unfinished prune, and an index of the content that it has moved (decision 0416).
+    PRUNE = "prune/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
     /// The files of each target that parity has mended (decision 0340).
     MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The id of a zone that a release up to 0.4.0 made here, and the level to which a backup may raise it.
@@ -295,6 +297,10 @@ table! {
     ROLLBACK_LOCK = "rollback.lock", Last;
     /// Held by the process that makes a side backup, or hands those over.
     SIDE_LOCK = "side.lock", Last;
+    /// Held by a command that prunes without a daemon.
+    PRUNE_LOCK = "prune.lock", Last;
+    /// Shared by the backups that wait for that command to give way.
+    QUEUE_LOCK = "queue.lock", Last;
     /// The daemon's socket.
     SOCKET = "zoneward.sock", Last;
     /// Held by a daemon from its start to its end, so that commands wait for a restart (decision 0068).
