@@ -1,24 +1,27 @@
 //! The chunk index: fingerprint to place. A local cache, made while packing, that can be thrown away at any time.
 //!
 //! A bounded table in memory takes new chunks; when it is full it becomes a sorted *run* file. A run names the sectors
-//! it speaks of; a run that names a sector the zone does not hold is ignored as a whole. Each record carries a checksum,
+//! of its chunks. Chunks in sectors that the zone does not hold are ignored, and merges drop them. Records have checksums,
 //! so a damaged run answers "unknown", which costs a chunk stored twice and nothing else.
 //!
 //! Runs of similar size are merged, so their number grows with the logarithm of the chunks.
 
+mod coverage;
 mod filter;
 mod run;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::catalog::SectorTable;
-use crate::ids::SectorId;
+use crate::ids::{SectorId, SourceId};
 use crate::{fsx, scratch};
 
+use coverage::Coverage;
 use filter::Filter;
 use run::Run;
 
@@ -41,8 +44,9 @@ struct Chunks {
     memory: HashMap<[u8; 32], ChunkLocation>,
     /// The oldest first.
     runs: Vec<Run>,
-    /// This many runs name only sealed sectors. Later ones are dropped after a crash, so the two are not merged.
-    committed: usize,
+    coverage: Coverage,
+    /// The disk had no room for a run, and the memory is full. Further chunks are not remembered.
+    is_full: bool,
     /// Covers all runs. It is made when the memory is full for the first time, so small backups never pay for it.
     filter: Option<Filter>,
 }
@@ -55,7 +59,7 @@ pub struct ChunkIndex {
     table: SectorTable,
     chunks: RwLock<Chunks>,
     memory_max: usize,
-    old: bool,
+    is_best_effort: bool,
 }
 
 impl std::fmt::Debug for ChunkIndex {
@@ -71,30 +75,36 @@ fn serial(run: &Run) -> u64 {
 }
 
 impl ChunkIndex {
-    /// Opens what is in `dir`. Runs that are damaged, or name sectors that are not `alive`, are removed.
+    /// Opens the runs in `dir`. Those that are damaged, or name no `alive` sector, are removed.
     pub fn open(dir: &Path, table: &SectorTable, alive: &dyn Fn(SectorId) -> bool) -> io::Result<Self> {
-        let (mut runs, mut dropped) = (Vec::new(), false);
-        for name in fsx::list(dir)? {
+        let mut runs = Vec::new();
+        for name in fsx::list(dir)?.into_iter().filter(|name| name != Path::new(coverage::FILE)) {
             let path = dir.join(name);
             match Run::open(&path, table, alive) {
-                Ok(Some(run)) => runs.push(run),
+                Ok(Some(run)) if run.sectors.iter().any(Option::is_some) => runs.push(run),
+                Ok(Some(_)) => fsx::remove_file(&path)?,
                 _ => {
-                    dropped = true;
+                    // Nobody knows whose chunks it had.
+                    fsx::remove_file(&dir.join(coverage::FILE))?;
                     fsx::remove_file(&path)?;
                 }
             }
         }
-        // A run that is dropped for one sector knew of others too.
-        let old = !dropped && runs.iter().any(|r| r.records > 0);
         runs.sort_by_key(serial);
-        let chunks = RwLock::new(Chunks { committed: runs.len(), runs, ..Chunks::default() });
-        Ok(Self { temporary: false, chunks, old, ..Self::temporary(dir, table) })
+        let chunks = RwLock::new(Chunks { runs, coverage: Coverage::load(dir, alive), ..Chunks::default() });
+        Ok(Self { temporary: false, chunks, ..Self::temporary(dir, table) })
     }
 
     /// An index that knows nothing at first and leaves nothing behind. It borrows space in `dir`.
     pub fn temporary(dir: &Path, table: &SectorTable) -> Self {
         let (dir, table) = (dir.to_owned(), table.clone());
-        Self { dir, temporary: true, table, chunks: RwLock::default(), memory_max: MEMORY_MAX, old: false }
+        Self { dir, temporary: true, table, chunks: RwLock::default(), memory_max: MEMORY_MAX, is_best_effort: false }
+    }
+
+    /// On a full disk, this index takes no more chunks instead of failing.
+    #[must_use]
+    pub fn best_effort(self) -> Self {
+        Self { is_best_effort: true, ..self }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Chunks> {
@@ -105,9 +115,19 @@ impl ChunkIndex {
         self.chunks.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// True if it knew chunks when it was opened, and had to forget none.
-    pub fn knows_older(&self) -> bool {
-        self.old
+    /// Whether the index has the chunks that a source has in a sector.
+    pub fn covers(&self, source: SourceId, sector: SectorId) -> bool {
+        self.read().coverage.contains(source, sector)
+    }
+
+    /// Notes that all chunks of a source in these sectors were inserted. The next commit saves that.
+    pub fn cover(&self, source: SourceId, sectors: &BTreeSet<SectorId>) {
+        let mut chunks = self.write();
+        if !chunks.is_full {
+            for sector in sectors {
+                chunks.coverage.insert(source, *sector);
+            }
+        }
     }
 
     /// Where a chunk of this fingerprint and length lies, if it is known.
@@ -124,6 +144,9 @@ impl ChunkIndex {
     /// Remembers a chunk that was just placed.
     pub fn insert(&self, fp: [u8; 32], place: ChunkLocation) -> io::Result<()> {
         let mut chunks = self.write();
+        if chunks.is_full {
+            return Ok(());
+        }
         chunks.memory.insert(fp, place);
         if chunks.memory.len() < self.memory_max {
             return Ok(());
@@ -135,29 +158,49 @@ impl ChunkIndex {
             }
             chunks.filter = Some(filter);
         }
-        self.flush(&mut chunks)?;
-        let from = chunks.committed;
-        self.merge(&mut chunks.runs, from)
+        let saved = self.save(&mut chunks);
+        chunks.is_full = !chunks.memory.is_empty();
+        saved
     }
 
-    /// Writes what is in memory as a run, and merges runs when there are many. Call it once the sectors are sealed.
+    /// Writes the chunks in memory as a run, and merges runs when there are many.
     pub fn commit(&self) -> io::Result<()> {
-        let mut chunks = self.write();
-        self.flush(&mut chunks)?;
-        self.merge(&mut chunks.runs, 0)?;
-        chunks.committed = chunks.runs.len();
-        Ok(())
+        self.save(&mut self.write())
     }
 
-    /// Creates the file of a run that is newer than `runs`.
-    fn create(&self, runs: &[Run]) -> io::Result<(Option<PathBuf>, File)> {
+    fn save(&self, chunks: &mut Chunks) -> io::Result<()> {
+        let mut steps = || {
+            self.flush(chunks)?;
+            if !self.temporary {
+                chunks.coverage.save(&self.dir)?;
+            }
+            self.merge(&mut chunks.runs)
+        };
+        match steps() {
+            Err(e) if self.is_best_effort && matches!(e.kind(), StorageFull | QuotaExceeded) => Ok(()),
+            saved => saved,
+        }
+    }
+
+    /// Whether chunks were not remembered, because the disk is full.
+    pub fn is_full(&self) -> bool {
+        self.read().is_full
+    }
+
+    /// Has `fill` write the file of a run that is newer than `runs`. A failure leaves no file.
+    fn create(&self, runs: &[Run], fill: impl FnOnce(File) -> io::Result<Run>) -> io::Result<Run> {
         if self.temporary {
-            return Ok((None, scratch::file(&self.dir)?));
+            return fill(scratch::file(&self.dir)?);
         }
         fsx::create_dir_all(&self.dir, 0o700)?;
         let serial = runs.last().map_or(0, serial).saturating_add(1);
         let path = self.dir.join(format!("{serial}-{}.run", scratch::unique_name()));
-        fsx::create_new(&path, 0o600).map(|file| (Some(path), file))
+        let mut filled = fill(fsx::create_new(&path, 0o600)?);
+        match &mut filled {
+            Ok(run) => run.path = Some(path),
+            Err(_) => fsx::remove_file(&path)?,
+        }
+        filled
     }
 
     /// Moves the chunks in memory to a new run.
@@ -172,17 +215,21 @@ impl ChunkIndex {
         }
         let sectors = chunks.memory.values().map(|place| place.sector).collect();
         let sorted = sorted.into_iter().map(|(_, fp, place)| Ok((*fp, *place)));
-        chunks.runs.push(Run::write(self.create(&chunks.runs)?, &self.table, sectors, sorted)?);
+        let count = chunks.memory.len() as u64;
+        let run = self.create(&chunks.runs, |file| Run::write(file, &self.table, sectors, count, sorted))?;
+        chunks.runs.push(run);
         chunks.memory.clear();
         Ok(())
     }
 
-    /// Merges the newest runs if that is due. Runs before `from` stay.
-    fn merge(&self, runs: &mut Vec<Run>, from: usize) -> io::Result<()> {
-        let is_due = |i: &usize| runs[*i].records * MERGE_RATIO <= runs[i + 1..].iter().map(|run| run.records).sum();
-        let Some(first) = (from..runs.len().saturating_sub(1)).find(is_due) else { return Ok(()) };
-        let sectors = runs[first..].iter().flat_map(|run| &run.sectors).copied().collect();
-        let merged = Run::write(self.create(runs)?, &self.table, sectors, run::merged(&runs[first..])?)?;
+    /// Merges the newest runs if that is due.
+    fn merge(&self, runs: &mut Vec<Run>) -> io::Result<()> {
+        let records_from = |i: usize| runs[i..].iter().map(|run| run.records).sum::<u64>();
+        let is_due = |i: &usize| runs[*i].is_mostly_dead() || runs[*i].records * MERGE_RATIO <= records_from(i + 1);
+        let Some(first) = (0..runs.len().saturating_sub(1)).find(is_due) else { return Ok(()) };
+        let sectors = runs[first..].iter().flat_map(|run| &run.sectors).flatten().copied().collect();
+        let chunks = run::merged(&runs[first..])?;
+        let merged = self.create(runs, |file| Run::write(file, &self.table, sectors, records_from(first), chunks))?;
         runs.splice(first.., [merged]).filter_map(|old| old.path).try_for_each(|path| fsx::remove_file(&path))
     }
 }
@@ -237,7 +284,34 @@ mod tests {
         ChunkIndex::open(dir.path(), &table, &|_| true).unwrap();
         assert!(!one.exists());
         let none = ChunkIndex::open(dir.path(), &table, &|_| false).unwrap();
-        assert!(!none.knows_older() && fsx::list(dir.path()).unwrap().is_empty());
+        assert!(none.lookup(&fp(1), 10).is_none() && fsx::list(dir.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn deleted_sectors_cost_only_their_own_chunks() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = SectorTable::default();
+        let source = SourceId([9; 16]);
+        let sector = |i: u32| SectorId([i as u8; 16]);
+        let place = |i: u32| ChunkLocation { sector: table.number(sector(i)), offset: 0, len: 1 };
+        let index = ChunkIndex::open(dir.path(), &table, &|_| true).unwrap();
+        for i in 0..3 {
+            index.insert(fp(i), place(i)).unwrap();
+        }
+        index.cover(source, &(0..3).map(sector).collect());
+        index.commit().unwrap();
+
+        let open = || ChunkIndex::open(dir.path(), &table, &|s| s == sector(1)).unwrap();
+        let index = open();
+        assert_eq!([0, 1, 2].map(|i| index.lookup(&fp(i), 1)), [None, Some(place(1)), None]);
+        assert_eq!([0, 1, 2].map(|i| index.covers(source, sector(i))), [false, true, false]);
+        assert!(!index.covers(SourceId([8; 16]), sector(1)));
+        index.insert(fp(3), place(1)).unwrap();
+        index.commit().unwrap();
+        assert_eq!(Vec::from_iter(index.read().runs.iter().map(|run| run.records)), [2], "dead records leave");
+
+        std::fs::write(index.read().runs[0].path.as_ref().unwrap(), "damaged").unwrap();
+        assert!(!open().covers(source, sector(1)));
     }
 
     #[test]

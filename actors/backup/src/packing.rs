@@ -2,6 +2,7 @@
 //! holder of the work continues where sealed work ended.
 
 pub(crate) mod chunk_index;
+mod compaction;
 pub mod dropped;
 mod feeding;
 mod finding;
@@ -25,7 +26,6 @@ use zoneward_consensus::model::{CheckpointKind, RefusedSource};
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings};
 use zoneward_sources::ready::Changes;
 use zoneward_sources::source_path;
@@ -228,6 +228,10 @@ fn pack_all(
         }
         // A list that cannot be read raises a warning sooner, and not never.
         dropped("look for new files", feeding::is_fed(zone, checkpoint, r.source).map(|is_fed| r.is_fed = is_fed));
+        // Up to here the chain begins with its base, so the comparisons read only the new layers.
+        if let Some(merge) = r.merge.take() {
+            merge.finish(zone)?;
+        }
         if let Some(round) = r.round.take() {
             // Without the ledger, the next backup scans.
             dropped("sum up a watched source", round.end(zone, checkpoint, r.unread_scope()));
@@ -294,36 +298,23 @@ fn pack_group(
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
     let forms = crate::ruin::notes_forms(zone.state());
     let settings = Settings { meagre, whole_len: time.whole_len(), blocks, patches, forms, ..live };
-    let index = if request.kind == CheckpointKind::Full {
-        ChunkIndex::temporary(&zone.home.index(), zone.table())
-    } else {
-        // New data must not rely on sectors that have no copy left.
-        let gone = zone.state().sectors_placed(|placement| placement.stored_on.is_empty());
-        let alive = |s| !gone.contains(&s) && zone.state().sectors.get(&s).is_some_and(|r| r.is_sealed());
-        let index = ChunkIndex::open(&zone.home.index(), zone.table(), &alive)
-            .map_err(zoneward_zone::home::io_at("open", &zone.home.index()))?;
-        if !index.knows_older() {
-            let newest = zone.state().newest().into_iter().flat_map(|c| &c.tasks);
-            chunk_index::learn(zone, &index, newest.map(|t| &t.layers), &alive)?;
-        }
-        // The index has the newest place of each chunk, which may be on a disk that is away.
-        let moved = group.iter().filter(|p| p.stand.moves).map(|p| &p.base);
-        chunk_index::learn(zone, &index, moved, &|s| alive(s) && !far.contains(&s))?;
-        index
-    };
+    let index = chunk_index::open(zone, request.kind, &group, &far)?;
     let (keys, table) = (zone.keys().clone(), zone.table().clone());
     let opener = zone.opener();
     let mut todo = Vec::new();
-    for p in group {
+    let mut merges = compaction::MergeQueue::default();
+    for mut p in group {
         let layer = LayerId::random();
         if p.survey.any_change {
             let full = p.compare != Compare::Changes || p.base.is_empty();
             zone.propose(Command::OpenLayer { layer, checkpoint, source: p.source.id, full })?;
         }
+        merges.open(zone, &opener, checkpoint, &mut p)?;
         todo.push((p, layer));
     }
+    let layers = Vec::from_iter(todo.iter().map(|(_, layer)| *layer));
     let folds = fold::Folds::open(zone, checkpoint, request.kind, todo.iter().map(|(p, _)| p).collect())?;
-    let mut after: u64 = todo.iter().map(|(p, _)| estimate(&p.survey)).sum();
+    let mut after = todo.iter().map(|(p, _)| estimate(&p.survey)).sum::<u64>() + merges.estimate();
     let min_priority = todo.iter().map(|(p, _)| p.source.priority).min().unwrap_or(0);
     let mut scans = Vec::new();
     for (p, _) in &mut todo {
@@ -382,7 +373,10 @@ fn pack_group(
     }
     let finished = match failed {
         Some(e) => Err(e),
-        None => folds.pack(&mut packer, progress).and_then(|()| packer.finish()),
+        None => folds
+            .pack(&mut packer, progress)
+            .and_then(|()| merges.pack(&mut packer, &opener, progress))
+            .and_then(|()| packer.finish()),
     };
     let (sectors, bytes) = (provider.sectors, provider.stored_bytes);
     if let Err(e) = finished {
@@ -397,7 +391,10 @@ fn pack_group(
     let lacking = reports.iter_mut().zip(unread).map(|(r, unread)| Lacking::new(r, unread)).collect();
     let kept = crate::packing::unread::keep(zone, checkpoint, of, lacking, &settings, &index, progress)?;
     if request.kind != CheckpointKind::Full {
-        index.commit().map_err(zoneward_zone::home::io_at("write", &zone.home.index()))?;
+        chunk_index::commit(zone, &index, &layers, &far)?;
+    }
+    if index.is_full() {
+        tracing::warn!("the home has no room for the chunk index: duplicates may be stored twice");
     }
     total.sources.extend(reports);
     total.sectors += sectors + kept.0;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use super::ChunkLocation;
 use crate::catalog::SectorTable;
-use crate::fsx;
 use crate::ids::SectorId;
 use crate::scratch::Section;
+use crate::{fsx, room};
 
 pub(super) const RECORD: usize = 56;
 const MAGIC: &[u8; 8] = b"ZWRUN\x01\0\0";
@@ -25,8 +25,8 @@ pub(super) struct Run {
     /// `None` for a temporary file.
     pub path: Option<PathBuf>,
     file: File,
-    /// Number within the run to process-wide number.
-    pub sectors: Vec<u32>,
+    /// Number within the run to process-wide number. `None` for a sector that is not alive: its records do not count.
+    pub sectors: Vec<Option<u32>>,
     records_at: u64,
     pub records: u64,
 }
@@ -63,6 +63,7 @@ fn decode(r: &[u8; RECORD]) -> Option<([u8; 32], u32, u32, u64)> {
 }
 
 impl Run {
+    /// `None` if the file is damaged.
     pub fn open(path: &Path, table: &SectorTable, alive: &dyn Fn(SectorId) -> bool) -> io::Result<Option<Self>> {
         let file = fsx::open_read(path)?;
         let len = file.metadata()?.len();
@@ -81,21 +82,28 @@ impl Run {
         let mut ids = vec![0u8; n_sectors as usize * 16];
         fsx::read_exact_at(&file, &mut ids, 24)?;
         let (ids, _) = ids.as_chunks::<16>();
-        if ids.iter().any(|id| !alive(SectorId(*id))) {
-            return Ok(None);
+        let mut sectors = Vec::new();
+        for id in ids.iter().copied().map(SectorId) {
+            sectors.push(if alive(id) { Some(table.number(id)) } else { None });
         }
-        let sectors = ids.iter().map(|id| table.number(SectorId(*id))).collect();
         Ok(Some(Self { path: Some(path.to_owned()), file, sectors, records_at, records }))
     }
 
-    /// Fills an empty file with sorted chunks that lie in `sectors`. The header comes last, so a cut run is invalid.
+    pub fn is_mostly_dead(&self) -> bool {
+        self.sectors.iter().flatten().count() * 2 < self.sectors.len()
+    }
+
+    /// Fills an empty file with up to `most` sorted chunks that lie in `sectors`.
+    /// The header comes last, so a cut run is invalid.
     pub fn write(
-        (path, file): (Option<PathBuf>, File),
+        file: File,
         table: &SectorTable,
         sectors: BTreeSet<u32>,
+        most: u64,
         chunks: impl Iterator<Item = io::Result<Chunk>>,
     ) -> io::Result<Self> {
         let sectors = Vec::from_iter(sectors);
+        room::check(&file, most * RECORD as u64)?;
         fsx::gate(fsx::Call::Write)?;
         let mut out = BufWriter::with_capacity(1 << 16, &file);
         out.write_all(&[0; 24])?;
@@ -112,7 +120,8 @@ impl Run {
         drop(out);
         let count = sectors.len() as u64;
         fsx::write_all_at(&file, [*MAGIC, count.to_le_bytes(), records.to_le_bytes()].as_flattened(), 0)?;
-        Ok(Self { path, file, sectors, records_at: 24 + 16 * count, records })
+        let sectors = sectors.into_iter().map(Some).collect();
+        Ok(Self { path: None, file, sectors, records_at: 24 + 16 * count, records })
     }
 
     fn offset(&self, record: u64) -> u64 {
@@ -121,10 +130,10 @@ impl Run {
 
     fn chunk(&self, record: &[u8; RECORD]) -> Option<Chunk> {
         let (fp, k, len, offset) = decode(record)?;
-        Some((fp, ChunkLocation { sector: *self.sectors.get(k as usize)?, offset, len }))
+        Some((fp, ChunkLocation { sector: (*self.sectors.get(k as usize)?)?, offset, len }))
     }
 
-    /// All chunks in order, without those whose records are damaged.
+    /// All chunks in order, without those whose records are damaged or whose sectors are not alive.
     pub fn chunks(&self) -> impl Iterator<Item = io::Result<Chunk>> {
         let mut input = Section::buffered(&self.file, self.offset(0)..self.offset(self.records));
         (0..self.records).filter_map(move |_| {

@@ -146,7 +146,7 @@ impl Recorder {
         // A database's log repeats nothing of its base.
         if task.estimate >= LEARN_MIN && !known.has_base && self.base.log.is_none() {
             let gone = zone.state().gone_under(&self.layers);
-            learn(zone, &known.index, [&self.layers].into_iter(), &|sector| !gone.contains(&sector))?;
+            learn(zone, &known.index, &self.layers, &|sector| !gone.contains(&sector))?;
             known.has_base = true;
         }
         // A restore takes both from the base.

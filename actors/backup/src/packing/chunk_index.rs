@@ -1,44 +1,124 @@
-//! Rebuilds the chunk index. It is a cache, which a recovered home or a node that never packed does not have.
+//! Fills the chunk index from catalogs. The index lacks the chunks that a prune, a full backup or another device has
+//! placed, and after a recovery all.
+//!
+//! A device learns only its own sources: the catalogs of another one may take gigabytes. Of those it reads only the layers
+//! that name a sector which the index does not cover (decision 0412).
 
+use std::collections::BTreeSet;
+
+use zoneward_consensus::model::CheckpointKind;
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::ids::{LayerId, SectorId};
+use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
 use zoneward_sectors::index::{ChunkIndex, ChunkLocation};
 use zoneward_sectors::limits::CHUNK_MIN;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::io_at;
 
-/// Puts every chunk of these chains that lies in an `alive` sector into an index.
-pub(crate) fn learn<'a>(
+use super::plan_source::Planned;
+
+/// The index for packing these sources. The `far` sectors lie only on targets that are away.
+pub(super) fn open(
+    zone: &Zone,
+    kind: CheckpointKind,
+    group: &[Planned],
+    far: &BTreeSet<SectorId>,
+) -> Result<ChunkIndex, ZoneError> {
+    let dir = zone.home.index();
+    if kind == CheckpointKind::Full {
+        return Ok(ChunkIndex::temporary(&dir, zone.table()).best_effort());
+    }
+    let state = zone.state();
+    // New data must not rely on sectors that have no copy left.
+    let gone = state.sectors_placed(|placement| placement.stored_on.is_empty());
+    let is_alive = |s| !gone.contains(&s) && state.sectors.get(&s).is_some_and(|r| r.is_sealed());
+    let is_near = |s| is_alive(s) && !far.contains(&s);
+    let index = ChunkIndex::open(&dir, zone.table(), &is_alive).map_err(io_at("open", &dir))?.best_effort();
+    for task in state.newest().into_iter().flat_map(|c| &c.tasks) {
+        let is_own = state.source_ever(task.source).is_some_and(|source| source.is_only_on(zone.node()));
+        if is_own || group.iter().any(|p| p.source.id == task.source) {
+            catch_up(zone, &index, task.source, &task.layers, &is_near)?;
+        }
+    }
+    for p in group {
+        if p.stand.moves {
+            // The index has the newest place of each chunk, which may be on a disk that is away.
+            learn(zone, &index, &p.base, &is_near)?;
+        } else {
+            catch_up(zone, &index, p.source.id, &p.base, &is_near)?;
+        }
+    }
+    Ok(index)
+}
+
+/// Learns the chunks of a chain in the `usable` sectors that the index does not cover.
+fn catch_up(
     zone: &Zone,
     index: &ChunkIndex,
-    chains: impl Iterator<Item = &'a Vec<LayerId>>,
-    alive: &dyn Fn(SectorId) -> bool,
+    source: SourceId,
+    chain: &[LayerId],
+    usable: &dyn Fn(SectorId) -> bool,
 ) -> Result<(), ZoneError> {
-    let counts = |n: u32| zone.table().id(n).is_some_and(alive);
-    for chain in chains {
-        let opener = zone.opener();
-        let catalogs = zone.catalogs(&opener);
-        // Content of an unreadable catalog is stored again if its source still has it.
-        let Ok(entries) = catalogs.entries(chain) else { continue };
-        let source = chain.first().and_then(|layer| zone.state().source_ever(zone.state().layers.get(layer)?.source));
-        let is_dumped = source.is_some_and(|source| source.is_dumped());
-        for entry in entries.map_while(Result::ok) {
-            let mut extents = entry.extents.iter().map_while(Result::ok).peekable();
-            while let Some(x) = &extents.next() {
-                // In a file, the chunker cuts a short chunk only where data ends. Other short extents are patches.
-                let is_patch = x.len() < CHUNK_MIN as u64 && matches!(extents.peek(), Some(Extent::Data { .. }));
-                if (is_dumped || !is_patch)
-                    && let Extent::Data { sector, offset, len, fingerprint } = x
-                    && let Ok(len) = u32::try_from(*len)
-                    && counts(*sector)
-                {
-                    let place = ChunkLocation { sector: *sector, offset: *offset, len };
-                    index
-                        .insert(*fingerprint, place)
-                        .map_err(zoneward_zone::home::io_at("write", &zone.home.index()))?;
-                }
+    let is_new = |sector| usable(sector) && !index.covers(source, sector);
+    let mut layers = Vec::new();
+    let mut sectors = BTreeSet::new();
+    for layer in chain {
+        let mut named = zone.state().needed_by([layer]).0;
+        named.retain(|sector| is_new(*sector));
+        if !named.is_empty() {
+            layers.push(*layer);
+            sectors.extend(named);
+        }
+    }
+    if !layers.is_empty() && learn(zone, index, &layers, &is_new)? {
+        index.cover(source, &sectors);
+    }
+    Ok(())
+}
+
+/// Inserts every chunk of these layers that lies in a `wanted` sector. Returns false if they cannot be read to their end:
+/// a source that still has the rest may then store it again.
+pub(crate) fn learn(
+    zone: &Zone,
+    index: &ChunkIndex,
+    layers: &[LayerId],
+    wanted: &dyn Fn(SectorId) -> bool,
+) -> Result<bool, ZoneError> {
+    let opener = zone.opener();
+    let Ok(entries) = zone.catalogs(&opener).entries(layers) else { return Ok(false) };
+    let source = layers.first().and_then(|layer| zone.state().source_ever(zone.state().layers.get(layer)?.source));
+    let is_dumped = source.is_some_and(|source| source.is_dumped());
+    for entry in entries {
+        let Ok(entry) = entry else { return Ok(false) };
+        let mut extents = entry.extents.iter().peekable();
+        while let Some(extent) = extents.next() {
+            let Ok(extent) = extent else { return Ok(false) };
+            let Extent::Data { sector, offset, len, fingerprint } = extent else { continue };
+            // In a file, the chunker cuts a short chunk only where data ends. Other short extents are patches.
+            let is_patch =
+                !is_dumped && len < CHUNK_MIN as u64 && matches!(extents.peek(), Some(Ok(Extent::Data { .. })));
+            if is_patch || !zone.table().id(sector).is_some_and(wanted) {
+                continue;
+            }
+            let Ok(len) = u32::try_from(len) else { continue };
+            let place = ChunkLocation { sector, offset, len };
+            if index.lookup(&fingerprint, len.into()) != Some(place) {
+                index.insert(fingerprint, place).map_err(|e| io_at("write", &zone.home.index())(e))?;
             }
         }
     }
-    Ok(())
+    Ok(true)
+}
+
+/// Saves the index after these layers were packed with it.
+pub(super) fn commit(
+    zone: &Zone,
+    index: &ChunkIndex,
+    packed: &[LayerId],
+    far: &BTreeSet<SectorId>,
+) -> Result<(), ZoneError> {
+    for layer in packed.iter().filter_map(|id| zone.state().layers.get(id)) {
+        index.cover(layer.source, &(&zone.state().needed_by([&layer.id]).0 - far));
+    }
+    Ok(index.commit().map_err(io_at("write", &zone.home.index()))?)
 }

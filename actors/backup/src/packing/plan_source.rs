@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::model::{CheckpointKind, Source, State};
+use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 use zoneward_sources::folder::watch::round::Round;
@@ -16,14 +16,11 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 
 use super::Event;
+use super::compaction::{self, LayerMerge};
 use crate::copies::first_target::lacks_target;
 use crate::packing::reachable_base::{ReachableBase, Stand};
 use crate::packing::sector_provider::Group;
 
-/// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
-const CHAIN_MAX: usize = 16;
-/// Bytes of later layers that are read in a moment.
-const LATER_LEN_MIN: u64 = 1 << 20;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
     "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
@@ -62,6 +59,7 @@ pub struct Planned {
     pub(super) gone: Arc<BTreeSet<u32>>,
     pub(super) stand: Stand,
     pub(super) compare: Compare,
+    pub(super) merge: Option<LayerMerge>,
     pub(super) group: Group,
     /// Files that its last backup holds.
     pub(super) files_before: u64,
@@ -75,14 +73,6 @@ fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option
         return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
     }
     zone.state().base_chain(source, request.kind)
-}
-
-/// Whether a whole catalog should replace a chain. Each layer repeats all extents of a patched file, and a reader holds
-/// one entry of each layer. So the later layers must not outweigh the first by much.
-fn is_long(state: &State, chain: &[LayerId]) -> bool {
-    let len = |l: &LayerId| state.layers.get(l).map_or(0, |l| l.parts.iter().map(|part| part.length).sum::<u64>());
-    let Some((first, later)) = chain.split_first() else { return false };
-    chain.len() >= CHAIN_MAX || later.iter().map(len).sum::<u64>() > len(first).max(LATER_LEN_MIN)
 }
 
 /// Makes a source ready and compares it with its base. Changes nothing in the zone.
@@ -175,16 +165,21 @@ pub(crate) fn plan_source(
     }
     stand.note.iter().for_each(|note| ready.note(note));
     check_arrival(pass, &source, &base, &mut ready, request.threads)?;
-    let (stored, is_long) = (Base { entries, gone: Arc::clone(&gone), compare }, is_long(zone.state(), &base));
+    let stored = Base { entries, gone: Arc::clone(&gone), compare };
+    let is_long = compaction::is_due(zone.state(), &base);
     let survey = match round.as_mut().zip(ready.as_tree()) {
-        // A whole catalog needs a scan anyway.
+        // Only a scan tells which sectors are still in use.
         Some((round, tree)) => round.survey(zone, tree, &base, stored, is_long, request.threads),
         None => ready.survey(stored, request.threads, stop),
     };
     let survey = Survey { facts: ready.facts(), ..survey.map_err(of_base)? };
     zoneward_sources::check_scan(pass, &source, &survey)?;
+    let mut merge = None;
     if compare == Compare::Changes && is_long && survey.any_change {
-        compare = Compare::WholeCatalog;
+        merge = LayerMerge::plan(zone, &base, &survey.relies_on);
+        if merge.is_none() {
+            compare = Compare::WholeCatalog;
+        }
     }
     tell(Event::Scanned(&path, &survey.scanned.counts));
     let group = Group {
@@ -193,7 +188,7 @@ pub(crate) fn plan_source(
         targets: source.targets.clone(),
     };
     let files_before = files_of(zone.state(), source.id);
-    Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, group, files_before, round })
+    Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, merge, group, files_before, round })
 }
 
 /// A full or differential backup is not compared with the newest one. On a new device, a further scan does that.

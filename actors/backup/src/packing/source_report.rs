@@ -22,6 +22,7 @@ use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::path_warnings::{shorten, told};
 
+use super::compaction::LayerMerge;
 use super::plan_source::Planned;
 
 /// Notes that a checkpoint keeps of one source.
@@ -63,6 +64,7 @@ pub struct SourceReport {
     /// Set if moments can build on this reading.
     pub(super) read: Option<Step>,
     pub(super) round: Option<Round>,
+    pub(super) merge: Option<LayerMerge>,
 }
 
 impl SourceReport {
@@ -135,6 +137,7 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         has_base: p.compare != Compare::All && p.gone.is_empty() && !p.base.is_empty(),
         refusal,
         round: p.round,
+        merge: p.merge,
     }
 }
 

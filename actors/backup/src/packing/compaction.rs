@@ -1,0 +1,159 @@
+//! Keeps the chain of a catalog short without sending the whole list of files again (decision 0412).
+//!
+//! Each backup adds a layer, and a reader holds one part of every layer in memory. So a backup that finds a long chain
+//! also writes its last layers as one, by size-tiered compaction. The backup's own changes stay a layer of their own,
+//! behind the merged one. A whole catalog is written only where it pays.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::LazyLock;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::catalog::Lines;
+use zoneward_sectors::ids::{CheckpointId, LayerId};
+use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Sectors, Task};
+use zoneward_sources::shared::workload;
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::ZoneError;
+
+use super::plan_source::Planned;
+
+/// A chain of so many layers is compacted.
+const CHAIN_MAX: usize = 16;
+/// The same while a prune runs. That can only replace a chain which still begins with the layers that it has seen.
+const CHAIN_MAX_IN_PRUNE: usize = 30;
+/// Bytes of later layers that are read in a moment.
+const LATER_LEN_MIN: u64 = 1 << 20;
+/// A shorter first layer, of about a thousand files, is cheap to write again.
+const FIRST_LEN_MIN: u64 = if cfg!(test) { 4 << 10 } else { 256 << 10 };
+/// A whole catalog pays if it lets go of sectors with this many times its bytes.
+const RELEASE_RATIO: u64 = 10;
+
+/// A new layer that says the same as the last layers of a base.
+#[derive(Debug)]
+pub(super) struct LayerMerge {
+    layer: LayerId,
+    replaces: Vec<LayerId>,
+}
+
+fn lengths(state: &State, chain: &[LayerId]) -> Vec<u64> {
+    chain.iter().map(|id| state.layers.get(id).map_or(0, |l| l.parts.iter().map(|part| part.length).sum())).collect()
+}
+
+/// Each layer repeats all extents of a patched file, so even a few later ones can outweigh the first.
+fn is_top_heavy(lengths: &[u64]) -> bool {
+    let Some((first, later)) = lengths.split_first() else { return false };
+    later.iter().sum::<u64>() > LATER_LEN_MIN.max(*first)
+}
+
+/// Whether the next backup with changes must shorten this chain.
+pub(super) fn is_due(state: &State, chain: &[LayerId]) -> bool {
+    let most = if state.rewriting().is_some() { CHAIN_MAX_IN_PRUNE } else { CHAIN_MAX };
+    chain.len() >= most || is_top_heavy(&lengths(state, chain))
+}
+
+/// How many layers of a long chain stay. One that outweighs all behind it does, so a line is copied only a few times.
+fn layers_to_keep(lengths: &[u64]) -> usize {
+    let most = lengths.len() - 2;
+    (1..most).find(|at| lengths[*at] <= lengths[at + 1..].iter().sum()).unwrap_or(most)
+}
+
+impl LayerMerge {
+    /// The merge for a chain that is due, or `None` if a whole catalog is better. `in_use` has the numbers of the sectors
+    /// with the content of its entries.
+    pub fn plan(zone: &Zone, chain: &[LayerId], in_use: &BTreeSet<u32>) -> Option<Self> {
+        let state = zone.state();
+        let lengths = lengths(state, chain);
+        // A backup that is cut again and again adds layers, and never finishes a merge.
+        let has_usual_length = (CHAIN_MAX..2 * CHAIN_MAX).contains(&chain.len());
+        if !state.allows_merges() || !has_usual_length || lengths[0] < FIRST_LEN_MIN || is_top_heavy(&lengths) {
+            return None;
+        }
+        let (kept, replaces) = chain.split_at(layers_to_keep(&lengths));
+        // A layer keeps the sectors of files that later ones delete, and one without a list of its sectors keeps all.
+        let (pinned, is_listed) = state.needed_by(kept);
+        let unused = pinned.iter().filter(|id| !in_use.contains(&zone.table().number(**id)));
+        let unused_len: u64 = unused.filter_map(|id| state.sectors.get(id)).map(|sector| sector.raw_len).sum();
+        if !is_listed || unused_len / RELEASE_RATIO > lengths.iter().sum() {
+            return None;
+        }
+        Some(Self { layer: LayerId::random(), replaces: replaces.to_vec() })
+    }
+
+    /// Puts the sealed layer into the chain.
+    pub fn finish(self, zone: &mut Zone) -> Result<(), ZoneError> {
+        match zone.propose(Command::FinishMerge { layer: self.layer, replaces: self.replaces }) {
+            // A prune has changed the chain meanwhile. It is valid as it is, and the next backup looks again.
+            Err(e) if e.is_refusal() => Ok(()),
+            done => done,
+        }
+    }
+}
+
+/// The merged layers that one packer writes.
+#[derive(Default)]
+pub(super) struct MergeQueue(Vec<(Task, Lines)>);
+
+impl MergeQueue {
+    /// Opens the layer of a source's merge, unless it has none, or its first pass has written that.
+    pub fn open(
+        &mut self,
+        zone: &mut Zone,
+        opener: &Opener,
+        checkpoint: CheckpointId,
+        p: &mut Planned,
+    ) -> Result<(), ZoneError> {
+        let Some(LayerMerge { layer, replaces }) = &p.merge else { return Ok(()) };
+        if zone.state().layers.contains_key(layer) {
+            return Ok(());
+        }
+        zone.propose(Command::OpenMerge { layer: *layer, checkpoint, source: p.source.id })?;
+        let estimate = lengths(zone.state(), replaces).iter().sum();
+        // A restore takes both from the newest layer. That is this one if the backup's own stays empty.
+        let Task { above, accounts, .. } = p.ready.task(&p.source, *layer, estimate);
+        let task = Task { above, accounts, ..workload::task(&p.source, *layer, estimate) };
+        self.0.push((task, zone.catalogs(opener).entries(replaces)?.lines()));
+        Ok(())
+    }
+
+    pub fn estimate(&self) -> u64 {
+        self.0.iter().map(|(task, _)| task.estimate).sum()
+    }
+
+    /// Runs after the sources themselves, so that no snapshot or stopped container waits for it.
+    pub fn pack<'a, S: Sectors>(
+        self,
+        packer: &mut Packer<'a, S>,
+        opener: &'a Opener,
+        progress: &Progress,
+    ) -> Result<(), PackError> {
+        static NO_SECTORS: LazyLock<HashSet<u32>> = LazyLock::new(HashSet::new);
+        let in_place = Moving { sectors: opener, leaves: &NO_SECTORS, overlaps: None, foreign: None };
+        for (task, lines) in self.0 {
+            packer.run_moving(&task, lines, in_place, 0, progress)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_years_copy_a_line_a_few_times_and_a_large_layer_never() {
+        let mut chain = vec![1_000_000, 100_000];
+        let mut copied = 0;
+        for _ in 0..3650 {
+            if chain.len() >= CHAIN_MAX {
+                let merged: u64 = chain.split_off(layers_to_keep(&chain)).iter().sum();
+                chain.push(merged);
+                copied += merged;
+            }
+            chain.push(1);
+            assert!(chain.len() <= CHAIN_MAX);
+        }
+        assert!(copied < 6 * 3650, "{copied}");
+    }
+}
