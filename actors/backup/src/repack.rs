@@ -6,6 +6,7 @@ pub mod dead_data;
 pub mod readers;
 pub mod rewrite;
 mod runs;
+mod shadowed;
 pub mod small;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -199,7 +200,9 @@ impl Reading {
     fn lines(&self, run: &Run) -> Result<impl Iterator<Item = Result<Line, CatalogError>> + Send + 'static, ZoneError> {
         let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
         let full = run.full;
-        let lines = catalogs.entries(&run.layers)?.lines();
+        let shadowed = shadowed::Shadowed::of(catalogs, run)?;
+        let lines =
+            catalogs.entries(&run.layers)?.lines().filter(move |l| !matches!(l, Ok(line) if shadowed.hides(line)));
         // A whole catalog needs no lines for deleted paths.
         Ok(lines.filter(move |l| !(full && matches!(l, Ok(Line::Gone(_))))))
     }

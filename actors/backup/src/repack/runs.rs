@@ -15,6 +15,8 @@ pub(super) struct Run {
     pub layers: Vec<LayerId>,
     /// Whether the run begins a chain.
     pub full: bool,
+    /// Where chains fork behind the run and none ends with it: the further layers up to each nearest kept checkpoint.
+    pub branches: Vec<Vec<LayerId>>,
 }
 
 /// All runs of some chains, and each chain as a path of them.
@@ -88,7 +90,20 @@ impl Runs {
             }
             layers.reverse();
             run_of.insert(i, self.runs.len());
-            self.runs.push(Run { source, layers, full: up.is_none() });
+            self.runs.push(Run { source, layers, full: up.is_none(), branches: Vec::new() });
+        }
+        for end in nodes.iter().filter(|n| n.wanted) {
+            let mut branch = vec![end.layer];
+            let mut up = end.parent;
+            while let Some(at) = up
+                && !nodes[at].wanted
+            {
+                if let Some(fork) = run_of.get(&at) {
+                    self.runs[*fork].branches.push(branch.clone());
+                }
+                branch.insert(0, nodes[at].layer);
+                up = nodes[at].parent;
+            }
         }
         for (chain, end) in chains.into_iter().zip(ends) {
             let (mut path, mut at) = (Vec::new(), Some(end));
@@ -124,6 +139,15 @@ mod tests {
         let n = |l: &LayerId| l.0[0];
         let runs = r.runs.iter().map(|r| (r.layers.iter().map(n).collect(), r.full)).collect();
         (runs, r.chains.iter().map(|(_, _, path)| path.clone()).collect())
+    }
+
+    #[test]
+    fn only_a_fork_that_no_checkpoint_ends_at_has_branches() {
+        let r = runs(&[&[1, 2], &[1, 2, 7], &[1, 2, 8], &[1, 3, 4], &[1, 3, 5, 6]]);
+        let forks = Vec::from_iter(r.runs.iter().filter(|run| !run.branches.is_empty()));
+        assert_eq!(forks.len(), 2);
+        assert_eq!(forks[0].branches, [vec![l(2)], vec![l(3), l(4)], vec![l(3), l(5), l(6)]]);
+        assert_eq!(forks[1].branches, [vec![l(4)], vec![l(5), l(6)]]);
     }
 
     #[test]

@@ -1,0 +1,50 @@
+//! Finds the files of a run that no kept checkpoint shows.
+//!
+//! Merged layers and differential backups make chains fork. The run before a fork cannot be merged with any branch, so it
+//! still lists files that every branch has replaced or deleted. Their content is dead, and a prune leaves their lines out.
+
+use std::collections::HashSet;
+
+use zoneward_sectors::catalog::Line;
+use zoneward_sectors::entry::Kind;
+use zoneward_zone::catalogs::{Catalogs, CatalogsError};
+
+use super::runs::Run;
+
+/// Two sets of so many paths take 68 MiB. Further files count as alive until the fork is gone.
+const PATHS_MAX: usize = 1_800_000;
+
+/// Hashes of the paths for which every branch has a line.
+pub(super) struct Shadowed(HashSet<[u8; 16]>);
+
+fn key(path: &[u8]) -> [u8; 16] {
+    let hash = blake3::hash(path);
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
+impl Shadowed {
+    /// Reads one branch at a time, since there may be hundreds.
+    pub fn of(catalogs: Catalogs<'_>, run: &Run) -> Result<Self, CatalogsError> {
+        let mut common = HashSet::new();
+        for (at, branch) in run.branches.iter().enumerate() {
+            let earlier = std::mem::take(&mut common);
+            for line in catalogs.entries(branch)?.lines() {
+                let key = key(line?.path());
+                if common.len() < PATHS_MAX && (at == 0 || earlier.contains(&key)) {
+                    common.insert(key);
+                }
+            }
+            if common.is_empty() {
+                break;
+            }
+        }
+        Ok(Self(common))
+    }
+
+    /// Folders and the root stay, so that a first layer is still a tree: a differential backup builds on it.
+    pub fn hides(&self, line: &Line) -> bool {
+        let Line::Entry(entry) = line else { return false };
+        let is_file = matches!(entry.meta.kind, Kind::File | Kind::HardLink) && !entry.path.is_empty();
+        is_file && !self.0.is_empty() && self.0.contains(&key(&entry.path))
+    }
+}
