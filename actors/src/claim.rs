@@ -37,7 +37,11 @@ pub fn choose(
     let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
     let is_busy = |w: &Work| w.target().is_some_and(|t| busy.contains(&t));
     let me = Me { id: node.id(), reaches: &reaches, rests: &|w| is_busy(w) || node.memory.rests(w), leads };
-    let plan = node.memory.plan(state, node.takes(state));
+    let mut plan = node.memory.plan(state, node.takes(state));
+    if kind == Kind::Stage {
+        // A sector that is too long must not hide a shorter one.
+        plan.retain(|w| matches!(w, Work::Stage { sector } if node.has_room_to_stage(state, *sector)));
+    }
     let mut work = choose_of(kind, state, &me, node.cluster.time().now_ms, &plan);
     work.retain(|w| !is_busy(w) && fits(w));
     Some(work).filter(|work| !work.is_empty())

@@ -14,7 +14,7 @@ pub mod removal;
 mod reports;
 pub mod requests;
 pub mod running_steps;
-mod spool;
+pub(crate) mod spool;
 pub mod terms;
 pub mod wipe;
 

@@ -111,6 +111,9 @@ pub struct NodeReport {
     /// Free bytes on the disk of its home. The first release and a witness do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
+    /// The longest sector that it would stage now. Older releases do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spool_room_bytes: Option<u64>,
     /// The forks and clones that it has seen.
     #[serde(default, skip_serializing_if = "Signs::is_empty")]
     pub signs: Signs,
@@ -192,6 +195,7 @@ impl Node {
             told: self.target_terms(),
             guards: self.guards(),
             free_bytes: self.free_bytes(),
+            spool_room_bytes: Some(self.spool_room()),
             signs: self.signs(),
             failing_disks: self.disks.failing(),
             following: self.followed_here(),
@@ -229,6 +233,14 @@ impl Node {
         let mut all: BTreeMap<NodeId, MachineLoad> =
             self.others.heard.lock().iter().map(|(id, r)| (*id, r.machine_load)).collect();
         all.insert(self.id(), self.machine_load.lock().1);
+        all
+    }
+
+    /// The room for staging that each node reported last. Asks nobody.
+    pub(crate) fn spool_rooms(&self) -> BTreeMap<NodeId, u64> {
+        let mut all: BTreeMap<NodeId, u64> =
+            self.others.heard.lock().iter().filter_map(|(id, r)| Some((*id, r.spool_room_bytes?))).collect();
+        all.insert(self.id(), self.spool_room());
         all
     }
 

@@ -1,53 +1,93 @@
-//! The spool: copies that this node has staged in its home.
+//! The spool: copies that this node has staged in its home. It takes at most half of the room that the disk has beyond
+//! its reserve, and is emptied when other programs need that reserve.
 
-use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::plan::staged_in_vain;
-use zoneward_sectors::fsx;
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::{Work, staged_in_vain, staged_len};
 use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_sectors::{fsx, room};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::io_at;
+use zoneward_zone::home::{Home, io_at};
 
 use crate::node::Node;
 
+/// The file of a copy while it is fetched.
+pub(crate) fn unfinished(home: &Home, copy: CopyId) -> PathBuf {
+    home.staged(copy).with_extension("part")
+}
+
+fn copy_of(name: &Path) -> Option<CopyId> {
+    name.file_stem()?.to_str()?.parse().ok()
+}
+
 impl Node {
-    /// Lets go of what this node holds staged and nobody waits for, and of what it no longer has.
+    /// The longest sector that this node would stage now. Unfinished files count as room: they are continued.
+    pub(crate) fn spool_room(&self) -> u64 {
+        let Some(parts) = &self.parts else { return 0 };
+        let spare = room::spare(parts.home.dir());
+        if spare == 0 {
+            return 0;
+        }
+        let mut spooled = 0;
+        let mut finished = 0;
+        for entry in std::fs::read_dir(parts.home.spool()).into_iter().flatten().flatten() {
+            let path = entry.path();
+            let len = entry.metadata().map_or(0, |metadata| metadata.len());
+            spooled += len;
+            if copy_of(&path).is_some_and(|copy| path == parts.home.staged(copy)) {
+                finished += len;
+            }
+        }
+        (spare.saturating_add(spooled) / 2).saturating_sub(finished)
+    }
+
+    pub(crate) fn has_room_to_stage(&self, state: &State, sector: SectorId) -> bool {
+        staged_len(state, sector) <= self.spool_room()
+    }
+
+    /// Gives up the staged copies that nobody waits for, that are missing, or whose room is needed. Then deletes all
+    /// files that are of no use.
     pub(crate) fn tidy_spool(&self) -> Result<(), ZoneError> {
         let Some(parts) = &self.parts else { return Ok(()) };
-        let (view, me) = (self.cluster.view(), self.id());
-        let mut gone = staged_in_vain(&view, me);
-        let mine = view.sectors.unsettled().filter_map(|s| Some((s.id, *s.staged.get(&me)?)));
-        let mine: BTreeMap<SectorId, CopyId> = mine.collect();
-        gone.extend(mine.iter().filter(|(_, copy)| !parts.home.staged(**copy).exists()).map(|(s, _)| *s));
-        for sector in gone {
-            // First the zone forgets it, then it goes: nobody relies on what is not there.
-            if self.cluster.propose(&Command::Unstaged { sector }).is_ok()
-                && let Some(copy) = mine.get(&sector)
-            {
-                let path = parts.home.staged(*copy);
+        let home = &parts.home;
+        let view = self.cluster.view();
+        let in_vain = staged_in_vain(&view, self.id());
+        for sector in view.sectors.unsettled() {
+            let Some(copy) = sector.staged.get(&self.id()) else { continue };
+            // If the sector's maker has died, this may be its last readable copy.
+            let has_other = view.holders(sector.id).into_iter().any(|id| id != self.id() && self.is_heard(id));
+            let gives_way = has_other && room::spare(home.dir()) == 0;
+            if gives_way || in_vain.contains(&sector.id) || !home.staged(*copy).exists() {
+                // The file stays until the zone has forgotten it. The next round tries again.
+                let _ = self.cluster.propose(&Command::Unstaged { sector: sector.id });
+            }
+        }
+        let names = fsx::list(&home.spool()).map_err(io_at("list", &home.spool()))?;
+        // Taken after the listing, so that it has the lease of each listed file.
+        let view = self.cluster.view();
+        for name in names {
+            let path = home.spool().join(name);
+            if !self.needs_spooled(&view, home, &path) {
                 fsx::remove_file(&path).map_err(io_at("remove", &path))?;
             }
         }
         Ok(())
     }
 
-    /// Removes what an earlier start left in the spool and the zone does not know of.
-    pub(crate) fn clean_spool(&self) -> Result<(), ZoneError> {
-        let Some(parts) = &self.parts else { return Ok(()) };
-        let (view, me, dir) = (self.cluster.view(), self.id(), parts.home.spool());
-        let mine: Vec<_> =
-            view.sectors.unsettled().filter_map(|s| s.staged.get(&me)).map(|c| parts.home.staged(*c)).collect();
-        let entries = match std::fs::read_dir(&dir) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(io_at("list", &dir))?,
-        };
-        for entry in entries {
-            let path = entry.map_err(io_at("list", &dir))?.path();
-            if !mine.contains(&path) {
-                fsx::remove_file(&path).map_err(io_at("remove", &path))?;
-            }
+    /// True if a file is staged, is being fetched, or can be continued.
+    fn needs_spooled(&self, state: &State, home: &Home, path: &Path) -> bool {
+        let Some(copy) = copy_of(path).and_then(|id| state.copies.get(&id)) else { return false };
+        if state.sectors.get(&copy.sector).is_some_and(|s| s.staged.get(&self.id()) == Some(&copy.id)) {
+            return true;
         }
-        Ok(())
+        let work = Work::Stage { sector: copy.sector };
+        if let Some(lease) = state.lease_of(&work) {
+            return lease.node == self.id();
+        }
+        path == unfinished(home, copy.id)
+            && self.has_room_to_stage(state, copy.sector)
+            && self.memory.plan(state, self.takes(state)).contains(&work)
     }
 }

@@ -158,6 +158,7 @@ fn decide(node: &Arc<Node>) -> Vec<decide::Act> {
         lag: m.lag,
         settled: node.cluster.electorate().1,
         habits: node.habits(),
+        spool_room: node.spool_rooms(),
     };
     let mut acts = decide::decide(&node.view(), &facts);
     acts.retain(|act| !matches!(act, decide::Act::Move(_)) || node.may_move());

@@ -11,9 +11,9 @@ use std::time::Duration;
 use zoneward_backup::copies::keyless::{Reading, Sealed};
 use zoneward_consensus::choose::Kind;
 use zoneward_consensus::command::Command;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
+use zoneward_sectors::{fsx, room};
 use zoneward_transport::kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -23,8 +23,8 @@ use zoneward_zone::log::chain;
 use super::Role;
 use crate::calls::{READ_LEN_MAX, ReadCopy};
 use crate::claim;
-use crate::node::Node;
 use crate::node::running_steps::Running;
+use crate::node::{Node, spool};
 
 pub(super) const ROLE: Role = Role {
     name: "stager",
@@ -47,7 +47,8 @@ pub(crate) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
     let name = state.nodes.get(&from).map_or_else(|| from.to_string(), |n| n.name.clone());
     running.say(format!("sector {:.8} from {name}", sector.to_string()));
     running.total.store(copy.stored_len, Ordering::Relaxed);
-    let (path, part) = (zone.home.staged(copy.id), zone.home.staged(copy.id).with_extension("part"));
+    let path = zone.home.staged(copy.id);
+    let part = spool::unfinished(&zone.home, copy.id);
     fsx::create_dir_all(&zone.home.spool(), 0o700).map_err(io_at("make", &zone.home.spool()))?;
     let file = fsx::open_rw(&part, 0o600).map_err(io_at("open", &part))?;
     let mut at = fsx::size(&part).map_err(io_at("look at", &part))?.unwrap_or(0).min(copy.stored_len);
@@ -55,6 +56,11 @@ pub(crate) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
     while at < copy.stored_len {
         if running.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
+        }
+        // Other programs may have taken the room meanwhile.
+        if room::spare(zone.home.dir()) < copy.stored_len - at {
+            fsx::remove_file(&part).map_err(io_at("remove", &part))?;
+            return Err(io_at("write", &part)(room::full()).into());
         }
         let len = (copy.stored_len - at).min(u64::from(READ_LEN_MAX)) as u32;
         let ask = serde_json::to_vec(&ReadCopy { copy: copy.id, offset: at, len });

@@ -2,7 +2,7 @@
 //! up no other. The bytes are copied by [`zoneward_backup::copies::copy_sector`].
 //!
 //! If no device has both targets at hand, the one with the destination reads through another one. A sector that only
-//! one device can read is staged first, and that may bring it to the destination's device.
+//! one device can read is staged first, if the destination's device has room for it.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) fn is_for(node: &Node, state: &State, work: &Work) -> bool {
     let Work::Copy { sector, target } = *work else { return false };
     let Some(destination) = state.targets.get(&target).filter(|_| node.reaches(target)) else { return false };
     let holders = state.holders(sector);
-    holders.len() > 1
+    (holders.len() > 1 || !node.has_room_to_stage(state, sector))
         && holders.iter().all(|id| !destination.reached_by.contains(id))
         && state.copies.of(sector).any(|c| c.is_stored() && node.lender(c.target).is_some())
 }

@@ -192,6 +192,7 @@ fn due(voice: &Voice, leading: Duration) -> Vec<Act> {
         lag: m.lag,
         settled: voice.node.membership().membership().get_joint_config().len() == 1,
         habits: voice.net.habits(),
+        spool_room: Default::default(),
     };
     let mut acts = decide(&voice.state(), &facts);
     let time = voice.device.clock.time(&voice.node, voice.device.here());

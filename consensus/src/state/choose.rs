@@ -140,7 +140,8 @@ fn stages(state: &State, me: &Me<'_>, open: impl Iterator<Item = Work>) -> Vec<W
     if state.sectors.unsettled().filter(|s| s.staged.contains_key(&me.id)).count() >= STAGED_MAX {
         return Vec::new();
     }
-    let theirs = |w: &Work| matches!(w, Work::Stage { sector } if !state.holders(*sector).contains(&me.id));
+    let theirs =
+        |w: &Work| matches!(w, Work::Stage { sector } if crate::plan::stagers(state, *sector).contains(&me.id));
     open.filter(theirs).min_by_key(me.rests).into_iter().collect()
 }
 

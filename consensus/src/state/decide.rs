@@ -33,6 +33,8 @@ pub struct Facts {
     /// False during a change of the voters, when two sets are in force.
     pub settled: bool,
     pub habits: Habits,
+    /// The longest sector that each node would stage. Older releases do not say, and try any.
+    pub spool_room: BTreeMap<NodeId, u64>,
 }
 
 /// Something for the leader to do.
@@ -79,6 +81,10 @@ impl Facts {
         answered.map_or(self.leading, |s| s.min(self.leading))
     }
 
+    fn can_stage(&self, node: NodeId, len: u64) -> bool {
+        !self.is_silent(node) && self.spool_room.get(&node).is_none_or(|room| len <= *room)
+    }
+
     /// True if no other node answers.
     fn is_alone(&self) -> bool {
         let lease = Duration::from_millis(LEASE_MS);
@@ -106,7 +112,9 @@ pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
                 acts.extend(open);
             }
             // The checkpoint's sectors lie where another node can continue with them, or there is no other node.
-            Work::StoreCheckpoint { checkpoint } if facts.is_alone() || is_staged(state, checkpoint) => {
+            Work::StoreCheckpoint { checkpoint }
+                if facts.is_alone() || is_staged(state, checkpoint, |id, len| facts.can_stage(id, len)) =>
+            {
                 acts.push(Act::Propose(Command::StoreCheckpoint { checkpoint }));
             }
             Work::FinishCheckpoint { checkpoint } => {
@@ -180,9 +188,35 @@ mod tests {
             deposed: None,
             settled: true,
             habits: Habits::default(),
+            spool_room: BTreeMap::new(),
             voters: (1..=voters).map(n).collect(),
             lag: (2..=nodes).map(|i| (n(i), Some(0))).collect(),
         }
+    }
+
+    #[test]
+    fn a_backup_waits_for_staging_only_by_a_node_that_can_use_and_hold_the_sector() {
+        use crate::samples as s;
+        let mut commands = s::begin();
+        commands.extend(s::backup(1, crate::model::CheckpointKind::Full, 1, true));
+        let store = Command::StoreCheckpoint { checkpoint: s::checkpoint(1) };
+        commands.retain(|command| *command != store);
+        let mut zone = s::state_after(&commands);
+        zone.nodes = state(3).nodes;
+        let closes = |zone: &State, facts: Facts| decide(zone, &facts).contains(&Act::Propose(store.clone()));
+        for target in zone.targets.values_mut() {
+            target.reached_by = [n(1)].into();
+        }
+        assert!(!plan(&zone).contains(&Work::Stage { sector: s::sector(1) }));
+        assert!(closes(&zone, facts(3, 3)));
+
+        zone.targets.get_mut(&s::target(2)).unwrap().reached_by.insert(n(2));
+        assert_eq!(crate::plan::stagers(&zone, s::sector(1)), [n(2)].into());
+        assert!(!closes(&zone, facts(3, 3)));
+        assert!(closes(&zone, Facts { spool_room: [(n(2), 0)].into(), ..facts(3, 3) }));
+        let mut asleep = facts(3, 3);
+        asleep.silence.insert(n(2), None);
+        assert!(closes(&zone, asleep));
     }
 
     #[test]

@@ -211,16 +211,36 @@ fn copies(
     lacking
 }
 
-/// Plans which sectors another node should hold: those that wait for copies and that only one node can read.
+/// Plans which sectors another node should hold: those that only one node can read, and that wait for a copy which
+/// another node could make.
 fn stages(state: &State, later: &[Work], out: &mut Vec<Work>) {
     let able = |n: &&crate::model::Node| matches!(n.standing, Standing::Member | Standing::Draining);
     if state.nodes.values().filter(able).count() < 2 {
         return;
     }
-    let waiting = waiting(state, out.iter().chain(later));
-    for sector in waiting.into_iter().filter(|s| state.holders(*s).len() == 1).take(PLAN_STAGE_MAX) {
-        out.push(Work::Stage { sector });
+    let mut sectors = BTreeSet::new();
+    for work in out.iter().chain(later).chain(state.leases.values().flat_map(|l| &l.work)) {
+        let Work::Copy { sector, target } = work else { continue };
+        let holders = state.holders(*sector);
+        if holders.len() == 1 && state.targets.get(target).is_some_and(|t| !t.reached_by.is_subset(&holders)) {
+            sectors.insert(*sector);
+        }
     }
+    out.extend(sectors.into_iter().take(PLAN_STAGE_MAX).map(|sector| Work::Stage { sector }));
+}
+
+/// The members that cannot read a sector, and reach a target that may get it. Staging is of no use on other nodes.
+pub(crate) fn stagers(state: &State, sector: SectorId) -> BTreeSet<NodeId> {
+    let Some(record) = state.sectors.get(&sector) else { return BTreeSet::new() };
+    let holders = state.holders(sector);
+    let is_member = |id: &NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
+    let near = state.usable_of(&record.targets).flat_map(|t| &t.reached_by).copied();
+    near.filter(|id| is_member(id) && !holders.contains(id)).collect()
+}
+
+/// The bytes that a sector takes in a spool.
+pub fn staged_len(state: &State, sector: SectorId) -> u64 {
+    state.copies.of(sector).map(|c| c.stored_len).max().unwrap_or(0)
 }
 
 /// Sectors that wait for copies, planned or being made, on targets that some node can use.
@@ -244,12 +264,20 @@ pub fn staged_in_vain(state: &State, node: NodeId) -> Vec<SectorId> {
 /// True if a second node can continue with all sectors of a checkpoint, as far as that would help.
 ///
 /// Beside other checkpoints, only staging that has begun is waited for: their sectors may fill all room for it.
-pub fn is_staged(state: &State, checkpoint: CheckpointId) -> bool {
+/// `takes` tells whether a node answers and has room for so many bytes.
+pub fn is_staged(state: &State, checkpoint: CheckpointId, takes: impl Fn(NodeId, u64) -> bool) -> bool {
     let crowded = state.running_all().len() > 1;
-    plan(state).iter().filter(|w| !crowded || state.lease_of(w).is_some()).all(|w| match w {
-        Work::Stage { sector } => state.sectors.get(sector).is_none_or(|s| s.checkpoint != checkpoint),
-        _ => true,
-    })
+    for work in plan(state) {
+        let Work::Stage { sector } = work else { continue };
+        if state.sectors.get(&sector).is_none_or(|s| s.checkpoint != checkpoint) {
+            continue;
+        }
+        let will_begin = !crowded && stagers(state, sector).into_iter().any(|id| takes(id, staged_len(state, sector)));
+        if will_begin || state.lease_of(&work).is_some() {
+            return false;
+        }
+    }
+    true
 }
 
 /// The newest sealed system sector.
