@@ -49,7 +49,6 @@ pub use self::life::{Detail, Life, Position, Saved, Step};
 use self::moments::Moments;
 pub use self::moments::followed;
 use self::parts::Parts;
-pub use self::parts::sweep;
 pub use self::saves::{Pick, Save, Sighting};
 pub use self::search::{Search, Sought};
 pub use self::threads::aside;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zoneward_zone::cache::{self, Trim};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::failure_log;
@@ -19,8 +20,8 @@ use crate::services::{Service, Stop};
 pub(crate) const PAUSE: Duration = Duration::from_secs(3);
 
 const SWEEP: &str = "delete old indexes of file names";
-/// The pause between two sweeps, ms. Each one lists all local catalogs.
-const SWEEP_MS: u64 = 5 * 60_000;
+/// The pause between two looks at the cache's ledger, ms.
+const SWEEP_MS: u64 = 60_000;
 
 const DISKS: &str = "ask the disks for their health";
 /// The pause between two looks for new disks, ms. Each disk is asked once a day.
@@ -52,11 +53,7 @@ const ROUND: [Chore; 18] = [
     Chore { name: "look for changed settings", is_due: device_records::is_look_due, run: device_records::look },
     each_round("exchange the records of devices", |node| device_records::exchange(node)),
     each_round("tidy the spool", |node| node.tidy_spool()),
-    Chore {
-        name: SWEEP,
-        is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()),
-        run: |node| infallible(node, sweep_indexes),
-    },
+    Chore { name: SWEEP, is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()), run: trim_cache },
     Chore {
         name: DISKS,
         is_due: |node| node.chores.is_due(DISKS, DISKS_MS, now_ms()),
@@ -85,11 +82,15 @@ fn begin_list(node: &Arc<Node>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Another device may have made a source write-only. Its names must go even if nobody runs a command here.
-fn sweep_indexes(node: &Node) {
-    if let Some(parts) = &node.parts {
-        zoneward_restore::history::sweep(&parts.home, &node.cluster.view());
+/// Other devices delete backups and make sources write-only, and other programs fill the disk.
+fn trim_cache(node: &Arc<Node>) -> Result<(), ZoneError> {
+    if node.parts.is_none() {
+        return Ok(());
     }
+    // An earlier start may have been killed.
+    let is_first = node.chores.is_due(SWEEP, u64::MAX, now_ms());
+    cache::trim(&node.zone(None)?, if is_first { Trim::Now } else { Trim::IfDue });
+    Ok(())
 }
 
 fn ask_disks(node: &Node) {
@@ -178,17 +179,13 @@ fn pause(node: &Node, stop: &Stop) {
 
 /// Deletes the leftovers of an earlier start. A failure stops nothing: the next start tries again.
 fn remove_leftovers(node: &Node) {
-    if let Err(e) = node.clean_spool() {
-        failure_log::failed("clean the spool", &e);
-    }
     let Some(parts) = &node.parts else { return };
     let view = node.cluster.view();
     if let Err(e) = zoneward_sources::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
         failure_log::failed("write the list of allowed commands", &ZoneError::from(e));
     }
-    // Side backups have catalogs and pieces that the zone's state does not know yet.
+    // Side backups have pieces that the zone's state does not know yet.
     if !zoneward_zone::side_state::exists(&parts.home) {
-        parts.home.forget_catalogs(|l| view.layers.contains_key(l));
         zoneward_backup::copies::keyless::forget_pieces(&parts.home, &view);
     }
 }

@@ -18,6 +18,7 @@ use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::walk::Selection;
 
+use crate::cache::{self, Limit};
 use crate::copy_reader::Opener;
 use crate::home::Home;
 use crate::log::dropped;
@@ -81,10 +82,12 @@ impl<'a> Catalogs<'a> {
     /// Fetches the parts of a chain that have no local copy, and keeps them. A full home only costs further fetches.
     pub fn keep(&self, layers: &[LayerId]) -> Result<(), CatalogError> {
         for layer in layers.iter().filter_map(|id| self.state.layers.get(id)) {
-            for part in layer.parts.iter().filter(|part| !self.is_here(layer.id, part)) {
-                let packed = local_form(&zstd::bulk::compress(&fetch_part(self.opener, part)?, 1)?);
-                let path = self.home.catalog_part(layer.id, part.part);
-                dropped("keep a catalog part", fsx::write_plainly(&path, &packed, 0o600));
+            for part in layer.parts.iter().filter(|part| !cache::is_local(self.home, layer, part)) {
+                let kept = keep_part(self.home, layer.id, part, &fetch_part(self.opener, part)?);
+                if kept.is_err() {
+                    dropped("keep a catalog part", kept);
+                    return Ok(());
+                }
             }
         }
         Ok(())
@@ -99,12 +102,9 @@ impl<'a> Catalogs<'a> {
 
     /// The lines of some parts of a layer: all, or the selected ones. Each part is opened when the one before ends.
     pub fn parts(&self, layer: &Layer, positions: Vec<usize>, only: Option<Arc<Selection>>) -> LayerLines {
-        let local: Vec<_> = layer.parts.iter().map(|p| self.home.catalog_part(layer.id, p.part)).collect();
         let opener = self.opener.clone();
-        let read = move |part: &Part| {
-            let here = local.get(part.part as usize).and_then(|path| local_part(path, part));
-            here.map_or_else(|| fetch_part(&opener, part), Ok)
-        };
+        let id = layer.id;
+        let read = move |part: &Part| read_part(&opener, id, part);
         let parts = LayerParts::new(layer, self.table(), read);
         Box::new(positions.into_iter().flat_map(move |at| -> LayerLines {
             match (parts.reader(at), &only) {
@@ -149,6 +149,24 @@ impl<R: Fn(&Part) -> Result<Vec<u8>, CatalogError> + Send + Sync + 'static> Laye
         let reader = (!is_list).then(|| self.open(at)).transpose()?;
         Ok(reader.map(|reader| reader.after(Box::new(move |part| all.open(part as usize)))))
     }
+}
+
+/// Reads the local copy of a part, or else its sector. A damaged local copy is replaced.
+fn read_part(opener: &Opener, layer: LayerId, part: &Part) -> Result<Vec<u8>, CatalogError> {
+    let path = opener.home().catalog_part(layer, part.part);
+    if let Some(plain) = local_part(&path, part) {
+        return Ok(plain);
+    }
+    let plain = fetch_part(opener, part)?;
+    if path.exists() {
+        dropped("keep a catalog part", keep_part(opener.home(), layer, part, &plain));
+    }
+    Ok(plain)
+}
+
+fn keep_part(home: &Home, layer: LayerId, part: &Part, plain: &[u8]) -> std::io::Result<()> {
+    let packed = local_form(&zstd::bulk::compress(plain, 1)?);
+    cache::store(home, &home.catalog_part(layer, part.part), &packed, Limit::Floor)
 }
 
 /// The local copy, if it is whole: its length must be the part's. It is a cache, so damage only costs a fetch.

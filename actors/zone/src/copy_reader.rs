@@ -8,7 +8,6 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::catalog::SectorTable;
-use zoneward_sectors::fsx;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
@@ -16,6 +15,7 @@ use zoneward_sectors::restore::{NoCopy, OpenSectors};
 use zoneward_sectors::sector_reader::{Announced, Records, SectorIn, SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::SectorOut;
 use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::{fsx, room};
 use zoneward_targets::{Access, ReadAhead, SectorReader as _, Target, TargetError};
 
 use crate::home::Home;
@@ -82,7 +82,7 @@ pub struct Staged(pub std::fs::File);
 
 impl SectorOut for Staged {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        fsx::write_all_at(&self.0, bytes, offset)
+        room::write_at(&self.0, bytes, offset)
     }
 }
 

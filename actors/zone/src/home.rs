@@ -291,18 +291,6 @@ impl Home {
     pub fn pieces(&self, id: Digest) -> PathBuf {
         self.all_pieces().join(id.to_string())
     }
-
-    /// Removes cached catalogs of layers that are not `known` any more. One that cannot be removed only takes room.
-    pub fn forget_catalogs(&self, known: impl Fn(&LayerId) -> bool) {
-        let Ok(entries) = std::fs::read_dir(self.catalogs()) else { return };
-        for entry in entries.flatten() {
-            let name = entry.file_name();
-            let layer = name.to_str().and_then(|n| n.get(..32)).and_then(|n| n.parse::<LayerId>().ok());
-            if layer.is_some_and(|l| !known(&l)) {
-                crate::log::dropped("remove a cached catalog", fsx::remove_file(&entry.path()));
-            }
-        }
-    }
 }
 
 /// The number of a node's next start in this home. Peers refuse a node that shows less than they remember: it runs on an

@@ -12,6 +12,7 @@ pub mod at_once;
 pub mod at_rest;
 mod authority;
 pub mod borrowed_targets;
+pub mod cache;
 pub mod catalogs;
 pub mod clock;
 pub mod content;

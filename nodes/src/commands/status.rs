@@ -22,6 +22,7 @@ use zoneward_ops::units::{bytes, count, duration, local_time, plural, show_path,
 use zoneward_ops::words::{self, Ladder, Lang, local};
 use zoneward_ops::workloads::DrillView;
 use zoneward_transport::zone_fingerprint;
+use zoneward_zone::cache::CacheUsage;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::home::Home;
 use zoneward_zone::places::{Places, is_encrypted};
@@ -244,9 +245,25 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     out.extend(zoneward_ops::mirrors::status_lines(state, &mirror::hearing(served)));
     out.push(theft_line(is_encrypted(zone.home.dir()), &zone.home));
     if all {
+        out.extend(cache_lines(CacheUsage::of(&zone.home)));
         trouble_lines(&mut out, look, &me, lang);
     }
     out.iter().map(|line| local(line).into_owned()).collect()
+}
+
+fn cache_lines(usage: CacheUsage) -> Vec<String> {
+    let mut lines = vec![format!(
+        "the home's caches take {} of a budget of {}, which leaves {} of the disk to other programs",
+        bytes(usage.used_bytes),
+        bytes(usage.budget_bytes),
+        bytes(usage.reserve_bytes)
+    )];
+    if usage.used_bytes > usage.budget_bytes {
+        lines.push(
+            "beyond the budget, the home keeps only what backups need and what no target can give back now".into(),
+        );
+    }
+    lines
 }
 
 /// Says what a thief gets from the disk with the zone's keys.
@@ -291,6 +308,7 @@ fn json(
         "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": ([concerns(troubles), words::holds::changes_under_ruin(state)].concat()),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
+        "home_cache": CacheUsage::of(&zone.home),
         "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),
         "databases": state.sources.values().filter(|s| s.is_database()).map(database).collect::<Vec<_>>(),
         "machines": state.sources.values().filter(|s| s.has_images() && s.takes_drills()).map(database).collect::<Vec<_>>(),

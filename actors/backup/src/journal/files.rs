@@ -17,7 +17,7 @@ use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_reader::{SectorIn, SectorReadError, read_header};
-use zoneward_sectors::{fsx, scratch};
+use zoneward_sectors::{fsx, room, scratch};
 use zoneward_targets::{Journals, Target};
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::{Staged, to_io};
@@ -45,7 +45,12 @@ pub(super) fn ids_in(home: &Path) -> io::Result<Vec<CopyId>> {
 
 /// A temporary file for encrypted bytes: in the home, or else where the system keeps such files.
 pub fn temporary(home: &Path) -> io::Result<std::fs::File> {
-    scratch::file(&files::INDEX.path(home)).or_else(|first| scratch::file(&std::env::temp_dir()).map_err(|_| first))
+    let create = |dir: &Path| -> io::Result<std::fs::File> {
+        let file = scratch::file(dir)?;
+        room::check(&file, BLOCK_LEN)?;
+        Ok(file)
+    };
+    create(&files::INDEX.path(home)).or_else(|first| create(&std::env::temp_dir()).map_err(|_| first))
 }
 
 /// The blocks that were fetched from targets, in one temporary file.
@@ -106,7 +111,7 @@ impl SectorIn for Distant {
             if at == *len {
                 let mut block = vec![0; BLOCK_LEN.min(self.len - start) as usize];
                 self.target.read_journal(alias, id, start, &mut block).map_err(to_io)?;
-                fsx::write_all_at(file, &block, at)?;
+                room::write_at(file, &block, at)?;
                 offsets.insert((alias, id, start), at);
                 *len += block.len() as u64;
             }

@@ -1,6 +1,7 @@
 //! The control plane's side of packing: opens sectors on the first target, seals them, and records both.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,6 +18,7 @@ use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
 use zoneward_sectors::stream::stored_id;
 use zoneward_zone::Zone;
+use zoneward_zone::cache::{self, Limit, Trim};
 use zoneward_zone::catalogs::local_form;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
@@ -64,6 +66,8 @@ pub struct Provider<'a> {
     open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
     /// Cached catalog parts whose sector is not sealed yet.
     unsealed_parts: HashSet<PathBuf>,
+    /// Set once the cache was emptied to make room for a part.
+    has_evicted: bool,
     /// The largest class after an interruption.
     small_class: Option<u8>,
     /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
@@ -78,6 +82,10 @@ pub struct Provider<'a> {
 
 fn failed(what: &str, e: impl Into<ZoneError>) -> PackError {
     PackError::Provider(what.to_owned(), Some(Box::new(e.into())))
+}
+
+fn is_full(e: &io::Error) -> bool {
+    matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// The largest classes of targets that take no long sectors, on whose disks files end early. A target that is away
@@ -115,6 +123,7 @@ impl<'a> Provider<'a> {
             refused,
             open,
             unsealed_parts: HashSet::new(),
+            has_evicted: false,
             small_class: None,
             index: None,
             time: None,
@@ -275,10 +284,23 @@ impl Sectors for Provider<'_> {
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
         let path = self.zone.home.catalog_part(part.layer, part.part);
         self.unsealed_parts.insert(path.clone());
-        // A cache that knows whether it is whole: it need not be durable.
-        let written =
-            fsx::write_plainly(&path, &local_form(frames), 0o600).map_err(zoneward_zone::home::io_at("write", &path));
-        written.map_err(|e| failed("the catalog cannot be written", e))
+        let packed = local_form(frames);
+        let store = || cache::store(&self.zone.home, &path, &packed, Limit::Floor);
+        let mut stored = store();
+        if stored.as_ref().is_err_and(is_full) && !self.has_evicted {
+            self.has_evicted = true;
+            cache::trim(self.zone, Trim::All);
+            stored = store();
+            if stored.is_err() {
+                tracing::warn!("the home's disk has no room for the catalog of this backup");
+            }
+        }
+        match stored {
+            // The sector has the part too. The next backup fetches it, or says that it cannot and stores all again.
+            Err(e) if is_full(&e) => Ok(()),
+            Err(e) => Err(failed("the catalog cannot be written", zoneward_zone::home::io_at("write", &path)(e))),
+            Ok(()) => Ok(()),
+        }
     }
 
     fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {

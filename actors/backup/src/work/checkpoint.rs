@@ -11,6 +11,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::pack::Progress;
 use zoneward_sources::{Cleaning, Depth, Here, clean_up};
+use zoneward_zone::cache::{self, Trim};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::dropped;
 use zoneward_zone::{Zone, at_once};
@@ -98,8 +99,7 @@ fn backup_once(
             upgrade.into_iter().try_for_each(|command| zone.propose(command))?;
         }
         resumed = resumable(zone, request)?;
-        // A backup that was killed leaves the catalog parts of its open sector. A private state lacks layers of the zone.
-        zone.home.forget_catalogs(|l| zone.is_aside() || zone.state().layers.contains_key(l));
+        cache::trim(zone, Trim::IfDue);
     }
     let (mut surveyed, mut refused) = survey_all(zone, request, resumed, progress, tell)?;
     let sources: Vec<SourceId> = request.sources.iter().copied().filter(|id| surveyed.contains_key(id)).collect();
@@ -129,6 +129,7 @@ fn backup_once(
         survey::record_all(zone)?;
     }
     let retention = zone.chore(retention::apply)?;
+    cache::trim(zone, Trim::IfDue);
     let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
     Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })
 }
@@ -255,7 +256,6 @@ pub fn synthesize(
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-rewrite:after");
     let settled = foreground::settle(zone, threads, progress)?;
-    zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
     crate::copies::keyless::forget_pieces(&zone.home, zone.state());
     Ok(Synthetic { checkpoint, seq: seq_of(zone, checkpoint), rewritten: done.unwrap_or_default().rewritten, settled })
 }

@@ -14,6 +14,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::pack::Progress;
 use zoneward_targets::Target;
+use zoneward_zone::cache::{self, Trim};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, at_once, credited_time, secrets};
@@ -176,7 +177,9 @@ fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result
 /// Does all the planner asks for until it asks for nothing that can be done now.
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
     let misshown = Heads::read(zone).look_behind(zone)?;
-    settle_with(zone, misshown, threads, progress)
+    let settled = settle_with(zone, misshown, threads, progress)?;
+    cache::trim(zone, Trim::Now);
+    Ok(settled)
 }
 
 /// Whether a zone without a daemon has settings to save. A recovered one waits for its first backup: the recovery may be

@@ -8,10 +8,11 @@ use zoneward_backup::packing::patches::tracked;
 use zoneward_consensus::model::{Layer, Part, Target};
 use zoneward_sectors::fsx;
 use zoneward_zone::at_once;
+use zoneward_zone::cache::{is_local, is_write_only};
 use zoneward_zone::log::dropped;
 
 use super::History;
-use super::parts::{PartId, is_local, is_write_only};
+use super::parts::PartId;
 use super::search::THREADS_MAX;
 
 /// Bytes of catalogs that may stay without an index. A search indexes them in about a tenth of a second.

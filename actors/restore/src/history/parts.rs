@@ -3,7 +3,7 @@
 //! An index lies beside the local copy of its part, and its name begins with the layer's id too. So whatever deletes or
 //! wipes those copies takes it along. No lock is needed: all writers write the same bytes, and readers check them.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::io::{self, BufReader};
 use std::path::PathBuf;
@@ -16,24 +16,24 @@ use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
+use zoneward_zone::cache::{self, INDEX_EXTENSION, Limit, is_local, may_keep_index};
 use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in};
 use zoneward_zone::copy_reader::Opener;
-use zoneward_zone::home::{Home, is_being_wiped};
+use zoneward_zone::home::Home;
 use zoneward_zone::log::{chain, dropped};
 use zoneward_zone::read_only::LateOpener;
 
 use super::Watch;
 use super::index::{Block, Index, as_indexed};
 
-const EXTENSION: &str = "idx";
 /// Bytes that each cache in memory holds at most.
 const CACHE_MAX: usize = 16 << 20;
 /// A cache is full with these bytes already, once it has room for a value of each layer of a chain. The blocks of a page
 /// of large folders take two thirds of it.
 const CACHE_USUAL: usize = 3 << 20;
 const VALUES_MIN: usize = 20;
-/// No index is saved on a disk with fewer free bytes. The zone's state needs them more.
-const ROOM_MIN: u64 = 64 << 20;
+/// The newest backups whose catalogs are indexed ahead of a search.
+const RECENT_BACKUPS: usize = 200;
 /// A local list of changes with fewer bytes is read as quickly as its index. An old zone has one for each backup.
 const SHORT_LEN: u64 = if cfg!(test) { 1 } else { 4 << 10 };
 
@@ -197,7 +197,7 @@ impl Parts {
             return Ok(index);
         }
         let index = Index::build(&identity, self.lines(id)?)?;
-        dropped("save the index of a catalog part", self.save(path, &index));
+        dropped("save the index of a catalog part", cache::store(&self.home, &path, index.bytes(), Limit::Budget));
         Ok(index)
     }
 
@@ -211,16 +211,16 @@ impl Parts {
         self.load(id).map(|_| path.exists())
     }
 
-    /// The parts that the home has a copy of but no index, with their lengths.
+    /// The parts of recent backups that the home has a copy of but no index, with their lengths.
     pub fn local_without_index(&self) -> Vec<(PartId, u64)> {
-        let files = std::fs::read_dir(self.home.catalogs()).into_iter().flatten().flatten();
-        let files: HashSet<PathBuf> = files.map(|file| file.path()).collect();
         let lacks = |layer: &Layer, part: &Part| {
-            !is_short(layer, part)
-                && files.contains(&self.home.catalog_part(layer.id, part.part))
-                && !files.contains(&self.path_of(layer, part))
+            !is_short(layer, part) && is_local(&self.home, layer, part) && !self.path_of(layer, part).exists()
         };
-        let all = self.state.layers.values().flat_map(|l| l.parts.iter().enumerate().map(move |(at, p)| (l, at, p)));
+        // Older layers were looked at after their own backups, and a search indexes the rest.
+        let recent = self.state.history().rev().take(RECENT_BACKUPS).chain(self.state.running_all());
+        let layers: BTreeSet<&LayerId> = recent.flat_map(|c| &c.tasks).flat_map(|task| &task.layers).collect();
+        let layers = layers.into_iter().filter_map(|id| self.state.layers.get(id));
+        let all = layers.flat_map(|l| l.parts.iter().enumerate().map(move |(at, p)| (l, at, p)));
         all.filter(|(layer, _, part)| lacks(layer, part))
             .map(|(layer, at, part)| ((layer.id, at), part.length))
             .collect()
@@ -228,26 +228,11 @@ impl Parts {
 
     fn saves_index(&self, layer: &Layer, part: &Part) -> bool {
         let is_quick = is_short(layer, part) && is_local(&self.home, layer, part);
-        !is_quick && may_keep(&self.home, &self.state, layer, part)
+        !is_quick && may_keep_index(&self.home, &self.state, layer, part)
     }
 
     fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {
-        self.home.catalog_part(layer.id, part.part).with_extension(EXTENSION)
-    }
-
-    fn save(&self, path: PathBuf, index: &Index) -> io::Result<()> {
-        let is_wiped = || is_being_wiped(self.home.dir()) || !self.home.state().exists();
-        if is_wiped() {
-            return Ok(());
-        }
-        let disk = rustix::fs::statvfs(self.home.dir())?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM_MIN {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        fsx::create_dir_all(&self.home.catalogs(), 0o700)?;
-        let written = fsx::write_plainly(&path, index.bytes(), 0o600);
-        // A wipe may have passed the folder meanwhile.
-        if is_wiped() { fsx::remove_file(&path) } else { written }
+        self.home.catalog_part(layer.id, part.part).with_extension(INDEX_EXTENSION)
     }
 }
 
@@ -263,35 +248,6 @@ fn room_for(part: &Part) -> Vec<u8> {
 
 pub(super) fn is_short(layer: &Layer, part: &Part) -> bool {
     !layer.full && part.length < SHORT_LEN
-}
-
-pub(super) fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
-    home.catalog_part(layer.id, part.part).exists()
-}
-
-pub(super) fn is_write_only(state: &State, layer: &Layer, part: &Part) -> bool {
-    state.source_ever(layer.source).is_some_and(|s| s.write_only)
-        || state.sectors.get(&part.sector).is_some_and(|s| s.write_only)
-}
-
-/// Names of a write-only source are saved only in a home that has them anyway.
-fn may_keep(home: &Home, state: &State, layer: &Layer, part: &Part) -> bool {
-    !is_write_only(state, layer, part) || is_local(home, layer, part)
-}
-
-/// Deletes the indexes of layers that have left the zone, and of sources that have become write-only.
-pub fn sweep(home: &Home, state: &State) {
-    let stays = |stem: &str| {
-        let (layer, number) = stem.strip_suffix('.')?.split_once('-')?;
-        let (layer, number) = (state.layers.get(&layer.parse::<LayerId>().ok()?)?, number.parse::<u32>().ok()?);
-        Some(may_keep(home, state, layer, layer.parts.iter().find(|p| p.part == number)?))
-    };
-    for file in std::fs::read_dir(home.catalogs()).into_iter().flatten().flatten() {
-        let name = file.file_name();
-        if name.to_str().and_then(|name| name.strip_suffix(EXTENSION)).is_some_and(|stem| stays(stem) != Some(true)) {
-            dropped("remove the index of a catalog part", fsx::remove_file(&file.path()));
-        }
-    }
 }
 
 /// Bytes that the allocator and a map take for a small value, roughly.

@@ -12,6 +12,7 @@ use zoneward_sectors::catalog::{CatalogError, Line, Merge, PartWriter, SectorTab
 use zoneward_sectors::entry::{Extent, Stamp};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
+use zoneward_zone::cache::sweep_indexes;
 use zoneward_zone::catalogs::local_form;
 use zoneward_zone::home::Home;
 
@@ -92,7 +93,7 @@ impl World {
     }
 
     fn history(&self) -> History {
-        sweep(&self.home(), &self.state);
+        sweep_indexes(&self.home(), &self.state);
         let no_target = Box::new(|| Err(ZoneError::Unfinished));
         let parts = Parts::new(self.home().into(), self.state.clone().into(), self.table.clone(), false, no_target);
         History { parts: Arc::new(parts), me: ME, last: Mutex::default(), moments: None, lost: Arc::default() }
@@ -417,10 +418,10 @@ fn indexes_leave_with_their_layer_and_when_their_source_becomes_write_only() {
     world.files("zst").iter().skip(5).for_each(|file| fs::remove_file(file).unwrap());
     assert_eq!(world.list(checkpoint, b"/").len(), 201, "the index alone answers");
     world.state.sources.values_mut().for_each(|s| s.write_only = true);
-    sweep(&world.home(), &world.state);
+    sweep_indexes(&world.home(), &world.state);
     assert_eq!(world.files("idx").len(), 5, "the home has these names anyway");
     world.state.layers.clear();
-    sweep(&world.home(), &world.state);
+    sweep_indexes(&world.home(), &world.state);
     assert_eq!(world.files("idx").len(), 0);
 }
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, params};
 use zoneward_consensus::model::Source;
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::room::DiskSpace;
 use zoneward_targets::objects::{Object, Objects};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::WorkloadError;
@@ -80,6 +81,7 @@ impl Listing {
         while let Some(pending) = asked {
             let page = pending.wait().map_err(|e| failed(objects, &e))?;
             (asked, idle) = (page.next.map(|token| objects.list(Some(&token))), idle + 1);
+            DiskSpace::at(dir).check(0).map_err(WorkloadError::at(dir))?;
             for object in &page.objects {
                 let ((path, is_folder), mut is_excluded) = (path_of(object, false), false);
                 for (end, _) in path.match_indices('/') {

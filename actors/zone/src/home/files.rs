@@ -287,6 +287,10 @@ table! {
     ACTIVITY_LOG = "past.jsonl", Last, len_max(16 * MIB), unsynced(), unreadable(Empty);
     /// The troubles that were put off, and the backlog of the last days.
     TROUBLE_NOTES = "trouble-notes.json", Last, len_max(MIB), synced(), unreadable(Empty);
+    /// The size of `catalogs/`, and the facts at its last listing (decision 0414).
+    CACHE_LEDGER = "cache.json", Last, len_max(MIB), unsynced(), unreadable(Empty), initial();
+    /// `cache.json` while it is written.
+    NEW_CACHE_LEDGER = "cache.json.new", Last, unsynced(), initial();
     /// The times when this node was away in its last week.
     AWAKE = "awake.json", Last, len_max(64 * KIB), unsynced(), unreadable(Empty);
     /// `awake.json` while it is written.

@@ -1,0 +1,203 @@
+//! The budget of the home's caches (decision 0414).
+//!
+//! Each backup adds catalog parts to `catalogs/`, and searches add their indexes. [`store`] is the only writer of that
+//! folder, and [`trim`] deletes from it. The chunk index and the block hashes count towards the budget, but the catalogs
+//! give way to them. Readers must expect any file to be missing.
+//!
+//! An old zone has tens of thousands of these files, so a ledger keeps their sum. It takes no lock between processes:
+//! the next listing corrects a lost update, and free space is always asked of the disk.
+
+mod eviction;
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{Layer, Part, State};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{SourceId, TargetId};
+use zoneward_sectors::room::{self, DiskSpace};
+
+pub use self::eviction::{Trim, sweep_indexes, trim};
+use crate::home::{Home, HomeFile, files, is_being_wiped};
+use crate::log::dropped;
+
+/// The budget is a quarter of the disk, up to these bytes.
+const BUDGET_MAX: u64 = 4 << 30;
+/// The usual block of a file system. The shortest file takes one.
+const BLOCK_LEN: u64 = 4096;
+/// So many files are listed in a few milliseconds.
+const FEW_FILES: u64 = 1000;
+
+/// The extension of a part's index.
+pub const INDEX_EXTENSION: &str = "idx";
+
+/// The totals of `catalogs/`, and the facts at its last listing.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Ledger {
+    bytes: u64,
+    files: u64,
+    /// 0 if the folder was never listed.
+    listed_ms: u64,
+    revision: u64,
+    newest_seq: u64,
+    deleted_backups: u64,
+    write_only: BTreeSet<SourceId>,
+    /// The excess that could not be evicted, with these targets at hand.
+    stuck_bytes: u64,
+    targets: BTreeSet<TargetId>,
+}
+
+impl Ledger {
+    fn load(home: &Home) -> Self {
+        HomeFile::of(&files::CACHE_LEDGER, home.dir()).load_if_readable().unwrap_or_default()
+    }
+
+    fn update(home: &Home, change: impl FnOnce(&mut Self)) {
+        static TURN: Mutex<()> = Mutex::new(());
+        let _turn = TURN.lock();
+        let mut ledger = Self::load(home);
+        change(&mut ledger);
+        if !is_wiped(home) {
+            dropped("note the size of the cache", HomeFile::of(&files::CACHE_LEDGER, home.dir()).store(&ledger));
+        }
+    }
+}
+
+/// The bytes that the caches take, may take, and leave free on their disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct CacheUsage {
+    pub used_bytes: u64,
+    pub budget_bytes: u64,
+    pub reserve_bytes: u64,
+}
+
+impl CacheUsage {
+    pub fn of(home: &Home) -> Self {
+        let ledger = Ledger::load(home);
+        if ledger.listed_ms == 0 || ledger.files <= FEW_FILES {
+            return Self::with_catalogs(home, folder_bytes(&home.catalogs()));
+        }
+        Self::with_catalogs(home, ledger.bytes)
+    }
+
+    fn with_catalogs(home: &Home, bytes: u64) -> Self {
+        let others = folder_bytes(&home.index()) + folder_bytes(&files::BLOCKS.path(home.dir()));
+        Self::on(DiskSpace::at(home.dir()), bytes.saturating_add(others))
+    }
+
+    /// The budget shrinks when other programs fill the disk.
+    fn on(disk: DiskSpace, used_bytes: u64) -> Self {
+        let available = disk.free.saturating_add(used_bytes).saturating_sub(disk.reserve());
+        Self { used_bytes, budget_bytes: (disk.size / 4).min(BUDGET_MAX).min(available), reserve_bytes: disk.reserve() }
+    }
+
+    /// The bytes to evict. A quarter of the budget is kept for new files.
+    fn excess(self) -> u64 {
+        self.used_bytes.saturating_sub(self.budget_bytes / 4 * 3)
+    }
+}
+
+fn bytes_on_disk(metadata: &fs::Metadata) -> u64 {
+    metadata.size().next_multiple_of(BLOCK_LEN)
+}
+
+/// Files that vanish meanwhile count as empty. Links are not followed.
+fn folder_bytes(dir: &Path) -> u64 {
+    let mut sum = 0;
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => sum += folder_bytes(&entry.path()),
+            Ok(metadata) => sum += bytes_on_disk(&metadata),
+            Err(_) => {}
+        }
+    }
+    sum
+}
+
+/// How much room a new file may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// For a file that only saves time.
+    Budget,
+    /// For a part that each backup would have to download. It may pass the budget.
+    Floor,
+}
+
+/// Writes a file into `catalogs/`, or nothing of it. Beyond the limit, it fails like a full disk.
+pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: Limit) -> io::Result<()> {
+    if is_wiped(home) {
+        return Ok(());
+    }
+    // Resumed work may write a part again with other content, so the old file must not outlive a refusal.
+    fsx::remove_file(path)?;
+    let len = (bytes.len() as u64).next_multiple_of(BLOCK_LEN);
+    DiskSpace::at(home.dir()).check(len)?;
+    if limit == Limit::Budget {
+        let usage = CacheUsage::with_catalogs(home, Ledger::load(home).bytes);
+        if usage.used_bytes.saturating_add(len) > usage.budget_bytes {
+            return Err(room::full());
+        }
+    }
+    fsx::create_dir_all(&home.catalogs(), 0o700)?;
+    // Each file has a checksum, so it need not be durable.
+    let written = fsx::write_plainly(path, bytes, 0o600);
+    // A wipe may have passed the folder meanwhile.
+    if written.is_err() || is_wiped(home) {
+        return written.and(fsx::remove_file(path));
+    }
+    Ledger::update(home, |ledger| {
+        ledger.bytes = ledger.bytes.saturating_add(len);
+        ledger.files = ledger.files.saturating_add(1);
+    });
+    Ok(())
+}
+
+/// A guest holds no lock, so a wipe may also have ended beside it.
+fn is_wiped(home: &Home) -> bool {
+    is_being_wiped(home.dir()) || (home.is_guest() && !home.state().exists())
+}
+
+pub fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
+    home.catalog_part(layer.id, part.part).exists()
+}
+
+pub fn is_write_only(state: &State, layer: &Layer, part: &Part) -> bool {
+    state.source_ever(layer.source).is_some_and(|s| s.write_only)
+        || state.sectors.get(&part.sector).is_some_and(|s| s.write_only)
+}
+
+/// Names of a write-only source are indexed only in a home that has them anyway.
+pub fn may_keep_index(home: &Home, state: &State, layer: &Layer, part: &Part) -> bool {
+    !is_write_only(state, layer, part) || is_local(home, layer, part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budget_is_a_quarter_of_the_disk_and_gives_way_to_other_programs() {
+        // Size, free, used and budget, in MiB.
+        for [size, free, used, budget] in
+            [[4000, 3000, 500, 1000], [4000, 300, 500, 400], [4000, 100, 200, 0], [1_000_000, 500_000, 0, 4096]]
+        {
+            assert_eq!(CacheUsage::on(DiskSpace::new(size << 20, free << 20), used << 20).budget_bytes, budget << 20);
+        }
+    }
+
+    #[test]
+    fn only_needed_parts_pass_the_budget() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::create(dir.path()).unwrap();
+        let path = home.catalogs().join("part");
+        Ledger::update(&home, |ledger| ledger.bytes = BUDGET_MAX);
+        assert_eq!(store(&home, &path, b"x", Limit::Budget).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(!path.exists());
+        store(&home, &path, b"x", Limit::Floor).unwrap();
+        assert_eq!(Ledger::load(&home).bytes, BUDGET_MAX + BLOCK_LEN);
+    }
+}

@@ -1,0 +1,271 @@
+//! Deletes cached catalogs: those of deleted backups, and old ones beyond the budget.
+//!
+//! A part is evicted only if this device can fetch it again now. Listing the folder costs as much as the zone is old, so
+//! the ledger decides when that is worth it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Layer, Part, State};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{LayerId, NodeId, SourceId, TargetId};
+
+use super::{CacheUsage, FEW_FILES, INDEX_EXTENSION, Ledger, bytes_on_disk, is_write_only, may_keep_index};
+use crate::clock::now_ms;
+use crate::home::Home;
+use crate::log::dropped;
+use crate::{Zone, side_state};
+
+/// The longest time between two listings, ms. They also find the leftovers of killed processes.
+const LIST_EVERY_MS: u64 = 7 * 24 * 3_600_000;
+/// Shorter files are evicted last: each costs a request to a target, and frees little.
+const SHORT_LEN: u64 = 64 << 10;
+
+/// How hard [`trim`] tries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trim {
+    /// Does nothing unless enough has changed since the last listing.
+    IfDue,
+    Now,
+    /// Evicts all that can be fetched or made again, but for the parts that backups build on.
+    All,
+}
+
+/// Brings the cache within its budget, as far as it can. Returns whether it listed the folder.
+pub fn trim(zone: &Zone, how: Trim) -> bool {
+    let home = &*zone.home;
+    let targets: BTreeSet<TargetId> = zone.targets().keys().copied().collect();
+    if how == Trim::IfDue {
+        let ledger = Ledger::load(home);
+        let usage = CacheUsage::with_catalogs(home, ledger.bytes);
+        if !ledger.may_hold_garbage(zone.state(), now_ms()) && !ledger.may_evict(usage, &targets) {
+            return false;
+        }
+    }
+    // In this order, no listed file is newer than the state that judges it.
+    let names = list(home);
+    let knows_all = !side_state::has_kept(home);
+    let state = &*zone.authority.view();
+    let judge = Judge { home, state, targets: &targets, bases: bases(state, zone.node()), knows_all, how };
+
+    let mut ledger = Ledger::listed(state, now_ms());
+    let mut evictable = Vec::new();
+    for name in names {
+        let path = home.catalogs().join(name);
+        let verdict = judge.verdict(&path);
+        if verdict == Verdict::Garbage && remove(&path) {
+            continue;
+        }
+        let Ok(metadata) = fs::symlink_metadata(&path) else { continue };
+        let len = bytes_on_disk(&metadata);
+        ledger.bytes += len;
+        ledger.files += 1;
+        if verdict == Verdict::Evictable {
+            evictable.push(Evictable { path, len, written: (metadata.mtime(), metadata.mtime_nsec()) });
+        }
+    }
+
+    let mut excess = CacheUsage::with_catalogs(home, ledger.bytes).excess();
+    evictable.sort_by_key(|file| (file.len < SHORT_LEN, file.written));
+    for file in evictable {
+        if excess == 0 && how != Trim::All {
+            break;
+        }
+        if remove(&file.path) {
+            excess = excess.saturating_sub(file.len);
+            ledger.bytes -= file.len;
+            ledger.files -= 1;
+        }
+    }
+    Ledger::update(home, |old| *old = Ledger { stuck_bytes: excess, targets, ..ledger });
+    true
+}
+
+/// Deletes the indexes of layers that have left the zone, and of sources that have become write-only. Unlike [`trim`],
+/// this is safe with an outdated state.
+pub fn sweep_indexes(home: &Home, state: &State) {
+    let ledger = Ledger::load(home);
+    if ledger.files > FEW_FILES && !ledger.may_hold_garbage(state, now_ms()) {
+        return;
+    }
+    for name in list(home) {
+        let path = home.catalogs().join(name);
+        if is_stale_index(home, state, &path) {
+            remove(&path);
+        }
+    }
+}
+
+impl Ledger {
+    fn listed(state: &State, listed_ms: u64) -> Self {
+        Self {
+            listed_ms,
+            revision: state.revision,
+            newest_seq: newest_seq(state),
+            deleted_backups: deleted_backups(state),
+            write_only: write_only(state),
+            ..Self::default()
+        }
+    }
+
+    /// Each deleted backup pays for listing [`FEW_FILES`] files. A prune pays for all.
+    fn may_hold_garbage(&self, state: &State, now_ms: u64) -> bool {
+        if self.listed_ms.abs_diff(now_ms) > LIST_EVERY_MS || self.write_only != write_only(state) {
+            return true;
+        }
+        if self.files <= FEW_FILES {
+            return self.revision != state.revision;
+        }
+        let was_pruned = state.history().rev().take_while(|c| c.seq > self.newest_seq).any(|c| c.rewrite.is_some());
+        was_pruned || deleted_backups(state).abs_diff(self.deleted_backups) >= self.files / FEW_FILES
+    }
+
+    /// True if the excess has grown by an eighth of the cache, or if a target is back that may have the stuck parts.
+    fn may_evict(&self, usage: CacheUsage, targets: &BTreeSet<TargetId>) -> bool {
+        usage.excess().saturating_sub(self.stuck_bytes) > usage.used_bytes / 8
+            || (self.stuck_bytes > 0 && !targets.is_subset(&self.targets))
+    }
+}
+
+fn newest_seq(state: &State) -> u64 {
+    state.newest().map_or(0, |c| c.seq)
+}
+
+fn deleted_backups(state: &State) -> u64 {
+    newest_seq(state).saturating_sub(state.history().len() as u64)
+}
+
+fn write_only(state: &State) -> BTreeSet<SourceId> {
+    state.sources.values().filter(|source| source.write_only).map(|source| source.id).collect()
+}
+
+/// The layers that this device's next backups and its mirrors build on.
+fn bases(state: &State, me: NodeId) -> BTreeSet<LayerId> {
+    let running = state.running_all();
+    let mut layers = BTreeSet::new();
+    for source in state.sources.values() {
+        if state.can_read(me, source) || source.mirror_on(me).is_some() {
+            let tasks = running.iter().filter_map(|c| c.task(source.id)).chain(state.newest_task(source.id));
+            layers.extend(tasks.flat_map(|task| &task.layers));
+        }
+    }
+    layers
+}
+
+struct Evictable {
+    path: PathBuf,
+    len: u64,
+    written: (i64, i64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Garbage,
+    Evictable,
+    Pinned,
+}
+
+struct Judge<'a> {
+    home: &'a Home,
+    state: &'a State,
+    /// The targets that this device can read now.
+    targets: &'a BTreeSet<TargetId>,
+    bases: BTreeSet<LayerId>,
+    /// False while the home has side backups, whose layers the state may lack.
+    knows_all: bool,
+    how: Trim,
+}
+
+impl Judge<'_> {
+    fn verdict(&self, path: &Path) -> Verdict {
+        if is_stale_index(self.home, self.state, path) {
+            return Verdict::Garbage;
+        }
+        let Some((layer, part)) = record_of(self.state, path) else {
+            return if self.is_orphan(path) { Verdict::Garbage } else { Verdict::Pinned };
+        };
+        if is_index(path) && self.how == Trim::All && super::is_local(self.home, layer, part) {
+            return Verdict::Evictable;
+        }
+        if self.bases.contains(&layer.id) || !self.can_fetch(layer, part) {
+            return Verdict::Pinned;
+        }
+        Verdict::Evictable
+    }
+
+    /// Whether a part that the state lacks will never come. A running backup records its parts when it seals a sector.
+    fn is_orphan(&self, path: &Path) -> bool {
+        let Some((layer, _)) = parse(path) else { return false };
+        self.knows_all && (!self.state.layers.contains_key(&layer) || self.state.running().is_none())
+    }
+
+    fn can_fetch(&self, layer: &Layer, part: &Part) -> bool {
+        let mut copies = self.state.copies.of(part.sector);
+        !is_write_only(self.state, layer, part)
+            && copies.any(|copy| copy.is_stored() && !copy.is_keyless() && self.targets.contains(&copy.target))
+    }
+}
+
+/// A folder that cannot be listed has nothing to delete.
+fn list(home: &Home) -> Vec<OsString> {
+    fs::read_dir(home.catalogs()).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
+}
+
+fn remove(path: &Path) -> bool {
+    let removed = fsx::remove_file(path);
+    let is_gone = removed.is_ok();
+    dropped("remove a cached catalog", removed);
+    is_gone
+}
+
+/// The layer and the number of the part that a file is named after.
+fn parse(path: &Path) -> Option<(LayerId, u32)> {
+    let (layer, number) = path.file_stem()?.to_str()?.split_once('-')?;
+    Some((layer.parse().ok()?, number.parse().ok()?))
+}
+
+fn record_of<'a>(state: &'a State, path: &Path) -> Option<(&'a Layer, &'a Part)> {
+    let (layer, number) = parse(path)?;
+    let layer = state.layers.get(&layer)?;
+    Some((layer, layer.parts.iter().find(|part| part.part == number)?))
+}
+
+fn is_index(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == INDEX_EXTENSION)
+}
+
+fn is_stale_index(home: &Home, state: &State, path: &Path) -> bool {
+    is_index(path) && !record_of(state, path).is_some_and(|(layer, part)| may_keep_index(home, state, layer, part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_folder_is_listed_after_many_deletions_or_a_week() {
+        let mut state = State::default();
+        let ledger = Ledger { files: 36_000, ..Ledger::listed(&state, 1) };
+        state.revision += 100;
+        assert!(!ledger.may_hold_garbage(&state, LIST_EVERY_MS));
+        assert!(ledger.may_hold_garbage(&state, 2 * LIST_EVERY_MS));
+        assert!(!Ledger { deleted_backups: 35, ..ledger.clone() }.may_hold_garbage(&state, 1));
+        assert!(Ledger { deleted_backups: 36, ..ledger.clone() }.may_hold_garbage(&state, 1));
+        assert!(Ledger { files: 10, ..ledger }.may_hold_garbage(&state, 1));
+    }
+
+    #[test]
+    fn an_excess_that_cannot_be_evicted_is_not_tried_again_and_again() {
+        let using = |used_bytes| CacheUsage { used_bytes, budget_bytes: 1000, reserve_bytes: 0 };
+        let none = BTreeSet::new();
+        assert!(!Ledger::default().may_evict(using(800), &none));
+        assert!(Ledger::default().may_evict(using(900), &none));
+        let stuck = Ledger { stuck_bytes: using(2000).excess(), ..Ledger::default() };
+        assert!(!stuck.may_evict(using(2100), &none));
+        assert!(stuck.may_evict(using(2400), &none));
+        assert!(stuck.may_evict(using(2000), &[TargetId::random()].into()));
+    }
+}
