@@ -151,9 +151,11 @@ impl History {
 
     /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search
     /// that begins meanwhile meets it half way. A source that cannot be read is left to that search, which names the fault.
+    /// So is one of another device: its catalog would have to be fetched.
     pub fn prepare(&self, checkpoint: CheckpointId) {
         let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
-        for held in open.rev() {
+        let is_own = |held: &Held| self.state().source_ever(held.source).is_some_and(|source| source.is_on(self.me));
+        for held in open.filter(is_own).rev() {
             let parts = held.layers.iter().flat_map(|layer| (0..self.parts.count(*layer)).map(|part| (*layer, part)));
             match parts.rev().map(|part| self.parts.prepare(part)).find(|done| !matches!(done, Ok(true))) {
                 Some(Ok(_)) => return,

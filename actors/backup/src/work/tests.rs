@@ -1,5 +1,7 @@
 //! The executor in a zone without a daemon, on real files.
 
+mod nights;
+
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};

@@ -41,15 +41,35 @@ enum Step {
     Begin,
 }
 
+/// The whole MiB of the newest catalogs that only this device writes.
+fn own_catalogs_mib(state: &State, node: NodeId) -> u64 {
+    let tasks = state.newest().into_iter().flat_map(|c| &c.tasks);
+    let own = tasks.filter(|task| state.sources.get(&task.source).is_some_and(|source| source.is_only_on(node)));
+    let layers = own.flat_map(|task| &task.layers).filter_map(|id| state.layers.get(id));
+    layers.flat_map(|layer| &layer.parts).map(|part| part.length).sum::<u64>() >> 20
+}
+
+/// Measuring and pruning read all catalogs. True if `one` can do that for `other`, and has less of them to fetch.
+fn is_better_placed(state: &State, one: NodeId, other: NodeId) -> bool {
+    // An older release would wait for the leader.
+    let version = |id| state.nodes.get(&id).map(|n| &n.version);
+    version(one) == version(other)
+        && state.usable_targets().all(|t| t.reached_by.contains(&one) || !t.reached_by.contains(&other))
+        && own_catalogs_mib(state, one) > own_catalogs_mib(state, other)
+}
+
 /// True if this node sees to it: the leader, or else the first of the members that can. It must have a target at hand,
-/// and meet the conditions of scheduled work.
+/// and meet the conditions of scheduled work. No other such node may be better placed.
 fn is_mine(state: &State, node: &Arc<Node>) -> bool {
     let heard = node.last_heard();
-    let can = |id: NodeId| {
+    let is_able = |id: NodeId| {
         state.nodes.get(&id).is_some_and(|n| n.standing == Standing::Member)
             && state.usable_targets().any(|t| t.reached_by.contains(&id))
             && heard.get(&id).is_some_and(|a| is_fit(&state.policy.conditions, a))
     };
+    let is_there = |id: NodeId| is_able(id) && (id == node.id() || node.is_heard(id));
+    let can =
+        |id: NodeId| is_able(id) && !state.nodes.keys().any(|one| is_there(*one) && is_better_placed(state, *one, id));
     let leader = node.cluster.metrics().leader;
     can(node.id())
         && (leads(node)
@@ -142,13 +162,15 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
     began(node, Command::OpenRewrite { checkpoint: CheckpointId::random(), max_waste: Some(MAX_WASTE), owner: None })
 }
 
-/// True for another node's prune, while this one is on battery or a metered line and the other one is there.
+/// True for another node's prune, if that one is there, and is better placed or this one is on battery or a metered line.
 pub(crate) fn leaves_to_others(state: &State, node: &Node, work: &Work) -> bool {
     let Work::Pack { checkpoint, .. } = work else { return false };
     let prune = state.checkpoints.get(checkpoint).filter(|c| merges_by_itself(state) && c.is_prune());
     let is_spared = || node.last_heard().get(&node.id()).is_some_and(|a| !is_fit(&state.policy.conditions, a));
     let can = |id| node.is_heard(id) && state.usable_targets().any(|t| t.reached_by.contains(&id));
-    prune.is_some_and(|c| c.node != node.id() && can(c.node) && is_spared())
+    prune.is_some_and(|c| {
+        c.node != node.id() && can(c.node) && (is_spared() || is_better_placed(state, c.node, node.id()))
+    })
 }
 
 #[cfg(test)]
