@@ -19,6 +19,8 @@ use super::checkpoint::{BackupReport, BackupRequest, backup};
 use super::*;
 use crate::health::check::{CheckProgress, Depth, check};
 
+mod cache;
+
 /// A zone with two targets, and so many sources of one file each.
 fn zone(dir: &Path, sources: usize) -> Zone {
     let place = |name| TargetAccess { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None };

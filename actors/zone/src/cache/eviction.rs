@@ -9,7 +9,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Layer, Part, State};
+use zoneward_consensus::model::{CheckpointKind, Layer, Part, State};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, NodeId, SourceId, TargetId};
 
@@ -150,6 +150,7 @@ fn bases(state: &State, me: NodeId) -> BTreeSet<LayerId> {
         if state.can_read(me, source) || source.mirror_on(me).is_some() {
             let tasks = running.iter().filter_map(|c| c.task(source.id)).chain(state.newest_task(source.id));
             layers.extend(tasks.flat_map(|task| &task.layers));
+            layers.extend(state.base_chain(source.id, CheckpointKind::Incremental));
         }
     }
     layers
