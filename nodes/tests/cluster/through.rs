@@ -225,3 +225,23 @@ fn the_first_backup_of_a_new_device_waits_for_a_disk_that_is_slow_to_answer() {
     let done = backup.wait_with_output();
     assert!(done.status.success() && has("log", "is asked again").is_some(), "{}", text(&done));
 }
+
+#[ignore = "slow"]
+#[test]
+fn a_device_without_room_to_stage_makes_its_copy_through_the_other_one() {
+    let zone = Zone::new();
+    let Some(small) = Disk::small(&zone.home(1), "12m") else { return };
+    let zone = add_disk_and_devices(zone, &["laptop"]);
+    // It is unmounted before the zone's folder goes.
+    let _small = small;
+    zone.ok(1, &["target", "add", "/proc/self/cwd/stick", "--name", "stick", "--domain", "far"]);
+    let films = zone.path("films");
+    write_file(&films.join("a"), noise(1, 16 << 20));
+    zone.ok(0, &["backup", films.to_str().unwrap(), "--copies", "2"]);
+    assert!(fs::metadata(largest_sector(&zone.path("own1/stick"))).unwrap().len() > 1 << 20);
+    assert!(!zone.home(1).join("spool").exists());
+
+    let stray = zone.home(1).join("spool/stray.part");
+    write_file(&stray, "x");
+    until("a leftover goes without a restart", || (!stray.exists()).then_some(()));
+}

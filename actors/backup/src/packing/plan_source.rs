@@ -14,6 +14,7 @@ use zoneward_sources::{Here, Pass, Purpose, files_of, source_path};
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::dropped;
 
 use super::Event;
 use super::compaction::{self, LayerMerge};
@@ -151,6 +152,10 @@ pub(crate) fn plan_source(
         ZoneError::Catalogs(_) => ZoneError::NoBase { path: path.clone(), source: Box::new(e) },
         e => e,
     };
+    if !request.dry_run {
+        // The survey reports a part that cannot be fetched.
+        dropped("keep the catalog of a base", zone.catalogs(&opener).keep(&base));
+    }
     let entries = zone.catalogs(&opener).entries(&base).map_err(|e| of_base(e.into()))?;
     let purpose = if request.dry_run { Purpose::DryRun } else { Purpose::Backup };
     let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop };
