@@ -30,6 +30,7 @@ mod linked_paths;
 mod linked_sources;
 mod locked_bucket;
 mod looking;
+mod merged_layers;
 mod mount;
 mod nested_sources;
 mod one_file;
