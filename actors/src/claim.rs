@@ -42,7 +42,14 @@ pub fn choose(
         // A sector that is too long must not hide a shorter one.
         plan.retain(|w| matches!(w, Work::Stage { sector } if node.has_room_to_stage(state, *sector)));
     }
-    let mut work = choose_of(kind, state, &me, node.cluster.time().now_ms, &plan);
+    let now_ms = node.cluster.time().now_ms;
+    let mut work = if kind == Kind::Pack {
+        // One checkpoint is chosen. It must not be that of another actor or node.
+        let packs = plan.iter().copied().filter(|w| matches!(w, Work::Pack { .. }) && fits(w));
+        choose_of(kind, state, &me, now_ms, &packs.collect::<Vec<_>>())
+    } else {
+        choose_of(kind, state, &me, now_ms, &plan)
+    };
     work.retain(|w| !is_busy(w) && fits(w));
     Some(work).filter(|work| !work.is_empty())
 }

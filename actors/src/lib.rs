@@ -5,7 +5,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`supervisor`], `worker` | start the actors, wake them, and bring them back after a panic. [`health_board`] says how they do |
-//! | [`roles`] | the ten actors: the work that each chooses, and how it runs. `claim` takes work under a lease |
+//! | [`roles`] | the actors: the work that each chooses, and how it runs. `claim` takes work under a lease |
 //! | [`services`] | work that lasts as long as the node runs |
 //! | [`node`] | the state that all of them share: targets within reach, reports, running steps; joining and wiping |
 //! | [`cluster`] | raft and the links, on threads of their own |

@@ -1,4 +1,4 @@
-//! The ten actors of a node, one for each kind of step.
+//! The actors of a node, one for each kind of step.
 //!
 //! An actor keeps no state of the zone. Its role chooses work by the state, and a thread claims that work and does it.
 //! After a crash the leader ends the lease, and the next holder repeats or continues the step.
@@ -7,6 +7,7 @@ pub mod adopter;
 mod driller;
 pub mod health_checker;
 pub(crate) mod packer;
+mod pruner;
 mod publisher;
 mod rebuilder;
 pub mod restorer;
@@ -36,9 +37,10 @@ pub(crate) struct Role {
     pub run: fn(&Arc<Node>, Vec<Work>) -> Result<bool, ZoneError>,
 }
 
-pub(crate) const ALL: [&Role; 10] = [
+pub(crate) const ALL: [&Role; 11] = [
     &scheduler::ROLE,
     &packer::ROLE,
+    &pruner::ROLE,
     &uploader::ROLE,
     &stager::ROLE,
     &rebuilder::ROLE,

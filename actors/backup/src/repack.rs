@@ -3,11 +3,13 @@
 //! Content is dead if no run of a kept checkpoint names it. `runs` finds the runs, and `rewrite` moves the live content.
 
 pub mod dead_data;
+pub mod plan;
 pub mod readers;
 pub mod rewrite;
 mod runs;
 mod shadowed;
 pub mod small;
+pub mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +33,18 @@ use crate::copies::first_target::lacks_target;
 
 /// Percent of the kept bytes that a prune leaves dead, unless a person says otherwise.
 pub const MAX_WASTE: u8 = 10;
+
+/// The highest limit at which a prune still merges small sectors.
+const MERGE_WASTE: u8 = 99;
+
+/// The limit of a prune that the zone begins by itself. Unless it was told to prune, its aim is only to merge.
+pub fn own_max_waste(state: &State) -> u8 {
+    if state.policy.auto_prune || state.sources.values().any(|source| source.continuous) {
+        MAX_WASTE
+    } else {
+        MERGE_WASTE
+    }
+}
 
 /// Tar bytes of every sector that are nobody's content: its index and its end.
 const CLOSING: u64 = 8 << 10;
@@ -303,8 +317,9 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
         *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + Alive::AROUND;
     }
     let needed = retention_rules::needed(state, staying(state));
-    // A backup that ends later needs these, but its catalog does not say yet how much of them.
-    let backups = state.running_all().into_iter().filter(|c| state.is_parallel() && c.rewrite.is_none());
+    // A backup or prune that ends later needs these, but its catalog does not say yet how much of them.
+    let backups =
+        state.running_all().into_iter().filter(|c| c.is_prune() || (state.is_parallel() && c.rewrite.is_none()));
     let unfinished = retention_rules::needed(state, backups).sectors;
     let mut out = Outlook { over: retention_rules::over(state).len(), closed, spares_target, ..Outlook::default() };
     for device in reading.held.iter().map(|(device, _)| *device) {

@@ -33,8 +33,8 @@ use crate::heads::system;
 use crate::health::audit::audit;
 use crate::packing::plan_source::Surveyed;
 use crate::packing::{Event, Packed, pack_sources};
-use crate::repack::readers;
 use crate::repack::rewrite::{self, Rewritten};
+use crate::repack::{plan, readers};
 
 /// A daemon's backup waits so long for the heads of its targets. One that hangs must not hold up the others.
 const HEADS_WAIT: Duration = Duration::from_secs(10);
@@ -152,6 +152,10 @@ fn pack(zone: &mut Zone, checkpoint: CheckpointId, work: &[Work], cx: Context<'_
     if zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.rewrite.is_some()) {
         let rewritten = rewrite::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
         return Ok(Done { rewritten, ..Done::default() });
+    }
+    if !zone.is_aside() && zone.state().pruning().is_none() {
+        // A prune may have been given up, or finished by another device.
+        plan::discard(&zone.home);
     }
     // Without a daemon, this was done before the survey.
     if let Some(daemon) = cx.daemon {

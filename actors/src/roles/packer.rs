@@ -13,22 +13,21 @@ use zoneward_sectors::ids::TargetId;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::dropped;
 
-use super::health_checker::pruning;
-use super::{Chosen, Role};
+use super::{Chosen, Role, pruner};
 use crate::claim;
 use crate::node::Node;
 
 pub(super) const ROLE: Role = Role { name: "packer", width: 1, choose, run };
 
 fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
-    claim::choose(Kind::Pack, state, node, busy, |work| {
-        !node.leaves_to_lender(state, work)
-            && !pruning::leaves_to_others(state, node, work)
-            && !node.makes_side_backup()
-    })
+    claim::choose(Kind::Pack, state, node, busy, |work| !pruner::is_its(state, work) && may_pack(state, node, work))
 }
 
-fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
+pub(super) fn may_pack(state: &State, node: &Arc<Node>, work: &Work) -> bool {
+    !node.leaves_to_lender(state, work) && !node.makes_side_backup()
+}
+
+pub(super) fn run(node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
     let is_done = until_it_fits(|| claim::run(node, &work))?;
     if is_done {
         wake_indexer(node);

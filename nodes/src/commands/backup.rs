@@ -22,7 +22,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::{chain, dropped};
 
-use super::{context, open, source, threads};
+use super::{context, source, threads};
 use crate::cli::{BackupArgs, Global, RuleArgs, SourceArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter, while_packing};
@@ -124,7 +124,7 @@ fn chosen_sources(
 
 pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
-    let mut zone = open(g)?;
+    let mut zone = super::prune::open_for_backup(g)?;
     if a.stop {
         via_daemon::need_majority(g, &zone)?;
         return stop::stop(g, out, &mut zone, &a.paths);

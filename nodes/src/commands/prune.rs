@@ -1,5 +1,6 @@
 //! `prune`, and `backup --synthetic`: a checkpoint made of what is stored.
 
+mod turns;
 mod upkeep;
 
 use std::sync::Arc;
@@ -7,8 +8,9 @@ use std::time::Instant;
 
 use zoneward_backup::journal::room;
 use zoneward_backup::packing::Event;
+use zoneward_backup::repack::plan::unfinished;
 use zoneward_backup::repack::{Outlook, outlook};
-use zoneward_backup::work::checkpoint::synthesize;
+use zoneward_backup::work::checkpoint::{resume_prune, synthesize};
 use zoneward_backup::work::foreground;
 use zoneward_consensus::owner::{Act, OwnerWord};
 use zoneward_ops::backups;
@@ -28,6 +30,7 @@ use crate::output::Out;
 use crate::progress::while_packing;
 use crate::summary::Summary;
 
+pub(super) use turns::open_for_backup;
 pub(super) use upkeep::after_backup;
 
 /// The most rounds of a prune on targets that are short of room. Each has more room than the one before.
@@ -41,6 +44,11 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     if a.apply {
         prune::refuse_while_served(zone.home.dir())?;
+    }
+    let _pruning = if a.apply { turns::announce(g, &zone) } else { None };
+    let is_begun = unfinished(zone.state()).is_some();
+    if is_begun {
+        out.say("an earlier prune is unfinished, and goes on first");
     }
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
@@ -58,7 +66,8 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.warn(MOMENTS);
     }
     // The checkpoint of a prune carries the owner's word for that.
-    if seen.is_empty() && !(is_cramped && a.apply && a.owner) {
+    let gives_word = is_cramped && a.apply && a.owner;
+    if seen.is_empty() && !gives_word && !is_begun {
         // Finish the work of an interrupted run: deletions, copies and heads.
         let left = match a.apply && !zone.has_workers() {
             true => with_progress(g, |p| {
@@ -71,10 +80,8 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         left.failed.iter().for_each(|f| out.warn(f));
         return Ok(if left.failed.is_empty() { 0 } else { exit::INCOMPLETE });
     }
-    if seen.is_much() && !a.owner && a.apply {
-        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
-            .why(format!("{} of {} would be deleted", bytes(seen.freed()), bytes(seen.bytes())))
-            .help("confirm with the owner's passphrase: add --owner"));
+    if a.apply && !is_begun {
+        demand_owner(&seen, a)?;
     }
     if !a.apply {
         out.json(&document(&seen, None));
@@ -89,7 +96,19 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.say(format!("backup {seq} found no room, and is given up. Afterwards: zoneward backup"));
     }
     let (started, lacks_room) = (Instant::now(), zone.has_workers() && seen.lacks_room(&zone));
-    let made = in_rounds(g, &mut zone, a.max_waste, owner.as_ref())?;
+    let (mut zone, mut made) = finish_earlier(g, zone)?;
+    if is_begun {
+        // That one had its own limits, and more may have been forgotten since.
+        let left = outlook(&zone, a.max_waste)?;
+        demand_owner(&left, a)?;
+        if gives_word || !left.is_empty() {
+            made = None;
+        }
+    }
+    let (mut zone, made) = match made {
+        Some(made) => (zone, made),
+        None => in_rounds(g, zone, a.max_waste, owner.as_ref())?,
+    };
     let seconds = started.elapsed().as_secs_f64();
     prune::awaited_readers(&context(g, &mut zone)).iter().for_each(|line| out.warn(line));
     if made.rewritten.is_some() {
@@ -106,30 +125,81 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     Ok(code)
 }
 
+fn demand_owner(seen: &Outlook, a: &PruneArgs) -> Result<(), Failure> {
+    if seen.is_much() && !a.owner {
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
+            .why(format!("{} of {} would be deleted", bytes(seen.freed()), bytes(seen.bytes())))
+            .help("confirm with the owner's passphrase: add --owner"));
+    }
+    Ok(())
+}
+
+/// Finishes an unfinished prune. `None`: there is none, or it had to be given up.
+fn finish_earlier(g: &Global, mut zone: Zone) -> Result<(Zone, Option<Summary>), Failure> {
+    let Some(checkpoint) = unfinished(zone.state()).map(|c| c.id) else { return Ok((zone, None)) };
+    match resume(g, &mut zone, checkpoint) {
+        Ok(made) => to_the_end(g, zone, checkpoint, made).map(|(zone, made)| (zone, Some(made))),
+        Err(f) if !zone.has_workers() && is_given_up(&zone, checkpoint) => {
+            g.out().warn(format!("the earlier prune is given up: {}", f.what));
+            Ok((zone, None))
+        }
+        Err(f) => Err(f),
+    }
+}
+
+fn is_given_up(zone: &Zone, checkpoint: CheckpointId) -> bool {
+    !zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.is_running() || c.is_complete())
+}
+
+/// Resumes a prune each time that it has given way to backups.
+fn to_the_end(
+    g: &Global,
+    mut zone: Zone,
+    checkpoint: CheckpointId,
+    mut made: Option<Summary>,
+) -> Result<(Zone, Summary), Failure> {
+    loop {
+        if let Some(made) = made {
+            return Ok((zone, made));
+        }
+        zone = turns::let_backups_pass(g, zone)?;
+        made = resume(g, &mut zone, checkpoint)?;
+    }
+}
+
+fn resume(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Option<Summary>, Failure> {
+    if zone.has_workers() {
+        return via_daemon::wait_for(g, zone, checkpoint).map(Some);
+    }
+    if is_given_up(zone, checkpoint) {
+        return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was given up meanwhile"));
+    }
+    Ok(with_progress(g, |p| resume_prune(zone, checkpoint, threads(), p))?.map(Summary::of_synthetic))
+}
+
 /// Prunes. Where room is short it frees some first, and goes on with that. Without the owner there is one round.
-fn in_rounds(g: &Global, zone: &mut Zone, max_waste: u8, owner: Option<&Unlocked>) -> Result<Summary, Failure> {
-    let mut round = || {
+fn in_rounds(g: &Global, zone: Zone, max_waste: u8, owner: Option<&Unlocked>) -> Result<(Zone, Summary), Failure> {
+    let round = |mut zone: Zone| {
         let checkpoint = CheckpointId::random();
         let word = owner.map(|owner| owner_word(&owner.keys, zone.state(), Act::Prune { checkpoint })).transpose()?;
-        rewrite(g, zone, checkpoint, Some(max_waste), word)
+        let made = rewrite(g, &mut zone, checkpoint, Some(max_waste), word)?;
+        to_the_end(g, zone, checkpoint, made)
     };
     let is_part = |made: &Summary| made.rewritten.as_ref().is_some_and(|r| r.is_part && r.unmoved_bytes == 0);
-    let mut made = round()?;
+    let (mut zone, mut made) = round(zone)?;
     for _ in 1..ROUNDS_MAX {
         if !is_part(&made) || owner.is_none() {
             break;
         }
-        let next = round()?;
-        made = Summary {
-            sectors: made.sectors + next.sectors,
-            stored_bytes: made.stored_bytes + next.stored_bytes,
-            ..next
-        };
+        let before = made;
+        (zone, made) = round(zone)?;
+        made.sectors += before.sectors;
+        made.stored_bytes += before.stored_bytes;
     }
     if is_part(&made) {
         g.out().warn(PART);
     }
-    Ok(made)
+    Ok((zone, made))
 }
 
 /// `backup --synthetic`.
@@ -141,23 +211,23 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
         );
     }
     let started = Instant::now();
-    let made = rewrite(g, zone, checkpoint, None, None)?;
+    let made = rewrite(g, zone, checkpoint, None, None)?.ok_or(ZoneError::Interrupted)?;
     Ok(made.tell(out, zone.state(), started.elapsed().as_secs_f64()))
 }
 
-/// Makes a synthetic checkpoint, or has the daemons make it.
+/// Makes a synthetic checkpoint, or has the daemons make it. `None`: a prune has given way to a backup.
 fn rewrite(
     g: &Global,
     zone: &mut Zone,
     checkpoint: CheckpointId,
     max_waste: Option<u8>,
     owner: Option<OwnerWord>,
-) -> Result<Summary, Failure> {
+) -> Result<Option<Summary>, Failure> {
     if zone.has_workers() {
         prune::begin(&context(g, zone), checkpoint, max_waste, owner, || via_daemon::watch(g))?;
-        return via_daemon::wait_for(g, zone, checkpoint);
+        return via_daemon::wait_for(g, zone, checkpoint).map(Some);
     }
-    with_progress(g, |p| synthesize(zone, checkpoint, max_waste, owner, threads(), p)).map(Summary::of_synthetic)
+    Ok(with_progress(g, |p| synthesize(zone, checkpoint, max_waste, owner, threads(), p))?.map(Summary::of_synthetic))
 }
 
 fn with_progress<T>(g: &Global, run: impl FnOnce(&Arc<Progress>) -> Result<T, ZoneError>) -> Result<T, Failure> {

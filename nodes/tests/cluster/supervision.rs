@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::support::{Zone, first_line, free_address, has_garage, until, until_or_tell};
 
-const ACTORS: &str = "adopter driller health-checker packer publisher rebuilder restorer scheduler stager uploader";
+const ACTORS: &str =
+    "adopter driller health-checker packer pruner publisher rebuilder restorer scheduler stager uploader";
 const SERVICES: &str = "activity awake chores cleaner cluster-address cluster-known cluster-members cluster-refusals \
                         cluster-search events garage journaler knocker mirrors notifier watcher";
 /// The threads of single sources and targets, each with its service.

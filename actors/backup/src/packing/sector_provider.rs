@@ -55,6 +55,8 @@ impl Group {
     }
 }
 
+type Hook<'a> = &'a dyn Fn(&mut Zone) -> Result<(), PackError>;
+
 pub struct Provider<'a> {
     zone: &'a mut Zone,
     checkpoint: CheckpointId,
@@ -74,6 +76,8 @@ pub struct Provider<'a> {
     pub index: Option<&'a ChunkIndex>,
     /// Set for work that goes on from its last sealed sector.
     pub time: Option<SectorTime>,
+    /// Called before each sector is opened. It may wait, or end the packing.
+    pub before_sector: Option<Hook<'a>>,
     /// When the last sector was opened.
     opened: Instant,
     pub sectors: u64,
@@ -127,6 +131,7 @@ impl<'a> Provider<'a> {
             small_class: None,
             index: None,
             time: None,
+            before_sector: None,
             opened: Instant::now(),
             sectors,
             stored_bytes,
@@ -250,6 +255,9 @@ impl<'a> Provider<'a> {
 
 impl Sectors for Provider<'_> {
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError> {
+        if let Some(hook) = self.before_sector {
+            hook(self.zone)?;
+        }
         // Between two sectors nothing is lost, and each turn stores at least one.
         let state = self.zone.state();
         let makes_way = |c| state.should_make_way(self.zone.node(), c, now_ms());
@@ -275,6 +283,10 @@ impl Sectors for Provider<'_> {
             target.prepare_for(estimate);
         }
         self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
+    }
+
+    fn next_part(&self, layer: LayerId) -> u32 {
+        self.zone.state().layers.get(&layer).map_or(0, |layer| layer.parts.len() as u32)
     }
 
     fn is_due(&self, len: u64) -> bool {

@@ -2,24 +2,43 @@
 //!
 //! A run that names content in a sector to be deleted is rewritten, and that content moves to new sectors. All chains
 //! change at once, when the checkpoint of this work is stored.
+//!
+//! A prune that was cut continues each layer after its last sealed line. Backups run meanwhile, and may name content that
+//! it counted as dead. So it rewrites their layers too. Safety does not rest on that: the state frees only sectors that no
+//! layer names.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Layer, Rebased, Rewrite, State, TaskStats};
-use zoneward_consensus::names;
+use zoneward_sectors::catalog::{CatalogError, Line};
+use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
-use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task};
+use zoneward_sectors::pack::{Alive, Moving, Overlaps, PackError, Packer, Progress, Settings, Task};
+use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::{above_of, accounts_of};
+use zoneward_zone::catalogs::{Catalogs, above_of, accounts_of};
+use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 
+use super::plan::{self, Plan};
 use super::runs::{Run, Runs};
-use super::{Outlook, Reading, look, room, staying};
+use super::turns::{Flag, await_packer};
+use super::{Reading, count_run, look, room, staying};
+use crate::copies::target_capacity::target_error;
 use crate::packing::orphans;
 use crate::packing::sector_provider::{Group, Provider};
+use crate::packing::sector_time::SectorTime;
+
+/// A failing prune is kept for so long after it began its last sealed sector, ms. While it is open, no room is freed.
+const PATIENCE_MS: u64 = 24 * 3_600_000;
+/// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
+const CATCH_UPS_MAX: usize = 3;
+/// Chains in one command.
+const CHAINS_EACH: usize = 256;
 
 /// The result of rewriting.
 #[derive(Debug, Default)]
@@ -35,7 +54,7 @@ pub struct Rewritten {
     pub is_part: bool,
 }
 
-/// Does the work of a synthetic checkpoint, and gives it up if that fails: while it runs, no room is freed.
+/// Does the work of a synthetic checkpoint, and gives it up if that fails for good.
 pub(crate) fn or_give_up(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -47,24 +66,90 @@ pub(crate) fn or_give_up(
         true => orphans::fold(zone, checkpoint, sources, threads, progress).map(|()| Rewritten::default()),
         false => rewrite(zone, checkpoint, sources, threads, progress),
     };
-    match done {
-        Ok(done) => Ok(done),
-        // Another node goes on, or this one when there is a majority again.
-        Err(e @ (ZoneError::Interrupted | ZoneError::Command(_))) => Err(e),
-        Err(e) => {
-            // The first failure says more than this one would.
-            zoneward_zone::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
-            Err(e)
+    done.map_err(|e| after_failure(zone, checkpoint, e))
+}
+
+/// Gives the checkpoint up, unless it can go on later. Returns the failure.
+pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneError) -> ZoneError {
+    let e = match e {
+        ZoneError::Pack(PackError::Interrupted) => ZoneError::Interrupted,
+        e => e,
+    };
+    // Another node goes on, or this one when there is a majority again.
+    let is_cut = matches!(e, ZoneError::Interrupted | ZoneError::Command(_));
+    let is_lasting = e.is_damage() || matches!(target_error(&e), Some(TargetError::Full { .. }));
+    let gets_on = zone.state().pruning().is_some()
+        && plan::sealed(zone.state(), checkpoint).any(|s| now_ms().abs_diff(s.created_ms) < PATIENCE_MS);
+    if !is_cut && (is_lasting || !gets_on) {
+        // The first failure says more than this one would.
+        zoneward_zone::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
+        plan::discard(&zone.home);
+    }
+    e
+}
+
+/// Fails if the zone knows of no whole copy of a sector that the checkpoint has sealed. It must not replace good ones.
+fn demand_copies(state: &State, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+    for sector in plan::sealed(state, checkpoint) {
+        if !state.copies.of(sector.id).any(|copy| copy.is_stored()) {
+            let why = format!("sector {} of the prune has no whole copy", sector.id);
+            return Err(ZoneError::NoCopy(zoneward_sectors::restore::NoCopy { why, damage: true, owner_only: false }));
         }
     }
+    Ok(())
+}
+
+/// Like [`demand_copies`], and opens each sector: a cut prune may have rested for weeks.
+pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+    demand_copies(zone.state(), checkpoint)?;
+    let opener = zone.opener();
+    for sector in plan::sealed(zone.state(), checkpoint) {
+        opener.sector(zone.table().number(sector.id)).map_err(ZoneError::NoCopy)?;
+    }
+    Ok(())
 }
 
 /// One run to be written, and as which layer.
 struct Todo {
-    run: usize,
+    run: Run,
     layer: LayerId,
-    group: Group,
     priority: i32,
+}
+
+/// One turn at a synthetic checkpoint.
+struct Rewriter<'a> {
+    plan: Plan,
+    is_prune: bool,
+    sources: &'a [SourceId],
+    threads: usize,
+    progress: &'a Progress,
+    /// The new places of content.
+    moved: ChunkIndex,
+    /// `None` until a resumed prune has read the catalogs.
+    overlaps: Option<Overlaps>,
+    /// The layers that are known to be complete.
+    written: BTreeSet<LayerId>,
+    /// The number of sectors that earlier turns have sealed.
+    sealed_before: usize,
+    out: Rewritten,
+}
+
+/// Chooses the backups to rewrite, and the sectors to empty.
+fn new_plan(
+    zone: &Zone,
+    reading: &Reading,
+    checkpoint: CheckpointId,
+    wish: &Rewrite,
+) -> Result<(Plan, Option<Overlaps>), ZoneError> {
+    plan::discard(&zone.home);
+    let backups = reading.state.newest().iter().map(|c| c.id).collect();
+    let mut plan = Plan { checkpoint, leave: BTreeSet::new(), is_part: false, backups, layers: Vec::new() };
+    let Some(max_waste) = wish.max_waste else { return Ok((plan, Some(Overlaps::default()))) };
+    plan.backups = staying(&reading.state).map(|c| c.id).collect();
+    let mut outlook = look(reading, &plan.runs(&reading.state), max_waste)?;
+    plan.is_part = outlook.limit(wish.much, room(zone));
+    plan.leave = outlook.leave;
+    Ok((plan, Some(outlook.overlaps)))
 }
 
 /// Does the work of these sources of a synthetic checkpoint.
@@ -77,178 +162,262 @@ fn rewrite(
 ) -> Result<Rewritten, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
     let wish: Rewrite = known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic backup" })?;
+    let is_prune = wish.max_waste.is_some();
+    if is_prune {
+        await_packer(zone, &progress.stop)?;
+        demand_sectors(zone, checkpoint)?;
+    }
     let reading = Reading::of(zone);
-    let mut out = Rewritten::default();
-    let (runs, outlook) = match wish.max_waste {
-        Some(max_waste) => {
-            let runs = Runs::of(staying(&reading.state));
-            let mut outlook = look(&reading, &runs, max_waste)?;
-            out.is_part = outlook.limit(wish.much, room(zone));
-            (runs, outlook)
-        }
-        None => (newest_alone(&reading.state), Outlook::default()),
+    let (plan, overlaps) = match Plan::load(&zone.home, checkpoint) {
+        Some(plan) => (plan, None),
+        None => new_plan(zone, &reading, checkpoint, &wish)?,
     };
-    let leave = &outlook.leave;
-    let closed = reading.closed(&runs);
-    let mut away = if wish.max_waste.is_some() { reading.away(&runs) } else { BTreeSet::new() };
-    away.extend(reading.held_layers());
-    let mine = |r: &Run| {
-        sources.contains(&r.source)
-            && !closed.contains(&r.source)
-            && !reading.unwritable.contains(&r.source)
-            && !r.layers.iter().any(|l| away.contains(l))
+    let mut rewriter = Rewriter {
+        moved: if is_prune { plan.moved(zone)? } else { ChunkIndex::temporary(&zone.home.index(), zone.table()) },
+        out: Rewritten { is_part: plan.is_part, ..Rewritten::default() },
+        sealed_before: plan::sealed(zone.state(), checkpoint).count(),
+        written: BTreeSet::new(),
+        plan,
+        is_prune,
+        sources,
+        threads,
+        progress,
+        overlaps,
     };
-    let mut todo = Vec::new();
-    for (i, run) in runs.runs.iter().enumerate().filter(|(_, r)| mine(r)) {
-        let layers: Vec<&Layer> = run.layers.iter().filter_map(|l| reading.state.layers.get(l)).collect();
-        let names = |l: &&Layer| {
-            let refs = l.refs.iter().flatten().any(|s| leave.contains(s));
-            refs || l.refs.is_none() || l.parts.iter().any(|p| leave.contains(&p.sector))
-        };
-        if layers.iter().any(names) || (wish.max_waste.is_none() && run.layers.len() > 1) {
-            let (copies, priority) = group_of(&reading.state, run, &layers);
-            let source = reading.state.source_ever(run.source);
-            let (write_only, targets) = source.map(|s| (s.write_only, s.targets.clone())).unwrap_or_default();
-            let group = Group { copies, write_only, targets };
-            todo.push(Todo { run: i, layer: LayerId::random(), group, priority });
+    let mut chains = rewriter.pass(zone, reading)?;
+    if is_prune {
+        for _ in 0..CATCH_UPS_MAX {
+            // A backup that is being packed would keep its old chain, and with it all old sectors.
+            await_packer(zone, &progress.stop)?;
+            let count = rewriter.plan.backups.len();
+            rewriter.plan.backups.extend(staying(zone.state()).map(|c| c.id));
+            if rewriter.plan.backups.len() == count {
+                break;
+            }
+            let reading = Reading::of(zone);
+            chains = rewriter.pass(zone, reading)?;
         }
+        demand_copies(zone.state(), checkpoint)?;
     }
-    let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<&Todo>> = BTreeMap::new();
-    todo.iter().for_each(|t| groups.entry(std::cmp::Reverse(t.group.clone())).or_default().push(t));
-    // Moved content is shared only by sources that have the same readers and targets.
-    let mut indexes = BTreeMap::new();
-    for (of, group) in groups {
-        let moved = indexes
-            .entry((of.0.write_only, of.0.targets.clone()))
-            .or_insert_with(|| ChunkIndex::temporary(&zone.home.index(), zone.table()));
-        write_group(zone, checkpoint, of.0, &group, &runs, &outlook, &reading, moved, threads, progress, &mut out)?;
+    for some in chains.chunks(CHAINS_EACH) {
+        zone.propose(Command::Rebase { checkpoint, chains: some.to_vec() })?;
     }
-    let new: HashMap<usize, LayerId> = todo.iter().map(|t| (t.run, t.layer)).collect();
     for source in sources {
-        let of = runs.chains.iter().filter(|(s, _, path)| s == source && path.iter().any(|r| new.contains_key(r)));
-        let chains: Vec<Rebased> = of
-            .map(|(_, old, path)| {
-                let layers = path.iter().flat_map(|r| match (new.get(r), runs.runs.get(*r)) {
-                    (Some(l), _) => vec![*l],
-                    (None, Some(run)) => run.layers.clone(),
-                    (None, None) => Vec::new(),
-                });
-                Rebased { source: *source, old: old.clone(), new: layers.collect() }
-            })
-            .collect();
-        for some in chains.chunks(CHAINS_EACH) {
-            zone.propose(Command::Rebase { checkpoint, chains: some.to_vec() })?;
-        }
-        let stats = TaskStats::default();
         zone.propose(Command::FinishTask {
             checkpoint,
             source: *source,
-            stats,
+            stats: TaskStats::default(),
             warnings: Vec::new(),
             ground: None,
             entries: 0,
         })?;
     }
-    Ok(out)
+    plan::discard(&zone.home);
+    Ok(rewriter.out)
 }
 
-/// Chains in one command.
-const CHAINS_EACH: usize = 256;
-
-/// The chains of the newest checkpoint alone, each to be one layer.
-fn newest_alone(state: &State) -> Runs {
-    Runs::of(state.complete().last().copied().into_iter())
-}
-
-/// The copies and the priority of a run's content.
-fn group_of(state: &State, run: &Run, layers: &[&Layer]) -> (u8, i32) {
-    let sectors = layers.iter().flat_map(|l| l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied()));
-    let had = sectors.filter_map(|s| state.sectors.get(&s)).map(|s| s.copies_wanted).max().unwrap_or(1);
-    match state.source_ever(run.source) {
-        Some(s) => (state.copies_wanted(s).max(if state.sources.contains_key(&s.id) { 1 } else { had }), s.priority),
-        None => (had, 0),
+impl Rewriter<'_> {
+    /// Writes the runs of the planned backups, as far as they are not written yet. Returns the chains to replace.
+    fn pass(&mut self, zone: &mut Zone, reading: Reading) -> Result<Vec<Rebased>, ZoneError> {
+        let runs = self.plan.runs(&reading.state);
+        let chosen = self.choose(&reading, &runs);
+        if self.overlaps.is_none() {
+            let mut alive = Alive::default();
+            for run in chosen.values() {
+                count_run(&reading, run, &mut alive, &mut BTreeMap::new())?;
+            }
+            self.overlaps =
+                Some(alive.overlaps(self.plan.leave.iter().map(|s| (zone.table().number(*s), *s)).collect()));
+        }
+        // The zone drops a layer that has no part when its lease ends.
+        self.plan.layers.retain(|(_, layer)| reading.state.layers.contains_key(layer));
+        let mut begun: HashMap<Run, LayerId> = self.plan.layers.iter().cloned().collect();
+        let mut new = HashMap::new();
+        let mut groups: BTreeMap<Reverse<Group>, Vec<Todo>> = BTreeMap::new();
+        for (at, run) in chosen {
+            let layer = begun.remove(run).unwrap_or_else(LayerId::random);
+            if !reading.state.layers.contains_key(&layer) {
+                self.plan.layers.push((run.clone(), layer));
+            }
+            new.insert(at, layer);
+            if self.written.contains(&layer) {
+                continue;
+            }
+            let source = reading.state.source_ever(run.source);
+            let group = Group {
+                copies: copies_of(&reading.state, run),
+                write_only: source.is_some_and(|s| s.write_only),
+                targets: source.map(|s| s.targets.clone()).unwrap_or_default(),
+            };
+            let priority = source.map_or(0, |s| s.priority);
+            groups.entry(Reverse(group)).or_default().push(Todo { run: run.clone(), layer, priority });
+        }
+        if self.is_prune {
+            self.plan.save(&zone.home);
+        }
+        for (Reverse(group), todo) in groups {
+            self.write_group(zone, &reading, group, &todo)?;
+            self.written.extend(todo.iter().map(|t| t.layer));
+        }
+        Ok(rebased(&runs, &new))
     }
-}
 
-#[allow(clippy::too_many_arguments)] // One private step, with all of its context.
-fn write_group(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    of: Group,
-    group: &[&Todo],
-    runs: &Runs,
-    outlook: &Outlook,
-    reading: &Reading,
-    moved: &ChunkIndex,
-    threads: usize,
-    progress: &Arc<Progress>,
-    out: &mut Rewritten,
-) -> Result<(), ZoneError> {
-    let level = reading.state.zone.as_ref().map_or(3, |z| z.zstd_level);
-    let settings = Settings { patches: reading.state.allows_patches(), ..Settings::of_stored(threads, level) };
-    let leaves: HashSet<u32> = outlook.leave.iter().map(|s| zone.table().number(*s)).collect();
-    let moving = Moving { sectors: &reading.opener, leaves: &leaves, overlaps: Some(&outlook.overlaps), foreign: None };
-    for t in group {
-        let Some(run) = runs.runs.get(t.run) else { continue };
-        zone.propose(Command::OpenLayer { layer: t.layer, checkpoint, source: run.source, full: run.full })?;
-    }
-    let priority = group.iter().map(|t| t.priority).min().unwrap_or(0);
-    let (keys, table) = (zone.keys().clone(), zone.table().clone());
-    let mut provider = Provider::new(zone, checkpoint, of, priority)?;
-    let mut packer = Packer::new(&settings, moved, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
-    let mut write = |t: &Todo| -> Result<(), Failed> {
-        let Some(run) = runs.runs.get(t.run) else { return Ok(()) };
-        let prefix = reading.state.source_ever(run.source).map(|s| names::inside(&s.path)).unwrap_or_default();
-        let root = std::path::PathBuf::new();
-        let (clones, still, databases) = (false, true, None);
-        // A sector that is lost must not keep the rest from being moved.
-        let above = above_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
-            tracing::warn!(error = %zoneward_zone::log::chain(&e), "the modes of the folders above a source are not carried over");
-            Vec::new()
-        });
-        let accounts = accounts_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
-            tracing::warn!(error = %zoneward_zone::log::chain(&e), "the names of the owners in a source are not carried over");
-            Default::default()
-        });
-        let task = Task {
-            source: run.source,
-            layer: t.layer,
-            prefix,
-            root,
-            above,
-            accounts,
-            clones,
-            still,
-            databases,
-            estimate: 0,
+    /// The runs to rewrite, by their position.
+    fn choose<'r>(&self, reading: &Reading, runs: &'r Runs) -> BTreeMap<usize, &'r Run> {
+        let closed = reading.closed(runs);
+        let mut away = if self.is_prune { reading.away(runs) } else { BTreeSet::new() };
+        away.extend(reading.held_layers());
+        let leave = &self.plan.leave;
+        let names_leaving = |layer: &Layer| {
+            let refs = layer.refs.as_ref().is_none_or(|refs| !refs.is_disjoint(leave));
+            refs || layer.parts.iter().any(|part| leave.contains(&part.sector))
         };
-        let lines = reading.lines(run).map_err(Failed::Zone)?;
-        let report = packer.run_moving(&task, lines, moving, 0, progress).map_err(Failed::Pack)?;
-        out.layers += 1;
-        out.unmoved_bytes += report.unmoved_bytes;
-        out.unmoved_why = out.unmoved_why.take().or(report.unmoved_why);
-        Ok(())
-    };
-    let mut done = group.iter().try_for_each(|t| write(t));
-    if done.is_ok() {
-        done = packer.finish().map_err(Failed::Pack);
+        let mut chosen = BTreeMap::new();
+        for (at, run) in runs.runs.iter().enumerate() {
+            let is_free = self.sources.contains(&run.source)
+                && !closed.contains(&run.source)
+                && !reading.unwritable.contains(&run.source)
+                && !run.layers.iter().any(|l| away.contains(l));
+            let moves = run.layers.iter().filter_map(|l| reading.state.layers.get(l)).any(names_leaving);
+            if is_free && (moves || (!self.is_prune && run.layers.len() > 1)) {
+                chosen.insert(at, run);
+            }
+        }
+        chosen
     }
-    out.sectors += provider.sectors;
-    out.stored_bytes += provider.stored_bytes;
-    match done {
-        Ok(()) => Ok(()),
-        Err(e) => {
+
+    fn write_group(
+        &mut self,
+        zone: &mut Zone,
+        reading: &Reading,
+        group: Group,
+        todo: &[Todo],
+    ) -> Result<(), ZoneError> {
+        let checkpoint = self.plan.checkpoint;
+        let level = reading.state.zone.as_ref().map_or(3, |z| z.zstd_level);
+        let settings = Settings {
+            patches: reading.state.allows_patches(),
+            // Moved content is shared only by sources that have the same readers and targets.
+            meagre: group.apart(zone),
+            ..Settings::of_stored(self.threads, level)
+        };
+        let leaves: HashSet<u32> = self.plan.leave.iter().map(|s| zone.table().number(*s)).collect();
+        let moving =
+            Moving { sectors: &reading.opener, leaves: &leaves, overlaps: self.overlaps.as_ref(), foreign: None };
+        for t in todo.iter().filter(|t| !reading.state.layers.contains_key(&t.layer)) {
+            zone.propose(Command::OpenLayer { layer: t.layer, checkpoint, source: t.run.source, full: t.run.full })?;
+        }
+        let give_way = |zone: &mut Zone| {
+            // Each turn seals a sector, so the prune ends however often backups come.
+            let has_got_on = plan::sealed(zone.state(), checkpoint).count() > self.sealed_before;
+            if has_got_on && Flag::BackupWaits.is_set(zone.home.dir()) {
+                return Err(PackError::Interrupted);
+            }
+            await_packer(zone, &self.progress.stop)
+        };
+        let priority = todo.iter().map(|t| t.priority).min().unwrap_or(0);
+        let keys = zone.keys().clone();
+        let table = zone.table().clone();
+        let time = SectorTime::of(zone, &group.targets)?;
+        let mut provider = Provider::new(zone, checkpoint, group, priority)?;
+        if self.is_prune {
+            provider.index = Some(&self.moved);
+            provider.time = Some(time);
+            provider.before_sector = Some(&give_way);
+        }
+        let mut packer =
+            Packer::new(&settings, &self.moved, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
+        let write = |t: &Todo| -> Result<(), ZoneError> {
+            let mut lines = lines_left(reading, t)?.peekable();
+            if lines.peek().is_none() {
+                return Ok(());
+            }
+            let report = packer.run_moving(&task_of(reading, t), lines, moving, 0, self.progress)?;
+            self.out.layers += 1;
+            self.out.unmoved_bytes += report.unmoved_bytes;
+            self.out.unmoved_why = self.out.unmoved_why.take().or(report.unmoved_why);
+            Ok(())
+        };
+        let done = todo.iter().try_for_each(write).and_then(|()| Ok(packer.finish()?));
+        self.out.sectors += provider.sectors;
+        self.out.stored_bytes += provider.stored_bytes;
+        if done.is_err() {
             provider.abandon();
-            Err(match e {
-                Failed::Pack(PackError::Interrupted) => ZoneError::Interrupted,
-                Failed::Pack(e) => e.into(),
-                Failed::Zone(e) => e,
-            })
+        }
+        done
+    }
+}
+
+/// The lines of a run that its new layer does not have yet.
+fn lines_left(
+    reading: &Reading,
+    t: &Todo,
+) -> Result<impl Iterator<Item = Result<Line, CatalogError>> + Send + 'static, ZoneError> {
+    let mut last = None;
+    if let Some(layer) = reading.state.layers.get(&t.layer)
+        && let Some(at) = layer.parts.iter().rposition(|part| part.entries > 0)
+    {
+        let catalogs = Catalogs { home: &reading.home, state: &reading.state, opener: &reading.opener };
+        for line in catalogs.parts(layer, vec![at], None) {
+            last = Some(line?);
         }
     }
+    Ok(reading.lines(&t.run)?.skip_while(move |line| match (line, &last) {
+        (Ok(line), Some(last)) => path_cmp(line.path(), last.path()).is_le(),
+        _ => false,
+    }))
 }
 
-enum Failed {
-    Zone(ZoneError),
-    Pack(PackError),
+fn task_of(reading: &Reading, t: &Todo) -> Task {
+    let run = &t.run;
+    // A sector that is lost must not keep the rest from being moved.
+    let above = above_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
+        tracing::warn!(error = %zoneward_zone::log::chain(&e), "the modes of the folders above a source are not carried over");
+        Vec::new()
+    });
+    let accounts = accounts_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
+        tracing::warn!(error = %zoneward_zone::log::chain(&e), "the names of the owners in a source are not carried over");
+        Default::default()
+    });
+    Task {
+        source: run.source,
+        layer: t.layer,
+        prefix: reading.prefix(run.source),
+        root: std::path::PathBuf::new(),
+        above,
+        accounts,
+        clones: false,
+        still: true,
+        databases: None,
+        estimate: 0,
+    }
+}
+
+/// The chains that change if the runs at these positions are replaced by these layers.
+fn rebased(runs: &Runs, replaced: &HashMap<usize, LayerId>) -> Vec<Rebased> {
+    let mut chains = Vec::new();
+    for (source, old, path) in &runs.chains {
+        let mut new = Vec::new();
+        for at in path {
+            match replaced.get(at) {
+                Some(layer) => new.push(*layer),
+                None => new.extend(runs.runs.get(*at).iter().flat_map(|run| &run.layers)),
+            }
+        }
+        if new != *old {
+            chains.push(Rebased { source: *source, old: old.clone(), new });
+        }
+    }
+    chains
+}
+
+/// The copies that a run's content gets.
+fn copies_of(state: &State, run: &Run) -> u8 {
+    let layers = run.layers.iter().filter_map(|l| state.layers.get(l));
+    let sectors = layers.flat_map(|l| l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied()));
+    let had = sectors.filter_map(|s| state.sectors.get(&s)).map(|s| s.copies_wanted).max().unwrap_or(1);
+    match state.source_ever(run.source) {
+        Some(s) => state.copies_wanted(s).max(if state.sources.contains_key(&s.id) { 1 } else { had }),
+        None => had,
+    }
 }

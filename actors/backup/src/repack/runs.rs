@@ -9,7 +9,7 @@ use zoneward_consensus::model::Checkpoint;
 use zoneward_sectors::ids::{LayerId, SourceId};
 
 /// Layers that can be written as one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(super) struct Run {
     pub source: SourceId,
     pub layers: Vec<LayerId>,

@@ -51,17 +51,9 @@ pub(super) fn by_group<'a>(
     small
 }
 
-/// True if the zone begins a prune for its small sectors without being asked.
-pub fn merges_by_itself(state: &State) -> bool {
-    state.policy.auto_prune || state.sources.values().any(|source| source.continuous)
-}
-
-/// True if a zone that merges by itself has enough small sectors for a prune. Those that the last prune has left do not
+/// True if the zone has enough small sectors for a prune. Those that the last prune has left do not
 /// count, because the next one would leave them too.
 pub(super) fn have_piled_up(state: &State, now_ms: u64) -> bool {
-    if !merges_by_itself(state) {
-        return false;
-    }
     let last = state.checkpoints.values().filter(|c| c.is_prune()).max_by_key(|c| c.seq);
     let times = last.map_or(0, |c| c.started_ms)..now_ms.saturating_sub(AGE_MIN_MS);
     let mut counts: BTreeMap<Group, usize> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! A checkpoint that a command makes without a daemon: it opens one, has the executor pack it, and closes it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState};
@@ -25,7 +26,8 @@ use crate::packing::plan_source::{PackOptions, Surveyed, plan_source};
 use crate::packing::reachable_base::ReachableBase;
 use crate::packing::source_report::unpacked;
 use crate::packing::{Event, Packed, SourceReport};
-use crate::repack::rewrite::Rewritten;
+use crate::repack::plan::unfinished;
+use crate::repack::rewrite::{self, Rewritten};
 use crate::retention;
 
 /// The sources and options of a backup.
@@ -172,16 +174,17 @@ fn survey_all(
 }
 
 /// Finds an interrupted checkpoint that matches the request. Any other one in the way of this device is given up. A
-/// minor one is not in the way of other, important sources.
+/// minor one is not in the way of other, important sources, and an unfinished prune is in nobody's.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
     put_off_others(zone)?;
     let is_passed = |state: &State, c: &Checkpoint| {
-        state.overtakes(&request.sources, c) && !c.reads().any(|id| request.sources.contains(&id))
+        unfinished(state).is_some_and(|prune| prune.id == c.id)
+            || (state.overtakes(&request.sources, c) && !c.reads().any(|id| request.sources.contains(&id)))
     };
     let state = zone.state();
     if !state.is_parallel()
         && !zone.is_aside()
-        && state.nodes.len() == 1
+        && (state.nodes.len() == 1 || state.feature_level() >= (Command::SeparateBackups {}).level())
         && state.running().is_some_and(|c| is_passed(state, c))
     {
         zone.propose(Command::SeparateBackups {})?;
@@ -231,7 +234,8 @@ pub struct Synthetic {
     pub settled: Settled,
 }
 
-/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it.
+/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it. `None`: a prune has given way to a
+/// backup, and can be resumed.
 pub fn synthesize(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -239,7 +243,7 @@ pub fn synthesize(
     owner: Option<OwnerWord>,
     threads: usize,
     progress: &Arc<Progress>,
-) -> Result<Synthetic, ZoneError> {
+) -> Result<Option<Synthetic>, ZoneError> {
     Heads::read(zone).refuse_older_home(zone, false)?;
     give_up_cut(zone)?;
     foreground::credit_time(zone)?;
@@ -247,17 +251,54 @@ pub fn synthesize(
     fsx::point("open-rewrite:before");
     zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
     fsx::point("open-rewrite:after");
+    finish_synthetic(zone, checkpoint, threads, progress)
+}
+
+/// Continues a prune that was cut. The result is like that of [`synthesize`].
+pub fn resume_prune(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Option<Synthetic>, ZoneError> {
+    Heads::read(zone).refuse_older_home(zone, false)?;
+    zone.propose(Command::ResumeCheckpoint { checkpoint })?;
+    foreground::tidy(zone)?;
+    foreground::credit_time(zone)?;
+    adoption::without_daemon(zone)?;
+    finish_synthetic(zone, checkpoint, threads, progress)
+}
+
+fn finish_synthetic(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Option<Synthetic>, ZoneError> {
     let tasks = zone.state().checkpoints.get(&checkpoint).into_iter().flat_map(|c| &c.tasks);
-    let work: Vec<Work> = tasks.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
-    let done = foreground::run(zone, &work, Surveyed::new(), threads, progress, &mut |_| {});
-    // If even this cannot be recorded, the next run gives the checkpoint up.
-    let done = done.inspect_err(|_| dropped("give up a backup", give_up_cut(zone)))?;
+    let open = tasks.filter(|t| t.state == TaskState::Running);
+    let work: Vec<Work> = open.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
+    if work.is_empty() {
+        // It was cut just before it was stored.
+        rewrite::demand_sectors(zone, checkpoint).map_err(|e| rewrite::after_failure(zone, checkpoint, e))?;
+    }
+    let done = match foreground::run(zone, &work, Surveyed::new(), threads, progress, &mut |_| {}) {
+        Ok(done) => done,
+        Err(e) if unfinished(zone.state()).is_none() => {
+            // If even this cannot be recorded, the next run gives the checkpoint up.
+            dropped("give up a backup", give_up_cut(zone));
+            return Err(e);
+        }
+        Err(ZoneError::Interrupted) if !progress.stop.load(Ordering::Relaxed) => return Ok(None),
+        Err(e) => return Err(e),
+    };
     fsx::point("store-rewrite:before");
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-rewrite:after");
     let settled = foreground::settle(zone, threads, progress)?;
     crate::copies::keyless::forget_pieces(&zone.home, zone.state());
-    Ok(Synthetic { checkpoint, seq: seq_of(zone, checkpoint), rewritten: done.unwrap_or_default().rewritten, settled })
+    let rewritten = done.unwrap_or_default().rewritten;
+    Ok(Some(Synthetic { checkpoint, seq: seq_of(zone, checkpoint), rewritten, settled }))
 }
 
 fn give_up_cut(zone: &mut Zone) -> Result<(), ZoneError> {

@@ -27,6 +27,7 @@ use crate::heads::{settings, system};
 use crate::packing::Event;
 use crate::packing::plan_source::Surveyed;
 use crate::repack::readers;
+use crate::repack::turns::Flag;
 
 /// The work that was done, and the work that failed.
 #[derive(Debug, Default)]
@@ -248,6 +249,9 @@ pub(super) fn settle_with(
             if w.target().is_some_and(|t| away.contains(&t)) || !room.may_take(zone.state(), &w) {
                 continue;
             }
+            if is_put_off(zone, &w) {
+                continue;
+            }
             let freed = batch.iter().find_map(|w| room.frees(zone.state(), w));
             match take_up(zone, &batch, threads, progress, &mut settled) {
                 Ok(true) => {
@@ -296,6 +300,14 @@ pub(super) fn settle_with(
     }
     settled.failed.extend(lost_sectors(zone.state()));
     Ok(settled)
+}
+
+/// True for a copy that would let a prune hold up a backup: the prune is unfinished, or a backup waits for the home.
+fn is_put_off(zone: &Zone, work: &Work) -> bool {
+    let Work::Copy { sector, .. } = work else { return false };
+    let Some(sector) = zone.state().sectors.get(sector) else { return false };
+    let Some(c) = zone.state().checkpoints.get(&sector.checkpoint) else { return false };
+    c.is_prune() && !sector.system && (c.is_running() || Flag::BackupWaits.is_set(zone.home.dir()))
 }
 
 /// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.

@@ -5,9 +5,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zoneward_backup::repack::MAX_WASTE;
 use zoneward_backup::repack::dead_data::{DeadData, is_stale};
-use zoneward_backup::repack::small::merges_by_itself;
+use zoneward_backup::repack::own_max_waste;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::plan::Work;
@@ -159,13 +158,20 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
     for c in waiting(&state, node.no_room()).into_iter().filter(|_| !state.is_parallel()) {
         began(node, Command::AbandonCheckpoint { checkpoint: c.id })?;
     }
-    began(node, Command::OpenRewrite { checkpoint: CheckpointId::random(), max_waste: Some(MAX_WASTE), owner: None })
+    began(
+        node,
+        Command::OpenRewrite {
+            checkpoint: CheckpointId::random(),
+            max_waste: Some(own_max_waste(&state)),
+            owner: None,
+        },
+    )
 }
 
 /// True for another node's prune, if that one is there, and is better placed or this one is on battery or a metered line.
 pub(crate) fn leaves_to_others(state: &State, node: &Node, work: &Work) -> bool {
     let Work::Pack { checkpoint, .. } = work else { return false };
-    let prune = state.checkpoints.get(checkpoint).filter(|c| merges_by_itself(state) && c.is_prune());
+    let prune = state.checkpoints.get(checkpoint).filter(|c| c.is_prune());
     let is_spared = || node.last_heard().get(&node.id()).is_some_and(|a| !is_fit(&state.policy.conditions, a));
     let can = |id| node.is_heard(id) && state.usable_targets().any(|t| t.reached_by.contains(&id));
     prune.is_some_and(|c| {

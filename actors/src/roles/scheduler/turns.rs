@@ -78,7 +78,7 @@ pub fn separation(
 fn own_separation(node: &Node, state: &State) -> Option<Command> {
     let command = Command::SeparateBackups {};
     let all_speak = || state.feature_level() >= command.level() || node.cluster.all_speak(command.level());
-    let may_wait = state.nodes.len() > 1 || state.running().is_some_and(|c| state.is_minor(c));
+    let may_wait = state.nodes.len() > 1 || state.running().is_some_and(|c| state.is_minor(c) || c.is_prune());
     if state.is_parallel() || !may_wait || !all_speak() {
         return None;
     }

@@ -129,7 +129,7 @@ fn stands<'a>(state: &'a State, source: &Source, begun: &Begun, seen: Seen<'_>) 
     }
     // A device has one packer.
     let packed = |x: &Checkpoint| state.leases.values().any(|l| l.packs(x.id) && state.can_read(l.node, source));
-    let ahead = state.running_all().into_iter().find(|x| packed(x) && !packed(c) && !is_done(c));
+    let ahead = state.running_all().into_iter().find(|x| !x.is_prune() && packed(x) && !packed(c) && !is_done(c));
     let stands = match ahead {
         Some(x) if begun.values().any(|id| *id == x.id) => Stands::Reading(x),
         Some(x) => Stands::Behind(x),

@@ -341,7 +341,8 @@ fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String>
             all.push(waits_for(state, source, t, &up));
         }
     }
-    if let Some(packer) = status.actors.get("packer").filter(|h| h.state == "waiting" && !all.is_empty()) {
+    let actor = if c.is_prune() { "pruner" } else { "packer" };
+    if let Some(packer) = status.actors.get(actor).filter(|h| h.state == "waiting" && !all.is_empty()) {
         all.extend(packer.last_error.iter().map(|why| format!("this device tries again soon: {why}")));
     }
     if c.state == CheckpointState::Running && all.is_empty() {

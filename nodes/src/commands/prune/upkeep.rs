@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use zoneward_backup::repack::dead_data::DeadData;
-use zoneward_backup::repack::{MAX_WASTE, readers};
+use zoneward_backup::repack::plan::unfinished;
+use zoneward_backup::repack::turns::Flag;
+use zoneward_backup::repack::{own_max_waste, readers};
 use zoneward_backup::retention::unkept;
-use zoneward_backup::work::checkpoint::synthesize;
+use zoneward_backup::work::checkpoint::{resume_prune, synthesize};
 use zoneward_ops::backups::waiting_for_room;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, plural};
@@ -14,7 +16,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 use zoneward_zone::Zone;
 
-use super::{context, threads, with_progress};
+use super::{context, threads, turns, with_progress};
 use crate::cli::Global;
 use crate::output::Out;
 
@@ -39,15 +41,34 @@ pub fn after_backup(g: &Global, out: Out, zone: &mut Zone, failure: Option<&Fail
 }
 
 fn prune(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
-    let Some(mut dead) = DeadData::of_home(zone, true)? else { return Ok(()) };
-    if dead.calls_for_prune(zone.state()) && !readers::any(&zone.home) {
-        let (before, frees) = (stored(zone), dead.due(zone.state()).is_some());
-        let mut run = |p: &Arc<Progress>| synthesize(zone, CheckpointId::random(), Some(MAX_WASTE), None, threads(), p);
+    // A typed prune has paused for this backup, and goes on by itself.
+    if Flag::Pruning.is_set(zone.home.dir()) {
+        return Ok(());
+    }
+    let max_waste = Some(own_max_waste(zone.state()));
+    let cut = unfinished(zone.state());
+    if !zone.state().policy.auto_prune && cut.and_then(|c| c.rewrite.as_ref()).is_some_and(|r| r.max_waste != max_waste)
+    {
+        out.say("a prune was cut, and no room is freed until it ends: zoneward prune --apply");
+        return Ok(());
+    }
+    let cut = cut.map(|c| c.id);
+    let mut dead = DeadData::of_home(zone, true)?.unwrap_or_default();
+    if (cut.is_some() || dead.calls_for_prune(zone.state())) && !readers::any(&zone.home) {
+        let _pruning = turns::announce(g, zone);
+        let before = stored(zone);
+        let frees = zone.state().policy.auto_prune && dead.due(zone.state()).is_some();
+        let mut run = |p: &Arc<Progress>| match cut {
+            Some(checkpoint) => resume_prune(zone, checkpoint, threads(), p),
+            None => synthesize(zone, CheckpointId::random(), max_waste, None, threads(), p),
+        };
         // In JSON, the result of the backup stays the last line.
         let made = match g.json {
             true => run(&Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() }))?,
             false => with_progress(g, run)?,
         };
+        // The backup that it gave way to resumes it.
+        let Some(made) = made else { return Ok(()) };
         made.settled.failed.iter().for_each(|f| out.warn(f));
         if let Some(why) = &made.rewritten.unmoved_why {
             out.warn(format!(

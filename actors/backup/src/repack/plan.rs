@@ -1,0 +1,84 @@
+//! A prune can take days, so it must survive a restart. Its sealed sectors and catalog parts are in the zone's state. The
+//! rest is in the home: which sectors it empties, which layer replaces which run, and where moved content lies.
+//!
+//! These files are a cache. Without them, as on another device, a prune plans anew and writes its catalogs again. It then
+//! finds moved content in the catalogs that were sealed before.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::{Checkpoint, RawSector, State};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId};
+use zoneward_sectors::index::ChunkIndex;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, HomeFile, files, io_at};
+use zoneward_zone::log::dropped;
+
+use super::runs::{Run, Runs};
+use crate::packing::chunk_index;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Plan {
+    pub checkpoint: CheckpointId,
+    /// The sectors to empty.
+    pub leave: BTreeSet<SectorId>,
+    /// Room was short for the others.
+    pub is_part: bool,
+    /// The backups to rewrite. One that is forgotten meanwhile stays, or the runs would change and begin anew.
+    pub backups: BTreeSet<CheckpointId>,
+    /// The new layer of each run that was begun.
+    pub layers: Vec<(Run, LayerId)>,
+}
+
+fn file(home: &Home) -> HomeFile<Plan> {
+    HomeFile::at(&files::PRUNE, files::PRUNE.path(home.dir()).join("plan.json"))
+}
+
+impl Plan {
+    pub fn load(home: &Home, checkpoint: CheckpointId) -> Option<Self> {
+        file(home).load_if_readable().filter(|plan| plan.checkpoint == checkpoint)
+    }
+
+    /// A failure is only logged: the prune may be the way out of a full disk.
+    pub fn save(&self, home: &Home) {
+        dropped("note the plan of a prune", fsx::create_dir_all(&files::PRUNE.path(home.dir()), 0o700));
+        dropped("note the plan of a prune", file(home).store(self));
+    }
+
+    pub fn runs(&self, state: &State) -> Runs {
+        Runs::of(state.history().filter(|c| self.backups.contains(&c.id)))
+    }
+
+    /// Opens the index of moved content, and adds that of layers which this plan does not know.
+    pub fn moved(&self, zone: &Zone) -> Result<ChunkIndex, ZoneError> {
+        let own: BTreeSet<SectorId> = sealed(zone.state(), self.checkpoint).map(|s| s.id).collect();
+        let is_own = |sector| own.contains(&sector);
+        let dir = files::PRUNE.path(zone.home.dir()).join("index");
+        let index = ChunkIndex::open(&dir, zone.table(), &is_own).map_err(io_at("open", &dir))?.best_effort();
+        let known: BTreeSet<LayerId> = self.layers.iter().map(|(_, layer)| *layer).collect();
+        for layer in zone.state().layers.of(self.checkpoint).filter(|layer| !known.contains(&layer.id)) {
+            chunk_index::learn(zone, &index, &[layer.id], &is_own)?;
+        }
+        Ok(index)
+    }
+}
+
+/// Deletes the home's files of a prune.
+pub(crate) fn discard(home: &Home) {
+    match std::fs::remove_dir_all(files::PRUNE.path(home.dir())) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+        done => dropped("delete the plan of a prune", done),
+    }
+}
+
+pub(super) fn sealed(state: &State, checkpoint: CheckpointId) -> impl Iterator<Item = &RawSector> {
+    state.sectors.of(checkpoint).filter(|s| s.is_sealed())
+}
+
+/// The running prune, if it has sealed a sector. Giving it up would lose work.
+pub fn unfinished(state: &State) -> Option<&Checkpoint> {
+    state.pruning().filter(|c| sealed(state, c.id).next().is_some())
+}

@@ -1,0 +1,28 @@
+//! The pruner does the work of a prune. That can take days, so it is not the packer's: backups run beside it, and it
+//! pauses for them.
+
+use std::sync::Arc;
+
+use zoneward_consensus::choose::Kind;
+use zoneward_consensus::model::State;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::TargetId;
+
+use super::health_checker::pruning;
+use super::{Chosen, Role, packer};
+use crate::claim;
+use crate::node::Node;
+
+pub(super) const ROLE: Role = Role { name: "pruner", width: 1, choose, run: packer::run };
+
+pub(super) fn is_its(state: &State, work: &Work) -> bool {
+    let Work::Pack { checkpoint, .. } = work else { return false };
+    state.checkpoints.get(checkpoint).is_some_and(|c| c.is_prune())
+}
+
+fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
+    state.pruning()?;
+    claim::choose(Kind::Pack, state, node, busy, |work| {
+        is_its(state, work) && !pruning::leaves_to_others(state, node, work) && packer::may_pack(state, node, work)
+    })
+}

@@ -1,0 +1,57 @@
+//! Without a daemon, one command at a time holds the home. A prune hands it to backups, and takes it back.
+
+use std::fs::File;
+
+use zoneward_backup::repack::turns::Flag;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use crate::cli::Global;
+use crate::commands::{Purpose, home, open, open_home, with_owner};
+use crate::daemon::patience::blink;
+
+/// Lets backups wait for this command until the file is closed. A home that is too full for that must not stop a prune.
+pub(super) fn announce(g: &Global, zone: &Zone) -> Option<File> {
+    if zone.has_workers() {
+        return None;
+    }
+    Flag::Pruning.set(zone.home.dir()).inspect_err(|e| g.out().warn(zoneward_zone::log::chain(e))).ok()
+}
+
+/// Opens the zone for a backup. A prune that holds the home is asked to give way.
+pub fn open_for_backup(g: &Global) -> Result<Zone, Failure> {
+    let dir = home(g)?;
+    match open(g) {
+        Err(f) if f.is(table::HOME_BUSY) && Flag::Pruning.is_set(&dir) => {}
+        opened => return opened,
+    }
+    let _waits = Flag::BackupWaits.set(&dir)?;
+    g.out().say("a prune works in this home; this backup begins after its present sector");
+    with_owner(g, open_when_free(g)?)
+}
+
+/// Closes the zone, and opens it again when the waiting backups have ended.
+pub(super) fn let_backups_pass(g: &Global, zone: Zone) -> Result<Zone, Failure> {
+    let dir = zone.home.dir().to_owned();
+    let owner = zone.owner_keys();
+    drop(zone);
+    g.out().say("the prune pauses for a backup");
+    while Flag::BackupWaits.is_set(&dir) {
+        blink().map_err(ZoneError::from)?;
+    }
+    let mut zone = open_when_free(g)?;
+    if let Some(keys) = owner {
+        zone.use_owner_keys(keys);
+    }
+    Ok(zone)
+}
+
+fn open_when_free(g: &Global) -> Result<Zone, Failure> {
+    loop {
+        match open_home(g, Purpose::Change) {
+            Err(f) if f.is(table::HOME_BUSY) => blink().map_err(ZoneError::from)?,
+            opened => return opened,
+        }
+    }
+}
