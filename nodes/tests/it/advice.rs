@@ -279,7 +279,8 @@ const LEFT_OUT: [(&str, &str); 15] = [
     ),
     (
         "it needs a kill, a race or another user",
-        "backup-cut backup-failed files-unsteady files-unread maintenance rollback-unreported snapshot-needs-root",
+        "backup-cut backup-failed files-unsteady files-unread maintenance prune-cut rollback-unreported \
+         snapshot-needs-root",
     ),
 ];
 

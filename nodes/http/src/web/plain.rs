@@ -102,7 +102,9 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         Kind::TokenExpires { label, .. } => {
             say!(v, "the access of the program {label} runs out", "程序 {label} 的访问权限到期")
         }
-        Kind::PruneDue { .. } => say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放"),
+        Kind::PruneDue { .. } | Kind::PruneCut {} => {
+            say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放")
+        }
         Kind::UpgradeReady { .. } => {
             say!(v, "the features of the new release can be switched on", "可以启用新版本的功能")
         }

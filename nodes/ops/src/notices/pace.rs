@@ -37,6 +37,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | Kind::ActorWaits { .. }
         | Kind::ChoreFails { .. }
         | Kind::BackupCut {}
+        | Kind::PruneCut {}
         | Kind::MomentsNeedDaemon {}
         | Kind::SecretStale { .. }
         | Kind::RemovalUnconfirmed { .. }

@@ -53,6 +53,7 @@ impl Trouble {
                     format!("zoneward token revoke {}", typed(id)),
                 ];
             }
+            Kind::PruneCut {} => prune_command(false).into(),
             Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             Kind::TargetFails { has_credentials: true, .. } => {
                 return vec![

@@ -80,6 +80,7 @@ kinds! {
     StateLarge { bytes: u64, limit: u64 } = "state-large", Warning, Zone;
     HandoversMany {} = "handovers-many", Warning, Devices;
     TokenExpires { id: String, label: String, scopes: Vec<String>, life_days: u64, until_ms: u64 } = "token-expires", Warning, Zone;
+    PruneCut {} = "prune-cut", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
@@ -206,6 +207,7 @@ impl Kind {
         matches!(
             self,
             Self::BackupCut {}
+                | Self::PruneCut {}
                 | Self::RecoveryUnfinished {}
                 | Self::Rollback { .. }
                 | Self::RollbackUnreadable { .. }

@@ -165,7 +165,13 @@ impl Sight<'_> {
         let here = |kind| self.on_device(self.here.me, kind);
         all.extend(self.here.recovery.map(|ms| here(Kind::RecoveryUnfinished {}).since(ms)));
         let Some(daemon) = &self.here.daemon else {
-            let cut = self.state.running_on(self.here.me).map(|c| c.started_ms).min().filter(|_| !self.here.is_guest);
+            if self.here.is_guest {
+                return;
+            }
+            let prune = zoneward_backup::repack::plan::unfinished(self.state);
+            all.extend(prune.map(|c| here(Kind::PruneCut {}).since(c.started_ms)));
+            let backups = self.state.running_on(self.here.me).filter(|c| prune.is_none() || !c.is_prune());
+            let cut = backups.map(|c| c.started_ms).min();
             return all.extend(cut.map(|ms| here(Kind::BackupCut {}).since(ms)));
         };
         all.extend(daemon.repaired.clone().map(|what| here(Kind::StateRepaired { what })));

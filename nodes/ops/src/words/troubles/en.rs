@@ -18,6 +18,7 @@ pub fn text(t: &Trouble) -> String {
     let (name, since_ms) = (t.subject.name(), t.since_ms.unwrap_or(0));
     match &t.kind {
         Kind::Level(c) => format!("{}; {}", cause(c), next(&c.next())),
+        Kind::PruneCut {} => "a prune was cut, and no room is freed until it ends: zoneward prune --apply".into(),
         Kind::BackupCut {} => "a backup was cut: zoneward backup resumes it".into(),
         Kind::RecoveryUnfinished {} => format!(
             "{UNFINISHED}: put the files in their places with zoneward recover --in-place. If they are there already: \

@@ -17,6 +17,7 @@ pub fn text(t: &Trouble) -> String {
     let (name, since) = (t.subject.name(), local_time(t.since_ms.unwrap_or(0)));
     match &t.kind {
         Kind::Level(c) => format!("{}；{}", cause(c), next(&c.next())),
+        Kind::PruneCut {} => "有一次清理被中断，它结束之前不会释放任何空间".into(),
         Kind::BackupCut {} => "有一次备份被中断，再次备份即可继续".into(),
         Kind::RecoveryUnfinished {} => format!(
             "{UNFINISHED}：请用 zoneward recover --in-place 把文件放回原处。如果文件已在原处：zoneward recover --finish"
