@@ -12,7 +12,7 @@ pub mod patches;
 pub mod plan_source;
 pub(crate) mod reachable_base;
 pub mod sector_provider;
-mod sector_time;
+pub(crate) mod sector_time;
 pub(crate) mod source_report;
 mod sudden;
 pub(crate) mod unread;
