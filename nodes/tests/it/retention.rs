@@ -1,5 +1,6 @@
 //! The zone's own rules: what was typed stays in force, and storage does not grow without end.
 
+mod long_prune;
 mod unsigned;
 
 use std::fs;
@@ -212,7 +213,6 @@ fn small_sectors_of_a_day_ago_call_for_one_prune_with_and_without_a_daemon() {
     }
     let b = Bench::new();
     hours_ago(&b, 99, &["init", "--target", "target"]);
-    hours_ago(&b, 99, &["retention", "set", "--prune", "auto"]);
     hours_ago(&b, 99, &["schedule", "set", "daily", "--pause"]);
     let merges = |hours: u64, len: usize| {
         b.write(&format!("src/{hours}"), noise(hours, len));
