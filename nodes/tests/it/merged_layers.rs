@@ -5,10 +5,10 @@ use std::os::unix::fs::symlink;
 
 use zoneward_consensus::store::Store;
 
-use crate::support::{Bench, noise, settled, tree};
+use crate::support::{Bench, largest_sector, noise, settled, tree};
 
 fn chain_len(b: &Bench) -> usize {
-    Store::read_only(&b.path("zone/state.redb")).unwrap().newest().unwrap().tasks[0].layers.len()
+    Store::read_only(&b.path("zone/zone.redb")).unwrap().newest().unwrap().tasks[0].layers.len()
 }
 
 fn change(b: &Bench, night: u64) {
@@ -48,7 +48,7 @@ fn a_merge_survives_kills_and_a_prune_frees_files_of_the_first_layer() {
 
     b.expect(0, &["forget", "1", "--apply", "--now"]);
     b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
-    let stored: u64 = b.data_sectors().iter().map(|file| file.metadata().unwrap().len()).max().unwrap();
+    let stored = largest_sector(&b.path("target")).metadata().unwrap().len();
     assert!(stored < 600_000, "the film is still there: {stored}");
     b.expect(0, &["restore", "16", "--to", "before"]);
     assert!(tree(&b.restored("before")) == before_merge);

@@ -56,7 +56,7 @@ pub(super) fn is_due(state: &State, chain: &[LayerId]) -> bool {
 /// How many layers of a long chain stay. One that outweighs all behind it does, so a line is copied only a few times.
 fn layers_to_keep(lengths: &[u64]) -> usize {
     let most = lengths.len() - 2;
-    (1..most).find(|at| lengths[*at] <= lengths[at + 1..].iter().sum()).unwrap_or(most)
+    (1..most).find(|at| lengths[*at] <= lengths[at + 1..].iter().sum::<u64>()).unwrap_or(most)
 }
 
 impl LayerMerge {
@@ -75,7 +75,7 @@ impl LayerMerge {
         let (pinned, is_listed) = state.needed_by(kept);
         let unused = pinned.iter().filter(|id| !in_use.contains(&zone.table().number(**id)));
         let unused_len: u64 = unused.filter_map(|id| state.sectors.get(id)).map(|sector| sector.raw_len).sum();
-        if !is_listed || unused_len / RELEASE_RATIO > lengths.iter().sum() {
+        if !is_listed || unused_len / RELEASE_RATIO > lengths.iter().sum::<u64>() {
             return None;
         }
         Some(Self { layer: LayerId::random(), replaces: replaces.to_vec() })
