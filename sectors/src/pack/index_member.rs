@@ -31,7 +31,7 @@ pub struct IndexJson {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IndexStarts {
     pub layer: LayerId,
-    /// In base64. A part without entries has the empty path.
+    /// In base64. An empty one says nothing.
     paths: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ impl IndexStarts {
     }
 
     pub fn of_part(&self, part: u32) -> Option<Vec<u8>> {
-        STANDARD.decode(self.paths.get(part as usize)?).ok()
+        STANDARD.decode(self.paths.get(part as usize)?).ok().filter(|path| !path.is_empty())
     }
 
     pub fn json_len_max(&self) -> u64 {

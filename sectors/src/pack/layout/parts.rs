@@ -114,6 +114,8 @@ impl<S: Sectors> Layout<'_, S> {
             refs,
         };
         let reader = PartReader::new(&lines[..], &self.table, open.writer.sector(), c.source, c.layer, c.next_part)?;
+        // Resumed work does not know the earlier ones.
+        c.starts.resize(c.next_part as usize, Vec::new());
         c.starts.push(reader.first_path()?.unwrap_or_default());
         c.next_part += 1;
         if !c.above.is_empty() {
