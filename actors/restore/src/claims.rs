@@ -1,35 +1,27 @@
 //! Finds the folders of this machine that a checkpoint holds. A link must not replace any of them.
 //!
-//! Nothing is read until a link leads into a source. Then that source's catalog is read once, and 8 bytes are kept for
-//! each path.
+//! Nothing is read until a link leads into a source. Then the path that it leads to is looked up there.
 
-use std::collections::hash_map::RandomState;
 use std::ffi::OsStr;
-use std::hash::BuildHasher;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use zoneward_consensus::model::{Layer, State};
+use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::extract;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::Catalogs;
 use zoneward_zone::copy_reader::Opener;
-use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, real};
+use zoneward_zone::home::real;
 use zoneward_zone::log::dropped;
 use zoneward_zone::mounts::{Mount, inside, mount_of, mounts};
 use zoneward_zone::paths::absolute;
 
 use super::{Held, restored_links};
 use crate::history::History;
-use crate::tree::{Branch, Extracted, branches, from_base, rebased};
-
-/// Paths that are remembered of sources that lie in each other: 128 MiB. No link is followed into larger ones.
-const PATHS_MAX: usize = 16 << 20;
+use crate::tree::{self, Extracted, OpenBranch, branches, from_base, rebased};
 
 /// Sources of a checkpoint, laid out below a directory.
 pub(super) struct Layout {
@@ -44,13 +36,8 @@ pub(super) struct Layout {
 }
 
 pub(super) struct Claims {
-    home: Arc<Home>,
-    opener: Opener,
-    /// The layers of these sources, and nothing else.
-    state: State,
     trees: Vec<Tree>,
     unknown: Vec<PathBuf>,
-    numbers: RandomState,
     mounts: OnceLock<Vec<Mount>>,
     checkpoint: CheckpointId,
     /// For a restore in place.
@@ -60,10 +47,11 @@ pub(super) struct Claims {
 /// Sources that lie in each other.
 struct Tree {
     top: PathBuf,
-    branch: Branch,
+    /// The place of `top` in the checkpoint's tree.
+    place: Vec<u8>,
+    /// `None` if the state lacks one of its layers.
+    branch: Option<OpenBranch>,
     sources: Vec<Location>,
-    /// Numbers for all of its paths, in order; `None` if they cannot be had.
-    paths: OnceLock<Option<Vec<u64>>>,
 }
 
 /// Where a source lies.
@@ -74,16 +62,6 @@ struct Location {
     read_ms: u64,
     /// The same with all links followed.
     real: OnceLock<PathBuf>,
-}
-
-/// The kind of entry that a number stands for.
-#[derive(Clone, Copy, Hash)]
-enum What<'a> {
-    Folder,
-    /// Anything else.
-    Other,
-    /// A link, and where it leads.
-    Link(&'a [u8]),
 }
 
 fn join(dir: &Path, path: &[u8]) -> PathBuf {
@@ -125,13 +103,11 @@ impl Claims {
         let tasks = state.checkpoints.get(&checkpoint).map(|c| &c.tasks[..]).unwrap_or_default();
         let as_of_ms = |source| tasks.iter().find(|t| t.source == source).map_or(0, |t| t.as_of_ms);
         let history = layouts.iter().all(|layout| layout.is_live).then(|| History::new(zone));
-        let (mut trees, mut unknown, mut known) = (Vec::new(), Vec::new(), State::default());
+        let seeker = zone.catalogs(opener).seeker();
+        let mut trees = Vec::new();
+        let mut unknown = Vec::new();
         for Layout { dir, base, is_live, placed, unknown: others } in layouts {
             unknown.extend(others.iter().filter_map(|at| from_base(at, &base)).map(|at| join(&dir, &at)));
-            for l in placed.iter().flat_map(|p| &p.held.layers).filter_map(|l| state.layers.get(l)) {
-                let Layer { id, source, checkpoint, full, ref parts, .. } = *l;
-                known.layers.insert(id, Layer { id, source, checkpoint, full, parts: parts.clone(), refs: None });
-            }
             for branch in rebased(branches(state, checkpoint, placed), &base) {
                 let lying = |(held, at): (&Held, Vec<u8>)| {
                     let read_ms = if is_live { as_of_ms(held.source) } else { 0 };
@@ -139,55 +115,15 @@ impl Claims {
                     Some(Location { at, name: held.name.clone(), read_ms, real: OnceLock::new() })
                 };
                 let sources = branch.sources().zip(branch.tops()).filter_map(lying).collect();
-                trees.push(Tree { top: join(&dir, &branch.top), branch, sources, paths: OnceLock::new() });
+                trees.push(Tree {
+                    top: join(&dir, &branch.top),
+                    place: branch.in_tree(b""),
+                    branch: branch.open(&seeker, state).ok(),
+                    sources,
+                });
             }
         }
-        let (home, opener, numbers) = (zone.home.clone(), opener.clone(), RandomState::new());
-        Self { home, opener, state: known, trees, unknown, numbers, mounts: OnceLock::new(), checkpoint, history }
-    }
-
-    fn number(&self, path: &[u8], what: What<'_>) -> u64 {
-        self.numbers.hash_one((path, what))
-    }
-
-    fn paths_of(&self, tree: &Tree) -> Result<Option<Vec<u64>>, ZoneError> {
-        let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
-        let mut all = Vec::new();
-        for told in tree.branch.entries(&tree.branch.top, |layers| catalogs.entries(layers))? {
-            let entry = told?.entry;
-            if all.len() >= PATHS_MAX {
-                return Ok(None);
-            }
-            let is_dir = entry.meta.kind == Kind::Dir;
-            all.push(self.number(&entry.path, if is_dir { What::Folder } else { What::Other }));
-            if entry.meta.kind == Kind::Symlink {
-                all.push(self.number(&entry.path, What::Link(&entry.link)));
-            }
-        }
-        all.sort_unstable();
-        Ok(Some(all))
-    }
-
-    /// Whether a tree has nothing at a path, from its top on, and no file above it; or just this link.
-    fn lacks(&self, tree: &Tree, path: &[u8], link: Option<&[u8]>) -> bool {
-        let read = || match self.paths_of(tree) {
-            Ok(paths) => paths,
-            Err(e) => {
-                // If it is restored too, that tells why. Here it is as if everything were stored.
-                dropped::<(), _>("learn what is stored where a link leads", Err(e));
-                None
-            }
-        };
-        let Some(all) = tree.paths.get_or_init(read) else { return false };
-        let has = |path: &[u8], what| all.binary_search(&self.number(path, what)).is_ok();
-        let ends = path.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i).chain([path.len()]);
-        for at in ends.filter_map(|end| path.get(..end)) {
-            if !has(at, What::Folder) {
-                let is_same = || at == path && link.is_some_and(|to| has(at, What::Link(to)));
-                return !has(at, What::Other) || is_same();
-            }
-        }
-        false
+        Self { trees, unknown, mounts: OnceLock::new(), checkpoint, history }
     }
 }
 
@@ -197,7 +133,7 @@ impl extract::Claims for Claims {
         shown_at(mounts, path).iter().all(|name| {
             let link = link.filter(|_| name == path);
             let is_apart = |top: &PathBuf| !name.starts_with(top) && !top.starts_with(name);
-            self.unknown.iter().all(is_apart) && self.trees.iter().all(|tree| tree.leaves(self, name, link, from))
+            self.unknown.iter().all(is_apart) && self.trees.iter().all(|tree| tree.leaves(name, link, from))
         })
     }
 
@@ -227,9 +163,30 @@ impl extract::Claims for Claims {
 }
 
 impl Tree {
+    /// Whether it has nothing at a path, from its top on, and no file above it; or just this link.
+    fn lacks(&self, path: &[u8], link: Option<&[u8]>) -> Result<bool, CatalogError> {
+        let branch = self.branch.as_ref().ok_or(CatalogError::Other)?;
+        let ends = path.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i).chain([path.len()]);
+        for at in ends.filter_map(|end| path.get(..end)) {
+            let Some(found) = branch.row(&tree::join(&self.place, at))? else { return Ok(true) };
+            let entry = found.row.entry()?;
+            if entry.meta.kind != Kind::Dir {
+                return Ok(at == path && entry.meta.kind == Kind::Symlink && link == Some(&entry.link[..]));
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether nothing of it lies at a path of this machine, in it, or as a file above it.
-    fn leaves(&self, claims: &Claims, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
-        let by_name = |path: &[u8]| claims.lacks(self, path, link);
+    fn leaves(&self, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
+        let by_name = |path: &[u8]| match self.lacks(path, link) {
+            Ok(lacks) => lacks,
+            failed => {
+                // If it is restored too, that tells why. Here it is as if everything were stored.
+                dropped("learn what is stored where a link leads", failed);
+                false
+            }
+        };
         if below(path, &self.top).is_some_and(|rest| rest.is_empty() || !by_name(rest)) {
             return false;
         }

@@ -1,49 +1,90 @@
 //! Picks the wanted entries out of a tree.
 
+use std::collections::VecDeque;
+
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind, is_below};
 use zoneward_sectors::restore::Wish;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::catalogs::{Catalogs, Entries};
+use zoneward_zone::errors::ZoneError;
 
-use super::Wanted;
-use super::tree::Links;
+use crate::tree::{Branch, Subtrees, join};
+use crate::{RestoreRequest, Wanted};
 
-/// Lets wanted entries through, and the directories above them; and files that a wanted hard link needs.
-pub struct Filter<'a, I> {
-    entries: I,
-    top: &'a [u8],
+/// The part of a branch that a request asks for. Paths are relative to the branch's top.
+#[derive(Clone)]
+pub(crate) struct Asked<'a> {
+    branch: &'a Branch,
     wanted: Wanted<'a>,
-    /// Directories above the current path that have not been let through yet.
-    above: Vec<Entry>,
-    ready: std::collections::VecDeque<Wish>,
-    links: Links,
+    /// Nothing else is read, so nothing else counts as wanted.
+    pub subtrees: Subtrees,
 }
 
-impl<'a, I> Filter<'a, I> {
-    pub fn new(entries: I, top: &'a [u8], wanted: Wanted<'a>) -> Self {
-        Self { entries, top, wanted, above: Vec::new(), ready: Default::default(), links: Links::default() }
+impl<'a> Asked<'a> {
+    pub fn new(request: &RestoreRequest<'a>, branch: &'a Branch) -> Self {
+        let mut tops = Vec::new();
+        for (held, at) in branch.sources().zip(branch.tops()) {
+            tops.extend(request.subtrees_of(held).tops().iter().filter_map(|path| branch.relative(&join(&at, path))));
+        }
+        Self { branch, wanted: request.wanted, subtrees: Subtrees::new(tops) }
     }
 
-    fn take(&mut self, mut e: Entry) {
+    /// Whether a path is wanted under one of its names.
+    pub fn wants(&self, path: &[u8], is_dir: bool) -> bool {
+        let place = join(&self.branch.top, path);
+        self.subtrees.holds(path) && self.branch.names(&place).any(|name| (self.wanted)(&name, is_dir))
+    }
+
+    /// All entries of the subtrees, the folders above them, and a few others.
+    pub fn entries(&self, catalogs: Catalogs<'_>) -> Result<Entries<'a>, ZoneError> {
+        let asked = self.clone();
+        let wanted = move |path: &[u8]| asked.wants(path, false);
+        let told = self.branch.entries_to_restore(&self.branch.top, &self.subtrees, wanted, catalogs)?;
+        // The destination stays a folder, even if an outer source holds a link on the way to an inner one there.
+        let is_root = self.branch.top.is_empty();
+        let replaces_root = move |e: &Entry| is_root && e.path.is_empty() && e.meta.kind != Kind::Dir;
+        Ok(Box::new(told.map(|told| told.map(|t| t.entry)).filter(move |e| !e.as_ref().is_ok_and(replaces_root))))
+    }
+
+    /// The wanted entries, and the folders above them.
+    pub fn wishes(
+        self,
+        catalogs: Catalogs<'_>,
+    ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + use<'a>, ZoneError> {
+        let entries = self.entries(catalogs)?;
+        Ok(Filter::new(entries, move |path, is_dir| self.wants(path, is_dir)))
+    }
+}
+
+/// Lets wanted entries through, and the directories above them. Hard links must be right for these already.
+pub(crate) struct Filter<I, F> {
+    entries: I,
+    wanted: F,
+    /// Directories above the current path that have not been let through yet.
+    above: Vec<Entry>,
+    ready: VecDeque<Wish>,
+}
+
+impl<I, F: Fn(&[u8], bool) -> bool> Filter<I, F> {
+    pub fn new(entries: I, wanted: F) -> Self {
+        Self { entries, wanted, above: Vec::new(), ready: VecDeque::new() }
+    }
+
+    fn take(&mut self, e: Entry) {
         while self.above.last().is_some_and(|d| !is_below(&e.path, &d.path)) {
             self.above.pop();
         }
         let is_dir = e.meta.kind == Kind::Dir;
-        if !(self.wanted)(&absolute(self.top, &e.path), is_dir) {
-            if is_dir {
-                self.above.push(e);
-            } else {
-                self.links.leave(e);
-            }
-            return;
+        if (self.wanted)(&e.path, is_dir) {
+            self.ready.extend(self.above.drain(..).map(|e| Wish { above: true, ..e.into() }));
+            self.ready.push_back(e.into());
+        } else if is_dir {
+            self.above.push(e);
         }
-        self.links.mend(&mut e);
-        self.ready.extend(self.above.drain(..).map(|e| Wish { above: true, ..e.into() }));
-        self.ready.push_back(e.into());
     }
 }
 
-impl<I: Iterator<Item = Result<Entry, CatalogError>>> Iterator for Filter<'_, I> {
+impl<I: Iterator<Item = Result<Entry, CatalogError>>, F: Fn(&[u8], bool) -> bool> Iterator for Filter<I, F> {
     type Item = Result<Wish, CatalogError>;
 
     fn next(&mut self) -> Option<Self::Item> {

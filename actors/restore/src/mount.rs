@@ -1,32 +1,34 @@
 //! Checkpoints as the tree that a mount shows (decision 0031).
 //!
-//! The directories above the sources are made up. Each source is a tree with its own index, built on first use. Nested
-//! sources are one tree ([`crate::tree`]). Only the first call into a tree and [`View::read`] may wait for a
-//! target.
+//! The directories above the sources are made up. Each source is a tree, and nested sources are one ([`crate::tree`]).
+//! Each question seeks in the catalogs, so any call into a tree may wait for a target.
 
-mod build;
-mod table;
-#[cfg(test)]
-mod tests;
-mod trees;
+mod inode;
+pub(crate) mod numbered;
 
 use std::collections::BTreeMap;
-use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use zoneward_sectors::entry::{Extent, Kind, Stamp, Xattrs};
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::entry::{Entry, Extent, Kind, Stamp, Xattrs};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
-use zoneward_zone::content::Content;
+use zoneward_zone::catalogs::seek::Seeker;
+use zoneward_zone::content::{Content, Indexed};
 use zoneward_zone::frozen_zone::Still;
 use zoneward_zone::log::chain;
+use zoneward_zone::lru::Lru;
 
-use crate::tree::tree_of;
-use table::{ROOT, Record, Table};
-use trees::{Tree, Trees};
+use crate::tree::{Branch, join, tree_of};
+use inode::Inode;
+use numbered::{Numbered, ROOT};
 
-/// Inode numbers of one tree: the place of a record in its index.
+/// Bytes of open catalog parts: about 35, so two backups that share no layer have one for each of theirs.
+const PARTS_LEN: usize = 96 << 20;
+/// Bytes of parsed entries. Each read of a file needs its list of extents.
+const INODES_LEN: usize = 32 << 20;
+/// The low bits of an inode number, which have the entry's number in its tree.
 const TREE_BITS: u32 = 40;
 /// The inode number of the mount's root.
 pub const ROOT_INO: u64 = 1;
@@ -65,7 +67,7 @@ pub struct Node {
 pub struct Name {
     pub name: Vec<u8>,
     pub node: Node,
-    /// False where more may be known soon, or where it could not be read and whoever asks again is told why.
+    /// False where it is a guess, or where it could not be read and whoever asks again is told why.
     pub sure: bool,
 }
 
@@ -97,10 +99,12 @@ struct Made {
     when: Stamp,
 }
 
-/// Where an inode number leads.
-enum ResolvedInode {
-    Made(usize),
-    In(usize, Arc<Table>, u64),
+/// Sources of one checkpoint that lie in each other.
+struct Tree {
+    /// The name of the checkpoint's folder.
+    checkpoint: Vec<u8>,
+    branch: Branch,
+    numbered: OnceLock<Box<Numbered>>,
 }
 
 /// Told what somebody should know who sees only an error number.
@@ -111,7 +115,10 @@ pub struct View {
     still: Arc<Still>,
     made: Vec<Made>,
     root: Ref,
-    trees: Trees,
+    trees: Vec<Tree>,
+    seeker: Seeker,
+    inodes: Lru<u64, Inode>,
+    tell: Arc<Tell>,
     content: Content,
     owner: (u32, u32),
 }
@@ -128,8 +135,17 @@ impl View {
     pub fn new(still: Still, shown: &[Shown], alone: bool, owner: (u32, u32), tell: Tell) -> Self {
         let still = Arc::new(still);
         let content = Content::new(still.clone());
-        let (made, trees) = (Vec::new(), Trees::new(still.clone(), owner, tell));
-        let mut view = Self { still, made, root: Ref::Made(0), trees, content, owner };
+        let mut view = Self {
+            seeker: still.seeker(PARTS_LEN),
+            still,
+            made: Vec::new(),
+            root: Ref::Made(0),
+            trees: Vec::new(),
+            inodes: Lru::new(INODES_LEN),
+            tell: Arc::new(tell),
+            content,
+            owner,
+        };
         let when = shown.last().map(|s| s.made).unwrap_or_default();
         view.made.push(Made { what: What::Dir(BTreeMap::new()), when });
         let mut folders = BTreeMap::new();
@@ -165,7 +181,8 @@ impl View {
         };
         for branch in branches {
             let top = branch.top.clone();
-            let tree = self.trees.add(&s.name, branch);
+            let tree = self.trees.len();
+            self.trees.push(Tree { checkpoint: s.name.clone(), branch, numbered: OnceLock::new() });
             // A source that is the whole file system is the folder itself, and there is no other beside it.
             let Some(last) = top.rsplit(|b| *b == b'/').next().filter(|n| !n.is_empty()) else {
                 return Ref::Tree(tree);
@@ -196,7 +213,7 @@ impl View {
         new
     }
 
-    /// The tree of an inode number, and the place in its index.
+    /// The tree of an inode number, and the number of the entry in it.
     fn split(&self, ino: u64) -> Spot {
         match ((ino >> TREE_BITS).checked_sub(1), self.root) {
             (None, Ref::Tree(root)) if ino == ROOT_INO => Spot::In(root, ROOT),
@@ -212,25 +229,58 @@ impl View {
         }
     }
 
-    fn place(&self, ino: u64) -> Result<ResolvedInode, Trouble> {
-        match self.split(ino) {
-            Spot::Made(i) => Ok(ResolvedInode::Made(i)),
-            Spot::In(tree, at) => Ok(ResolvedInode::In(tree, self.trees.table(tree)?, at)),
+    fn tree(&self, number: usize) -> Result<&Numbered, Trouble> {
+        let tree = self.trees.get(number).ok_or(Trouble::Missing)?;
+        if let Some(numbered) = tree.numbered.get() {
+            return Ok(numbered);
         }
+        let top = &tree.branch.top;
+        let open = tree.branch.open(&self.seeker, self.still.state()).map_err(|e| self.unreadable(number, top, &e))?;
+        let name = self.path(number, top);
+        let tell = self.tell.clone();
+        let skipped = move |skipped| {
+            tell(&format!("{name}: {skipped} entries have a parent that is not a directory and are not shown"))
+        };
+        Ok(tree.numbered.get_or_init(|| Box::new(Numbered::new(open, top.clone(), self.owner, Box::new(skipped)))))
+    }
+
+    fn inode(&self, tree: usize, number: u64) -> Result<Arc<Inode>, Trouble> {
+        let ino = self.ino(tree, number);
+        if let Some(inode) = self.inodes.get(ino) {
+            return Ok(inode);
+        }
+        let inode = self.tree(tree)?.entry(number).and_then(|entry| Ok(Inode::new(entry)?));
+        let inode = inode.map_err(|e| self.unreadable(tree, &self.trees[tree].branch.top, &e))?;
+        self.require_holder(tree, &inode.entry.path, &inode.entry)?;
+        let weight = inode.weight();
+        Ok(self.inodes.insert(ino, inode, weight))
+    }
+
+    fn dir(&self, tree: usize, number: u64) -> Result<Arc<Inode>, Trouble> {
+        let inode = self.inode(tree, number)?;
+        if inode.entry.meta.kind == Kind::Dir { Ok(inode) } else { Err(Trouble::NotDir) }
+    }
+
+    fn require_holder(&self, tree: usize, place: &[u8], entry: &Entry) -> Result<(), Trouble> {
+        if entry.meta.kind != Kind::HardLink {
+            return Ok(());
+        }
+        Err(self.unreadable(
+            tree,
+            place,
+            &std::io::Error::other("the catalog does not hold the file of this hard link"),
+        ))
     }
 
     pub fn home(&self) -> &std::path::Path {
         self.still.home().dir()
     }
 
-    /// True if a look at this answers without waiting: the trees that it needs have their indexes.
+    /// True if a look at this needs no catalog, and so answers without waiting.
     pub fn is_quick(&self, ino: u64, name: Option<&[u8]>) -> bool {
-        let quick = |r: &Ref| match r {
-            Ref::Tree(t) => self.trees.get(*t).is_none_or(Tree::is_known),
-            Ref::Made(_) => true,
-        };
+        let quick = |r: &Ref| matches!(r, Ref::Made(_));
         match self.split(ino) {
-            Spot::In(tree, _) => self.trees.get(tree).is_none_or(Tree::is_ready),
+            Spot::In(..) => false,
             Spot::Made(i) => match self.made.get(i).map(|m| &m.what) {
                 Some(What::Dir(all)) => match name {
                     Some(name) => all.get(name).is_none_or(quick),
@@ -242,15 +292,12 @@ impl View {
     }
 
     /// A path as a person types it below the mount's root.
-    fn path(&self, tree: usize, table: &Table, at: u64) -> String {
-        let Some(t) = self.trees.get(tree) else { return "?".into() };
-        let inner = table.path(at).unwrap_or_default();
-        let parts = [&t.checkpoint[..], t.top(), &inner];
-        show_path(&parts.into_iter().filter(|p| !p.is_empty()).collect::<Vec<_>>().join(&b'/'))
+    fn path(&self, tree: usize, place: &[u8]) -> String {
+        show_path(&join(&self.trees[tree].checkpoint, place))
     }
 
-    fn unreadable(&self, tree: usize, table: &Table, at: u64, e: &io::Error) -> Trouble {
-        Trouble::Unreadable(format!("{}: {}", self.path(tree, table, at), chain(e)))
+    fn unreadable(&self, tree: usize, place: &[u8], e: &dyn std::error::Error) -> Trouble {
+        Trouble::Unreadable(format!("{}: {}", self.path(tree, place), chain(e)))
     }
 
     fn made_node(&self, i: usize) -> Result<Node, Trouble> {
@@ -264,190 +311,149 @@ impl View {
         Ok(Node { ino, kind, mode, uid, gid, nlink, size, stored, mtime, ctime, rdev })
     }
 
-    fn node_of(&self, tree: usize, at: u64, r: &Record) -> Node {
-        let m = &r.meta;
+    fn node_of(&self, tree: usize, at: u64, entry: &Entry) -> Node {
+        let m = &entry.meta;
         Node {
             ino: self.ino(tree, at),
             kind: m.kind,
             mode: m.mode,
             uid: m.uid,
             gid: m.gid,
-            nlink: r.nlink,
-            size: if m.kind == Kind::Symlink { r.link.len() as u64 } else { m.size },
-            stored: r.stored,
+            // A directory has 1, which tells `find` that its subdirectories are not counted.
+            nlink: m.nlink,
+            size: if m.kind == Kind::Symlink { entry.link.len() as u64 } else { m.size },
+            stored: entry.extents.sums().data_len,
             mtime: m.mtime,
             ctime: m.ctime,
             rdev: m.rdev,
         }
     }
 
-    /// An entry's metadata, and whether it is complete.
-    pub fn node(&self, ino: u64) -> Result<(Node, bool), Trouble> {
-        if let Spot::In(tree, ROOT) = self.split(ino) {
-            return self.root_of(tree);
-        }
-        match self.place(ino)? {
-            ResolvedInode::Made(i) => Ok((self.made_node(i)?, true)),
-            ResolvedInode::In(tree, table, at) => {
-                let record = table.record(at).and_then(|r| table.holder(at, r));
-                let (at, record) = record.map_err(|e| self.unreadable(tree, &table, at, &e))?;
-                Ok((self.node_of(tree, at, &record), true))
-            }
+    pub fn node(&self, ino: u64) -> Result<Node, Trouble> {
+        match self.split(ino) {
+            Spot::Made(i) => self.made_node(i),
+            Spot::In(tree, at) => Ok(self.node_of(tree, at, &self.inode(tree, at)?.entry)),
         }
     }
 
-    /// The root of a tree, and whether that is all that is known of it.
-    fn root_of(&self, number: usize) -> Result<(Node, bool), Trouble> {
-        if self.trees.get(number).is_some_and(Tree::is_ready) {
-            let table = self.trees.table(number)?;
-            let root = table.record(ROOT).map_err(|e| self.unreadable(number, &table, ROOT, &e))?;
-            return Ok((self.node_of(number, ROOT, &root), true));
-        }
-        Ok((self.trees.root(number, self.ino(number, ROOT))?.0, false))
-    }
-
-    fn of_ref(&self, r: Ref) -> Result<(Node, bool), Trouble> {
+    fn of_ref(&self, r: Ref) -> Result<Node, Trouble> {
         match r {
-            Ref::Made(i) => Ok((self.made_node(i)?, true)),
-            Ref::Tree(t) => self.root_of(t),
+            Ref::Made(i) => self.made_node(i),
+            Ref::Tree(tree) => self.node(self.ino(tree, ROOT)),
         }
     }
 
-    /// Looks up a name. Returns its metadata, and whether that is complete.
-    pub fn lookup(&self, parent: u64, name: &[u8]) -> Result<(Node, bool), Trouble> {
-        match self.place(parent)? {
-            ResolvedInode::Made(i) => match self.made.get(i).map(|m| &m.what) {
-                Some(What::Dir(all)) => self.of_ref(*all.get(name).ok_or(Trouble::Missing)?),
-                _ => Err(Trouble::NotDir),
-            },
-            ResolvedInode::In(tree, table, at) => {
-                let dir = table.record(at).map_err(|e| self.unreadable(tree, &table, at, &e))?;
-                if dir.meta.kind != Kind::Dir {
-                    return Err(Trouble::NotDir);
-                }
-                let found = table.child(&dir, name).map_err(|e| self.unreadable(tree, &table, at, &e))?;
-                let (here, record) = found.ok_or(Trouble::Missing)?;
-                let held = table.holder(here, record).map_err(|e| self.unreadable(tree, &table, here, &e))?;
-                Ok((self.node_of(tree, held.0, &held.1), true))
+    fn made_dir(&self, i: usize) -> Result<&BTreeMap<Vec<u8>, Ref>, Trouble> {
+        match self.made.get(i).map(|m| &m.what) {
+            Some(What::Dir(all)) => Ok(all),
+            _ => Err(Trouble::NotDir),
+        }
+    }
+
+    pub fn lookup(&self, parent: u64, name: &[u8]) -> Result<Node, Trouble> {
+        match self.split(parent) {
+            Spot::Made(i) => self.of_ref(*self.made_dir(i)?.get(name).ok_or(Trouble::Missing)?),
+            Spot::In(tree, at) => {
+                let place = join(&self.dir(tree, at)?.entry.path, name);
+                let found = self.tree(tree)?.find(place.clone()).map_err(|e| self.unreadable(tree, &place, &e))?;
+                let named = found.ok_or(Trouble::Missing)?;
+                self.require_holder(tree, &place, &named.entry)?;
+                Ok(self.node_of(tree, named.number, &named.entry))
             }
         }
     }
 
-    /// Lists a directory from its `from`th name on, until `take` returns false.
+    /// Lists a directory until `take` returns false. That gets a position with each name, and positions have no order.
+    /// `from` is 0, or one more than the position of the last name that was taken.
     pub fn list(&self, ino: u64, from: u64, take: &mut dyn FnMut(u64, &Name) -> bool) -> Result<(), Trouble> {
-        let (tree, table, at) = match self.place(ino)? {
-            ResolvedInode::In(tree, table, at) => (tree, table, at),
-            ResolvedInode::Made(i) => {
-                let Some(What::Dir(all)) = self.made.get(i).map(|m| &m.what) else { return Err(Trouble::NotDir) };
-                for (n, (name, r)) in all.iter().enumerate().skip(from as usize) {
+        match self.split(ino) {
+            Spot::Made(i) => {
+                for (n, (name, r)) in self.made_dir(i)?.iter().enumerate().skip(from as usize) {
                     if !take(n as u64, &self.made_name(name, *r)?) {
                         break;
                     }
                 }
-                return Ok(());
             }
-        };
-        let failed = |e: io::Error| self.unreadable(tree, &table, at, &e);
-        let dir = table.record(at).map_err(failed)?;
-        if dir.meta.kind != Kind::Dir {
-            return Err(Trouble::NotDir);
-        }
-        let (mut looker, mut n) = (table.listing(), from);
-        loop {
-            // As many as a listing of usual names takes at once.
-            let places = table.children(&dir, n, 512).map_err(failed)?;
-            if places.is_empty() {
-                return Ok(());
-            }
-            for place in places {
-                let record = looker.record(place).map_err(failed)?;
-                let name = record.name.clone();
-                let own = self.node_of(tree, place, &record);
-                let name = match table.holder(place, record) {
-                    Ok((held, record)) => Name { name, node: self.node_of(tree, held, &record), sure: true },
-                    Err(_) => Name { name, node: Node { kind: Kind::File, ..own }, sure: false },
-                };
-                if !take(n, &name) {
+            Spot::In(tree, at) => {
+                let dir = &self.dir(tree, at)?.entry.path;
+                let numbered = self.tree(tree)?;
+                let failed = |e| self.unreadable(tree, dir, &e);
+                let mut after = from.checked_sub(1).map(|last| numbered.place(last)).transpose().map_err(failed)?;
+                // A program may seek to a position that it was never given.
+                if after.as_ref().is_some_and(|place| split(place).0 != &dir[..]) {
                     return Ok(());
                 }
-                n += 1;
+                while let Some(named) = numbered.next_in(dir, after).map_err(failed)? {
+                    let node = self.node_of(tree, named.number, &named.entry);
+                    let name = Name { name: split(&named.place).1.to_vec(), node, sure: node.kind != Kind::HardLink };
+                    if !take(named.position, &name) {
+                        break;
+                    }
+                    after = Some(named.place);
+                }
             }
         }
+        Ok(())
     }
 
     fn made_name(&self, name: &[u8], r: Ref) -> Result<Name, Trouble> {
         let name = name.to_vec();
-        let guess = |t| Ok(Node { ino: self.ino(t, ROOT), ..self.made_node(0)? });
-        match r {
-            // The whole file system is a directory: a look at the list of checkpoints reads no catalogs.
-            Ref::Tree(t) if self.trees.get(t).is_some_and(|t| t.top().is_empty()) => {
-                Ok(Name { name, node: guess(t)?, sure: false })
-            }
-            Ref::Tree(t) => match self.root_of(t) {
-                Ok((node, sure)) => Ok(Name { name, node, sure }),
-                // It is there, and as a rule it is a directory; who enters it is told what is wrong.
-                Err(_) => Ok(Name { name, node: guess(t)?, sure: false }),
-            },
-            Ref::Made(i) => Ok(Name { name, node: self.made_node(i)?, sure: true }),
+        let Ref::Tree(tree) = r else { return Ok(Name { name, node: self.of_ref(r)?, sure: true }) };
+        // The whole file system is a directory: a look at the list of checkpoints reads no catalogs.
+        if !self.trees[tree].branch.top.is_empty()
+            && let Ok(node) = self.of_ref(r)
+        {
+            return Ok(Name { name, node, sure: true });
         }
+        // As a rule, an unreadable source is a directory too. Whoever enters it is told what is wrong.
+        Ok(Name { name, node: Node { ino: self.ino(tree, ROOT), ..self.made_node(0)? }, sure: false })
     }
 
     /// Where a symbolic link leads.
     pub fn link(&self, ino: u64) -> Result<Vec<u8>, Trouble> {
-        match self.place(ino)? {
-            ResolvedInode::Made(i) => match self.made.get(i).map(|m| &m.what) {
+        match self.split(ino) {
+            Spot::Made(i) => match self.made.get(i).map(|m| &m.what) {
                 Some(What::Link(to)) => Ok(to.clone()),
                 _ => Err(Trouble::Missing),
             },
-            ResolvedInode::In(tree, table, at) => {
-                let record = table.record(at).map_err(|e| self.unreadable(tree, &table, at, &e))?;
-                Ok(record.link)
-            }
+            Spot::In(tree, at) => Ok(self.inode(tree, at)?.entry.link.clone()),
         }
     }
 
     pub fn xattrs(&self, ino: u64) -> Result<Xattrs, Trouble> {
-        if let Spot::In(tree, ROOT) = self.split(ino)
-            && self.trees.get(tree).is_some_and(|t| !t.is_ready())
-        {
-            return Ok(self.trees.root(tree, ino)?.1.clone());
-        }
-        match self.place(ino)? {
-            ResolvedInode::Made(_) => Ok(Xattrs::new()),
-            ResolvedInode::In(tree, table, at) => {
-                let found = table.record(at).and_then(|r| table.xattrs(&r));
-                found.map_err(|e| self.unreadable(tree, &table, at, &e))
-            }
+        match self.split(ino) {
+            Spot::Made(_) => Ok(Xattrs::new()),
+            Spot::In(tree, at) => Ok(self.inode(tree, at)?.entry.xattrs.clone()),
         }
     }
 
     /// Bytes of a file, checked: fewer than asked for only at its end.
     pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Bytes, Trouble> {
-        let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
-        let read = table.record(at).and_then(|r| self.content.read(ino, &table::Listed(&table, &r), offset, len));
-        read.map_err(|e| self.unreadable(tree, &table, at, &e))
+        let Spot::In(tree, at) = self.split(ino) else { return Err(Trouble::Missing) };
+        let file = self.inode(tree, at)?;
+        self.content.read(ino, &*file, offset, len).map_err(|e| self.unreadable(tree, &file.entry.path, &e))
     }
 
     /// Where the next data or the next hole begins, from `offset` on; `None` behind the end.
     pub fn seek(&self, ino: u64, offset: u64, data: bool) -> Result<Option<u64>, Trouble> {
-        let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
-        let failed = |e: io::Error| self.unreadable(tree, &table, at, &e);
-        let file = table.record(at).map_err(failed)?;
-        if offset >= file.meta.size {
+        let Spot::In(tree, at) = self.split(ino) else { return Err(Trouble::Missing) };
+        let file = self.inode(tree, at)?;
+        let failed = |e| self.unreadable(tree, &file.entry.path, &e);
+        if offset >= file.size() {
             return Ok(None);
         }
-        for s in table.stretches(&file, offset).map_err(failed)? {
+        for s in file.stretches(offset).map_err(failed)? {
             let s = s.map_err(failed)?;
             if matches!(s.extent, Extent::Data { .. }) == data {
                 return Ok(Some(offset.max(s.start)));
             }
         }
         // The end of a file counts as a hole.
-        Ok((!data).then_some(file.meta.size))
+        Ok((!data).then_some(file.size()))
     }
 }
 
-/// Where an inode number leads, before its tree has an index.
+/// Where an inode number leads.
 enum Spot {
     Made(usize),
     In(usize, u64),

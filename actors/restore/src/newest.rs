@@ -7,12 +7,13 @@ use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::{Held as Stored, Wish};
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::Catalogs;
+use zoneward_zone::catalogs::{Catalogs, Entries};
 use zoneward_zone::errors::ZoneError;
 
+use super::RestoreRequest;
 use super::plan::near;
 use super::source_places::SourcePlace;
-use super::{Lines, RestoreRequest};
+use crate::filter::Asked;
 use crate::tree::{Branch, Extracted, branches, rebased};
 
 /// Adds to each wish what the newest checkpoint holds of its path. In a folder that is restored to again and again lies what
@@ -25,7 +26,7 @@ pub(super) struct WithNewest<I> {
 enum Newest {
     /// This is the newest checkpoint.
     This,
-    Other(Box<std::iter::Peekable<Lines>>),
+    Other(Box<std::iter::Peekable<Entries<'static>>>),
     /// Nothing counts as stored: nothing is there, all is to be kept, or the catalog cannot be read.
     Unknown,
 }
@@ -78,13 +79,15 @@ fn newest(
         return Ok(Newest::This);
     }
     all.sort_by(|a, b| path_cmp(&a.top, &b.top));
-    let mut lines: Vec<Lines> = Vec::new();
+    let mut lines: Vec<Entries<'static>> = Vec::new();
+    let subtrees = Asked::new(request, branch).subtrees;
+    let seeker = catalogs.seeker();
     for b in &all {
-        let told = b.entries(&branch.top, |layers| catalogs.entries(layers))?;
+        let told = b.open(&seeker, zone.state())?.select(&branch.in_tree(b""), &subtrees, |_| true)?;
         lines.push(Box::new(told.map(|told| told.map(|t| t.entry))));
     }
     // Where nothing lies around the branch, there may be several inside it: they are in path order too.
-    let lines: Lines = Box::new(lines.into_iter().flatten());
+    let lines: Entries<'static> = Box::new(lines.into_iter().flatten());
     Ok(Newest::Other(Box::new(lines.peekable())))
 }
 

@@ -22,8 +22,8 @@ use zoneward_zone::paths::{absolute, is_within};
 
 use super::claims::{Claims, Layout};
 use super::source_places::{SourcePlace, places};
-use super::{Held, RestoreRequest, Wanted, disks};
-use crate::tree::{Branch, Extracted, below, branches, from_base, join, rebased};
+use super::{Held, RestoreRequest, disks};
+use crate::tree::{Branch, Extracted, branches, from_base, join, rebased};
 
 /// The parts of a restore.
 pub(super) struct Plan {
@@ -66,12 +66,12 @@ impl Plan {
             unread.push((held, e));
         }
         let all: Vec<Held> = near.iter().map(|near| near.held.clone()).collect();
-        let shut = closed_of(zone, opener, &all, request.wanted)?;
+        let shut = closed_of(zone, opener, &all, request)?;
         let closed: Vec<Held> = shut.iter().filter_map(|i| all.get(*i)).cloned().collect();
         if !closed.is_empty() && !look {
             let mut others = false;
             for (_, held) in all.iter().enumerate().filter(|(i, _)| !shut.contains(i)) {
-                others |= wants_any(catalogs, held, request.wanted, &|_| true)?;
+                others |= wants_any(catalogs, held, request, &|_| true)?;
             }
             if !others {
                 return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()));
@@ -82,7 +82,7 @@ impl Plan {
             match (at, stays) {
                 (Ok(at), Some(why)) => {
                     unknown.push(at);
-                    if !mute && wants_any(catalogs, &held, request.wanted, &|_| true)? {
+                    if !mute && wants_any(catalogs, &held, request, &|_| true)? {
                         stay.push((held, why));
                     }
                 }
@@ -95,7 +95,7 @@ impl Plan {
                         placed.push(Extracted { at, held, mute });
                     }
                 }
-                (Err(e), _) if !mute && wants_any(catalogs, &held, request.wanted, &|_| true)? => return Err(e),
+                (Err(e), _) if !mute && wants_any(catalogs, &held, request, &|_| true)? => return Err(e),
                 (Err(_), _) => {}
             }
         }
@@ -133,7 +133,7 @@ fn take_unreadable(
     for near in std::mem::take(all) {
         // A copy that counts as lost may be back, so only reading tells.
         let is_doubtful = is_out_of_reach(zone, catalogs, &near.held) && closed(zone, &near.held.layers).is_empty();
-        match is_doubtful.then(|| wants_any(catalogs, &near.held, &|_, _| true, &|_| false)) {
+        match is_doubtful.then(|| read_through(catalogs, &near.held)) {
             Some(Err(e)) => out.push((near, e)),
             _ => all.push(near),
         }
@@ -142,6 +142,13 @@ fn take_unreadable(
         return Err(out.swap_remove(0).1);
     }
     Ok(out)
+}
+
+fn read_through(catalogs: Catalogs<'_>, held: &Held) -> Result<(), ZoneError> {
+    for entry in catalogs.entries(&held.layers)? {
+        entry?;
+    }
+    Ok(())
 }
 
 /// Refuses to restore to the system's disk when a source's own disk is not mounted, unless the request allows it.
@@ -157,7 +164,7 @@ fn refuse_other_disk(
     }
     let place = Path::new("/").join(OsStr::from_bytes(at));
     for disk in disks::missing(zone, held.source, &place) {
-        if wants_any(catalogs, held, request.wanted, &|e| is_below(&e.path, &disk.inside))? {
+        if wants_any(catalogs, held, request, &|e| is_below(&e.path, &disk.inside))? {
             return Err(ZoneError::SourceMoved { path: disk.at, was: disk.was, now: disk.now });
         }
     }
@@ -210,13 +217,7 @@ fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<SourcePlace>) -> Vec<Sou
     // Where dfs names lie in other sources, a path has several names: places tell what meets.
     let mut asked: Vec<Vec<u8>> = Vec::new();
     for (held, at) in all.iter().filter_map(|near| Some((&near.held, near.at.as_ref().ok()?))) {
-        for path in request.within {
-            if is_within(path, &held.name) {
-                asked.push(join(at, below(path, &held.name)));
-            } else if is_within(&held.name, path) {
-                asked.push(at.clone());
-            }
-        }
+        asked.extend(request.subtrees_of(held).tops().iter().map(|path| join(at, path)));
     }
     let named = |held: &Held| request.within.iter().any(|p| is_within(p, &held.name) || is_within(&held.name, p));
     all.retain(|near| match &near.at {
@@ -228,7 +229,12 @@ fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<SourcePlace>) -> Vec<Sou
 
 /// The places in this list of the sources of which something wanted can be read only with the owner's key, which is not at
 /// hand.
-fn closed_of(zone: &Zone, opener: &Opener, all: &[Held], wanted: Wanted<'_>) -> Result<BTreeSet<usize>, ZoneError> {
+fn closed_of(
+    zone: &Zone,
+    opener: &Opener,
+    all: &[Held],
+    request: &RestoreRequest<'_>,
+) -> Result<BTreeSet<usize>, ZoneError> {
     let catalogs = zone.catalogs(opener);
     let mut out = BTreeSet::new();
     for (i, held) in all.iter().enumerate() {
@@ -241,7 +247,7 @@ fn closed_of(zone: &Zone, opener: &Opener, all: &[Held], wanted: Wanted<'_>) -> 
             continue;
         }
         let numbers: BTreeSet<u32> = sectors.iter().map(|s| zone.table().number(*s)).collect();
-        if wants_any(catalogs, held, wanted, &|e| e.extents.sectors().any(|sector| numbers.contains(&sector)))? {
+        if wants_any(catalogs, held, request, &|e| e.extents.sectors().any(|sector| numbers.contains(&sector)))? {
             out.insert(i);
         }
     }
@@ -252,12 +258,12 @@ fn closed_of(zone: &Zone, opener: &Opener, all: &[Held], wanted: Wanted<'_>) -> 
 fn wants_any(
     catalogs: Catalogs<'_>,
     held: &Held,
-    wanted: Wanted<'_>,
+    request: &RestoreRequest<'_>,
     such: &dyn Fn(&Entry) -> bool,
 ) -> Result<bool, ZoneError> {
-    for entry in catalogs.entries(&held.layers)? {
+    for entry in catalogs.seek(&held.layers)?.subtrees(request.subtrees_of(held).tops().to_vec())? {
         let entry = entry?;
-        if such(&entry) && wanted(&absolute(&held.name, &entry.path), entry.meta.kind == Kind::Dir) {
+        if such(&entry) && (request.wanted)(&absolute(&held.name, &entry.path), entry.meta.kind == Kind::Dir) {
             return Ok(true);
         }
     }

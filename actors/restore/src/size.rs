@@ -6,8 +6,9 @@ use zoneward_sectors::entry::Kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
+use super::RestoreRequest;
+use super::filter::{Asked, Filter};
 use super::plan::Plan;
-use super::{Filter, RestoreRequest, by_name, entries_of};
 
 /// The size of a restore into an empty folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,9 +22,9 @@ pub struct Size {
 pub fn wanted_size(zone: &Zone, request: &RestoreRequest<'_>, stop: &AtomicBool) -> Result<Size, ZoneError> {
     let (opener, mut size) = (zone.opener(), Size::default());
     for branch in &Plan::to_look(zone, &opener, request)?.branches {
-        let wanted = by_name(branch, request.wanted);
-        let entries = entries_of(zone.catalogs(&opener), branch)?.take_while(|_| !stop.load(Ordering::Relaxed));
-        for wish in Filter::new(entries, &branch.top, &wanted) {
+        let asked = Asked::new(request, branch);
+        let entries = asked.entries(zone.catalogs(&opener))?.take_while(|_| !stop.load(Ordering::Relaxed));
+        for wish in Filter::new(entries, |path, is_dir| asked.wants(path, is_dir)) {
             let entry = wish?.entry;
             size.files += u64::from(entry.meta.kind != Kind::Dir);
             size.bytes += entry.extents.sums().data_len;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::names;
 use zoneward_sectors::beneath::split;
-use zoneward_sectors::entry::{Kind, is_at_or_below, path_cmp};
+use zoneward_sectors::entry::{Kind, is_at_or_below};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 use zoneward_sources::folder::link::follow;
@@ -124,9 +124,8 @@ fn way_inside(catalogs: Catalogs<'_>, near: &SourcePlace, before: &[SourcePlace]
 
 /// Whether a source holds a folder, as far as its catalog can be read.
 fn holds_folder(catalogs: Catalogs<'_>, held: &Held, path: &[u8]) -> bool {
-    let Ok(entries) = catalogs.entries(&held.layers) else { return false };
-    let found = entries.map_while(Result::ok).find(|e| path_cmp(&e.path, path).is_ge());
-    found.is_some_and(|e| e.path == path && e.meta.kind == Kind::Dir)
+    let Ok(chain) = catalogs.seek(&held.layers) else { return false };
+    matches!(chain.get(path), Ok(Some(entry)) if entry.meta.kind == Kind::Dir)
 }
 
 /// Why a source does not go to its place: a link has led it to another one since they were read.

@@ -15,9 +15,9 @@ use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{kits, real};
-use zoneward_zone::paths::absolute;
 
-use super::{RestoreRequest, below, by_name, entries_of};
+use super::{RestoreRequest, below};
+use crate::filter::Asked;
 use crate::tree::{Branch, join};
 
 /// Zoneward's own files and folders on this machine, by real paths.
@@ -90,10 +90,9 @@ pub(super) fn strays_of(
             || unknown.iter().any(|u| is_at_or_below(&place, u) || (is_dir && is_at_or_below(u, &place)))
             || own.touches(&here, is_dir)
     };
-    let wanted = by_name(branch, request.wanted);
-    let asked = |path: &[u8], is_dir: bool| wanted(&absolute(&branch.top, path), is_dir);
-    let meant = Meant { asked: &asked, left_out: &stays };
-    Ok(strays(entries_of(catalogs, branch)?, &branch.top, place, &meant, each)?)
+    let asked = Asked::new(request, branch);
+    let meant = Meant { asked: &|path, is_dir| asked.wants(path, is_dir), left_out: &stays };
+    Ok(strays(asked.entries(catalogs)?, &branch.top, place, &meant, each)?)
 }
 
 /// Whether a folder is marked as a cache, of which a backup stores the mark alone.

@@ -8,6 +8,8 @@
 mod entries;
 mod logs;
 mod looked;
+mod relink;
+mod seek;
 #[cfg(test)]
 mod tests;
 
@@ -31,8 +33,9 @@ use crate::{Held, held_by};
 use logs::Logs;
 use looked::{Looked, Moment};
 
-pub(crate) use entries::CACHE_TAG;
-pub use entries::{Entries, Links, Told};
+pub use entries::{Entries, Told};
+pub use seek::Selected;
+pub(crate) use seek::{OpenBranch, Subtrees, ancestors, context_in, run_of};
 
 /// A source's verdict on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,22 +172,29 @@ pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
 }
 
 /// The entries of a part of the tree.
-pub type Region = std::iter::Flatten<std::vec::IntoIter<Entries>>;
+pub type Region<'a> = std::iter::Flatten<std::vec::IntoIter<Selected<'a>>>;
 
 /// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
 /// source. Of the others only those count that can be read here.
-pub fn region_of(zone: &Zone, opener: &Opener, checkpoint: CheckpointId, source: &Held) -> Result<Region, ZoneError> {
-    region(zone, opener, checkpoint, source, |held| Some(names::inside(&held.path)))
+pub fn region_of(
+    zone: &Zone,
+    opener: &Opener,
+    checkpoint: CheckpointId,
+    source: &Held,
+) -> Result<Region<'static>, ZoneError> {
+    region(zone, opener, checkpoint, source, |held| Some(names::inside(&held.path)), |_| true)
 }
 
-/// Like [`region_of`], with the given places of the sources. Other sources without a place do not count.
-pub(crate) fn region(
+/// Like [`region_of`], with the given places of the sources. Other sources without a place do not count. The
+/// caller drops the files that are not `wanted`.
+pub(crate) fn region<'a>(
     zone: &Zone,
     opener: &Opener,
     checkpoint: CheckpointId,
     source: &Held,
     place: impl Fn(&Held) -> Option<Vec<u8>>,
-) -> Result<Region, ZoneError> {
+    wanted: impl Fn(&[u8]) -> bool + Clone + Send + 'a,
+) -> Result<Region<'a>, ZoneError> {
     let top = place(source).unwrap_or_else(|| names::inside(&source.path));
     let record = |held: &Held| zone.state().source_ever(held.source);
     let near = |held: Held| {
@@ -202,14 +212,14 @@ pub(crate) fn region(
     let catalogs = zone.catalogs(opener);
     let mut all = Vec::new();
     for branch in branches(zone.state(), checkpoint, near) {
-        all.push(branch.entries_to_restore(&top, catalogs)?);
+        all.push(branch.entries_to_restore(&top, &Subtrees::all(), wanted.clone(), catalogs)?);
     }
     Ok(all.into_iter().flatten())
 }
 
 impl Branch {
     /// The place in the whole tree of a path from the branch's top on.
-    fn in_tree(&self, path: &[u8]) -> Vec<u8> {
+    pub(crate) fn in_tree(&self, path: &[u8]) -> Vec<u8> {
         let place = join(&self.top, path);
         if self.base.is_empty() { place } else { join(&self.base, &place) }
     }
@@ -240,9 +250,16 @@ impl Branch {
         Ok(Entries::new(self.speakers.clone(), &join(&self.base, top), chains))
     }
 
-    /// Like [`Self::entries`], without the SQLite logs that do not fit the database beside them.
-    pub fn entries_to_restore(&self, top: &[u8], catalogs: Catalogs<'_>) -> Result<Entries, CatalogsError> {
-        let mut entries = self.entries(top, |layers| catalogs.entries(layers))?;
+    /// Like [`OpenBranch::select`], without the SQLite logs that do not fit the database beside them.
+    pub(crate) fn entries_to_restore<'a>(
+        &self,
+        top: &[u8],
+        subtrees: &Subtrees,
+        wanted: impl Fn(&[u8]) -> bool + Clone + Send + 'a,
+        catalogs: Catalogs<'_>,
+    ) -> Result<Selected<'a>, CatalogsError> {
+        let open = self.open(&catalogs.seeker(), catalogs.state)?;
+        let mut entries = open.select(&join(&self.base, top), subtrees, wanted)?;
         entries.logs = Logs::of(catalogs, self.checkpoint, &self.speakers);
         Ok(entries)
     }

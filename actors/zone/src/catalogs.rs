@@ -1,5 +1,7 @@
 //! Catalogs of the zone: read from the local copies, or from the sectors where a copy is missing or damaged.
 
+pub mod seek;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Cursor;
@@ -83,7 +85,7 @@ impl<'a> Catalogs<'a> {
     pub fn keep(&self, layers: &[LayerId]) -> Result<(), CatalogError> {
         for layer in layers.iter().filter_map(|id| self.state.layers.get(id)) {
             for part in layer.parts.iter().filter(|part| !cache::is_local(self.home, layer, part)) {
-                let kept = keep_part(self.home, layer.id, part, &fetch_part(self.opener, part)?);
+                let kept = keep_part(self.home, layer.id, part, &fetch_part(self.opener, part)?, Limit::Floor);
                 if kept.is_err() {
                     dropped("keep a catalog part", kept);
                     return Ok(());
@@ -159,14 +161,14 @@ fn read_part(opener: &Opener, layer: LayerId, part: &Part) -> Result<Vec<u8>, Ca
     }
     let plain = fetch_part(opener, part)?;
     if path.exists() {
-        dropped("keep a catalog part", keep_part(opener.home(), layer, part, &plain));
+        dropped("keep a catalog part", keep_part(opener.home(), layer, part, &plain, Limit::Floor));
     }
     Ok(plain)
 }
 
-fn keep_part(home: &Home, layer: LayerId, part: &Part, plain: &[u8]) -> std::io::Result<()> {
+fn keep_part(home: &Home, layer: LayerId, part: &Part, plain: &[u8], limit: Limit) -> std::io::Result<()> {
     let packed = local_form(&zstd::bulk::compress(plain, 1)?);
-    cache::store(home, &home.catalog_part(layer, part.part), &packed, Limit::Floor)
+    cache::store(home, &home.catalog_part(layer, part.part), &packed, limit)
 }
 
 /// The local copy, if it is whole: its length must be the part's. It is a cache, so damage only costs a fetch.
@@ -179,6 +181,16 @@ pub fn local_part_in(path: &std::path::Path, part: &Part, mut plain: Vec<u8>) ->
     let packed = fsx::read_limited(path, CATALOG_PART_MAX).ok().filter(|packed| local_is_whole(packed))?;
     UNPACKER.with_borrow_mut(|zstd| zstd.decompress_to_buffer(&packed, &mut plain)).ok()?;
     (plain.len() as u64 == part.length).then_some(plain)
+}
+
+/// Room for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon would grow
+/// with each look. A larger block goes back to the system, and only the pages that are written count meanwhile.
+pub fn room_for(part: &Part) -> Vec<u8> {
+    let (len, mut room) = (part.length.min(CATALOG_PART_MAX) as usize, Vec::new());
+    if len < 128 << 10 || room.try_reserve_exact(len.max(33 << 20)).is_err() {
+        room.reserve_exact(len);
+    }
+    room
 }
 
 /// Reads a part from a copy of its sector.

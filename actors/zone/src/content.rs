@@ -13,6 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::entry::Extent;
+use zoneward_sectors::extents::Extents;
 use zoneward_sectors::frames::FrameReader;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::sector_reader::{RawBuffer, SectorReadError, SectorReader};
@@ -50,6 +51,20 @@ pub trait Indexed {
 
     /// Its stretches, from the one that holds this offset on.
     fn stretches(&self, offset: u64) -> io::Result<Stretches<'_>>;
+}
+
+/// Extents between two known offsets of a file.
+pub const STRIDE: usize = 128;
+
+/// Implements [`Indexed::stretches`]. `starts` has the offset of every [`STRIDE`]th extent.
+pub fn stretches_from<'a>(extents: &'a Extents, starts: &[u64], offset: u64) -> Stretches<'a> {
+    let known = starts.partition_point(|start| *start <= offset).saturating_sub(1);
+    let mut end = starts.get(known).copied().unwrap_or(0);
+    let mut place = move |extent: Extent| {
+        end += extent.len();
+        (end > offset).then(|| Stretch { start: end - extent.len(), extent })
+    };
+    Box::new(extents.iter_from(known * STRIDE).filter_map(move |extent| extent.map(&mut place).transpose()))
 }
 
 /// A frame of a sector, opened.

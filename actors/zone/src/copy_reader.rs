@@ -158,7 +158,7 @@ impl Opener {
         copies.records(&copies.known(c)?, Asked::Always)
     }
 
-    pub fn home(&self) -> &Home {
+    pub fn home(&self) -> &Arc<Home> {
         &self.0.copies.means.home
     }
 

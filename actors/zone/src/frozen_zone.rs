@@ -14,6 +14,7 @@ use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
 use crate::borrowed_targets::Lenders;
 use crate::catalogs::Catalogs;
+use crate::catalogs::seek::Seeker;
 use crate::copy_reader::{Means, Opener, Targets};
 use crate::errors::ZoneError;
 use crate::home::Home;
@@ -97,10 +98,21 @@ impl Still {
         }
     }
 
-    /// The entries of a chain of layers. Every copy of their sectors gets its chance again.
-    pub fn entries(&self, layers: &[LayerId]) -> Result<Merge, ZoneError> {
+    /// An opener in which every copy gets its chance again.
+    fn new_opener(&self) -> Opener {
         self.state.targets.keys().for_each(|id| self.reach_again(*id));
-        let opener = self.opener_of(self.reach().targets.clone());
+        self.opener_of(self.reach().targets.clone())
+    }
+
+    /// A seeker that keeps up to `capacity` bytes of catalog parts open.
+    pub fn seeker(self: &Arc<Self>, capacity: usize) -> Seeker {
+        let still = self.clone();
+        Seeker::new(&self.means.home, &self.means.table, capacity, Box::new(move || Ok(still.new_opener())))
+    }
+
+    /// The entries of a chain of layers.
+    pub fn entries(&self, layers: &[LayerId]) -> Result<Merge, ZoneError> {
+        let opener = self.new_opener();
         Ok(Catalogs { home: self.home(), state: &self.state, opener: &opener }.entries(layers)?)
     }
 

@@ -27,6 +27,7 @@ pub mod home;
 pub mod init;
 mod local_authority;
 pub mod log;
+pub mod lru;
 pub mod mounts;
 pub mod path_warnings;
 pub mod paths;

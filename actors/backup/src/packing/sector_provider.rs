@@ -293,6 +293,10 @@ impl Sectors for Provider<'_> {
         self.time.is_some_and(|time| time.is_due(self.opened.elapsed(), len))
     }
 
+    fn lists_starts(&self) -> bool {
+        self.zone.state().feature_level() >= zoneward_zone::catalogs::seek::STARTS_LEVEL
+    }
+
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
         let path = self.zone.home.catalog_part(part.layer, part.part);
         self.unsealed_parts.insert(path.clone());

@@ -6,6 +6,7 @@ use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, path_cmp};
 use zoneward_sectors::ids::LayerId;
 use zoneward_zone::catalogs::CatalogsError;
+use zoneward_zone::catalogs::seek::parts_begun;
 
 use super::index::Rows;
 use super::or_error;
@@ -30,20 +31,11 @@ impl Chain {
 
     /// A part of a layer, and a block in it, before which all lines come before `path`.
     fn seek(&self, layer: LayerId, path: &[u8]) -> Result<(usize, usize), CatalogError> {
-        let count = self.parts.count(layer);
-        let (mut low, mut high) = (count.min(1), count);
-        while low < high && !path.is_empty() {
-            let middle = low.midpoint(high);
-            // A part of extents has no path. The entry that they belong to begins a later one.
-            let mut starts = (middle..high).map(|part| self.parts.start((layer, part)));
-            let start = starts.find(|start| !start.as_ref().is_ok_and(|start| start.is_none())).transpose()?;
-            match start.as_deref().and_then(Option::as_deref).is_some_and(|start| path_cmp(start, path).is_le()) {
-                true => low = middle + 1,
-                false => high = middle,
-            }
-        }
+        let has_begun =
+            |part| Ok(self.parts.start((layer, part))?.as_deref().map(|start| path_cmp(start, path).is_le()));
+        let begun = parts_begun(self.parts.count(layer), path, has_begun)?;
         // The first one is right, unless a damaged copy misled the search.
-        for part in (0..low).rev() {
+        for part in (0..begun).rev() {
             if let Some(block) = self.parts.index((layer, part))?.block_of(path) {
                 return Ok((part, block));
             }
@@ -106,13 +98,7 @@ impl Chain {
     /// The entry at a path as its catalog has it, with its extents.
     pub fn stored(&self, path: &[u8]) -> Result<Option<Entry>, CatalogError> {
         let Some((_, part)) = self.get(path)? else { return Ok(None) };
-        for line in self.parts.lines(part)? {
-            match line? {
-                Line::Entry(entry) if entry.path == path => return Ok(Some(entry)),
-                _ => {}
-            }
-        }
-        Err(CatalogError::Other)
+        self.parts.entry(part, path).map(Some)
     }
 
     /// Up to `limit` paths directly in a folder that come after the path `after`.

@@ -11,7 +11,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::absolute;
 
 use super::History;
-use crate::tree::tree_of;
+use crate::tree::{Subtrees, tree_of};
 
 /// The pieces of a file from [`super::History::entry`]. About `ahead` bytes are read before they are asked for.
 pub fn content(zone: &Zone, file: Entry, ahead: u64) -> InOrder {
@@ -29,7 +29,10 @@ pub fn each_below<E: From<ZoneError>>(
         (Arc::new(zone.opener()), names::inside(folder), History::watched(zone, Arc::default()));
     let tree = tree_of(zone.state(), zone.node(), checkpoint);
     for branch in tree.iter().filter(|branch| branch.holds(&at) || is_at_or_below(&branch.top, &at)) {
-        for told in branch.entries_to_restore(&at, zone.catalogs(&opener)).map_err(ZoneError::from)? {
+        for told in branch
+            .entries_to_restore(&at, &Subtrees::all(), |_| true, zone.catalogs(&opener))
+            .map_err(ZoneError::from)?
+        {
             let mut entry = told.map_err(ZoneError::from)?.entry;
             let path = std::mem::take(&mut entry.path);
             if entry.meta.kind == Kind::HardLink {

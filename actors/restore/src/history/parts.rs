@@ -5,19 +5,21 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
-use std::io::{self, BufReader};
+use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use zoneward_consensus::model::{Layer, Part, State};
-use zoneward_sectors::catalog::{CatalogError, Line, PartReader, SectorTable};
+use zoneward_sectors::catalog::{CatalogError, Line, SectorTable};
+use zoneward_sectors::entry::Entry;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 use zoneward_zone::cache::{self, INDEX_EXTENSION, Limit, is_local, may_keep_index};
-use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in};
+use zoneward_zone::catalogs::seek::Seeker;
+use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in, room_for};
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::home::Home;
 use zoneward_zone::log::{chain, dropped};
@@ -32,6 +34,8 @@ const CACHE_MAX: usize = 16 << 20;
 /// of large folders take two thirds of it.
 const CACHE_USUAL: usize = 3 << 20;
 const VALUES_MIN: usize = 20;
+/// Bytes of whole parts that stay open: those of a hard link and of its file.
+const OPEN_PARTS_LEN: usize = 7 << 20;
 /// The newest backups whose catalogs are indexed ahead of a search.
 const RECENT_BACKUPS: usize = 200;
 /// A local list of changes with fewer bytes is read as quickly as its index. An old zone has one for each backup.
@@ -50,8 +54,8 @@ pub(super) struct Parts {
     /// The sectors without a whole copy, and whether the parts in them can still be read.
     gone: OnceLock<BTreeSet<SectorId>>,
     readable: Mutex<HashMap<PartId, bool>>,
-    /// The way to the targets, and their opener once a part had no local copy.
-    targets: Arc<(LateOpener, OnceLock<Result<Opener, String>>)>,
+    targets: Arc<LateTargets>,
+    seeker: Arc<Seeker>,
     starts: Cache<PartId, Option<Vec<u8>>>,
     indexes: Cache<PartId, Index>,
     blocks: Cache<(PartId, usize), Block>,
@@ -59,10 +63,26 @@ pub(super) struct Parts {
     unstored: HashMap<LayerId, Index>,
 }
 
+/// The way to the targets, and their opener once a part had no local copy.
+struct LateTargets {
+    connect: LateOpener,
+    opener: OnceLock<Result<Opener, String>>,
+}
+
+impl LateTargets {
+    fn opener(&self) -> Result<Opener, CatalogError> {
+        let opener = self.opener.get_or_init(|| (self.connect)().map_err(|e| chain(&e)));
+        Ok(opener.clone().map_err(io::Error::other)?)
+    }
+}
+
 impl Parts {
     pub fn new(home: Arc<Home>, state: Arc<State>, table: SectorTable, is_owner: bool, connect: LateOpener) -> Self {
         let closed = if is_owner { BTreeSet::new() } else { state.keyless() };
         let (starts, indexes, blocks) = (Cache::new(), Cache::new(), Cache::new());
+        let targets = Arc::new(LateTargets { connect, opener: OnceLock::new() });
+        let late = targets.clone();
+        let seeker = Arc::new(Seeker::new(&home, &table, OPEN_PARTS_LEN, Box::new(move || late.opener())));
         Self {
             state,
             watch: Arc::default(),
@@ -71,7 +91,8 @@ impl Parts {
             closed,
             gone: OnceLock::new(),
             readable: Mutex::default(),
-            targets: Arc::new((connect, OnceLock::new())),
+            targets,
+            seeker,
             starts,
             indexes,
             blocks,
@@ -90,6 +111,7 @@ impl Parts {
             gone: self.gone.clone(),
             readable: Mutex::default(),
             targets: self.targets.clone(),
+            seeker: self.seeker.clone(),
             starts: Cache::new(),
             indexes: Cache::new(),
             blocks: Cache::new(),
@@ -130,12 +152,16 @@ impl Parts {
         let (home, targets) = (self.home.clone(), self.targets.clone());
         let read = move |part: &Part| match local_part_in(&home.catalog_part(id.0, part.part), part, room_for(part)) {
             Some(bytes) => Ok(bytes),
-            None => {
-                let opener = targets.1.get_or_init(|| (targets.0)().map_err(|e| chain(&e)));
-                fetch_part(opener.as_ref().map_err(|why| io::Error::other(why.clone()))?, part)
-            }
+            None => fetch_part(&targets.opener()?, part),
         };
         LayerParts::new(layer, &self.table, read).lines(id.1)
+    }
+
+    /// The entry that a part's index has at a path, with its extents.
+    pub fn entry(&self, id: PartId, path: &[u8]) -> Result<Entry, CatalogError> {
+        let (layer, _) = self.record(id)?;
+        let row = self.seeker.layer(&self.state, layer).seek_from(id.1, path)?;
+        row.filter(|row| row.path() == path).ok_or(CatalogError::Other)?.entry()
     }
 
     /// The first path of a part. It may come from an unchecked local copy, so it only guides a search.
@@ -144,15 +170,13 @@ impl Parts {
         if part.entries == 0 {
             return Ok(Arc::new(None));
         }
-        let peek = || {
-            let file = fsx::open_read(&self.home.catalog_part(layer.id, part.part)).ok()?;
-            let input = BufReader::new(zstd::Decoder::new(file).ok()?);
-            PartReader::new(input, &self.table, part.sector, layer.source, layer.id, part.part).ok()?.next()?.ok()
-        };
         self.starts.get(id, || {
-            let path = match peek() {
-                Some(line) => Some(line.path().to_vec()),
-                None => self.index(id)?.first_path().map(<[u8]>::to_vec),
+            self.require_running()?;
+            let open = self.seeker.layer(&self.state, layer);
+            let path = match open.local_start(id.1) {
+                Some(path) => Some(path),
+                None if self.path_of(layer, part).exists() => self.index(id)?.first_path().map(<[u8]>::to_vec),
+                None => open.start(id.1)?.map(<[u8]>::to_vec),
             };
             Ok((path.as_ref().map_or(0, Vec::len), path))
         })
@@ -234,16 +258,6 @@ impl Parts {
     fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {
         self.home.catalog_part(layer.id, part.part).with_extension(INDEX_EXTENSION)
     }
-}
-
-/// Room for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon would grow
-/// with each look. A larger block goes back to the system, and only the pages that are written count meanwhile.
-fn room_for(part: &Part) -> Vec<u8> {
-    let (len, mut room) = (part.length.min(CATALOG_PART_MAX) as usize, Vec::new());
-    if len < 128 << 10 || room.try_reserve_exact(len.max(33 << 20)).is_err() {
-        room.reserve_exact(len);
-    }
-    room
 }
 
 pub(super) fn is_short(layer: &Layer, part: &Part) -> bool {

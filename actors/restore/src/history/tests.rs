@@ -1,5 +1,7 @@
 //! The answers of the index against those of whole catalogs, for random histories in a real home.
 
+mod seek;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -362,6 +364,7 @@ fn caches_and_empty_folders_of_an_outer_source_count_as_in_whole_catalogs() {
         (0..4).filter(|i| gone & (1 << i) != 0).for_each(|i| world.act(Act::Edit(paths[i].clone(), None)));
         world.backup(0, true, 4);
         compare(&world, &paths);
+        seek::compare(&world, &paths);
     }
 }
 

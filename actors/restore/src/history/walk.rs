@@ -1,18 +1,17 @@
 //! Gives the merge of nested sources only the entries that it needs for an answer.
 //!
-//! The merge ([`Entries`]) decides whether a source found a path gone by the entries around that path: the folders above
-//! it, whether they are empty, and whether they are caches. Those entries are the path's *context*. With them, it says
-//! the same of the path as it does after reading everything. What it says of the context itself is dropped.
+//! Those are the entries asked for, and their context, as `tree/seek.rs` explains. The verdicts on the context itself
+//! are dropped.
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::catalog::{Line, Merge};
-use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, path_cmp};
+use zoneward_sectors::catalog::Merge;
+use zoneward_sectors::entry::{Kind, is_at_or_below, path_cmp};
 use zoneward_zone::errors::ZoneError;
 
 use super::chain::{Chain, Run};
 use super::{History, Item};
-use crate::tree::{Branch, CACHE_TAG, Entries, Told, below, join};
+use crate::tree::{Branch, Entries, Told, below, context_in, join, run_of};
 
 /// A source of a branch, and its place in the tree.
 pub(super) struct Side {
@@ -41,24 +40,15 @@ pub(super) fn overlap(sides: &[Side], place: &[u8]) -> bool {
     sides.iter().filter(|side| is_at_or_below(place, &side.at)).count() > 1
 }
 
-fn run_of(mut entries: Vec<Entry>) -> Run {
-    entries.sort_by(|a, b| path_cmp(&a.path, &b.path));
-    entries.dedup_by(|a, b| a.path == b.path);
-    Box::new(entries.into_iter().map(|entry| Ok(Line::Entry(entry))))
-}
-
 impl Side {
     fn inside<'p>(&self, place: &'p [u8]) -> Option<&'p [u8]> {
         is_at_or_below(place, &self.at).then(|| below(place, &self.at))
     }
 
-    /// Each folder of the context and its cache tag, both with the entry that follows.
     fn context(&self, context: &Context) -> Result<Run, ZoneError> {
         let mut all = Vec::new();
         for dir in context.0.iter().filter_map(|place| self.inside(place)) {
-            for from in [dir, &join(dir, CACHE_TAG)] {
-                all.extend(self.chain.range(from, dir)?.take(2).collect::<Result<Vec<_>, _>>()?);
-            }
+            all.extend(context_in(dir, |from| self.chain.range(from, dir))?);
         }
         Ok(run_of(all))
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::Source;
 use zoneward_consensus::names;
-use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, path_cmp};
+use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sources::folder::link::{Led, follow};
 use zoneward_sources::live_path;
@@ -20,7 +20,7 @@ use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
-use crate::tree::{Region, region};
+use crate::tree::{Region, ancestors, region};
 use crate::{Held, origin, sources_of};
 
 /// A source, and its place here.
@@ -128,11 +128,16 @@ impl<'a> Locations<'a> {
     }
 
     /// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
-    /// source.
-    pub fn region(&self, opener: &Opener, source: &Held) -> Result<Region, ZoneError> {
+    /// source. The caller drops the files that are not `wanted`.
+    pub fn region<'w>(
+        &self,
+        opener: &Opener,
+        source: &Held,
+        wanted: impl Fn(&[u8]) -> bool + Clone + Send + 'w,
+    ) -> Result<Region<'w>, ZoneError> {
         let at = |held: &Held| Some(names::inside(self.of(held.source)?.at.as_ref()?.as_os_str().as_bytes()));
         let is_known = at(source).is_some();
-        region(self.zone, opener, self.checkpoint, source, |held| at(held).filter(|_| is_known))
+        region(self.zone, opener, self.checkpoint, source, |held| at(held).filter(|_| is_known), wanted)
     }
 }
 
@@ -173,14 +178,10 @@ fn on_way(catalogs: Catalogs<'_>, held: &Held, path: &[u8]) -> Result<Option<Vec
         return Ok(None);
     }
     let mut way = Vec::new();
-    for entry in catalogs.entries(&held.layers)? {
-        let entry = entry?;
-        if path_cmp(&entry.path, path).is_gt() {
-            break;
-        }
-        if is_at_or_below(path, &entry.path) {
-            way.push(entry);
-        }
+    let chain = catalogs.seek(&held.layers)?;
+    for at in std::iter::once(path).chain(ancestors(path)) {
+        way.extend(chain.get(at)?);
     }
+    way.reverse();
     Ok(Some(way))
 }

@@ -79,12 +79,6 @@ pub struct Outlook {
     pub short: Vec<Short>,
 }
 
-/// A path inside a source, from an absolute one.
-pub(super) fn inside<'p>(top: &[u8], path: &'p [u8]) -> &'p [u8] {
-    let rest = path.strip_prefix(top).unwrap_or(path);
-    rest.strip_prefix(b"/").unwrap_or(rest)
-}
-
 /// Whether an entry of a source goes where the swap brings things.
 pub(super) fn goes_along(swap: &Swap, path: &[u8]) -> bool {
     let first = path.split(|b| *b == b'/').next().unwrap_or(path);
@@ -200,7 +194,7 @@ struct Counts {
 
 fn count(c: &Candidate<'_>, goes: &dyn Fn(&[u8]) -> bool) -> Result<Counts, RollbackError> {
     let mut all = Counts::default();
-    for told in c.places.region(&c.places.zone.opener(), c.held)? {
+    for told in c.places.region(&c.places.zone.opener(), c.held, |_| true)? {
         let entry = told.map_err(ZoneError::from)?.entry;
         if goes(&entry.path) {
             all.files += u64::from(matches!(entry.meta.kind, Kind::File | Kind::HardLink));
@@ -216,7 +210,7 @@ fn count(c: &Candidate<'_>, goes: &dyn Fn(&[u8]) -> bool) -> Result<Counts, Roll
 
 /// The root of what a checkpoint holds of a source.
 fn root_of(c: &Candidate<'_>) -> Result<Option<Entry>, RollbackError> {
-    let first = c.places.region(&c.places.zone.opener(), c.held)?.next();
+    let first = c.places.region(&c.places.zone.opener(), c.held, |_| true)?.next();
     Ok(first.transpose().map_err(ZoneError::from)?.map(|t| t.entry).filter(|e| e.path.is_empty()))
 }
 

@@ -15,8 +15,9 @@ use super::intent_log::{IntentLog, Swap};
 use super::locations::Locations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
+use crate::filter::Filter;
 use crate::owners::Owners;
-use crate::{Filter, Held, sources_of};
+use crate::{Held, sources_of};
 
 /// Brings all sources of a rollback beside what is there. What an earlier run brought already is compared, not brought again.
 pub(super) fn stage(
@@ -58,10 +59,10 @@ fn one(
     let fingerprint_key = *places.zone.keys().fingerprint_key();
     let settings = Settings { threads, verify: true, fresh, fingerprint_key };
     let opener = places.zone.opener();
-    let wanted = |path: &[u8], _: bool| plan::goes_along(swap, plan::inside(&held.path, path));
-    let entries = places.region(&opener, held)?.map(|told| told.map(|t| t.entry));
+    let wanted = |path: &[u8]| plan::goes_along(swap, path);
+    let entries = places.region(&opener, held, wanted)?.map(|told| told.map(|t| t.entry));
     // Ancestors do not exist yet, and are restored as they were.
-    let entries = Filter::new(entries, &held.path, &wanted).map(|wish| wish.map(|wish| wish.entry));
+    let entries = Filter::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry));
     // The directory itself stays: it gets its attributes when all is in its place.
     let entries = entries
         .filter(|e: &Result<Entry, CatalogError>| swap.only.is_some() || !e.as_ref().is_ok_and(|e| e.path.is_empty()));

@@ -11,7 +11,7 @@ use super::logs::Logs;
 use super::{Speaker, Word, below, join, speaks_for};
 
 /// The file that marks a cache.
-pub(crate) const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
+pub(super) const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
 
 /// An entry, and the number of the source in its branch that speaks for it.
 #[derive(Debug)]
@@ -20,9 +20,9 @@ pub struct Told {
     pub entry: Entry,
 }
 
-/// Files with several names of which not all come through: the first that does takes the content.
+/// Files with several names, for some of which another source speaks. The first name that is left takes the content.
 #[derive(Debug, Default)]
-pub struct Links(HashMap<Vec<u8>, Holder>);
+struct Links(HashMap<Vec<u8>, Holder>);
 
 #[derive(Debug)]
 enum Holder {
@@ -33,14 +33,14 @@ enum Holder {
 
 impl Links {
     /// An entry stays behind.
-    pub fn leave(&mut self, e: Entry) {
+    fn leave(&mut self, e: Entry) {
         if !matches!(e.meta.kind, Kind::Dir | Kind::HardLink) && e.meta.nlink > 1 {
             self.0.insert(e.path.clone(), Holder::Skipped(Box::new(e)));
         }
     }
 
     /// An entry comes through: what it is a further name of may not have.
-    pub fn mend(&mut self, e: &mut Entry) {
+    fn mend(&mut self, e: &mut Entry) {
         if e.meta.kind != Kind::HardLink {
             return;
         }
@@ -58,8 +58,8 @@ impl Links {
 }
 
 /// One source on its way through the branch.
-struct Side {
-    entries: Merge,
+struct Side<I> {
+    entries: I,
     /// Its next entry, and where that lies in the tree.
     head: Option<(Vec<u8>, Entry)>,
     /// Its last one.
@@ -67,7 +67,7 @@ struct Side {
     links: Links,
 }
 
-impl Side {
+impl<I: Iterator<Item = Result<Entry, CatalogError>>> Side<I> {
     fn advance(&mut self, at: &[u8]) -> Result<Option<Entry>, CatalogError> {
         let next = self.entries.next().transpose()?.map(|e| (join(at, &e.path), e));
         let (path, entry) = match std::mem::replace(&mut self.head, next) {
@@ -78,7 +78,7 @@ impl Side {
         Ok(Some(entry))
     }
 
-    /// This source's verdict on a path at or before its next entry. `history/walk.rs` must supply each entry that
+    /// This source's verdict on a path at or before its next entry. `seek::context_in` must supply each entry that
     /// this looks at.
     fn word(&self, speaker: &Speaker, path: &[u8], is_dir: bool) -> Word {
         let head = self.head.as_ref().map(|(p, _)| &p[..]);
@@ -141,9 +141,9 @@ fn common<'p>(a: &[u8], b: &'p [u8]) -> &'p [u8] {
 }
 
 /// The entries of a branch in path order. Each path comes once, from the source that looked there last.
-pub struct Entries {
+pub struct Entries<I = Merge> {
     speakers: Arc<Vec<Speaker>>,
-    sides: Vec<Side>,
+    sides: Vec<Side<I>>,
     /// Only what lies here comes through; paths begin here.
     top: Vec<u8>,
     stage: Stage,
@@ -161,14 +161,14 @@ enum Stage {
     Failed,
 }
 
-impl std::fmt::Debug for Entries {
+impl<I> std::fmt::Debug for Entries<I> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Entries({} sources)", self.sides.len())
     }
 }
 
-impl Entries {
-    pub(super) fn new(speakers: Arc<Vec<Speaker>>, top: &[u8], chains: Vec<Merge>) -> Self {
+impl<I: Iterator<Item = Result<Entry, CatalogError>>> Entries<I> {
+    pub(super) fn new(speakers: Arc<Vec<Speaker>>, top: &[u8], chains: Vec<I>) -> Self {
         let side = |entries| Side { entries, head: None, last: None, links: Links::default() };
         let sides = chains.into_iter().map(side).collect();
         let (above, ready) = Default::default();
@@ -271,7 +271,7 @@ impl Entries {
     }
 }
 
-impl Iterator for Entries {
+impl<I: Iterator<Item = Result<Entry, CatalogError>>> Iterator for Entries<I> {
     type Item = Result<Told, CatalogError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -27,7 +27,7 @@ struct Beside {
 }
 
 /// The name of the database that a log of this name would belong to.
-fn database_of(path: &[u8]) -> Option<&[u8]> {
+pub(super) fn database_of(path: &[u8]) -> Option<&[u8]> {
     database::owner(path).filter(|(_, end)| *end != SHARED).map(|(database, _)| database)
 }
 

@@ -1,4 +1,4 @@
-//! Answers the kernel's FUSE requests. The receiving thread answers names and attributes itself. Other threads read
+//! Answers the kernel's FUSE requests. The receiving thread answers for the made-up folders. Other threads read
 //! catalogs and content, so that a slow target holds up no other request.
 
 use std::collections::HashMap;
@@ -181,7 +181,7 @@ const DOTS: u64 = 2;
 
 /// Lists a directory: `put` answers true when it takes no more, as the kernel's buffers do.
 fn list(view: &View, ino: u64, offset: u64, put: &mut dyn FnMut(u64, &Name) -> bool) -> Result<(), Trouble> {
-    let (here, _) = view.node(ino)?;
+    let here = view.node(ino)?;
     for (i, dot) in [&b"."[..], b".."].into_iter().enumerate().skip(offset as usize) {
         if put(i as u64 + 1, &Name { name: dot.to_vec(), node: here, sure: false }) {
             return Ok(());
@@ -220,14 +220,14 @@ impl Filesystem for Fs {
     fn lookup(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let owned = name.as_bytes().to_vec();
         self.names(parent, Some(name), move |view, teller| match view.lookup(parent.0, &owned) {
-            Ok((node, sure)) => reply.entry(&keep(sure), &attr(&node), Generation(0)),
+            Ok(node) => reply.entry(&FOR_LONG, &attr(&node), Generation(0)),
             Err(e) => reply.error(errno(&e, teller)),
         });
     }
 
     fn getattr(&self, _req: &Request, ino: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
         self.names(ino, None, move |view, teller| match view.node(ino.0) {
-            Ok((node, sure)) => reply.attr(&keep(sure), &attr(&node)),
+            Ok(node) => reply.attr(&FOR_LONG, &attr(&node)),
             Err(e) => reply.error(errno(&e, teller)),
         });
     }

@@ -16,7 +16,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::restore::{InOrder, NoCopy};
 use zoneward_zone::Zone;
-use zoneward_zone::content::{Content, Indexed, Stretch, Stretches};
+use zoneward_zone::content::{Content, Indexed, STRIDE, Stretch, Stretches, stretches_from};
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::frozen_zone::Still;
 use zoneward_zone::home::files;
@@ -29,8 +29,6 @@ use crate::vm::machine::Machine;
 
 /// Bytes that are fetched before they are written to a disk.
 const AHEAD_LEN: u64 = 32 << 20;
-/// Extents between two entries of an image's index.
-const STRIDE: usize = 128;
 /// Longer reads are taken for those of a copy. A guest's own reads between them must not end the reading ahead.
 const BULK_LEN: u64 = 256 << 10;
 
@@ -169,14 +167,6 @@ impl Indexed for StoredImage {
     }
 
     fn stretches(&self, offset: u64) -> io::Result<Stretches<'_>> {
-        let entry = self.starts.partition_point(|start| *start <= offset).saturating_sub(1);
-        let mut end = self.starts.get(entry).copied().unwrap_or(0);
-        let mut place = move |extent: Extent| {
-            end += extent.len();
-            (end > offset).then(|| Stretch { start: end - extent.len(), extent })
-        };
-        Ok(Box::new(
-            self.extents.iter_from(entry * STRIDE).filter_map(move |extent| extent.map(&mut place).transpose()),
-        ))
+        Ok(stretches_from(&self.extents, &self.starts, offset))
     }
 }

@@ -1,0 +1,37 @@
+//! A stored entry that the kernel uses by its number.
+
+use std::io;
+
+use zoneward_sectors::entry::{Entry, Extent};
+use zoneward_zone::content::{Indexed, STRIDE, Stretches, stretches_from};
+
+/// A longer list of extents lies in a temporary file.
+const IN_MEMORY_MAX: usize = 32 << 10;
+
+pub(super) struct Inode {
+    /// Its path is its place in the checkpoint's tree.
+    pub entry: Entry,
+    starts: Vec<u64>,
+}
+
+impl Inode {
+    pub fn new(entry: Entry) -> io::Result<Self> {
+        Ok(Self { starts: entry.extents.starts(STRIDE)?, entry })
+    }
+
+    /// The memory that it takes, roughly.
+    pub fn weight(&self) -> usize {
+        let xattrs: usize = self.entry.xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
+        xattrs + size_of_val(&self.starts[..]) + self.entry.extents.len().min(IN_MEMORY_MAX) * size_of::<Extent>()
+    }
+}
+
+impl Indexed for Inode {
+    fn size(&self) -> u64 {
+        self.entry.meta.size
+    }
+
+    fn stretches(&self, offset: u64) -> io::Result<Stretches<'_>> {
+        Ok(stretches_from(&self.entry.extents, &self.starts, offset))
+    }
+}

@@ -1,0 +1,169 @@
+//! Gives each entry of a branch a number that leads back to it.
+//!
+//! The number is that of the entry's row in the catalogs, so it needs no table. A hard link has the number of its file.
+//! Only the folders that no catalog holds are remembered: those on the way to an inner source.
+
+use std::collections::HashMap;
+use std::io;
+
+use parking_lot::Mutex;
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
+
+use crate::tree::{OpenBranch, Subtrees};
+
+/// The number of a tree's root. Those of rows follow.
+pub(crate) const ROOT: u64 = 0;
+/// The number of the first made-up folder.
+const MADE_UP: u64 = 1 << (super::TREE_BITS - 1);
+
+/// Hears how many entries are not shown, because their parent is no directory.
+pub(crate) type Skipped = Box<dyn Fn(usize) + Send + Sync>;
+
+pub(crate) struct Numbered {
+    branch: OpenBranch,
+    top: Vec<u8>,
+    /// The owner of made-up folders.
+    owner: (u32, u32),
+    gaps: Mutex<Gaps>,
+    skipped: Skipped,
+}
+
+/// The places that are no stored folders, though some source has entries below them.
+#[derive(Default)]
+struct Gaps {
+    /// For each, the number of the folder that is made up there, if any is.
+    known: HashMap<Vec<u8>, Option<u64>>,
+    made_up: Vec<Vec<u8>>,
+}
+
+/// The entry that a name leads to. It is a hard link only if the catalog lacks the link's file.
+pub(crate) struct Named {
+    pub place: Vec<u8>,
+    /// The number of the name itself. A listing can go on from it.
+    pub position: u64,
+    pub number: u64,
+    pub entry: Entry,
+}
+
+impl Numbered {
+    pub fn new(branch: OpenBranch, top: Vec<u8>, owner: (u32, u32), skipped: Skipped) -> Self {
+        Self { branch, top, owner, gaps: Mutex::default(), skipped }
+    }
+
+    pub fn place(&self, number: u64) -> Result<Vec<u8>, CatalogError> {
+        match number {
+            ROOT => Ok(self.top.clone()),
+            MADE_UP.. => self.gaps.lock().made_up.get((number - MADE_UP) as usize).cloned().ok_or(CatalogError::Other),
+            _ => Ok(self.branch.place(&self.branch.numbered(number - 1)?)),
+        }
+    }
+
+    /// The entry of a number, with its place as its path.
+    pub fn entry(&self, number: u64) -> Result<Entry, CatalogError> {
+        let no_root = || io::Error::new(io::ErrorKind::InvalidData, "its catalog does not name its root");
+        let found = match number {
+            ROOT => self.branch.row(&self.top)?.ok_or_else(no_root)?,
+            MADE_UP.. => return Ok(self.plain_dir(self.place(number)?)),
+            _ => self.branch.numbered(number - 1)?,
+        };
+        Ok(Entry { path: self.branch.place(&found), ..found.row.entry()? })
+    }
+
+    pub fn find(&self, place: Vec<u8>) -> Result<Option<Named>, CatalogError> {
+        let Some(found) = self.branch.row(&place)? else { return self.made_up(&place, None) };
+        let entry = found.row.entry()?;
+        if entry.meta.kind != Kind::Dir
+            && self.branch.is_nested()
+            && let Some(folder) = self.made_up(&place, Some(entry.meta.kind))?
+        {
+            return Ok(Some(folder));
+        }
+        let position = self.branch.number(&found) + 1;
+        if entry.meta.kind == Kind::HardLink
+            && let Some((holder, entry)) = self.branch.holder(&found, &entry)?
+        {
+            return Ok(Some(Named { place, position, number: self.branch.number(&holder) + 1, entry }));
+        }
+        Ok(Some(Named { place, position, number: position, entry }))
+    }
+
+    /// The first entry of a folder, or the next one after a place in it.
+    pub fn next_in(&self, dir: &[u8], mut after: Option<Vec<u8>>) -> Result<Option<Named>, CatalogError> {
+        while let Some(place) = self.branch.next_child(dir, after.as_deref())? {
+            if let Some(named) = self.find(place.clone())? {
+                return Ok(Some(named));
+            }
+            after = Some(place);
+        }
+        Ok(None)
+    }
+
+    /// The folder that stands for the entry of this kind, or for a missing one, because something lies below it.
+    fn made_up(&self, place: &[u8], stored: Option<Kind>) -> Result<Option<Named>, CatalogError> {
+        let known = self.gaps.lock().known.get(place).copied();
+        let number = match known {
+            Some(number) => number,
+            None if self.branch.next_child(place, None)?.is_none() => None,
+            None => {
+                let is_needed = self.needs_folder(place, stored)?;
+                let Gaps { known, made_up } = &mut *self.gaps.lock();
+                *known.entry(place.to_vec()).or_insert_with(|| {
+                    if !is_needed {
+                        return None;
+                    }
+                    made_up.push(place.to_vec());
+                    Some(MADE_UP + made_up.len() as u64 - 1)
+                })
+            }
+        };
+        let Some(number) = number else { return Ok(None) };
+        Ok(Some(Named { place: place.to_vec(), position: number, number, entry: self.plain_dir(place.to_vec()) }))
+    }
+
+    fn needs_folder(&self, place: &[u8], stored: Option<Kind>) -> Result<bool, CatalogError> {
+        let mut hidden = 0;
+        for told in self.branch.select(place, &Subtrees::all(), |_| false)? {
+            if told?.entry.path.is_empty() {
+                continue;
+            }
+            match stored {
+                None => return Ok(true),
+                // The way to an inner source may lead through a link: its files are worth more.
+                Some(Kind::Symlink) => {
+                    (self.skipped)(1);
+                    return Ok(true);
+                }
+                Some(_) => hidden += 1,
+            }
+        }
+        if hidden > 0 {
+            (self.skipped)(hidden);
+        }
+        Ok(false)
+    }
+
+    fn plain_dir(&self, path: Vec<u8>) -> Entry {
+        let meta = Meta {
+            kind: Kind::Dir,
+            mode: 0o755,
+            uid: self.owner.0,
+            gid: self.owner.1,
+            mtime: Stamp::default(),
+            ctime: Stamp::default(),
+            ino: 0,
+            nlink: 1,
+            size: 0,
+            rdev: (0, 0),
+        };
+        Entry {
+            path,
+            meta,
+            xattrs: Vec::new(),
+            link: Vec::new(),
+            extents: Default::default(),
+            unsteady: false,
+            form: Default::default(),
+        }
+    }
+}

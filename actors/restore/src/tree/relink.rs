@@ -1,0 +1,121 @@
+//! Keeps hard links right when only some entries of a source are wanted.
+//!
+//! A catalog has a file's content at its first name. If that name is not wanted, the first wanted link takes its place,
+//! and later links lead there. The first name is looked up when such a link comes, so other links cost no memory.
+
+use std::collections::{HashMap, VecDeque};
+
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::{Entry, Extent, Kind, path_cmp};
+use zoneward_zone::catalogs::Entries;
+use zoneward_zone::catalogs::seek::{CatalogRow, SeekChain};
+
+/// Bytes of entries that are read ahead. Their first names are looked up in path order, because links into a store of
+/// hashed names would otherwise open a catalog part each.
+const BATCH_LEN: u64 = if cfg!(test) { 1000 } else { 16 << 20 };
+
+/// The row and the entry of the file that a hard link is a further name of.
+pub(super) fn holder_of(chain: &SeekChain, link: &Entry) -> Result<Option<(CatalogRow, Entry)>, CatalogError> {
+    let Some(row) = chain.row(&link.link)? else { return Ok(None) };
+    let entry = row.entry()?;
+    Ok(if matches!(entry.meta.kind, Kind::Dir | Kind::HardLink) { None } else { Some((row, entry)) })
+}
+
+/// The memory that an entry takes, roughly. A link counts with the extents that it may get.
+fn weight(entry: &Entry) -> u64 {
+    let xattrs: usize = entry.xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let own = size_of::<Entry>() + entry.path.len() + entry.link.len() + entry.extents.len() * size_of::<Extent>();
+    (own + xattrs) as u64 + entry.meta.size / 8192
+}
+
+/// Entries that are not wanted still pass, for the merge of nested sources, but as files with one name.
+pub(super) struct Relinked<F> {
+    entries: Entries<'static>,
+    chain: SeekChain,
+    wanted: F,
+    /// The wanted name that has taken the place of each first name.
+    moved: HashMap<Vec<u8>, Vec<u8>>,
+    batch: VecDeque<Entry>,
+    /// It comes after the batch, and nothing comes after it.
+    failure: Option<CatalogError>,
+}
+
+impl<F: Fn(&[u8]) -> bool> Relinked<F> {
+    pub fn new(entries: Entries<'static>, chain: SeekChain, wanted: F) -> Self {
+        Self { entries, chain, wanted, moved: HashMap::new(), batch: VecDeque::new(), failure: None }
+    }
+
+    fn fail(&mut self, e: CatalogError) {
+        self.failure = Some(e);
+        self.entries = Box::new(std::iter::empty());
+    }
+
+    /// Adds an entry to the batch. True if it is a wanted link whose first name is not wanted.
+    fn push(&mut self, mut entry: Entry) -> bool {
+        let is_link = entry.meta.kind == Kind::HardLink;
+        let has_names = is_link || (entry.meta.kind != Kind::Dir && entry.meta.nlink > 1);
+        if has_names && !(self.wanted)(&entry.path) {
+            entry.meta.nlink = 1;
+            entry.meta.kind = Kind::File;
+        }
+        let is_orphan = entry.meta.kind == Kind::HardLink && !(self.wanted)(&entry.link);
+        self.batch.push_back(entry);
+        is_orphan
+    }
+
+    /// Reads one entry, or a whole batch if that one needs a lookup.
+    fn fill(&mut self) {
+        let mut orphans = Vec::new();
+        let mut len = 0;
+        while let Some(entry) = self.entries.next() {
+            match entry {
+                Ok(entry) => {
+                    len += weight(&entry);
+                    if self.push(entry) {
+                        orphans.push(self.batch.len() - 1);
+                    }
+                }
+                Err(e) => self.fail(e),
+            }
+            if orphans.is_empty() || len >= BATCH_LEN {
+                break;
+            }
+        }
+        // The sort is stable, so the first link of a file stays first.
+        orphans.sort_by(|a, b| path_cmp(&self.batch[*a].link, &self.batch[*b].link));
+        for at in orphans {
+            if at < self.batch.len()
+                && let Err(e) = self.relink(at)
+            {
+                self.batch.truncate(at);
+                self.fail(e);
+            }
+        }
+    }
+
+    /// A link without a file stays as it is, and the restore names it.
+    fn relink(&mut self, at: usize) -> Result<(), CatalogError> {
+        let link = &mut self.batch[at];
+        if let Some(first) = self.moved.get(&link.link) {
+            link.link.clone_from(first);
+        } else if let Some((_, holder)) = holder_of(&self.chain, link)? {
+            self.moved.insert(std::mem::take(&mut link.link), link.path.clone());
+            link.take_over(holder);
+        }
+        Ok(())
+    }
+}
+
+impl<F: Fn(&[u8]) -> bool> Iterator for Relinked<F> {
+    type Item = Result<Entry, CatalogError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.batch.is_empty() {
+            self.fill();
+        }
+        match self.batch.pop_front() {
+            Some(entry) => Some(Ok(entry)),
+            None => self.failure.take().map(Err),
+        }
+    }
+}

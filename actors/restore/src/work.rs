@@ -1,0 +1,199 @@
+//! Restores the branches of a plan, one at a time.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use zoneward_backup::ruin::RuinedFile;
+use zoneward_consensus::names;
+use zoneward_sectors::above::{self, Above};
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::is_at_or_below;
+use zoneward_sectors::extract::{Aside, ExtractRoot, Extractor};
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, restore};
+use zoneward_zone::Zone;
+use zoneward_zone::catalogs::above_of;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log::chain;
+
+use crate::filter::Asked;
+use crate::newest::WithNewest;
+use crate::owners::Owners;
+use crate::plan::Plan;
+use crate::strays::{in_use, strays_of};
+use crate::tree::Branch;
+use crate::way_in::WayIn;
+use crate::{RestoreRequest, date, origin, undo};
+
+/// A restore under way.
+pub(crate) struct Work<'a> {
+    zone: &'a Zone,
+    request: &'a RestoreRequest<'a>,
+    opener: &'a Opener,
+    plan: &'a Plan,
+    aside: Arc<Aside>,
+    needed: Vec<PathBuf>,
+    /// The directory that nothing leaves.
+    pub dir: &'a Path,
+    was_empty: bool,
+    /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a home.
+    keeps_dir: bool,
+    /// Empty unless this is an undo in place.
+    pub ruined: &'a [RuinedFile],
+}
+
+impl<'a> Work<'a> {
+    pub fn new(zone: &'a Zone, request: &'a RestoreRequest<'a>, opener: &'a Opener, plan: &'a Plan) -> Self {
+        let dir = request.to.as_deref().unwrap_or(Path::new("/"));
+        let was_empty = request.to.is_some() && is_empty_dir(dir);
+        let aside = Arc::new(Aside::new(&date(now_ms())));
+        let keeps_dir = request.base.is_some() && request.to.is_some() && dir.exists();
+        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir, ruined: &[] }
+    }
+
+    /// The wanted entries of a branch, and the folders above them.
+    pub fn wishes(
+        &self,
+        branch: &'a Branch,
+    ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + use<'a>, ZoneError> {
+        let keeps_top = self.keeps_dir && branch.top.is_empty();
+        let spare = move |wish: Wish| Wish { above: wish.above || (keeps_top && wish.entry.path.is_empty()), ..wish };
+        let wishes = Asked::new(self.request, branch).wishes(self.zone.catalogs(self.opener))?;
+        Ok(wishes.map(move |wish| wish.map(spare)))
+    }
+
+    /// Takes the special rights from wishes that lie in a source of another device.
+    pub fn guarded<'w>(
+        &self,
+        branch: &'w Branch,
+        wishes: impl Iterator<Item = Result<Wish, CatalogError>> + 'w,
+        filter: &'w mut WithoutRights,
+    ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + 'w, ZoneError> {
+        let doubted = branch.sources().map(|held| held.source).filter(|_| !self.request.options.as_stored);
+        let foreign = origin::foreign(self.zone, doubted)?;
+        let tops = branch.sources().zip(branch.tops()).filter(|(held, _)| foreign.contains(&held.source));
+        let tops: Vec<Vec<u8>> = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
+        let mut passes = move |wish: &mut Wish| {
+            !tops.iter().any(|top| is_at_or_below(&wish.entry.path, top)) || filter.pass(&branch.top, &mut wish.entry)
+        };
+        Ok(wishes.filter_map(move |wish| wish.map(|mut wish| passes(&mut wish).then_some(wish)).transpose()))
+    }
+
+    pub fn owners<'w>(&'w self, branch: &'w Branch) -> Owners<'w> {
+        let sources = branch.tops().into_iter().zip(branch.sources());
+        let sources = sources.filter_map(|(at, held)| Some((branch.relative(&at)?, held)));
+        Owners::new(self.zone.state(), self.opener, self.request.options.owners_by_name, sources)
+    }
+
+    /// Restores one branch, and answers where. Where nothing of it is wanted, nothing is made.
+    pub fn restore(
+        &self,
+        branch: &'a Branch,
+        progress: &Progress,
+        report: &mut RestoreReport,
+        ways: &mut Vec<WayIn>,
+    ) -> Result<Option<ExtractRoot>, ZoneError> {
+        let (zone, request, top) = (self.zone, self.request, &branch.top[..]);
+        let catalogs = zone.catalogs(self.opener);
+        let mut entries = self.wishes(branch)?.peekable();
+        let Some(first) = entries.peek() else { return Ok(None) };
+        // With `CP:FILE` the destination stands for the folder around the file, which is not restored.
+        let is_stored = !top.is_empty() || !first.as_ref().is_ok_and(|w| w.above || !w.entry.path.is_empty());
+        ways.extend(request.to.as_deref().and_then(|to| WayIn::to(to, top, is_stored)));
+        // A disk may take the name of one source for another's.
+        let fresh = self.was_empty && is_empty_dir(&self.dir.join(OsStr::from_bytes(top)));
+        let place = self.over(ExtractRoot::open(self.dir).map_err(RestoreError::from)?, branch);
+        let (mut known, unread) =
+            self.missing_above(branch).map_or_else(|e| (Vec::new(), Some(e)), |known| (known, None));
+        let mut owners = self.owners(branch);
+        known.iter_mut().try_for_each(|(_, folder)| owners.pass_above(folder))?;
+        let place = place.with_known_parents(known);
+        let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
+        let mut filter = WithoutRights::default();
+        let entries = self.guarded(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
+        let done = restore(entries, top, &place, self.opener, &settings(zone, request, fresh), progress);
+        let done = done.map(|all| *report = all);
+        // Also after a failure: once a file is back, nothing ties its remains to it.
+        undo::put_remains_aside(&place, top, self.ruined, report);
+        if done.is_err() || !self.ruined.is_empty() {
+            report.tell_aside(&place);
+        }
+        done?;
+        report.limits.add(&filter.taken);
+        report.owners = owners.warnings();
+        if let Some(e) = unread {
+            report.warn(
+                top,
+                format!("the folders above it are made with mode 755, because theirs cannot be read: {}", chain(&e)),
+            );
+        }
+        Ok(Some(place))
+    }
+
+    /// The stored modes and owners of the folders above a branch, if a restore in place has to make any. Those of another
+    /// device count as special rights.
+    fn missing_above(&self, branch: &Branch) -> Result<Vec<(Vec<u8>, Above)>, ZoneError> {
+        let is_there = self.dir.join(OsStr::from_bytes(&branch.top)).parent().is_none_or(Path::is_dir);
+        let Some(held) = branch.outermost().filter(|_| self.request.to.is_none() && !is_there) else {
+            return Ok(Vec::new());
+        };
+        if !self.request.options.as_stored && !origin::foreign(self.zone, [held.source].into_iter())?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = above_of(self.zone.state(), self.opener, &held.layers)?;
+        Ok(above::placed(&names::inside(&held.name), &branch.top, &all))
+    }
+
+    /// Puts aside what lies in what was asked for of a branch, and not in the checkpoint.
+    pub fn put_strays_aside(
+        &self,
+        branch: &Branch,
+        place: &ExtractRoot,
+        report: &mut RestoreReport,
+    ) -> Result<(), ZoneError> {
+        let catalogs = self.zone.catalogs(self.opener);
+        let put_aside = &mut |extractor: &mut Extractor<'_>, at: &[u8]| {
+            if extractor.is_led_to(at) {
+                return;
+            }
+            if let Err(e) = extractor.put_aside(at) {
+                report.leave_out(at, e.to_string());
+            }
+        };
+        let lying = (branch, &self.plan.unknown[..]);
+        let shut = strays_of(self.zone, catalogs, self.request, lying, self.dir, place, put_aside);
+        report.tell_aside(place);
+        shut?.iter().for_each(|(at, why)| report.leave_out(at, why.to_string()));
+        Ok(())
+    }
+
+    /// Applies the request's rule for existing files. A restore in place puts them aside in the source, any other in
+    /// the destination folder.
+    pub fn over(&self, place: ExtractRoot, branch: &Branch) -> ExtractRoot {
+        let place = place.with_overwrite(self.request.options.overwrite).with_needed(self.needed.clone());
+        let place = place.with_link_policy(self.plan.ways.clone());
+        match self.request.to {
+            Some(_) => place.with_aside(self.aside.clone(), b""),
+            None if !self.ruined.is_empty() => {
+                place.with_aside(self.aside.clone(), split(&branch.top).0).with_plain_parents()
+            }
+            None => place.with_aside(self.aside.clone(), &branch.top).with_tops(branch.tops()).with_plain_parents(),
+        }
+    }
+}
+
+pub(crate) fn settings(zone: &Zone, request: &RestoreRequest<'_>, fresh: bool) -> Settings {
+    let fingerprint_key = *zone.keys().fingerprint_key();
+    Settings { threads: request.threads, verify: request.options.verify, fresh, fingerprint_key }
+}
+
+fn is_empty_dir(dir: &Path) -> bool {
+    match std::fs::read_dir(dir) {
+        Ok(mut rd) => rd.next().is_none(),
+        Err(e) => e.kind() == std::io::ErrorKind::NotFound,
+    }
+}
