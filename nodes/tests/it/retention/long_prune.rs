@@ -65,7 +65,7 @@ fn a_killed_prune_keeps_its_sectors_and_the_dead_data_that_a_backup_took_up_mean
     let b = with_waste();
     let first = killed(&b, "seal-recorded:after:2");
     b.write("src/back-again", noise(5, PHOTO));
-    assert_eq!(b.json(&["backup"])["new_bytes"], 0);
+    assert_eq!(b.json(&["backup"])["sources"][0]["new_bytes"], 0);
     assert!(trouble(&b, "prune-cut").is_some() && trouble(&b, "backup-cut").is_none());
     let second = killed(&b, "open-sector:after:2");
     b.expect(0, &PRUNE);
@@ -78,10 +78,10 @@ fn a_killed_prune_keeps_its_sectors_and_the_dead_data_that_a_backup_took_up_mean
 #[ignore = "slow"]
 fn a_prune_goes_on_inside_a_large_file() {
     let b = with_small_sectors();
-    let film = noise(1, 20 << 20);
-    b.write("src/film", &film);
+    b.write("src/clip", noise(1, 4 << 20));
+    b.write("src/film", noise(2, ALIVE as usize));
     b.expect(0, &["backup", "src"]);
-    b.write("src/film", &film[..ALIVE as usize]);
+    fs::remove_file(b.path("src/clip")).unwrap();
     forget_the_first(&b);
     let sealed = killed(&b, "seal-recorded:after:2");
     b.expect(0, &PRUNE);
