@@ -27,6 +27,7 @@ CONCERNS = [
     ("table", "nodes/tests/workloads/table*"),
     ("workloads", "docs/databases* docs/docker.md docs/streams.md docs/home-server.md nodes/tests/workloads/*"),
     ("faults", "docs/rescue/*.py chaos-tests/src/* chaos-tests/support/* chaos-tests/system/mounts.sh chaos-tests/system/classes.sh"),
+    ("slow", "chaos-tests/bench/large*"),
     ("", "*.md docs/* */fuzz/* chaos-tests/bench/* nodes/ops/src/words/catalog/*"),
     ("install", "*Cargo.toml Cargo.lock .cargo/* nodes/build.rs"),
     ("cases", ".ci/cases"),

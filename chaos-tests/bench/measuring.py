@@ -2,12 +2,13 @@
 
 import argparse
 import os
+import re
 import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
@@ -48,6 +49,28 @@ def until(what: str, holds: Callable[[], object], pause_s: float = 0.2) -> None:
 def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
         return int(free.getsockname()[1])
+
+
+def memory_group(stack: ExitStack, mib: int) -> Path:
+    """A new control group of either version, with a limit on memory."""
+    top = Path("/sys/fs/cgroup")
+    limit = "memory.max"
+    if (top / "memory").is_dir():
+        top = top / f"memory{re.findall(':memory:(.*)', Path('/proc/self/cgroup').read_text())[0]}"
+        limit = "memory.limit_in_bytes"
+    group = top / f"zoneward-bench-{os.getpid()}"
+    group.mkdir()
+    stack.callback(until, "an empty control group", lambda: not subprocess.call(["rmdir", group], stderr=subprocess.DEVNULL))
+    (group / limit).write_text(str(mib << 20))
+    for swap in "memory.swap.max", "memory.swappiness":
+        if (group / swap).exists():
+            (group / swap).write_text("0")
+    return group
+
+
+def inside(group: Path) -> list[str | Path]:
+    """The words that run a command in a control group."""
+    return ["sh", "-ec", 'echo $$ >"$0"; exec "$@"', group / "cgroup.procs"]
 
 
 class Zone:

@@ -1,6 +1,5 @@
 """A device with little memory and one core."""
 
-import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -8,26 +7,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from many_files import create_files
-from measuring import run, until
+from measuring import inside, memory_group, run, until
 
-from .bench import MIB, Bench, Device, Row, Words, compare_and_remove, films, succeeds
+from .bench import Bench, Device, Row, compare_and_remove, films, succeeds
 from .postgres import Server
 
 MEMORY_MIB = 512
-
-
-def confined(stack: ExitStack) -> Words:
-    """The words that run a command on one core, in a new control group of either version."""
-    top = Path("/sys/fs/cgroup")
-    limit = "memory.max"
-    if (top / "memory").is_dir():
-        top = top / f"memory{re.findall(':memory:(.*)', Path('/proc/self/cgroup').read_text())[0]}"
-        limit = "memory.limit_in_bytes"
-    group = top / f"zoneward-bench-{os.getpid()}"
-    group.mkdir()
-    stack.callback(until, "an empty control group", lambda: succeeds("rmdir", group))
-    (group / limit).write_text(str(MEMORY_MIB * MIB))
-    return ["taskset", "-c", "0", "sh", "-ec", 'echo $$ >"$0"; exec "$@"', group / "cgroup.procs"]
 
 
 def small_nas(bench: Bench) -> Iterator[Row]:
@@ -44,7 +29,7 @@ def small_nas(bench: Bench) -> Iterator[Row]:
     with ExitStack() as stack:
         server = Server(bench.ram / "shop")
         server.create(stack, 500_000)
-        nas = Device(bench.program, bench.disk / "nas", *confined(stack))
+        nas = Device(bench.program, bench.disk / "nas", "taskset", "-c", "0", *inside(memory_group(stack, MEMORY_MIB)))
         nas.run("init", "--target", bench.disk / "target")
         daemon = nas.up(stack)
         for name in "desktop", "laptop":
