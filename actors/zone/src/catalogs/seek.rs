@@ -139,7 +139,7 @@ impl SeekLayer {
         Ok(bytes)
     }
 
-    fn reader(&self, at: usize) -> Result<PartReader<'static>, CatalogError> {
+    fn reader(&self, at: usize) -> Result<PartReader<'_>, CatalogError> {
         let part = self.part(at)?;
         let input = Cursor::new(self.bytes(part)?);
         PartReader::new(input, &self.shared.table, part.sector, self.record.source, self.record.id, part.part)
