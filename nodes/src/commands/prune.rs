@@ -96,7 +96,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.say(format!("backup {seq} found no room, and is given up. Afterwards: zoneward backup"));
     }
     let (started, lacks_room) = (Instant::now(), zone.has_workers() && seen.lacks_room(&zone));
-    let (mut zone, mut made) = finish_earlier(g, zone)?;
+    let (zone, mut made) = finish_earlier(g, zone)?;
     if is_begun {
         // That one had its own limits, and more may have been forgotten since.
         let left = outlook(&zone, a.max_waste)?;
