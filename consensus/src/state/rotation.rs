@@ -159,12 +159,18 @@ fn newest_tasks<'a>(complete: &[&'a Checkpoint]) -> impl Iterator<Item = &'a Tas
     complete.last().copied().into_iter().flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty())
 }
 
-/// The backups that a target restores alone. Without a head it restores none.
+/// The backups that a target restores alone. Only those count that its system data describes.
 pub fn alone<'a>(state: &'a State, target: &Target) -> Alone<'a> {
-    let (complete, mut within) = (state.complete(), Within::target(state, target.id));
+    let complete = state.complete();
+    let described = match state.falls_back_to(target.id) {
+        _ if !has_head(state, target) => 0,
+        Some(seq) => complete.partition_point(|c| c.seq <= seq),
+        None => complete.len(),
+    };
+    let mut within = Within::target(state, target.id);
     let mut out = Alone { as_of: None, lacks: Vec::new() };
     for task in newest_tasks(&complete) {
-        match within.last(&complete, task.source).filter(|_| has_head(state, target)) {
+        match within.last(&complete[..described], task.source) {
             Some((c, _)) => out.as_of = out.as_of.filter(|older| older.seq < c.seq).or(Some(c)),
             None => out.lacks.push(task.source),
         }

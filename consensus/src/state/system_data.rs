@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{SectorId, TargetId};
 
 use crate::apply::Row;
-use crate::model::{RawSector, State};
+use crate::model::{Copy, CopyState, RawSector, State};
 use crate::plan::newest_system;
 
 pub const LEVEL: u32 = 5;
@@ -58,14 +58,49 @@ impl State {
         systems
     }
 
-    /// System sectors that newer ones replaced: all but the newest two, and the bases that are still needed.
+    /// True if a system sector or its base has no stored copy left.
+    fn is_lost_system(&self, system: &RawSector) -> bool {
+        system.with_base().any(|part| !self.copies.of(part).any(|c| c.is_stored()))
+    }
+
+    /// The newest system sector, and the one that a recovery falls back to.
+    fn kept_systems(&self) -> Vec<&RawSector> {
+        let mut systems = self.systems();
+        // A whole state shares no file with an older sector, so any readable one can be its fallback. Without
+        // differences, earlier releases may apply the same commands, and they keep the newest two.
+        if let Some(newest) = systems.first()
+            && newest.base.is_none()
+            && !self.is_lost_system(newest)
+            && systems.iter().any(|s| s.base.is_some())
+        {
+            systems.retain(|s| !self.is_lost_system(s));
+        }
+        systems.truncate(2);
+        systems
+    }
+
+    /// System sectors that newer ones replaced: all but the newest, its fallback, and the bases that are still needed.
     pub fn replaced_systems(&self) -> BTreeSet<SectorId> {
-        let systems = self.systems();
         let of_head = self.head.as_ref().and_then(|head| self.sectors.get(&head.sector));
         let open = self.sectors.unsettled().filter(|s| !s.is_sealed());
-        let in_use = systems.iter().copied().take(2).chain(of_head).chain(open);
-        let bases: BTreeSet<SectorId> = in_use.filter_map(|s| s.base).collect();
-        systems.iter().skip(2).map(|s| s.id).filter(|id| !bases.contains(id)).collect()
+        let mut needed = BTreeSet::from_iter(self.kept_systems().into_iter().flat_map(RawSector::with_base));
+        needed.extend(open.chain(of_head).filter_map(|s| s.base));
+        self.systems().iter().map(|s| s.id).filter(|id| !needed.contains(id)).collect()
+    }
+
+    /// If a target is known to have lost the last system data that it got: the number of the newest checkpoint that a
+    /// recovery from it still finds, or 0.
+    pub(crate) fn falls_back_to(&self, target: TargetId) -> Option<u64> {
+        // A recovered state does not list the system sector that it came from.
+        self.sectors.get(&self.head.as_ref()?.sector)?;
+        let systems = self.systems();
+        let was_stored = |c: &Copy| matches!(c.state, CopyState::Stored | CopyState::Damaged | CopyState::Lost);
+        let last = systems.iter().find(|s| self.copies.of(s.id).any(|c| c.target == target && was_stored(c)))?;
+        if self.has_system(target, last.id) {
+            return None;
+        }
+        let readable = systems.iter().find(|s| self.has_system(target, s.id));
+        Some(readable.and_then(|s| self.checkpoints.get(&s.checkpoint)).map_or(0, |c| c.seq))
     }
 
     pub fn is_stored_on(&self, sector: SectorId, target: TargetId) -> bool {
@@ -93,7 +128,11 @@ impl State {
         first: TargetId,
         answers: impl Fn(TargetId) -> bool,
     ) -> Option<NextDifference<'_>> {
-        let second = *self.systems().get(1)?;
+        let [newest, second] = self.kept_systems()[..] else { return None };
+        if self.is_lost_system(newest) {
+            // Otherwise all readable differences would need the same base.
+            return None;
+        }
         let base = self.sectors.get(&second.base.unwrap_or(second.id))?;
         let is_independent = !self.newest_systems().contains(&base.id);
         let is_at_hand = self.is_stored_on(base.id, first) && !self.shuts_out_a_target(base.id, answers);

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use zoneward_support::locking_server::Locking;
 
 use crate::support::{
-    Bench, Disk, assert_same, copy_all, file_of_copy, flip, noise, rescue_script, rot_at, text, write_credentials,
+    Bench, Disk, assert_same, copy_all, file_of_copy, flip, noise, rescue_script, rot_at, set_mode, text,
+    write_credentials,
 };
 
 fn note(b: &Bench) -> usize {
@@ -227,6 +228,90 @@ fn a_locked_bucket_gives_a_difference_and_its_base_back() {
     server.hide_all("locked-zone");
     b.expect(0, &["recover", "--kept", "--to", "kept"]);
     assert_same(&b.path("src"), &b.restored("kept"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_lock_of_a_base_is_renewed() {
+    let Some(server) = Locking::start() else { return };
+    server.bucket("locked-zone", true, true);
+    let b = Bench::new();
+    write_credentials(&b.path("key"), &json!({"access_key_id": server.node.0, "secret_access_key": server.node.1}));
+    init(&b, &["--target", &server.url("locked-zone"), "--credentials-file", "key"]);
+    age(&b);
+    let base = newest(&b)["base"].clone();
+    let base = b.sectors().into_iter().find(|s| s["id"] == base).unwrap();
+    let copy = base["copies"][0]["id"].as_str().unwrap();
+    let until = || server.versions("locked-zone", copy).iter().filter_map(|v| v["until"].as_u64()).max().unwrap();
+    let before = until();
+    // A longer grace makes each lock due.
+    b.expect(0, &["retention", "set", "--grace", "30d"]);
+    back_up(&b);
+    assert!(until() > before + 40 * 86_400);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_lost_base_shows_in_the_status_until_the_next_backup() {
+    let b = aged(&["second"]);
+    let restores = |behind: usize| {
+        let said = text(&b.run(&["status", "--all"]));
+        assert!(said.contains(&format!("target first alone restores backup {} of", note(&b) - behind)), "{said}");
+        assert_eq!(fire(&b, "first").0, note(&b) - behind);
+    };
+    for targets in [&["first", "second"][..], &["first"]] {
+        age(&b);
+        for target in targets {
+            fs::remove_file(file_of(&b, &newest(&b)["base"], target)).unwrap();
+        }
+        b.expect(5, &["check"]);
+        restores(1);
+        back_up(&b);
+        restores(0);
+        b.expect(0, &["check", "--read-data"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_reunion_reads_a_difference_and_builds_on_no_old_base() {
+    let b = aged(&[]);
+    copy_all(&b.path("zone"), &b.path("older"));
+    // The other history deletes the bases that the older home knows.
+    assert!((0..20).any(|_| back_up(&b)["base"].is_null()));
+    age(&b);
+    let old = Vec::from_iter(b.sectors().iter().map(|s| s["id"].clone()));
+    copy_all(&b.path("older"), &b.path("zone"));
+    b.says(0, &["zone", "reunite", "--apply"], "the settings on target first count");
+    gives(&b, "first", 0);
+    for _ in 0..3 {
+        assert!(!old.contains(&back_up(&b)["base"]));
+    }
+    gives(&b, "first", 0);
+    b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_salvage_finds_the_backups_whose_bases_are_lost() {
+    let b = aged(&[]);
+    let mut bases = Vec::from_iter(b.sectors().into_iter().filter(|s| s["system"] == true && s["base"].is_null()));
+    b.write("words", b.words());
+    set_mode(b.path("words"), 0o600);
+    let salvages = |home: &str, args: &[&str], to: &str| {
+        b.expect(5, &[&["--home", home, "--passphrase-file", "words"], args, &["--to", to]].concat());
+        assert_eq!(fs::read(b.restored(to).join("note")).unwrap().len(), note(&b));
+    };
+    let last = newest(&b)["base"].clone();
+    fs::remove_file(file_of(&b, &last, "first")).unwrap();
+    assert_eq!(fire(&b, "first").0, note(&b) - 1);
+    salvages("new", &["sector", "salvage"], "one");
+    bases.retain(|base| base["id"] != last);
+    for base in bases {
+        fs::remove_file(file_of(&b, &base["id"], "first")).unwrap();
+    }
+    b.says(5, &["--home", "none", "recover", "--target", "first", "--to", "all"], "--salvage");
+    salvages("none", &["recover", "--target", "first", "--salvage"], "all");
 }
 
 /// Kills the two backups that follow a new base, and delete the old ones, after each sector and each head.

@@ -111,7 +111,47 @@ fn a_difference_that_loses_its_base_before_its_head_is_replaced() {
     back_up(&mut state, 33);
     all_done(&mut state, &[Command::MarkCopy { copy: s::copy(131), state: CopyState::Damaged }]);
     assert_eq!(planned(&state), [Work::WriteSystem { checkpoint: s::checkpoint(33) }]);
-    assert_eq!([34, 35].map(|n| back_up(&mut state, n)), [Some(s::sector(132)), None]);
+    assert_eq!([34, 35].map(|n| back_up(&mut state, n)), [None, Some(s::sector(132))]);
+}
+
+/// The differences 133 and 134, whose head target 1 shows. Then it loses these sectors.
+fn after_losing(lost: &[u8]) -> State {
+    let mut state = aged();
+    back_up(&mut state, 33);
+    back_up(&mut state, 34);
+    let shown = Command::PublishedPointer { target: s::target(1), n: 1, hash: Default::default() };
+    all_done(&mut state, &[s::head(1, 134, 34), shown]);
+    for n in lost {
+        all_done(&mut state, &[Command::MarkCopy { copy: s::copy(*n), state: CopyState::Lost }]);
+    }
+    state
+}
+
+#[test]
+fn a_target_restores_only_what_its_readable_system_data_describes() {
+    let as_of = |lost: &[u8]| {
+        let state = after_losing(lost);
+        crate::rotation::alone(&state, &state.targets[&s::target(1)]).as_of.map(|c| c.id.0[15])
+    };
+    assert_eq!(as_of(&[131]), Some(34));
+    assert_eq!(as_of(&[132]), Some(33));
+    assert_eq!(as_of(&[134]), Some(33));
+    assert_eq!(as_of(&[132, 133]), Some(31));
+    assert_eq!(as_of(&[131, 132]), None);
+}
+
+#[test]
+fn one_backup_replaces_all_lost_system_data() {
+    for lost in [&[131][..], &[132], &[133], &[134], &[131, 132]] {
+        let mut state = after_losing(lost);
+        back_up(&mut state, 35);
+        all_done(&mut state, &[s::head(2, 135, 35)]);
+        assert!(lost.iter().all(|n| state.replaced_systems().contains(&s::sector(*n))), "{lost:?}");
+        let kept = state.kept_systems();
+        assert_eq!(kept.len(), 3 - lost.len(), "{lost:?}");
+        let files = Vec::from_iter(kept.into_iter().flat_map(RawSector::with_base));
+        assert_eq!(BTreeSet::from_iter(&files).len(), files.len(), "{lost:?}: they share a file");
+    }
 }
 
 #[test]
