@@ -293,6 +293,10 @@ impl Target for DirectoryTarget {
         self.shared.url.clone()
     }
 
+    fn lacks_parity(&self, alias: ZoneAlias, copy: CopyId) -> Result<bool, TargetError> {
+        self.shared.lacks_parity(alias, copy)
+    }
+
     fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
         self.shared.check(Op::Read)?;
         self.tend(alias, work).map_err(|e| TargetError::from_io(Op::Write, Subject::Dir(PARITY, alias), e))?;

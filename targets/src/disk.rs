@@ -70,6 +70,10 @@ impl Target for Disk {
         self.call(Op::OpenTarget, |d| Ok(d.capabilities())).unwrap_or_else(|_| self.directory.capabilities())
     }
 
+    fn lacks_parity(&self, alias: ZoneAlias, copy: CopyId) -> Result<bool, TargetError> {
+        self.call(Op::Read, move |d| d.lacks_parity(alias, copy))
+    }
+
     fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
         self.call(Op::Read, move |d| d.parity(alias, work))
     }

@@ -155,6 +155,10 @@ impl Target for Named<dyn Target> {
         self.say(self.inner.replaced_objects(alias, name, limit))
     }
 
+    fn lacks_parity(&self, alias: ZoneAlias, copy: CopyId) -> Result<bool, TargetError> {
+        self.say(self.inner.lacks_parity(alias, copy))
+    }
+
     fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<Mended>, TargetError> {
         self.say(self.inner.parity(alias, work))
     }

@@ -334,6 +334,11 @@ pub trait Target: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Whether [`ParityWork::Protect`] has work for a sector. Only then does a full read need to compute its checksum.
+    fn lacks_parity(&self, _: ZoneAlias, _: CopyId) -> Result<bool, TargetError> {
+        Ok(false)
+    }
+
     /// How it keeps what somebody removes. The target is asked once for each handle.
     fn protection(&self) -> Result<Protection, TargetError> {
         Ok(Protection::default())

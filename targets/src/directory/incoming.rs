@@ -4,7 +4,6 @@
 //! returns. A crash leaves the sector either in `incoming/`, or sealed and whole.
 
 use std::io;
-use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,7 +11,7 @@ use rustix::io::Errno;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 use zoneward_base::{fsx, planted};
 
-use super::dir::{Dir, Taken, file_stat};
+use super::dir::{Dir, Taken, file_stat, write_out};
 use super::parity::NewParity;
 use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
@@ -121,12 +120,6 @@ impl DirectoryIncoming {
         self.parity.lock().unwrap_or_else(PoisonError::into_inner).take_if(|parity| !parity.add(bytes, offset));
     }
 
-    /// Lets the disk begin with a stretch. Otherwise it idles until gigabytes wait for it, and the seal waits for them all.
-    fn write_out(&self, from: u64) {
-        // This advice starts the writing of changed pages, and does not wait. The seal's sync reports failures.
-        let _ = rustix::fs::fadvise(&*self.file, from, NonZeroU64::new(WRITE_OUT_LEN), rustix::fs::Advice::DontNeed);
-    }
-
     /// Opens the directories that the sealed sector goes to, making those that are missing.
     fn chain(&self, op: Op) -> Result<Chain, TargetError> {
         let at = |place: Subject, r: io::Result<Dir>| r.map_err(|e| TargetError::from_io(op, place, e));
@@ -232,7 +225,7 @@ impl Incoming for DirectoryIncoming {
         if end >= from + WRITE_OUT_LEN * 3 / 2 {
             *handed += WRITE_OUT_LEN;
             drop(handed);
-            self.write_out(from);
+            write_out(&self.file, from, WRITE_OUT_LEN);
         }
         Ok(())
     }

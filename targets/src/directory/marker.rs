@@ -44,7 +44,7 @@ fn spare_of(id: TargetId) -> Vec<u8> {
     [&id.0[..], &crc(&id.0).to_le_bytes()].concat()
 }
 
-fn spare(root: &Dir) -> Option<TargetId> {
+pub(super) fn spare(root: &Dir) -> Option<TargetId> {
     let Found::File(file, _) = root.open(PARITY).ok()?.read(SPARE).ok()? else { return None };
     let mut bytes = [0; 20];
     fsx::read_exact_at(&file, &mut bytes, 0).ok()?;

@@ -12,7 +12,7 @@ use zoneward_base::fsx::{self, Locked};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 use zoneward_base::parity::{Builder, Layout, crc, crc_of_both};
 
-use super::dir::{Dir, Found, Taken};
+use super::dir::{Dir, Found, Taken, write_out};
 use super::mending::DirectoryReader;
 use super::{
     DirectoryTarget, INCOMING, OpenDirectory, PARITY, REMOVED, SECTORS, ZONES, exact, marker, sector_file, shard,
@@ -22,6 +22,8 @@ use crate::target::ParityWork;
 
 /// In the target's own folder `parity`: no new parity is made.
 const OFF: &str = "off";
+/// A write of this length is a window of a long sector, and goes to the disk at once.
+const WRITE_OUT_MIN: usize = 1 << 20;
 
 fn parity_file(copy: CopyId) -> String {
     format!("{copy}.zwp")
@@ -40,6 +42,7 @@ pub(super) struct Parity {
 
 /// A file beside the parity that is to take the place of another. It goes when it is dropped.
 pub(super) struct Draft {
+    above: Dir,
     dir: Dir,
     name: String,
     pub file: Locked,
@@ -50,14 +53,16 @@ impl Draft {
         let above = shared.make_zone(alias).map_err(|(_, e)| e)?.make(PARITY)?;
         let (dir, name) = (above.make(&shard(copy))?, new_file(copy));
         let Taken::Held(file, st) = dir.take(&name)? else { return Err(io::ErrorKind::ResourceBusy.into()) };
-        let draft = Self { dir, name, file };
+        let draft = Self { above, dir, name, file };
         if st.st_size > 0 {
             super::room::resize(&draft.file, 0)?;
         }
-        above.sync().map(|()| draft)
+        Ok(draft)
     }
 
     pub fn place(&self, to: &Dir, name: &str) -> io::Result<()> {
+        // Not earlier: while a sector is written, a sync waits for the disk's whole queue, and all writers with it.
+        self.above.sync()?;
         self.dir.rename(&self.name, to, name).and_then(|()| to.sync())
     }
 }
@@ -99,7 +104,12 @@ impl NewParity {
         let Self { shared, alias, copy, builder, draft } = self;
         work(builder, &mut |bytes, at| {
             let open = draft.take().map_or_else(|| Draft::new(shared, *alias, *copy), Ok)?;
-            fsx::write_all_at(&draft.insert(open).file, bytes, at)
+            let file = &draft.insert(open).file;
+            fsx::write_all_at(file, bytes, at)?;
+            if bytes.len() >= WRITE_OUT_MIN {
+                write_out(file, at, bytes.len() as u64);
+            }
+            Ok(())
         })
     }
 
@@ -141,7 +151,22 @@ fn texts(dir: &Dir) -> io::Result<impl Iterator<Item = String> + use<>> {
     Ok(dir.names()?.ok_or(io::ErrorKind::FileTooLarge)?.into_iter().filter_map(|name| name.into_string().ok()))
 }
 
+fn has_whole_parity(reader: &DirectoryReader, copy: CopyId) -> bool {
+    let Some(Parity { file, layout, len }) = &reader.parity else { return false };
+    layout.len == reader.len
+        && !reader.has_left_harm()
+        && layout.is_whole(&|buf, at| fsx::read_exact_at(file, buf, at), *len, copy)
+}
+
 impl OpenDirectory {
+    pub(super) fn lacks_parity(&self, alias: ZoneAlias, copy: CopyId) -> Result<bool, TargetError> {
+        if !self.makes_parity() {
+            return Ok(false);
+        }
+        let reader = DirectoryReader::open(self, alias, copy)?;
+        Ok(!has_whole_parity(&reader, copy) || marker::spare(&self.root) != Some(self.id))
+    }
+
     fn makes_parity(&self) -> bool {
         !self.root.open(PARITY).and_then(|dir| dir.stat(OFF)).is_ok_and(|off| off.is_some())
     }
@@ -226,10 +251,7 @@ impl DirectoryTarget {
     fn protect(&self, alias: ZoneAlias, copy: CopyId, verified: u32) -> io::Result<()> {
         let Some(mut new) = NewParity::begin(&self.shared, alias, copy) else { return Ok(()) };
         let reader = DirectoryReader::open(&self.shared, alias, copy).map_err(io::Error::other)?;
-        let is_whole = |Parity { file, layout, len }: &Parity| {
-            layout.len == reader.len && layout.is_whole(&|buf, at| fsx::read_exact_at(file, buf, at), *len, copy)
-        };
-        if !reader.has_left_harm() && reader.parity.as_ref().is_some_and(is_whole) {
+        if has_whole_parity(&reader, copy) {
             return marker::keep_spare(&self.shared.root, self.shared.id);
         }
         let mut all = crc(&[]);

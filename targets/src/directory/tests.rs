@@ -111,6 +111,22 @@ fn the_layout_is_the_documented_one_and_private() {
 }
 
 #[test]
+fn a_checksum_is_asked_for_only_while_parity_is_to_be_made() {
+    let (home, target) = Home::new();
+    let copy = home.put(&target, b"sector");
+    let lacks = || target.lacks_parity(home.alias, copy).unwrap();
+    for file in [home.parity(copy), home.root().join("parity/marker")] {
+        assert!(!lacks());
+        fs::write(file, "rot").unwrap();
+        assert!(lacks());
+        target.parity(home.alias, ParityWork::Protect { copy, crc: zoneward_base::parity::crc(b"sector") }).unwrap();
+    }
+    fs::remove_file(home.parity(copy)).unwrap();
+    target.set_parity(false).unwrap();
+    assert!(!lacks());
+}
+
+#[test]
 fn without_its_marker_nothing_is_opened_or_written() {
     let dir = TempDir::new().unwrap();
     assert!(is_unplugged(&err(DirectoryTarget::open(dir.path(), None))));

@@ -220,16 +220,17 @@ impl Server {
                     let due = Duration::from_secs_f64(read as f64 / self.settings.scrub_rate.max(1) as f64);
                     ended = ended || pause(due.saturating_sub(began.elapsed()));
                 };
-                let found = self
-                    .target
-                    .reader(alias, copy)
-                    .and_then(|reader| check(&self.own, alias, copy, reader.as_ref(), &mut pace));
+                let found = self.target.reader(alias, copy).and_then(|reader| {
+                    let wants_crc = self.target.lacks_parity(alias, copy)?;
+                    check(&self.own, alias, copy, reader.as_ref(), wants_crc, &mut pace)
+                });
                 if ended {
                     return Ok(());
                 }
                 report.sectors += 1;
                 match found {
-                    Ok(Health::Whole { crc }) => _ = self.tend(alias, ParityWork::Protect { copy, crc }),
+                    Ok(Health::Whole { crc: None }) => {}
+                    Ok(Health::Whole { crc: Some(crc) }) => _ = self.tend(alias, ParityWork::Protect { copy, crc }),
                     Ok(Health::Unknown) => report.unknown += 1,
                     // Removed since it was listed.
                     Err(TargetError::NotFound { .. }) => report.sectors -= 1,

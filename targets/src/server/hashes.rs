@@ -75,9 +75,9 @@ pub(crate) fn save(own: &Path, alias: ZoneAlias, copy: CopyId, hashes: &[u8]) ->
 /// How a sector compares with its hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
-    /// With the checksum of all its bytes.
+    /// With the checksum of all its bytes, if that was asked for.
     Whole {
-        crc: u32,
+        crc: Option<u32>,
     },
     Damaged,
     /// It has no hashes: it came another way than through this server.
@@ -90,6 +90,7 @@ pub(crate) fn check(
     alias: ZoneAlias,
     copy: CopyId,
     reader: &dyn SectorReader,
+    wants_crc: bool,
     pace: &mut dyn FnMut(usize),
 ) -> Result<Health, TargetError> {
     let path = path(own, alias, copy);
@@ -102,7 +103,8 @@ pub(crate) fn check(
     if hashes.len() as u64 != 32 * len.div_ceil(LEAF_LEN as u64) {
         return Ok(Health::Damaged);
     }
-    let (mut buf, mut all) = (vec![0u8; LEAF_LEN], crc(&[]));
+    let mut buf = vec![0u8; LEAF_LEN];
+    let mut all = wants_crc.then(|| crc(&[]));
     for (i, want) in hashes.chunks(32).enumerate() {
         let at = i as u64 * LEAF_LEN as u64;
         let piece = buf.get_mut(..(len - at).min(LEAF_LEN as u64) as usize).unwrap_or_default();
@@ -115,7 +117,7 @@ pub(crate) fn check(
         if blake3::hash(piece).as_bytes() != want {
             return Ok(Health::Damaged);
         }
-        all = crc_of_both(all, crc(piece), piece.len() as u64);
+        all = all.map(|before| crc_of_both(before, crc(piece), piece.len() as u64));
         pace(piece.len());
     }
     Ok(Health::Whole { crc: all })

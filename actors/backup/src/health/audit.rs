@@ -194,7 +194,11 @@ fn look(
         let some = if answered == Some(true) { SAMPLES_PROVED } else { SAMPLES };
         let large = store.capabilities().proves && x.units() > SAMPLES;
         let learns = x.reader().filter(|_| large).map(|r| Stripes::new(r.audit_root(), copy.id, next));
-        let read = sample(&x, all, some, learns.as_ref(), p)?;
+        let is_full = all || x.units() <= SAMPLES;
+        if is_full {
+            x.begin_full_read(zone, copy);
+        }
+        let read = sample(&x, is_full, some, learns.as_ref(), p)?;
         x.protect(zone, copy);
         let answers = learns.and_then(|s| s.answers(copy.stored_len));
         *set = answers.map(|a| StripeSet::new(copy.id, next, &a));
@@ -249,7 +253,6 @@ fn sample(
     p: &CopyProgress,
 ) -> Result<Read, SectorReadError> {
     let n = copy.units();
-    let all = all || n <= SAMPLES;
     let learns = copy.reader().zip(learns).filter(|_| all);
     if let Some((reader, stripes)) = learns {
         reader.pass_header(stripes)?;

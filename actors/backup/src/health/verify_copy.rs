@@ -24,6 +24,8 @@ use crate::copies::keyless::{Reading, Sealed, keep};
 pub(crate) struct Examined<'a> {
     how: How,
     opener: &'a Opener,
+    /// Its target wants the checksum of all bytes, to make their parity.
+    lacks_parity: AtomicBool,
     /// The length and the checksum of each stretch of stored bytes that was found right, by its offset.
     verified: Mutex<BTreeMap<u64, (u64, u32)>>,
 }
@@ -68,25 +70,34 @@ impl<'a> Examined<'a> {
             return Err(SectorReadError::Other("its index names another sector"));
         }
         let examined = Self::new(How::Open(Box::new(comparing)), opener);
-        examined.note(0, header.bytes());
+        examined.verified.lock().insert(0, (header.bytes().len() as u64, crc(header.bytes())));
         Ok(examined)
     }
 
     fn new(how: How, opener: &'a Opener) -> Self {
-        Self { how, opener, verified: Mutex::default() }
+        Self { how, opener, lacks_parity: false.into(), verified: Mutex::default() }
     }
 
     fn note(&self, at: u64, stored: &[u8]) {
-        let sum = crc(stored);
-        self.verified.lock().insert(at, (stored.len() as u64, sum));
+        if self.lacks_parity.load(Ordering::Relaxed) {
+            let sum = crc(stored);
+            self.verified.lock().insert(at, (stored.len() as u64, sum));
+        }
+    }
+
+    /// Precedes the reading of all units, so that [`Self::protect`] can follow it.
+    pub fn begin_full_read(&self, zone: &Zone, copy: &BackupCopy) {
+        let Some(target) = zone.target(copy.target) else { return };
+        // If the question fails, the reads or `protect` tell why.
+        self.lacks_parity.store(target.lacks_parity(copy.alias, copy.id).unwrap_or(true), Ordering::Relaxed);
     }
 
     /// Has a folder make the copy's parity, if that lacks and every byte was found right. A failure harms no backup.
     pub fn protect(&self, zone: &Zone, copy: &BackupCopy) {
-        let is_folder = zone.state().targets.get(&copy.target).is_some_and(|t| t.url.starts_with("file:"));
-        let Some(target) = zone.target(copy.target).filter(|target| is_folder && target.through().is_none()) else {
+        if !self.lacks_parity.load(Ordering::Relaxed) {
             return;
-        };
+        }
+        let Some(target) = zone.target(copy.target) else { return };
         if let Some(reader) = self.reader().filter(|_| self.verified.lock().len() as u64 > self.units())
             && let Ok(end) = reader.sealed_end()
         {
