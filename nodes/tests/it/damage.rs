@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Bench, daemon, file_of_copy, flip_at, noise, until};
+use crate::support::{Bench, daemon, file_of_copy, flip_at, largest_sector, last_json, noise, until};
 
 const SMALL: u64 = 200;
 /// Bytes before the first segment, and of a segment as it is stored (`docs/dev/format.md` section 3).
@@ -304,4 +304,28 @@ fn check_names_a_changed_reserve_and_its_advice_helps() {
     b.expect(0, &["backup"]);
     assert!(reserve.exists());
     b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn a_check_names_the_backups_that_hold_each_damaged_file() {
+    let b = Bench::with_zone();
+    for name in ["changed", "deleted"] {
+        b.write(&format!("src/{name}"), name);
+    }
+    b.write("src/kept", noise(1, 200_000));
+    fs::hard_link(b.path("src/kept"), b.path("src/link")).unwrap();
+    b.expect(0, &["backup", "src"]);
+    let sector = largest_sector(&b.path("target"));
+    b.write("src/changed", "anew");
+    b.expect(0, &["backup"]);
+    fs::remove_file(b.path("src/deleted")).unwrap();
+    b.expect(0, &["backup"]);
+    fs::remove_file(sector).unwrap();
+    let found = last_json(&b.run(&["--json", "check"]));
+    let named =
+        found["files"].as_array().unwrap().iter().map(|file| {
+            format!("{} {}", file["path"].as_str().unwrap().rsplit('/').next().unwrap(), file["checkpoints"])
+        });
+    assert_eq!(Vec::from_iter(named), ["changed [1]", "deleted [1,2]", "kept [1,2,3]", "link [1,2,3]"]);
+    assert_eq!([&found["entries"], &found["files_count"]], [14, 4]);
 }

@@ -31,6 +31,7 @@ use lost::{Lost, Reach};
 
 mod catalogs;
 mod lost;
+mod sweep;
 
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -265,12 +266,6 @@ impl Checker<'_> {
         self.report.findings.push(Finding { target, sector, copy, what, damage: false, missing: false, warning: true });
     }
 
-    fn unreadable_catalog(&mut self, seqs: &[u64], e: &ZoneError) {
-        let what = format!("the catalog of backup {seqs:?} cannot be read: {}", chain(e));
-        self.report.lacks_catalog |= e.is_damage();
-        self.find(None, None, None, what, e.is_damage());
-    }
-
     /// Checks the owner's key file and the recovery kit in this home.
     fn home(&mut self) {
         let path = self.zone.home.owner_key();
@@ -490,12 +485,16 @@ impl Checker<'_> {
             Depth::Everything => 100.0,
         };
         let mut jobs: Vec<(usize, u64)> = Vec::new();
-        for (i, (_, copy)) in opened.iter().enumerate() {
+        for (i, (c, copy)) in opened.iter().enumerate() {
             let (all, before) = (copy.units(), jobs.len());
             jobs.extend((0..all).filter(|_| percent >= 100.0 || chosen(percent)).map(|s| (i, s)));
             // Read at least one segment, even of a small sector.
             if jobs.len() == before && percent > 0.0 && all > 0 {
                 jobs.push((i, any_of(all)));
+            }
+            let goes_on = !self.progress.stop.load(Ordering::Relaxed) && !self.silence.is_too_long(c.target);
+            if goes_on && (jobs.len() - before) as u64 == all {
+                copy.begin_full_read(self.zone, c);
             }
         }
         let len = |(i, s): &(usize, u64)| opened.get(*i).map_or(0, |(_, x)| x.len(*s));

@@ -1,153 +1,107 @@
 //! Checks the catalogs, and finds the files that damage reaches.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::io;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use zoneward_sectors::catalog::{Line, Merge};
-use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::catalog::{CatalogError, Line};
+use zoneward_sectors::entry::{Entry, Extent, Kind};
 use zoneward_sectors::extents::Extents;
-use zoneward_sectors::homes::Finder;
+use zoneward_sectors::homes::{Finder, KEYS, MARKS};
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sources::database::log_archive::layout::Layout;
-use zoneward_zone::catalogs::{Catalogs, CatalogsError, LayerLines};
+use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::log;
 use zoneward_zone::paths::absolute;
 
-use super::lost::{Reach, reached, without_copy};
+use super::lost::{Reach, layers_needing, reached, without_copy};
+use super::sweep::{ShortLines, Visitor, batch_len, positions, sweep};
 use super::{Checker, DamagedFile};
 
 /// Files named at most.
 const FILES_MAX: usize = 1000;
-/// Bytes of a layer that stays in memory for the next chain.
-const KEPT_LEN_MAX: u64 = 1 << 20;
-const KEPT_MAX: usize = 32;
+/// Bytes of the parts that one sweep has open. Only their paths and [`Facts`] stay in memory.
+const SWEEP_LEN_MAX: u64 = 256 << 20;
+/// An open layer counts as at least so many of them.
+const LAYER_LEN_MIN: u64 = 4096;
 
-/// The lines of the last chain's short layers. Sorted chains mostly differ in their last layer, so each is read once.
-#[derive(Default)]
-struct KeptLayers(HashMap<LayerId, Arc<[Line]>>);
-
-impl KeptLayers {
-    fn entries(&mut self, catalogs: Catalogs<'_>, chain: &[LayerId]) -> Result<Merge, CatalogsError> {
-        self.0.retain(|id, _| chain.contains(id));
-        let mut all: Vec<LayerLines> = Vec::new();
-        for id in chain {
-            let layer = catalogs.state.layers.get(id).ok_or(CatalogsError::UnknownLayer(*id))?;
-            let read = || catalogs.parts(layer, (0..layer.parts.len()).collect(), None);
-            let is_short = layer.parts.iter().map(|part| part.length).sum::<u64>() <= KEPT_LEN_MAX;
-            if is_short && self.0.len() < KEPT_MAX && !self.0.contains_key(id) {
-                // A faulty layer is read again below: the entries before its fault count.
-                if let Ok(lines) = read().collect::<Result<_, _>>() {
-                    self.0.insert(*id, lines);
-                }
-            }
-            match self.0.get(id).cloned() {
-                Some(lines) => all.push(Box::new((0..lines.len()).map(move |i| Ok(lines[i].clone())))),
-                None => all.push(read()),
+/// The chains of each source, with the numbers of their checkpoints.
+fn chains_of(state: &State) -> BTreeMap<SourceId, BTreeMap<&[LayerId], Vec<u64>>> {
+    let incomplete = layers_needing(state, &state.gone());
+    let mut all: BTreeMap<_, BTreeMap<_, Vec<u64>>> = BTreeMap::new();
+    for c in state.history() {
+        for (source, chain) in c.chains() {
+            // To forget a backup is the way out of its loss.
+            let is_given_up = c.forgotten.is_some() && chain.iter().any(|layer| incomplete.contains_key(layer));
+            if !is_given_up {
+                all.entry(source).or_default().entry(chain.as_slice()).or_default().push(c.seq);
             }
         }
-        Ok(Merge::new(all)?)
     }
+    all
+}
+
+fn longest_part(state: &State, layer: &LayerId) -> u64 {
+    let parts = state.layers.get(layer).into_iter().flat_map(|layer| &layer.parts);
+    parts.map(|part| part.length).fold(LAYER_LEN_MIN, u64::max)
 }
 
 impl Checker<'_> {
     /// Every catalog of every checkpoint that counts must be readable, and its extents must lie inside known sectors.
     pub(super) fn catalogs(&mut self) -> Result<(), ZoneError> {
         self.sectors_without_copy();
-        let catalogs = self.zone.catalogs(self.opener);
-        let ends: HashMap<u32, u64> = self
-            .zone
-            .state()
-            .sectors
-            .values()
-            .filter(|s| s.is_sealed())
-            .map(|s| (self.zone.table().number(s.id), s.tar_len))
-            .collect();
-        let mut chains: BTreeMap<(SourceId, &Vec<LayerId>), Vec<u64>> = BTreeMap::new();
-        let state = self.zone.state();
-        let gone = state.gone();
-        for c in state.history() {
-            for (source, chain) in c.chains() {
-                // To forget a backup is the way out of its loss.
-                let is_given_up =
-                    c.forgotten.is_some() && !gone.is_empty() && !state.needed_by(chain).0.is_disjoint(&gone);
-                if !is_given_up {
-                    chains.entry((source, chain)).or_default().push(c.seq);
+        let zone = self.zone;
+        let state = zone.state();
+        let catalogs = zone.catalogs(self.opener);
+        let sealed = state.sectors.values().filter(|s| s.is_sealed());
+        let ends = sealed.map(|s| (zone.table().number(s.id), s.tar_len)).collect();
+        let kits = zoneward_zone::home::kits::noted(zone.home.dir())?;
+        let mut named = HashMap::new();
+        for (source, all) in chains_of(state) {
+            let source = state.source_ever(source);
+            let top = source.map(|s| state.name_on(zone.node(), s)).unwrap_or_default();
+            let mut is_open = HashMap::new();
+            let mut chains = Vec::new();
+            let mut seqs = Vec::new();
+            for (chain, of_chain) in all {
+                // A write-only catalog is checked only with the owner's key.
+                if chain.iter().all(|id| *is_open.entry(*id).or_insert_with(|| catalogs.are_open(&[*id]))) {
+                    self.report.catalogs += 1;
+                    chains.push(chain);
+                    seqs.push(of_chain);
+                } else {
+                    self.report.closed_catalogs += 1;
                 }
+            }
+            let mut from = 0;
+            while from < chains.len() {
+                let to = from + batch_len(&chains[from..], SWEEP_LEN_MAX, |layer| longest_part(state, layer));
+                let mut batch = Batch {
+                    checker: self,
+                    ends: &ends,
+                    kits: &kits,
+                    named: &mut named,
+                    top: &top,
+                    seqs: &seqs[from..to],
+                    database: source.filter(|s| s.is_database()),
+                    seen: Seen::default(),
+                };
+                sweep(&chains[from..to], &mut batch)?;
+                batch.finish()?;
+                from = to;
             }
         }
-        let kits = zoneward_zone::home::kits::noted(self.zone.home.dir())?;
-        let mut kept = KeptLayers::default();
-        for ((source, layers), seqs) in chains {
-            if self.progress.stop.load(Ordering::Relaxed) {
-                return Err(ZoneError::Interrupted);
-            }
-            // A write-only catalog is checked only with the owner's key.
-            if !catalogs.are_open(layers) {
-                self.report.closed_catalogs += 1;
-                continue;
-            }
-            self.report.catalogs += 1;
-            let top = self
-                .zone
-                .state()
-                .source_ever(source)
-                .map(|s| self.zone.state().name_on(self.zone.node(), s))
-                .unwrap_or_default();
-            let entries = match kept.entries(catalogs, layers) {
-                Ok(e) => e,
-                Err(e) => {
-                    self.unreadable_catalog(&seqs, &e.into());
-                    continue;
-                }
-            };
-            let mut finder = Finder::default();
-            let database = self.zone.state().source_ever(source).filter(|s| s.is_database());
-            let mut history = database.map(|source| (source.clone(), Layout::default()));
-            // Damaged files that have further names, which are as damaged.
-            let mut holders: HashMap<Vec<u8>, bool> = HashMap::new();
-            for entry in entries {
-                let looked =
-                    entry.and_then(|e| Ok((outside(&e.extents, &ends)?, reached(&e.extents, &self.reach)?, e)));
-                match looked {
-                    Err(e) => {
-                        self.unreadable_catalog(&seqs, &e.into());
-                        history = None;
-                        break;
-                    }
-                    Ok((outside, reached, e)) => {
-                        self.report.entries += 1;
-                        let path = || [&top[..], b"/", &e.path].concat();
-                        finder.see(&e.path);
-                        history.iter_mut().for_each(|(_, layout)| layout.see(&e));
-                        if !kits.is_empty() && kits.contains(Path::new(OsStr::from_bytes(&absolute(&top, &e.path)))) {
-                            self.report.secrets.entry(absolute(&top, &e.path)).or_default().extend(&seqs);
-                        }
-                        if let Some(what) = outside {
-                            let shown = show_path(&path());
-                            self.find(None, None, None, format!("{shown}: {what}"), true);
-                        }
-                        let holder = || holders.get(&e.link).copied().filter(|_| e.meta.kind == Kind::HardLink);
-                        if let Some(other_copy) = reached.or_else(holder) {
-                            self.damaged_file(path(), &seqs, other_copy);
-                            if e.meta.nlink > 1 {
-                                holders.insert(e.path, other_copy);
-                            }
-                        }
-                    }
-                }
-            }
-            if let Some(hole) = history.and_then(|(source, layout)| layout.check(&source).err()) {
-                self.find(None, None, None, format!("{}: {hole}", show_path(&top)), true);
-            }
-            for home in finder.found() {
-                self.report.secrets.entry(absolute(&top, &home)).or_default().extend(&seqs);
-            }
+        for file in &mut self.report.files {
+            file.checkpoints.sort_unstable();
+            file.checkpoints.dedup();
         }
         Ok(())
     }
@@ -163,17 +117,196 @@ impl Checker<'_> {
             self.find(None, Some(sector), None, what, true);
         }
     }
+}
 
-    fn damaged_file(&mut self, path: Vec<u8>, seqs: &[u64], other_copy: bool) {
-        let same = |f: &&mut DamagedFile| f.path == path && f.other_copy == other_copy;
-        if let Some(known) = self.report.files.iter_mut().find(same) {
-            known.checkpoints.extend_from_slice(seqs);
-            return;
+/// The part of an entry that a check needs.
+struct Facts {
+    /// If damage reaches it: whether other copies hold it whole.
+    other_copy: Option<bool>,
+    has_links: bool,
+    rare: Option<Box<RareFacts>>,
+}
+
+#[derive(Default, PartialEq)]
+struct RareFacts {
+    outside: Option<&'static str>,
+    /// The target of a hard link, if anything is damaged.
+    holder: Option<Vec<u8>>,
+    /// The length of a database's file.
+    len: Option<u64>,
+}
+
+/// The check of some chains of one source.
+struct Batch<'a, 'z> {
+    checker: &'a mut Checker<'z>,
+    /// The length of each sector's tar stream.
+    ends: &'a HashMap<u32, u64>,
+    kits: &'a BTreeSet<PathBuf>,
+    /// The positions of the report's files, by path and `other_copy`.
+    named: &'a mut HashMap<(Vec<u8>, bool), usize>,
+    top: &'a [u8],
+    /// The checkpoints of each chain.
+    seqs: &'a [Vec<u64>],
+    database: Option<&'a Source>,
+    seen: Seen,
+}
+
+#[derive(Default)]
+struct Seen {
+    broken: BTreeSet<usize>,
+    homes: BTreeMap<usize, Finder>,
+    /// Damaged files that have further names, which are as damaged: their chains, and `other_copy`.
+    holders: HashMap<Vec<u8>, Vec<(Range<usize>, bool)>>,
+    /// The last damaged path beyond [`FILES_MAX`], by `other_copy`. Its versions count as one file.
+    counted: [Vec<u8>; 2],
+    database_files: Vec<DatabaseFile>,
+}
+
+struct DatabaseFile {
+    chains: Range<usize>,
+    path: Vec<u8>,
+    len: u64,
+}
+
+impl Visitor for Batch<'_, '_> {
+    type Facts = Facts;
+
+    fn read(&mut self, id: LayerId, part: usize, into: &mut ShortLines<Facts>) -> Result<bool, ZoneError> {
+        self.go_on()?;
+        let catalogs = self.checker.zone.catalogs(self.checker.opener);
+        let layer = catalogs.state.layers.get(&id).ok_or(CatalogsError::UnknownLayer(id))?;
+        if part >= layer.parts.len() {
+            return Ok(false);
         }
-        self.report.files_count += 1;
-        if self.report.files.len() < FILES_MAX {
-            self.report.files.push(DamagedFile { path, checkpoints: seqs.to_vec(), other_copy });
+        for line in catalogs.parts(layer, vec![part], None) {
+            match line? {
+                Line::Gone(path) => into.push(path, None)?,
+                Line::Entry(entry) => {
+                    let facts = self.facts_of(&entry)?;
+                    into.push(entry.path, Some(facts))?;
+                }
+            }
         }
+        Ok(true)
+    }
+
+    fn entry(&mut self, path: &[u8], facts: &Facts, chains: &[usize]) {
+        let span = chains[0]..chains[chains.len() - 1] + 1;
+        self.checker.report.entries += chains.len() as u64;
+        self.look_for_keys(path, chains);
+        if let Some(other_copy) = facts.other_copy {
+            self.damaged_file(path, chains, other_copy);
+            if facts.has_links {
+                self.seen.holders.entry(path.to_vec()).or_default().push((span.clone(), other_copy));
+            }
+        }
+        let Some(rare) = &facts.rare else { return };
+        if let Some(what) = rare.outside {
+            let shown = show_path(&[self.top, b"/", path].concat());
+            self.checker.find(None, None, None, format!("{shown}: {what}"), true);
+        }
+        if let Some(holder) = &rare.holder {
+            for (damaged, other_copy) in self.seen.holders.get(holder).cloned().unwrap_or_default() {
+                let both = &chains[positions(chains, &damaged)];
+                if !both.is_empty() {
+                    self.damaged_file(path, both, other_copy);
+                }
+            }
+        }
+        if let Some(len) = rare.len {
+            self.seen.database_files.push(DatabaseFile { chains: span, path: path.to_vec(), len });
+        }
+    }
+
+    fn broken(&mut self, chains: &[usize], e: &ZoneError) {
+        self.checker.report.lacks_catalog |= e.is_damage();
+        self.seen.broken.extend(chains);
+        for seqs in chains.iter().map(|chain| &self.seqs[*chain]) {
+            let what = format!("the catalog of backup {seqs:?} cannot be read: {}", log::chain(e));
+            self.checker.find(None, None, None, what, e.is_damage());
+        }
+    }
+}
+
+impl Batch<'_, '_> {
+    fn go_on(&self) -> Result<(), ZoneError> {
+        if self.checker.progress.stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(()) }
+    }
+
+    fn facts_of(&self, entry: &Entry) -> Result<Facts, CatalogError> {
+        let mut rare = RareFacts { outside: outside(&entry.extents, self.ends)?, ..RareFacts::default() };
+        match entry.meta.kind {
+            Kind::HardLink if !self.checker.reach.is_empty() => rare.holder = Some(entry.link.clone()),
+            Kind::File if self.database.is_some() => rare.len = Some(entry.meta.size),
+            _ => {}
+        }
+        Ok(Facts {
+            other_copy: reached(&entry.extents, &self.checker.reach)?,
+            has_links: entry.meta.nlink > 1,
+            rare: if rare == RareFacts::default() { None } else { Some(Box::new(rare)) },
+        })
+    }
+
+    fn look_for_keys(&mut self, path: &[u8], chains: &[usize]) {
+        let name = split(path).1;
+        if name == KEYS || MARKS.contains(&name) {
+            for chain in chains {
+                self.seen.homes.entry(*chain).or_default().see(path);
+            }
+        }
+        if !self.kits.is_empty() && self.kits.contains(Path::new(OsStr::from_bytes(&absolute(self.top, path)))) {
+            self.holds_keys(path, chains);
+        }
+    }
+
+    fn holds_keys(&mut self, path: &[u8], chains: &[usize]) {
+        let seqs = chains.iter().flat_map(|chain| &self.seqs[*chain]);
+        self.checker.report.secrets.entry(absolute(self.top, path)).or_default().extend(seqs);
+    }
+
+    fn damaged_file(&mut self, path: &[u8], chains: &[usize], other_copy: bool) {
+        let report = &mut self.checker.report;
+        let key = ([self.top, b"/", path].concat(), other_copy);
+        let seqs = chains.iter().flat_map(|chain| &self.seqs[*chain]).copied();
+        let counted = &mut self.seen.counted[usize::from(other_copy)];
+        if let Some(at) = self.named.get(&key) {
+            report.files[*at].checkpoints.extend(seqs);
+        } else if report.files.len() < FILES_MAX {
+            report.files_count += 1;
+            self.named.insert(key.clone(), report.files.len());
+            report.files.push(DamagedFile { path: key.0, checkpoints: seqs.collect(), other_copy });
+        } else if *counted != key.0 {
+            report.files_count += 1;
+            *counted = key.0;
+        }
+    }
+
+    /// Reports what only a whole chain shows: homes, and holes in a database's log.
+    fn finish(mut self) -> Result<(), ZoneError> {
+        let mut seen = std::mem::take(&mut self.seen);
+        for (chain, finder) in seen.homes {
+            for home in finder.found() {
+                self.holds_keys(&home, &[chain]);
+            }
+        }
+        let Some(source) = self.database else { return Ok(()) };
+        seen.database_files.sort_by_key(|file| std::cmp::Reverse(file.chains.start));
+        let mut files = BTreeMap::new();
+        for chain in (0..self.seqs.len()).filter(|chain| !seen.broken.contains(chain)) {
+            self.go_on()?;
+            while let Some(file) = seen.database_files.pop_if(|file| file.chains.start <= chain) {
+                files.insert(file.path.clone(), file);
+            }
+            files.retain(|_, file| file.chains.contains(&chain));
+            let mut layout = Layout::default();
+            for file in files.values() {
+                layout.see_file(&file.path, file.len);
+            }
+            if let Err(hole) = layout.check(source) {
+                self.checker.find(None, None, None, format!("{}: {hole}", show_path(self.top)), true);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::extents::Extents;
 use zoneward_sectors::frames::SeekTable;
-use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_sectors::ids::{CopyId, LayerId, SectorId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::sector_reader::SectorReadError;
 
@@ -126,11 +126,23 @@ pub(super) fn without_copy(state: &State, seen: impl Iterator<Item = CopyId>) ->
         gone.remove(&copy.sector);
     }
     let mut all: BTreeMap<SectorId, Vec<u64>> = BTreeMap::new();
-    for checkpoint in state.history().filter(|c| c.forgotten.is_none() && !gone.is_empty()) {
-        let needed = state.needed_by(checkpoint.chains().flat_map(|(_, chain)| chain)).0;
-        needed.intersection(&gone).for_each(|sector| all.entry(*sector).or_default().push(checkpoint.seq));
+    let needs = layers_needing(state, &gone);
+    for checkpoint in state.history().filter(|c| c.forgotten.is_none() && !needs.is_empty()) {
+        let layers = checkpoint.chains().flat_map(|(_, chain)| chain);
+        for sector in BTreeSet::from_iter(layers.filter_map(|layer| needs.get(layer)).flatten()) {
+            all.entry(*sector).or_default().push(checkpoint.seq);
+        }
     }
     all
+}
+
+/// The layers that need any of these sectors, each with those that it needs.
+pub(super) fn layers_needing(state: &State, sectors: &BTreeSet<SectorId>) -> HashMap<LayerId, BTreeSet<SectorId>> {
+    if sectors.is_empty() {
+        return HashMap::new();
+    }
+    let all = state.layers.keys().map(|id| (*id, &state.needed_by([id]).0 & sectors));
+    all.filter(|(_, needed)| !needed.is_empty()).collect()
 }
 
 /// The tar ranges of the frames that touch these segments. What lies behind the table is as lost as the end of that is.

@@ -77,11 +77,17 @@ impl Layout {
     }
 
     pub fn see(&mut self, entry: &Entry) {
-        match place_of(&entry.path).filter(|_| entry.meta.kind == Kind::File) {
-            Some((BASE, name)) => *self.bases.entry(name).or_default() += entry.meta.size,
+        if entry.meta.kind == Kind::File {
+            self.see_file(&entry.path, entry.meta.size);
+        }
+    }
+
+    pub fn see_file(&mut self, path: &[u8], len: u64) {
+        match place_of(path) {
+            Some((BASE, name)) => *self.bases.entry(name).or_default() += len,
             Some((LOG, start)) => {
-                let is_last = entry.path.ends_with(LAST.as_bytes());
-                self.pieces.insert(start.clone(), Piece { start, len: entry.meta.size, is_last });
+                let is_last = path.ends_with(LAST.as_bytes());
+                self.pieces.insert(start.clone(), Piece { start, len, is_last });
             }
             Some((MARKS, end)) => self.end = self.end.take().max(Some(end)),
             _ => {}
