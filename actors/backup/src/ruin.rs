@@ -6,18 +6,15 @@
 mod inquiry;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use zoneward_consensus::alarms::{self, LastGood};
 use zoneward_consensus::model::{Checkpoint, Source, State, Task};
 use zoneward_consensus::workloads::Workload;
-use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::diff::is_large;
 use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_sectors::walk::Selection;
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::{chain, dropped};
 
@@ -108,14 +105,11 @@ pub fn in_changes(zone: &Zone, base: &[LayerId], changes: &[Line]) -> Result<Rui
     if !changes.iter().any(may_be_ruin) {
         return Ok(Ruin::default());
     }
-    let paths = Arc::new(Selection::of(changes.iter().map(|line| line.path().to_vec()).collect()));
-    let opener = zone.opener();
-    let mut layers = Vec::new();
-    for id in base {
-        let layer = zone.state().layers.get(id).ok_or(CatalogsError::UnknownLayer(*id))?;
-        layers.push(zone.catalogs(&opener).parts(layer, (0..layer.parts.len()).collect(), Some(paths.clone())));
+    let chain = zone.catalogs(&zone.opener()).seek(base)?;
+    let mut then = Vec::new();
+    for line in changes {
+        then.extend(chain.get(line.path()).map_err(of_catalog)?);
     }
-    let then: Vec<Entry> = Merge::new(layers).and_then(Iterator::collect).map_err(of_catalog)?;
     let mut now = changes.iter().filter_map(|line| match line {
         Line::Entry(entry) => Some(Ok(entry.clone())),
         Line::Gone(_) => None,

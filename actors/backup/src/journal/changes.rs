@@ -176,12 +176,27 @@ impl Changes {
             places.extend(key(&extent.map_err(of_catalog)?).map(|key| (key, None)));
         }
         let mut parts = parts::Parts::of(run.whole.run, &entries);
-        for entry in zone.catalogs(&zone.opener()).entries(&run.layers)? {
-            let entry = entry.map_err(of_catalog)?;
-            parts.see(&entry).map_err(of_catalog)?;
+        let note = |places: &mut HashMap<_, _>, entry: &Entry| -> Result<(), ZoneError> {
             for extent in entry.extents.iter() {
                 let extent = extent.map_err(of_catalog)?;
-                key(&extent).and_then(|key| places.get_mut(&key)).into_iter().for_each(|place| *place = Some(extent));
+                if let Some(place) = key(&extent).and_then(|key| places.get_mut(&key)) {
+                    *place = Some(extent);
+                }
+            }
+            Ok(())
+        };
+        let opener = zone.opener();
+        let base = zone.catalogs(&opener).seek(&run.layers)?;
+        for path in parts.paths() {
+            if let Some(entry) = base.get(&path).map_err(of_catalog)? {
+                parts.see(&entry).map_err(of_catalog)?;
+                note(&mut places, &entry)?;
+            }
+        }
+        // The content of a renamed file may lie under any path.
+        if places.values().any(Option::is_none) {
+            for entry in zone.catalogs(&opener).entries(&run.layers)? {
+                note(&mut places, &entry.map_err(of_catalog)?)?;
             }
         }
         for entry in entries {

@@ -25,8 +25,8 @@ use crate::lru::Lru;
 
 /// The feature level from which a sector's index has the first paths of parts.
 pub const STARTS_LEVEL: u32 = 5;
-/// Bytes of open parts for a reader that goes forward through one backup: about a dozen parts.
-const ONE_PASS_LEN: usize = 32 << 20;
+/// Bytes of open parts for a reader that goes forward through one backup: one for each layer of a long chain.
+const ONE_PASS_LEN: usize = 48 << 20;
 
 /// Opens the targets. It is called when a part has no local copy, and again after a failure.
 pub type Connect = Box<dyn Fn() -> Result<Opener, CatalogError> + Send + Sync>;

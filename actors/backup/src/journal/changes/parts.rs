@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::io;
 
-use zoneward_sectors::entry::{Entry, Extent};
+use zoneward_sectors::entry::{Entry, Extent, path_cmp};
 use zoneward_sectors::ids::LayerId;
 
 /// The extents that the base has for some files, each with its position.
@@ -20,6 +20,13 @@ impl Parts {
         let run = run.to_string();
         let files = entries.iter().map(|entry| (in_source(&run, &entry.path).to_vec(), Vec::new())).collect();
         Self { run, files }
+    }
+
+    /// The paths of those files in the base, in path order.
+    pub fn paths(&self) -> Vec<Vec<u8>> {
+        let mut paths = Vec::from_iter(self.files.keys().cloned());
+        paths.sort_unstable_by(|a, b| path_cmp(a, b));
+        paths
     }
 
     /// Takes an entry of the base.
