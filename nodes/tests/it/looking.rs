@@ -163,3 +163,30 @@ fn names_of_a_write_only_source_are_not_saved_in_a_home_without_its_catalogs() {
     b.expect(0, &["backup"]);
     b.says(3, &["versions", "src/a/f"], "--with-owner-key");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_without_local_catalogs_fetches_only_the_parts_that_it_needs() {
+    let b = Bench::with_zone();
+    // Long link targets make a catalog of several parts from few files.
+    for folder in 0..40 {
+        b.write(&format!("src/{folder:02}/note"), format!("note {folder}"));
+        for link in 0..200 {
+            symlink("x".repeat(4000), b.path(&format!("src/{folder:02}/{link}"))).unwrap();
+        }
+    }
+    for name in ["src/39/y", "src/39/z"] {
+        fs::hard_link(b.path("src/00/note"), b.path(name)).unwrap();
+    }
+    b.expect(0, &["backup", "src"]);
+    let parts = || files_below(&b.path("zone/catalogs")).len() - indexes(&b).len();
+    assert!(parts() >= 8, "{}", parts());
+    fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    b.expect(0, &["restore", "latest", "src/39/y", "src/39/z", "--to", "out"]);
+    assert!((2..=3).contains(&parts()), "{}", parts());
+    let restored = files_below(&b.path("out"));
+    assert_eq!(restored.len(), 2);
+    for file in restored {
+        assert_eq!((fs::read_to_string(&file).unwrap(), file.metadata().unwrap().nlink()), ("note 0".into(), 2));
+    }
+}
