@@ -1,7 +1,8 @@
 //! Free space on the disks where Zoneward keeps its own files.
 //!
-//! A full disk stops the zone's state, and every other program of the device. So there are two limits. Files that only
-//! save time leave the *reserve* free. Files that a backup or a restore needs may use that, down to the *floor*.
+//! A full disk stops the zone's state, and every other program of the device. So files that only save a little time
+//! leave the *reserve* free. Caches that each backup reads may use that, down to the *floor*. Only a short file that a
+//! backup or a restore cannot do without goes below the floor.
 
 use std::fs::File;
 use std::io;
@@ -16,6 +17,9 @@ const RESERVE_MIN: u64 = 64 << 20;
 const RESERVE_MAX: u64 = 2 << 30;
 /// The floor is a twentieth of the disk, up to these bytes. The state can grow for a while in them.
 const FLOOR_MAX: u64 = 64 << 20;
+
+/// Bytes that stay free for the next writes of the state.
+const FREE_MIN: u64 = 4 << 20;
 
 /// The bytes of a file system.
 #[derive(Clone, Copy, Debug)]
@@ -53,9 +57,19 @@ impl DiskSpace {
 
     /// Fails like a full disk unless `len` more bytes leave the floor free.
     pub fn check(self, len: u64) -> io::Result<()> {
+        self.check_leaving(len, FLOOR_MAX)
+    }
+
+    /// For a file that work cannot do without, and that grows by `len` to `total` bytes. It may go below the floor while
+    /// it leaves as much free as it takes.
+    pub fn check_essential(self, len: u64, total: u64) -> io::Result<()> {
+        self.check_leaving(len, total.clamp(FREE_MIN, FLOOR_MAX))
+    }
+
+    fn check_leaving(self, len: u64, left: u64) -> io::Result<()> {
         // Root must still be able to back up and restore on a disk that others have filled.
         let free = if self.free == 0 { self.free_for_root } else { self.free };
-        if free.saturating_sub(len) < (self.size / 20).min(FLOOR_MAX) {
+        if free.saturating_sub(len) < (self.size / 20).min(left) {
             return Err(full());
         }
         Ok(())
@@ -78,9 +92,10 @@ pub fn check(file: &File, len: u64) -> io::Result<()> {
     DiskSpace::reported(fstatvfs(file)).check(len)
 }
 
-/// Writes to a scratch file, if that leaves the floor free.
+/// Writes to a scratch file, within [`DiskSpace::check_essential`].
 pub fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-    check(file, bytes.len() as u64)?;
+    let len = bytes.len() as u64;
+    DiskSpace::reported(fstatvfs(file)).check_essential(len, offset.saturating_add(len))?;
     fsx::write_all_at(file, bytes, offset)
 }
 
@@ -96,5 +111,13 @@ mod tests {
         assert_eq!(disk.check(37 << 20).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert!(DiskSpace { free: 0, ..disk }.check(1).is_ok(), "root has blocks of its own");
         assert!(DiskSpace::new(4000 << 20, 0).check(1).is_err());
+    }
+
+    #[test]
+    fn a_short_essential_file_fits_below_the_floor() {
+        let disk = DiskSpace::new(4000 << 20, 20 << 20);
+        assert!(disk.check(300).is_err());
+        assert!(disk.check_essential(300, 10 << 20).is_ok());
+        assert!(disk.check_essential(300, 30 << 20).is_err());
     }
 }

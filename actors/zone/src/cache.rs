@@ -125,6 +125,8 @@ pub enum Limit {
     Budget,
     /// For a part that each backup would have to download. It may pass the budget.
     Floor,
+    /// For a part that this device can never fetch.
+    Essential,
 }
 
 /// Writes a file into `catalogs/`, or nothing of it. Beyond the limit, it fails like a full disk.
@@ -135,7 +137,11 @@ pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: Limit) -> io::Result
     // Resumed work may write a part again with other content, so the old file must not outlive a refusal.
     fsx::remove_file(path)?;
     let len = (bytes.len() as u64).next_multiple_of(BLOCK_LEN);
-    DiskSpace::at(home.dir()).check(len)?;
+    let disk = DiskSpace::at(home.dir());
+    match limit {
+        Limit::Budget | Limit::Floor => disk.check(len)?,
+        Limit::Essential => disk.check_essential(len, len)?,
+    }
     if limit == Limit::Budget {
         let usage = CacheUsage::with_catalogs(home, Ledger::load(home).bytes);
         if usage.used_bytes.saturating_add(len) > usage.budget_bytes {

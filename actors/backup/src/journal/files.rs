@@ -47,7 +47,7 @@ pub(super) fn ids_in(home: &Path) -> io::Result<Vec<CopyId>> {
 pub fn temporary(home: &Path) -> io::Result<std::fs::File> {
     let create = |dir: &Path| -> io::Result<std::fs::File> {
         let file = scratch::file(dir)?;
-        room::check(&file, BLOCK_LEN)?;
+        room::DiskSpace::at(dir).check_essential(0, 0)?;
         Ok(file)
     };
     create(&files::INDEX.path(home)).or_else(|first| create(&std::env::temp_dir()).map_err(|_| first))

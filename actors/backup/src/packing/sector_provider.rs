@@ -301,7 +301,8 @@ impl Sectors for Provider<'_> {
         let path = self.zone.home.catalog_part(part.layer, part.part);
         self.unsealed_parts.insert(path.clone());
         let packed = local_form(frames);
-        let store = || cache::store(&self.zone.home, &path, &packed, Limit::Floor);
+        let limit = if self.group.write_only { Limit::Essential } else { Limit::Floor };
+        let store = || cache::store(&self.zone.home, &path, &packed, limit);
         let mut stored = store();
         if stored.as_ref().is_err_and(is_full) && !self.has_evicted {
             self.has_evicted = true;

@@ -81,7 +81,7 @@ impl Listing {
         while let Some(pending) = asked {
             let page = pending.wait().map_err(|e| failed(objects, &e))?;
             (asked, idle) = (page.next.map(|token| objects.list(Some(&token))), idle + 1);
-            DiskSpace::at(dir).check(0).map_err(WorkloadError::at(dir))?;
+            DiskSpace::at(dir).check_essential(0, 0).map_err(WorkloadError::at(dir))?;
             for object in &page.objects {
                 let ((path, is_folder), mut is_excluded) = (path_of(object, false), false);
                 for (end, _) in path.match_indices('/') {
