@@ -210,6 +210,10 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
             Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished backup yet").help("zoneward backup PATH")
         );
     }
+    if !zone.has_workers() && unfinished(zone.state()).is_some() {
+        return Err(Failure::new(table::CONFLICT, "an earlier prune is unfinished, and goes on first")
+            .help("zoneward prune --apply"));
+    }
     let started = Instant::now();
     let made = rewrite(g, zone, checkpoint, None, None)?.ok_or(ZoneError::Interrupted)?;
     Ok(made.tell(out, zone.state(), started.elapsed().as_secs_f64()))
