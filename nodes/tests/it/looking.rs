@@ -171,8 +171,8 @@ fn a_restore_without_local_catalogs_fetches_only_the_parts_that_it_needs() {
     // Long link targets make a catalog of several parts from few files.
     for folder in 0..40 {
         b.write(&format!("src/{folder:02}/note"), format!("note {folder}"));
-        for link in 0..200 {
-            symlink("x".repeat(4000), b.path(&format!("src/{folder:02}/{link}"))).unwrap();
+        for link in 0..500 {
+            symlink("x".repeat(1000), b.path(&format!("src/{folder:02}/{link}"))).unwrap();
         }
     }
     for name in ["src/39/y", "src/39/z"] {
