@@ -129,13 +129,17 @@ fn copy(path: &Path) -> io::Result<Option<InMemoryBackend>> {
     let file = fsx::open_read(path)?;
     let memory = InMemoryBackend::new();
     let mut piece = vec![0; PIECE_LEN];
-    for _ in 0..TRIES {
+    'tries: for _ in 0..TRIES {
         let before = header_of(&file)?;
         let len = file.metadata()?.len();
         memory.set_len(len)?;
         for offset in (0..len).step_by(PIECE_LEN) {
             piece.resize((len - offset).min(PIECE_LEN as u64) as usize, 0);
-            fsx::read_exact_at(&file, &mut piece, offset)?;
+            match fsx::read_exact_at(&file, &mut piece, offset) {
+                // redb shortens the file after a commit.
+                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => continue 'tries,
+                read => read?,
+            }
             memory.write(offset, &piece)?;
         }
         let after = header_of(&file)?;
@@ -187,6 +191,23 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), [1; 8192]);
         std::fs::write(&path, [4; 8192]).unwrap();
         assert_eq!(read(4094), Err(io::ErrorKind::ResourceBusy));
+    }
+
+    #[test]
+    fn a_file_that_shrinks_is_copied_again() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(PAGE_LEN).unwrap();
+        let path = file.path().to_owned();
+        let reader = std::thread::spawn(move || {
+            for _ in 0..100 {
+                copy(&path).unwrap();
+            }
+        });
+        while !reader.is_finished() {
+            file.as_file().set_len(2 * PAGE_LEN).unwrap();
+            file.as_file().set_len(PAGE_LEN).unwrap();
+        }
+        reader.join().unwrap();
     }
 
     #[test]
