@@ -14,7 +14,7 @@ pub mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::model::{Checkpoint, RawSector, State};
 use zoneward_consensus::retention_rules;
 use zoneward_consensus::rotation::fixed_for_absent;
 use zoneward_consensus::side::held_chains;
@@ -59,6 +59,16 @@ pub struct Stand {
     pub dead: u64,
 }
 
+impl Stand {
+    /// For a sector of which `used` tar bytes are alive.
+    fn of(s: &RawSector, used: u64) -> Self {
+        // The closing bytes of a sector count as dead only if all its content is.
+        let held = if used == 0 { 0 } else { (used + CLOSING).min(s.tar_len) };
+        let dead = u128::from(s.raw_len) * u128::from(s.tar_len - held) / u128::from(s.tar_len.max(1));
+        Self { sector: s.id, bytes: s.raw_len, dead: u64::try_from(dead).unwrap_or(s.raw_len) }
+    }
+}
+
 /// The preview of a prune.
 #[derive(Clone, Debug, Default)]
 pub struct Outlook {
@@ -68,6 +78,8 @@ pub struct Outlook {
     pub leave: BTreeSet<SectorId>,
     /// How many of those go only because they are small.
     pub merged: usize,
+    /// Those that go only because the prune replaces their catalog parts.
+    followers: BTreeSet<SectorId>,
     /// Data sectors that nothing needs, and their bytes.
     pub unneeded: BTreeSet<SectorId>,
     pub unneeded_bytes: u64,
@@ -126,6 +138,9 @@ impl Outlook {
     fn limit(&mut self, much: bool, room: Option<u64>) -> bool {
         let (dead_max, room) = (if much { u64::MAX } else { self.dead_max() }, room.unwrap_or(u64::MAX));
         let (mut dead, mut moved, mut is_short, mut leave) = (0, 0, false, BTreeSet::new());
+        if !self.followers.is_empty() && (self.of_leaving(|s| s.dead) > dead_max || self.moved() > room) {
+            self.leave = &self.leave - &self.followers;
+        }
         for s in self.sectors.iter().filter(|s| self.leave.contains(&s.sector)) {
             if dead + s.dead > dead_max {
                 continue;
@@ -302,20 +317,21 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     away.extend(reading.held_layers());
     let mine = |r: &&Run| closed.contains(&r.source) || r.layers.iter().any(|l| away.contains(l));
     let (fixed, all_known) = state.needed_by(runs.runs.iter().filter(mine).flat_map(|r| &r.layers));
-    for run in runs.runs.iter().filter(|r| !mine(r)) {
+    let free_runs: Vec<&Run> = runs.runs.iter().filter(|r| !mine(r)).collect();
+    for run in &free_runs {
         count_run(reading, run, &mut alive, &mut bare)?;
     }
     let mut used = alive.bytes();
     // A prune writes no such headers. So where a line is gone, counting them could hide dead content.
-    for (sector, listed) in bare {
-        if state.sectors.get(&sector).is_some_and(|s| s.entries == listed.lines) {
-            *used.entry(reading.opener.table().number(sector)).or_default() += listed.headers;
-        }
+    bare.retain(|sector, listed| state.sectors.get(sector).is_some_and(|s| s.entries == listed.lines));
+    for (sector, listed) in &bare {
+        *used.entry(reading.opener.table().number(*sector)).or_default() += listed.headers;
     }
     let layers: BTreeSet<LayerId> = runs.runs.iter().flat_map(|r| r.layers.iter().copied()).collect();
     for p in layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts) {
         *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + Alive::AROUND;
     }
+    let used_of = |sector: SectorId| used.get(&reading.opener.table().number(sector)).copied().unwrap_or(0);
     let needed = retention_rules::needed(state, staying(state));
     // A backup or prune that ends later needs these, but its catalog does not say yet how much of them.
     let backups =
@@ -343,30 +359,11 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             out.sectors.push(Stand { sector: s.id, bytes: s.raw_len, dead: 0 });
             continue;
         }
-        let used = used.get(&reading.opener.table().number(s.id)).copied().unwrap_or(0);
-        // The closing bytes of a sector count as dead only if all its content is.
-        let held = if used == 0 { 0 } else { (used + CLOSING).min(s.tar_len) };
-        let dead = u128::from(s.raw_len) * u128::from(s.tar_len - held) / u128::from(s.tar_len.max(1));
-        out.sectors.push(Stand { sector: s.id, bytes: s.raw_len, dead: u64::try_from(dead).unwrap_or(s.raw_len) });
-    }
-    let part = |s: &Stand| u128::from(s.dead) * 1_000_000 / u128::from(s.bytes.max(1));
-    out.sectors.sort_by_key(|s| (std::cmp::Reverse(part(s)), s.sector));
-    let (mut kept, mut dead) = (0u128, 0u128);
-    for s in &out.sectors {
-        kept += u128::from(s.bytes - s.dead);
-        dead += u128::from(s.dead);
+        out.sectors.push(Stand::of(s, used_of(s.id)));
     }
     // Whoever allows no waste wants the dead data gone, whatever that costs.
     let billed = if max_waste == 0 { BTreeSet::new() } else { still_billed(state) };
-    for s in out.sectors.iter().filter(|s| s.dead == s.bytes || !billed.contains(&s.sector)) {
-        if dead * 100 <= kept * u128::from(max_waste) {
-            break;
-        }
-        if s.dead > 0 {
-            out.leave.insert(s.sector);
-            dead -= u128::from(s.dead);
-        }
-    }
+    out.leave = deadest(&mut out.sectors, &BTreeSet::new(), &billed, max_waste);
     // A prune that may leave all waste moves nothing.
     if all_known && max_waste < 100 {
         let whole = state.copies.values().filter(|c| c.is_stored() && !archived::is_marked(c));
@@ -377,8 +374,61 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             out.merged += merged.into_iter().filter(|sector| out.leave.insert(*sector)).count();
         }
     }
+    // The limit must hold afterwards. Otherwise each prune would clean up the catalogs that the one before has replaced.
+    while all_known && !out.leave.is_empty() {
+        let replaced = replaced_parts(state, &free_runs, &out.leave);
+        let mut after = out.sectors.clone();
+        for stand in after.iter_mut().filter(|s| !fixed.contains(&s.sector)) {
+            let Some(parts_len) = replaced.get(&stand.sector) else { continue };
+            let Some(sector) = state.sectors.get(&stand.sector) else { continue };
+            let headers = bare.get(&sector.id).map_or(0, |listed| listed.headers);
+            *stand = Stand::of(sector, used_of(sector.id).saturating_sub(parts_len + headers));
+        }
+        // A sector that nothing names any more goes by itself.
+        after.retain(|s| s.dead < s.bytes);
+        let more = deadest(&mut after, &out.leave, &billed, max_waste);
+        if more.is_empty() {
+            break;
+        }
+        out.leave.extend(&more);
+        out.followers.extend(more);
+    }
     out.overlaps = alive.overlaps(out.leave.iter().map(|s| (reading.opener.table().number(*s), *s)).collect());
     Ok(out)
+}
+
+/// Sorts the sectors, the deadest first. Returns those that must go beside `leave`, so that the rest is within the limit.
+fn deadest(
+    sectors: &mut [Stand],
+    leave: &BTreeSet<SectorId>,
+    billed: &BTreeSet<SectorId>,
+    max_waste: u8,
+) -> BTreeSet<SectorId> {
+    let part = |s: &Stand| u128::from(s.dead) * 1_000_000 / u128::from(s.bytes.max(1));
+    sectors.sort_by_key(|s| (std::cmp::Reverse(part(s)), s.sector));
+    let kept: u128 = sectors.iter().map(|s| u128::from(s.bytes - s.dead)).sum();
+    let wasteful = sectors.iter().filter(|s| s.dead > 0 && !leave.contains(&s.sector));
+    let mut dead: u128 = wasteful.clone().map(|s| u128::from(s.dead)).sum();
+    let mut more = BTreeSet::new();
+    for s in wasteful.filter(|s| s.dead == s.bytes || !billed.contains(&s.sector)) {
+        if dead * 100 <= kept * u128::from(max_waste) {
+            break;
+        }
+        more.insert(s.sector);
+        dead -= u128::from(s.dead);
+    }
+    more
+}
+
+/// The tar bytes of catalog parts in each sector that are written anew if `leave` is emptied.
+fn replaced_parts(state: &State, runs: &[&Run], leave: &BTreeSet<SectorId>) -> BTreeMap<SectorId, u64> {
+    let rewritten = runs.iter().filter(|run| !state.needed_by(&run.layers).0.is_disjoint(leave));
+    let layers: BTreeSet<&LayerId> = rewritten.flat_map(|run| &run.layers).collect();
+    let mut lengths = BTreeMap::new();
+    for part in layers.into_iter().filter_map(|id| state.layers.get(id)).flat_map(|layer| &layer.parts) {
+        *lengths.entry(part.sector).or_default() += part.length + Alive::AROUND;
+    }
+    lengths
 }
 
 /// Bytes of content that can be moved before anything is deleted; `None` if a target does not tell. A quarter of the

@@ -99,11 +99,11 @@ fn demand_copies(state: &State, checkpoint: CheckpointId) -> Result<(), ZoneErro
     Ok(())
 }
 
-/// Like [`demand_copies`], and opens each sector that it has the key of: a cut prune may have rested for weeks.
+/// Like [`demand_copies`], and opens each sector: a cut prune may have rested for weeks.
 pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
     demand_copies(zone.state(), checkpoint)?;
     let opener = zone.opener();
-    for sector in plan::sealed(zone.state(), checkpoint).filter(|s| opener.has_key(s.id)) {
+    for sector in plan::sealed(zone.state(), checkpoint) {
         opener.sector(zone.table().number(sector.id)).map_err(ZoneError::NoCopy)?;
     }
     Ok(())

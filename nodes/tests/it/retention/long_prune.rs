@@ -113,6 +113,16 @@ fn a_cut_prune_that_has_lost_a_sector_begins_anew() {
 
 #[test]
 #[ignore = "slow"]
+fn a_cut_prune_misses_a_write_only_sector_too() {
+    let b = with_waste();
+    b.expect(0, &["source", "set", "src", "--write-only"]);
+    fs::remove_file(killed(&b, "seal-recorded:after:2").first().unwrap()).unwrap();
+    assert!(b.expect(0, &PRUNE).contains("the earlier prune is given up"));
+    b.restores("out", &["--with-owner-key"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_backup_passes_a_prune_with_and_without_a_daemon() {
     for has_daemon in [false, true] {
         let b = with_waste();
@@ -146,5 +156,21 @@ fn headers_folders_and_links_are_alive_and_a_second_prune_moves_nothing() {
     let seen = b.json(&[&PRUNE[..], &["--owner"]].concat());
     let percent = seen["dead_bytes"].as_u64().unwrap() * 100 / seen["bytes"].as_u64().unwrap();
     assert!((12..25).contains(&percent), "{seen}");
+    assert_eq!(b.json(&PRUNE[..3])["moved_bytes"], 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_catalog_that_a_prune_replaces_calls_for_no_second_prune() {
+    let b = with_small_sectors();
+    for n in 0..3000 {
+        b.write(&format!("src/{n:05}"), noise(n, 3000));
+    }
+    b.expect(0, &["backup", "src"]);
+    for n in 0..50 {
+        fs::remove_file(b.path(&format!("src/{n:05}"))).unwrap();
+    }
+    forget_the_first(&b);
+    b.expect(0, &PRUNE);
     assert_eq!(b.json(&PRUNE[..3])["moved_bytes"], 0);
 }
