@@ -10,7 +10,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, RawSector, State};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -29,6 +29,8 @@ pub(super) struct Plan {
     pub is_part: bool,
     /// The backups to rewrite. One that is forgotten meanwhile stays, or the runs would change and begin anew.
     pub backups: BTreeSet<CheckpointId>,
+    /// The devices that were absent at first. One that leaves later knows of the prune, and builds on no old chain.
+    pub absent: BTreeSet<NodeId>,
     /// The new layer of each run that was begun.
     pub layers: Vec<(Run, LayerId)>,
 }

@@ -37,6 +37,7 @@ use crate::packing::sector_time::SectorTime;
 const PATIENCE_MS: u64 = 24 * 3_600_000;
 /// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
 const CATCH_UPS_MAX: usize = 3;
+const LACKS: &str = "the prune needs the targets and keys that it began with. To give it up: zoneward backup --stop";
 /// Chains in one command.
 const CHAINS_EACH: usize = 256;
 
@@ -143,7 +144,8 @@ fn new_plan(
 ) -> Result<(Plan, Option<Overlaps>), ZoneError> {
     plan::discard(&zone.home);
     let backups = reading.state.newest().iter().map(|c| c.id).collect();
-    let mut plan = Plan { checkpoint, leave: BTreeSet::new(), is_part: false, backups, layers: Vec::new() };
+    let absent = reading.held.iter().map(|(device, _)| *device).chain(zone.absent_nodes()).collect();
+    let mut plan = Plan { checkpoint, leave: BTreeSet::new(), is_part: false, backups, absent, layers: Vec::new() };
     let Some(max_waste) = wish.max_waste else { return Ok((plan, Some(Overlaps::default()))) };
     plan.backups = staying(&reading.state).map(|c| c.id).collect();
     let mut outlook = look(reading, &plan.runs(&reading.state), max_waste)?;
@@ -218,9 +220,21 @@ fn rewrite(
 
 impl Rewriter<'_> {
     /// Writes the runs of the planned backups, as far as they are not written yet. Returns the chains to replace.
-    fn pass(&mut self, zone: &mut Zone, reading: Reading) -> Result<Vec<Rebased>, ZoneError> {
+    fn pass(&mut self, zone: &mut Zone, mut reading: Reading) -> Result<Vec<Rebased>, ZoneError> {
+        reading.held.retain(|(device, _)| self.plan.absent.contains(device));
         let runs = self.plan.runs(&reading.state);
         let chosen = self.choose(&reading, &runs);
+        // The zone drops a layer that has no part when its lease ends.
+        self.plan.layers.retain(|(_, layer)| reading.state.layers.contains_key(layer));
+        let mut begun: HashMap<Run, LayerId> = self.plan.layers.iter().cloned().collect();
+        let held = reading.held_layers();
+        for (at, run) in runs.runs.iter().enumerate() {
+            let is_due = self.sources.contains(&run.source) && !run.layers.iter().any(|l| held.contains(l));
+            // Finishing without it would throw its sealed sectors away.
+            if is_due && begun.contains_key(run) && !chosen.contains_key(&at) {
+                return Err(ZoneError::Sector(LACKS.into()));
+            }
+        }
         if self.overlaps.is_none() {
             let mut alive = Alive::default();
             for run in chosen.values() {
@@ -229,9 +243,6 @@ impl Rewriter<'_> {
             self.overlaps =
                 Some(alive.overlaps(self.plan.leave.iter().map(|s| (zone.table().number(*s), *s)).collect()));
         }
-        // The zone drops a layer that has no part when its lease ends.
-        self.plan.layers.retain(|(_, layer)| reading.state.layers.contains_key(layer));
-        let mut begun: HashMap<Run, LayerId> = self.plan.layers.iter().cloned().collect();
         let mut new = HashMap::new();
         let mut groups: BTreeMap<Reverse<Group>, Vec<Todo>> = BTreeMap::new();
         for (at, run) in chosen {

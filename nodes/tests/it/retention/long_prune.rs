@@ -39,8 +39,9 @@ fn with_waste() -> Bench {
     b
 }
 
+/// The sectors with content. At this class a turn may begin with an empty one, which the first piece does not fit.
 fn files(b: &Bench) -> BTreeSet<PathBuf> {
-    sector_files(&b.path("target")).into_iter().collect()
+    sector_files(&b.path("target")).into_iter().filter(|file| fs::metadata(file).unwrap().len() > 1 << 20).collect()
 }
 
 /// Kills a prune at a point. Returns the sectors that it has sealed.
@@ -67,9 +68,9 @@ fn a_killed_prune_keeps_its_sectors_and_the_dead_data_that_a_backup_took_up_mean
     b.write("src/back-again", noise(5, PHOTO));
     assert_eq!(b.json(&["backup"])["sources"][0]["new_bytes"], 0);
     assert!(trouble(&b, "prune-cut").is_some() && trouble(&b, "backup-cut").is_none());
-    let second = killed(&b, "open-sector:after:2");
+    let second = killed(&b, "open-sector:after:3");
     b.expect(0, &PRUNE);
-    assert!(first.len() == 2 && files(&b).is_superset(&(&first | &second)));
+    assert!(!first.is_empty() && !second.is_empty() && files(&b).is_superset(&(&first | &second)));
     assert_eq!(trouble(&b, "prune-cut"), None);
     assert_pruned(&b);
 }
@@ -119,6 +120,20 @@ fn a_cut_prune_misses_a_write_only_sector_too() {
     fs::remove_file(killed(&b, "seal-recorded:after:2").first().unwrap()).unwrap();
     assert!(b.expect(0, &PRUNE).contains("the earlier prune is given up"));
     b.restores("out", &["--with-owner-key"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cut_prune_waits_for_a_disk_that_has_left() {
+    let b = with_waste();
+    b.expect(0, &["target", "add", "second"]);
+    b.expect(0, &["backup"]);
+    killed(&b, "seal-recorded:after:2");
+    fs::rename(b.path("second"), b.path("drawer")).unwrap();
+    assert!(!b.run(&PRUNE).status.success());
+    fs::rename(b.path("drawer"), b.path("second")).unwrap();
+    assert!(b.expect(0, &PRUNE).contains("an earlier prune is unfinished"));
+    assert_pruned(&b);
 }
 
 #[test]
