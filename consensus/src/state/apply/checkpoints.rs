@@ -183,8 +183,14 @@ fn rebase_all(c: &mut Change<'_>, id: CheckpointId) {
     };
     // A packer that is at work keeps the chain that it compares with.
     let rests = |x: &Checkpoint| x.is_running() && !c.state.leases.values().any(|l| l.packs(x.id));
+    // Selecting a checkpoint copies it, and most of an old zone's have none of these chains.
+    let beginnings: BTreeSet<_> = chains.iter().map(|r| r.old.first()).collect();
+    let may_change = |x: &Checkpoint| {
+        x.tasks.iter().any(|task| beginnings.contains(&task.layers.first()))
+            || x.folds.iter().any(|fold| beginnings.contains(&fold.layers.first()))
+    };
     let mut pool = TaskPool::default();
-    for x in c.state.checkpoints.select_mut(|x| !chains.is_empty() && (x.id == id || x.is_complete() || rests(x))) {
+    for x in c.state.checkpoints.select_mut(|x| (x.id == id || x.is_complete() || rests(x)) && may_change(x)) {
         for task in &mut x.tasks {
             if let Some(chain) = rebased(task.source, &task.layers) {
                 task.layers = chain;
