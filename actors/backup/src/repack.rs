@@ -37,13 +37,13 @@ pub const MAX_WASTE: u8 = 10;
 /// The highest limit at which a prune still merges small sectors.
 const MERGE_WASTE: u8 = 99;
 
+fn prunes_by_itself(state: &State) -> bool {
+    state.policy.auto_prune || state.sources.values().any(|source| source.continuous)
+}
+
 /// The limit of a prune that the zone begins by itself. Unless it was told to prune, its aim is only to merge.
 pub fn own_max_waste(state: &State) -> u8 {
-    if state.policy.auto_prune || state.sources.values().any(|source| source.continuous) {
-        MAX_WASTE
-    } else {
-        MERGE_WASTE
-    }
+    if prunes_by_itself(state) { MAX_WASTE } else { MERGE_WASTE }
 }
 
 /// Tar bytes of every sector that are nobody's content: its index and its end.
@@ -369,7 +369,8 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
         let whole = state.copies.values().filter(|c| c.is_stored() && !archived::is_marked(c));
         let readable: BTreeSet<SectorId> = whole.map(|c| c.sector).filter(|sector| !billed.contains(sector)).collect();
         let free = out.sectors.iter().filter(|s| readable.contains(&s.sector) && !fixed.contains(&s.sector));
-        for group in small::by_group(state, free).into_values() {
+        for mut group in small::by_group(state, free).into_values() {
+            small::spare_long_catalogs(&mut group, &long_catalogs(state, &free_runs, &out.leave));
             let merged = small::to_merge(group, reading.merge_room.saturating_sub(out.moved()));
             out.merged += merged.into_iter().filter(|sector| out.leave.insert(*sector)).count();
         }
@@ -418,6 +419,20 @@ fn deadest(
         dead -= u128::from(s.dead);
     }
     more
+}
+
+/// The long catalogs that stay as they are if `leave` is emptied.
+fn long_catalogs(state: &State, runs: &[&Run], leave: &BTreeSet<SectorId>) -> Vec<small::LongCatalog> {
+    let mut all = Vec::new();
+    for run in runs {
+        let layers = run.layers.iter().filter_map(|id| state.layers.get(id));
+        let len = layers.flat_map(|layer| &layer.parts).map(|part| part.length).sum();
+        if len > small::CATALOG_LEN_EACH {
+            all.push(small::LongCatalog { len, sectors: state.needed_by(&run.layers).0 });
+        }
+    }
+    all.retain(|catalog| catalog.sectors.is_disjoint(leave));
+    all
 }
 
 /// The tar bytes of catalog parts in each sector that are written anew if `leave` is emptied.

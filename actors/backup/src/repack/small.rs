@@ -12,6 +12,26 @@ use crate::packing::sector_provider::Group;
 pub(super) const COUNT_MIN: usize = 16;
 /// Younger sectors call for no prune, ms. So merging begins at most one prune a day.
 const AGE_MIN_MS: u64 = 24 * 3_600_000;
+/// From this feature level on, a zone merges even if it was not told to prune.
+const UNASKED_LEVEL: u32 = 5;
+/// One sector less is worth rewriting so many bytes of a catalog.
+pub(super) const CATALOG_LEN_EACH: u64 = 16 << 20;
+
+/// The length of a run's catalog, and the sectors that it names.
+pub(super) struct LongCatalog {
+    pub len: u64,
+    pub sectors: BTreeSet<SectorId>,
+}
+
+/// Moving a sector rewrites each catalog that names it. So the small sectors of a long catalog wait until they are many.
+pub(super) fn spare_long_catalogs(small: &mut Vec<(u64, SectorId)>, catalogs: &[LongCatalog]) {
+    for catalog in catalogs {
+        let count = small.iter().filter(|(_, sector)| catalog.sectors.contains(sector)).count();
+        if (count as u64) < catalog.len / CATALOG_LEN_EACH {
+            small.retain(|(_, sector)| !catalog.sectors.contains(sector));
+        }
+    }
+}
 
 /// A sector is small below half of the smallest class. Two larger ones would not fit into one.
 fn len_limit(state: &State) -> u64 {
@@ -54,6 +74,9 @@ pub(super) fn by_group<'a>(
 /// True if the zone has enough small sectors for a prune. Those that the last prune has left do not
 /// count, because the next one would leave them too.
 pub(super) fn have_piled_up(state: &State, now_ms: u64) -> bool {
+    if state.feature_level() < UNASKED_LEVEL && !super::prunes_by_itself(state) {
+        return false;
+    }
     let last = state.checkpoints.values().filter(|c| c.is_prune()).max_by_key(|c| c.seq);
     let times = last.map_or(0, |c| c.started_ms)..now_ms.saturating_sub(AGE_MIN_MS);
     let mut counts: BTreeMap<Group, usize> = BTreeMap::new();
@@ -98,6 +121,16 @@ mod tests {
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[1000]].concat(), u64::MAX), Vec::from_iter(0..COUNT_MIN));
         assert_eq!([19, 35].map(|room| merged(&[10; COUNT_MIN], room).len()), [0, 3]);
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[300, 900]].concat(), u64::MAX).len(), COUNT_MIN + 2);
+    }
+
+    #[test]
+    fn a_long_catalog_is_rewritten_only_for_many_small_sectors() {
+        let sectors = |count: u8| (0..count).map(|n| SectorId([n; 16]));
+        for (named, merged) in [(16, 184), (127, 73), (128, 200)] {
+            let mut small = sectors(200).map(|sector| (10, sector)).collect();
+            spare_long_catalogs(&mut small, &[LongCatalog { len: 2 << 30, sectors: sectors(named).collect() }]);
+            assert_eq!(small.len(), merged);
+        }
     }
 
     #[test]
