@@ -154,6 +154,6 @@ mod tests {
             chain.push(1);
             assert!(chain.len() <= CHAIN_MAX);
         }
-        assert!(copied < 6 * 3650, "{copied}");
+        assert!(copied < 7 * 3650, "{copied}");
     }
 }

@@ -43,8 +43,8 @@ fn only_old_parts_that_a_target_can_give_back_are_evicted() {
     trim(&zone, Trim::All);
     assert!(!old.exists() && newest.exists());
 
-    let source = Source { write_only: true, ..zone.state().sources.values().next().unwrap().clone() };
-    zone.propose(Command::PutSource { source }).unwrap();
+    let source = *zone.state().sources.keys().next().unwrap();
+    zone.propose(Command::SetWriteOnly { source, write_only: true, older: false }).unwrap();
     let write_only = full_backup(&mut zone);
     full_backup(&mut zone);
     trim(&zone, Trim::All);
