@@ -10,6 +10,8 @@ use crate::packing::sector_provider::Group;
 
 /// Small sectors are merged once a group has so many.
 pub(super) const COUNT_MIN: usize = 16;
+/// One prune merges at most so many of a group, the newest. Each costs a command, and memory for its catalog's records.
+const COUNT_MAX: usize = 2000;
 /// Younger sectors call for no prune, ms. So merging begins at most one prune a day.
 const AGE_MIN_MS: u64 = 24 * 3_600_000;
 /// From this feature level on, a zone merges even if it was not told to prune.
@@ -67,6 +69,10 @@ pub(super) fn by_group<'a>(
     for stand in all.filter(|s| s.bytes - s.dead < len_limit(state) && !pieces.contains(&s.sector)) {
         let Some(s) = state.sectors.get(&stand.sector) else { continue };
         small.entry(group_of(s)).or_default().push((stand.bytes - stand.dead, s.id));
+    }
+    for group in small.values_mut() {
+        group.sort_by_cached_key(|(_, id)| std::cmp::Reverse(state.sectors.get(id).map(|s| s.created_ms)));
+        group.truncate(COUNT_MAX);
     }
     small
 }
