@@ -15,6 +15,7 @@
 //! | `output`, `columns`, `progress`, `summary`, `log` | printing |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+mod arenas;
 pub mod cli;
 mod columns;
 mod commands;
@@ -59,6 +60,9 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     advice::set_reader(cli.global.home.as_deref(), commands);
     if let Some(level) = cli.log_level() {
         log::start(level, cli.global.log_format);
+    }
+    if matches!(cli.command, cli::Command::Up(_)) {
+        zoneward_zone::log::dropped("limit the daemon's memory", arenas::limit());
     }
     let done = guarded(|| commands::run(cli));
     log::finish();

@@ -68,3 +68,18 @@ fn each_actor_and_service_is_listed_and_works_again_after_a_panic() {
     zone.ok(0, &["backup", &arg(&notes)]);
     store_works();
 }
+
+#[test]
+fn a_daemon_limits_its_malloc_arenas_unless_a_person_has() {
+    let b = crate::support::Bench::with_zone();
+    for (given, expected) in [(None, 2..=4), (Some("9"), 9..=9)] {
+        let mut up = b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
+        up.env_remove("MALLOC_ARENA_MAX").envs(given.map(|count| ("MALLOC_ARENA_MAX", count)));
+        let mut up = crate::support::start(up).0;
+        let variables = std::fs::read_to_string(format!("/proc/{}/environ", up.id())).unwrap();
+        up.kill().unwrap();
+        up.wait().unwrap();
+        let count = variables.split('\0').find_map(|variable| variable.strip_prefix("MALLOC_ARENA_MAX=")?.parse().ok());
+        assert!(count.is_some_and(|count: u32| expected.contains(&count)), "{count:?}");
+    }
+}
