@@ -57,7 +57,9 @@ pub fn foresee_checkpoint(
     }
     let work = Work::new(zone, request, &opener, &plan);
     let dir = work.dir;
-    let (mut places, mut met, mut told) = (Vec::new(), BTreeSet::new(), Foresight::default());
+    let mut places = Vec::new();
+    let mut met = BTreeSet::new();
+    let mut told = Foresight::default();
     let here = |fate| match fate {
         Fate::Replaces { kept: Some(to) } => Fate::Replaces { kept: Some(below(dir, &to)) },
         Fate::Goes { kept } => Fate::Goes { kept: below(dir, &kept) },

@@ -97,7 +97,9 @@ impl<'a> Work<'a> {
         report: &mut RestoreReport,
         ways: &mut Vec<WayIn>,
     ) -> Result<Option<ExtractRoot>, ZoneError> {
-        let (zone, request, top) = (self.zone, self.request, &branch.top[..]);
+        let zone = self.zone;
+        let request = self.request;
+        let top = &branch.top[..];
         let catalogs = zone.catalogs(self.opener);
         let mut entries = self.wishes(branch)?.peekable();
         let Some(first) = entries.peek() else { return Ok(None) };

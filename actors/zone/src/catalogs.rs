@@ -186,7 +186,8 @@ pub fn local_part_in(path: &std::path::Path, part: &Part, mut plain: Vec<u8>) ->
 /// Room for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon would grow
 /// with each look. A larger block goes back to the system, and only the pages that are written count meanwhile.
 pub fn room_for(part: &Part) -> Vec<u8> {
-    let (len, mut room) = (part.length.min(CATALOG_PART_MAX) as usize, Vec::new());
+    let len = part.length.min(CATALOG_PART_MAX) as usize;
+    let mut room = Vec::new();
     if len < 128 << 10 || room.try_reserve_exact(len.max(33 << 20)).is_err() {
         room.reserve_exact(len);
     }
