@@ -15,6 +15,7 @@ mod audits;
 mod buckets;
 mod cluster;
 mod continuous;
+mod cut_prunes;
 mod devices;
 mod doctor;
 mod failing_disks;

@@ -51,6 +51,7 @@ mod saved_text;
 mod sealing;
 mod secrets_at_rest;
 mod special_rights;
+mod stored_faults;
 mod stored_or_named;
 mod system_data;
 mod target_server;

@@ -38,6 +38,8 @@ const PATIENCE_MS: u64 = 24 * 3_600_000;
 /// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
 const CATCH_UPS_MAX: usize = 3;
 const LACKS: &str = "the prune needs the targets and keys that it began with. To give it up: zoneward backup --stop";
+const AWAITS: &str =
+    "the prune waits up to a day for a device or a target that it began with. To give it up: zoneward backup --stop";
 /// Chains in one command.
 const CHAINS_EACH: usize = 256;
 
@@ -79,14 +81,49 @@ pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneEr
     // Another node goes on, or this one when there is a majority again.
     let is_cut = matches!(e, ZoneError::Interrupted | ZoneError::Command(_));
     let is_lasting = e.is_damage() || matches!(target_error(&e), Some(TargetError::Full { .. }));
-    let gets_on = zone.state().pruning().is_some()
-        && plan::sealed(zone.state(), checkpoint).any(|s| now_ms().abs_diff(s.created_ms) < PATIENCE_MS);
-    if !is_cut && (is_lasting || !gets_on) {
+    if !is_cut && (is_lasting || !has_sealed_lately(zone.state(), checkpoint)) {
         // The first failure says more than this one would.
         zoneward_zone::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
         plan::discard(&zone.home);
     }
     e
+}
+
+fn has_sealed_lately(state: &State, prune: CheckpointId) -> bool {
+    state.pruning().is_some() && plan::sealed(state, prune).any(|s| now_ms().abs_diff(s.created_ms) < PATIENCE_MS)
+}
+
+/// The runs of these sources that this device may rewrite now, by their position.
+fn free_runs<'r>(reading: &Reading, runs: &'r Runs, sources: &[SourceId], is_prune: bool) -> BTreeMap<usize, &'r Run> {
+    let closed = reading.closed(runs);
+    let mut away = if is_prune { reading.away(runs) } else { BTreeSet::new() };
+    away.extend(reading.held_layers());
+    let is_free = |run: &Run| {
+        sources.contains(&run.source)
+            && !closed.contains(&run.source)
+            && !reading.unwritable.contains(&run.source)
+            && !run.layers.iter().any(|l| away.contains(l))
+    };
+    runs.runs.iter().enumerate().filter(|(_, run)| is_free(run)).collect()
+}
+
+/// True if a new plan would throw sealed layers away, as when the device that has pruned its own sources is restarting.
+/// Only the old plan knows the run of each layer, so layers and runs are counted.
+fn would_drop_layers(reading: &Reading, prune: CheckpointId, sources: &[SourceId]) -> bool {
+    let runs = Runs::of(staying(&reading.state));
+    let free = free_runs(reading, &runs, sources, true);
+    for source in sources {
+        for full in [true, false] {
+            let is_alike = |run: &Run| run.source == *source && run.full == full;
+            let free_count = free.values().filter(|run| is_alike(run)).count();
+            let layers = reading.state.layers.of(prune);
+            let begun = layers.filter(|l| l.source == *source && l.full == full && !l.parts.is_empty()).count();
+            if free_count < begun && free_count < runs.runs.iter().filter(|run| is_alike(run)).count() {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Fails if the zone knows of no whole copy of a sector that the checkpoint has sealed. It must not replace good ones.
@@ -172,6 +209,9 @@ fn rewrite(
     let reading = Reading::of(zone);
     let (plan, overlaps) = match Plan::load(&zone.home, checkpoint) {
         Some(plan) => (plan, None),
+        None if has_sealed_lately(&reading.state, checkpoint) && would_drop_layers(&reading, checkpoint, sources) => {
+            return Err(ZoneError::Sector(AWAITS.into()));
+        }
         None => new_plan(zone, &reading, checkpoint, &wish)?,
     };
     let mut rewriter = Rewriter {
@@ -275,25 +315,16 @@ impl Rewriter<'_> {
 
     /// The runs to rewrite, by their position.
     fn choose<'r>(&self, reading: &Reading, runs: &'r Runs) -> BTreeMap<usize, &'r Run> {
-        let closed = reading.closed(runs);
-        let mut away = if self.is_prune { reading.away(runs) } else { BTreeSet::new() };
-        away.extend(reading.held_layers());
         let leave = &self.plan.leave;
         let names_leaving = |layer: &Layer| {
             let refs = layer.refs.as_ref().is_none_or(|refs| !refs.is_disjoint(leave));
             refs || layer.parts.iter().any(|part| leave.contains(&part.sector))
         };
-        let mut chosen = BTreeMap::new();
-        for (at, run) in runs.runs.iter().enumerate() {
-            let is_free = self.sources.contains(&run.source)
-                && !closed.contains(&run.source)
-                && !reading.unwritable.contains(&run.source)
-                && !run.layers.iter().any(|l| away.contains(l));
+        let mut chosen = free_runs(reading, runs, self.sources, self.is_prune);
+        chosen.retain(|_, run| {
             let moves = run.layers.iter().filter_map(|l| reading.state.layers.get(l)).any(names_leaving);
-            if is_free && (moves || (!self.is_prune && run.layers.len() > 1)) {
-                chosen.insert(at, run);
-            }
-        }
+            moves || (!self.is_prune && run.layers.len() > 1)
+        });
         chosen
     }
 

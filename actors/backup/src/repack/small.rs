@@ -113,6 +113,11 @@ pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<Sector
 
 #[cfg(test)]
 mod tests {
+    use zoneward_consensus::apply::{Outcome, apply};
+    use zoneward_consensus::command::Command;
+    use zoneward_consensus::model::SectorState;
+    use zoneward_sectors::ids::{Digest, NodeId, ZoneId};
+
     use super::*;
 
     /// The indexes of those that are merged.
@@ -127,6 +132,61 @@ mod tests {
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[1000]].concat(), u64::MAX), Vec::from_iter(0..COUNT_MIN));
         assert_eq!([19, 35].map(|room| merged(&[10; COUNT_MIN], room).len()), [0, 3]);
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[300, 900]].concat(), u64::MAX).len(), COUNT_MIN + 2);
+    }
+
+    /// The only sector of backup `n`.
+    fn small_sector(n: u64, copies_wanted: u8) -> RawSector {
+        RawSector {
+            id: SectorId::random(),
+            checkpoint: CheckpointId::random(),
+            class_log2: 20,
+            system: false,
+            state: SectorState::Sealed,
+            raw_id: None,
+            raw_len: 10,
+            tar_len: 10,
+            index: (0, 0),
+            seek_table: (0, 0),
+            entries: 1,
+            min_priority: 0,
+            copies_wanted,
+            targets: Default::default(),
+            created_ms: n,
+            staged: Default::default(),
+            lease: None,
+            write_only: false,
+            base: None,
+        }
+    }
+
+    #[test]
+    fn one_prune_merges_the_newest_2000_of_each_group_and_the_next_one_the_rest() {
+        let create = Command::CreateZone {
+            zone: ZoneId::random(),
+            name: "home".into(),
+            owner_fingerprint: Digest([1; 32]),
+            owner_public: "cHVi".into(),
+            owner_sign_public: "c2ln".into(),
+            sector_min_log2: 20,
+            sector_max_log2: 36,
+            zstd_level: 3,
+            secret_epoch: 1,
+        };
+        let mut state = State::default();
+        assert_eq!(apply(&mut state, 1, 0, NodeId([1; 16]), &create).0, Outcome::Done);
+        for sector in (0..2500).map(|n| small_sector(n, if n < 20 { 1 } else { 2 })) {
+            state.sectors.insert(sector.id, sector);
+        }
+        for expected in [Vec::from_iter((0..20).chain(500..2500)), Vec::from_iter(20..500)] {
+            let stands = Vec::from_iter(state.sectors.values().map(|s| Stand::of(s, s.tar_len)));
+            let mut times = Vec::new();
+            for sector in by_group(&state, stands.iter()).into_values().flat_map(|group| to_merge(group, u64::MAX)) {
+                times.push(state.sectors[&sector].created_ms);
+                state.sectors.remove(&sector);
+            }
+            times.sort_unstable();
+            assert_eq!(times, expected);
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use super::{on_target, trouble};
-use crate::support::{Bench, daemon, noise, sector_files, until};
+use crate::support::{Bench, Disk, daemon, noise, sector_files, until};
 
 const PRUNE: [&str; 4] = ["prune", "--max-waste", "0", "--apply"];
 const PHOTO: usize = 256 << 10;
@@ -14,7 +14,10 @@ const PHOTO: usize = 256 << 10;
 const ALIVE: u64 = 16 << 20;
 
 fn with_small_sectors() -> Bench {
-    let b = Bench::new();
+    init_small(Bench::new())
+}
+
+fn init_small(b: Bench) -> Bench {
     b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
     b.expect(0, &["schedule", "set", "daily", "--pause"]);
     b
@@ -134,6 +137,32 @@ fn a_cut_prune_waits_for_a_disk_that_has_left() {
     fs::rename(b.path("drawer"), b.path("second")).unwrap();
     assert!(b.expect(0, &PRUNE).contains("an earlier prune is unfinished"));
     assert_pruned(&b);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cut_prune_whose_target_fills_up_meanwhile_ends_in_rounds() {
+    let b = Bench::new();
+    let Some(disk) = Disk::small(&b.path("target"), "48m") else { return };
+    let b = init_small(b);
+    for n in 0..80 {
+        b.write(&format!("src/{n:02}"), noise(n, PHOTO));
+        if n % 10 == 9 {
+            b.expect(0, &["backup", "src"]);
+        }
+    }
+    for n in (0..80).step_by(5) {
+        fs::remove_file(b.path(&format!("src/{n:02}"))).unwrap();
+    }
+    b.expect(0, &["backup"]);
+    b.expect(0, &["forget", "--keep-last", "1", "--apply", "--now"]);
+    assert!(!killed(&b, "seal-recorded:after:2").is_empty());
+    b.write("src/back-again", noise(5, PHOTO));
+    b.expect(0, &["backup"]);
+    assert!(fs::write(disk.path().join("other"), vec![1; 48 << 20]).is_err());
+    b.says(0, &[&PRUNE[..], &["--owner"]].concat(), "the earlier prune is given up");
+    assert_pruned(&b);
+    drop(disk);
 }
 
 #[test]
