@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::WorkRequest;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
 use zoneward_sectors::zonekeys::ZoneSecret;
@@ -58,6 +59,11 @@ pub trait Authority: Send + Sync {
     /// The other nodes that are not known to have this node's state. They may be making side backups.
     fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
         self.view().nodes.keys().copied().filter(|id| *id != me).collect()
+    }
+
+    /// Tells the daemons that a person waits for this work, so that they do not hold it back.
+    fn ask_for(&self, _: WorkRequest) -> Result<(), ZoneError> {
+        Ok(())
     }
 
     /// Whether this device is often off, by its own count.

@@ -159,6 +159,10 @@ impl Zone {
         self.authority.ahead_ms()
     }
 
+    pub fn ask_for(&self, request: zoneward_consensus::gate::WorkRequest) -> Result<(), ZoneError> {
+        self.authority.ask_for(request)
+    }
+
     pub fn close_journals(&self) {
         self.authority.close_journals();
     }

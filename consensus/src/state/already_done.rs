@@ -246,6 +246,8 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             state.policy.schedules.get(name).is_some_and(|s| asked(s) == asked(schedule))
         }
         Command::RemoveSchedule { name } => !state.policy.schedules.contains_key(name),
+        // An earlier pause looks the same, and a repetition does no harm.
+        Command::Pause { .. } => false,
         Command::SetConditions { conditions } => state.policy.conditions == *conditions,
         Command::SetLimits { limits } => state.policy.limits == *limits,
         Command::RunSchedule { name, due_ms, checkpoint, .. } => {

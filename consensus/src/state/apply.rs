@@ -240,6 +240,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::RecoverQuorum { generation, signature } => nodes::recover_quorum(c, *generation, signature),
         Command::PutSchedule { name, schedule } => policy::put_schedule(c, name, schedule),
         Command::RemoveSchedule { name } => policy::remove_schedule(c, name),
+        Command::Pause { seconds } => crate::pause::set(c, *seconds),
         Command::SetConditions { conditions } => policy::set_conditions(c, *conditions),
         Command::SetAudits { audits } => policy::set_audits(c, *audits),
         Command::SetLimits { limits } => policy::set_limits(c, limits),

@@ -509,6 +509,10 @@ pub enum Command {
     SetConditions {
         conditions: Conditions,
     },
+    /// Pauses all transfers from now on. Zero ends the pause. Needs level 5.
+    Pause {
+        seconds: u32,
+    },
     /// Replaces all limits by hour.
     SetLimits {
         limits: Vec<Limit>,

@@ -22,6 +22,9 @@ pub const AUTO_PRUNE_LEVEL: u32 = 3;
 pub struct Policy {
     pub schedules: BTreeMap<String, Schedule>,
     pub conditions: Conditions,
+    /// The last pause of all transfers. `None` below feature level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<crate::pause::Pause>,
     /// Limits by hour. The first one that includes the hour counts.
     pub limits: Vec<Limit>,
     /// How often stored copies are audited.
@@ -180,6 +183,7 @@ impl Default for Policy {
         Self {
             schedules: BTreeMap::from([("daily".to_owned(), daily)]),
             conditions: Conditions::default(),
+            pause: None,
             limits: Vec::new(),
             audits: Audits::default(),
             names: BTreeMap::new(),

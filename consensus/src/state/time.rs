@@ -147,6 +147,9 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) {
         put(rows, Row::Token(t.id), end, end, [&mut t.expires_ms]);
     }
     let policy = &mut state.policy;
+    if let Some(pause) = &mut policy.pause {
+        put(rows, Row::Policy, now, now, [&mut pause.from_ms, &mut pause.since_ms]);
+    }
     let schedules = policy.schedules.values_mut().flat_map(|s| [&mut s.since_ms, &mut s.begun_ms]);
     put(rows, Row::Policy, now, now, schedules.chain(policy.maintenance.values_mut().map(|m| &mut m.since_ms)));
 }

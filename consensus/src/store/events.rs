@@ -131,6 +131,7 @@ fn is_a_persons(command: &Command) -> bool {
             | PutSchedule { .. }
             | RemoveSchedule { .. }
             | SetConditions { .. }
+            | Pause { .. }
             | SetLimits { .. }
             | MapName { .. }
             | MapBucket { .. }

@@ -46,6 +46,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::RemovedCopies { copies: vec![s::copy(1)] },
         Command::AnswerAlarm { source: s::source(1), until_seq: 1, is_undone: false, owner: None },
         Command::SetAutoPrune { on: true },
+        Command::Pause { seconds: 60 },
         Command::KeepMoments { seconds: 3600 },
         Command::Continuous {
             checkpoint,

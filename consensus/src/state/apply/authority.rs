@@ -56,7 +56,7 @@ table! {
             AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate, Upgrade];
     Member: "a full member", "the sender's role"
         => [SetZone, OpenInvite, CloseInvite, AddTarget, SetTarget, EditTarget, RemoveTarget, SetCredentials, SetTerms,
-            RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, SetLimits,
+            RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, Pause, SetLimits,
             SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
             RemovedCopies, OpenMerge, FinishMerge,

@@ -92,6 +92,7 @@ impl Command {
             Self::PutSchedule { .. } => "put_schedule",
             Self::RemoveSchedule { .. } => "remove_schedule",
             Self::SetConditions { .. } => "set_conditions",
+            Self::Pause { .. } => "pause",
             Self::SetLimits { .. } => "set_limits",
             Self::MapBucket { .. } => "map_bucket",
             Self::MapName { .. } => "map_name",

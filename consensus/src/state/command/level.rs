@@ -60,6 +60,7 @@ impl Command {
             Self::Drilled { .. } => crate::workloads::LEVEL,
             Self::Drills { .. } => crate::workloads::DRILLS_LEVEL,
             Self::ConfirmRetention { .. } => crate::former_rules::LEVEL,
+            Self::Pause { .. } => crate::pause::LEVEL,
             Self::Excuse { .. } => crate::credit::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,

@@ -1,0 +1,246 @@
+//! Decides which work a device holds back: during a pause, on a metered line, and on battery. Pure.
+//!
+//! Held work is not claimed, so it stays free for any other device. Work that a person asked for passes, unless the pause
+//! came after the request. Heads and deletions always pass: they are a few small requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
+
+use crate::model::{Checkpoint, CheckpointState, CopyState, Standing, State};
+use crate::work::Work;
+
+/// The reason why work is held back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Hold {
+    Pause,
+    Metered,
+    Battery,
+}
+
+/// The resources that a piece of work uses.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    pub uses_line: bool,
+    /// It may keep processor and disks busy for long.
+    pub is_heavy: bool,
+}
+
+impl Cost {
+    /// Work that every restraint holds back.
+    pub const TRANSFER: Self = Self { uses_line: true, is_heavy: true };
+}
+
+/// The restraints on one device, without those that the zone's conditions waive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Restraints {
+    pub is_paused: bool,
+    pub is_metered: bool,
+    pub is_on_battery: bool,
+}
+
+impl Restraints {
+    pub fn hold(self, cost: Cost) -> Option<Hold> {
+        if self.is_paused {
+            Some(Hold::Pause)
+        } else if self.is_metered && cost.uses_line {
+            Some(Hold::Metered)
+        } else if self.is_on_battery && cost.is_heavy {
+            Some(Hold::Battery)
+        } else {
+            None
+        }
+    }
+
+    pub fn is_free(self) -> bool {
+        self == Self::default()
+    }
+}
+
+/// Work that a person waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wanted {
+    /// A backup or a prune, with its copies and its system data.
+    Checkpoint(CheckpointId),
+    /// The backups of a source and the update of its mirror on one device.
+    Move { source: SourceId, to: NodeId },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkRequest {
+    pub wanted: Wanted,
+    /// The device on which the person asked, and the state's revision then.
+    pub on: NodeId,
+    pub revision: u64,
+}
+
+/// One device's gate at one moment.
+pub struct Gate<'a> {
+    pub state: &'a State,
+    pub me: NodeId,
+    pub own: Restraints,
+    /// The other devices that are on.
+    pub others: BTreeMap<NodeId, Restraints>,
+    pub requests: Vec<WorkRequest>,
+}
+
+impl Gate<'_> {
+    /// Why this device must not do the work now.
+    pub fn hold(&self, work: &Work) -> Option<Hold> {
+        let cost = self.cost(work)?;
+        let is_metered = self.own.is_metered || self.needs_metered_peer(work);
+        let hold = Restraints { is_metered, ..self.own }.hold(cost)?;
+        for request in self.requests_despite(hold).filter(|request| self.serves(request.wanted, work)) {
+            // A backup that is typed on the NAS must not put a laptop on a hotspot to work without need.
+            let is_own = request.on == self.me && !matches!(work, Work::Copy { .. } | Work::Stage { .. });
+            if is_own || !self.is_for_free_device(work) {
+                return None;
+            }
+        }
+        Some(hold)
+    }
+
+    pub fn hold_audits(&self, target: TargetId) -> Option<Hold> {
+        self.own.hold(Cost { uses_line: !self.is_own_disk(target), is_heavy: true })
+    }
+
+    /// Why this device must not update its mirror now. One that may have to take over is never held back.
+    pub fn hold_mirror(&self, source: SourceId) -> Option<Hold> {
+        let hold = self.own.hold(Cost::TRANSFER)?;
+        let is_asked = self.requests.iter().any(|request| request.wanted == Wanted::Move { source, to: self.me });
+        if is_asked || self.state.sources.get(&source)?.mirrors.is_challenged { None } else { Some(hold) }
+    }
+
+    /// A move outlasts a pause, because its program is stopped meanwhile.
+    fn requests_despite(&self, hold: Hold) -> impl Iterator<Item = &WorkRequest> {
+        let least = match self.state.policy.pause {
+            Some(pause) if hold == Hold::Pause => pause.revision,
+            _ => 0,
+        };
+        self.requests.iter().filter(move |it| it.revision >= least || matches!(it.wanted, Wanted::Move { .. }))
+    }
+
+    fn is_own_disk(&self, target: TargetId) -> bool {
+        self.state.targets.get(&target).is_some_and(|t| t.is_disk() && t.reached_by.contains(&self.me))
+    }
+
+    /// `None` for work that always passes. System data is light: without it, a finished backup cannot be recovered.
+    fn cost(&self, work: &Work) -> Option<Cost> {
+        let state = self.state;
+        match *work {
+            Work::Pack { .. } | Work::Stage { .. } => Some(Cost::TRANSFER),
+            Work::Copy { sector, target } => {
+                let is_local = self.is_own_disk(target)
+                    && state.copies.of(sector).any(|c| c.is_stored() && self.is_own_disk(c.target));
+                Some(Cost { uses_line: !is_local, is_heavy: !state.sectors.get(&sector)?.system })
+            }
+            Work::Audit { target, .. } => Some(Cost { uses_line: !self.is_own_disk(target), is_heavy: true }),
+            Work::WriteSystem { .. } => {
+                Some(Cost { uses_line: !state.usable_targets().any(|t| self.is_own_disk(t.id)), is_heavy: false })
+            }
+            Work::Publish { .. }
+            | Work::RemoveCopy { .. }
+            | Work::ResumeCheckpoint { .. }
+            | Work::StoreCheckpoint { .. }
+            | Work::FinishCheckpoint { .. } => None,
+        }
+    }
+
+    /// True if the bytes would pass the metered line of the device that has the disk.
+    fn needs_metered_peer(&self, work: &Work) -> bool {
+        if !self.others.values().any(|other| other.is_metered) {
+            return false;
+        }
+        let peers = match *work {
+            Work::Copy { sector, .. } | Work::Stage { sector } => self.state.holders(sector),
+            Work::Pack { .. } => self.devices_with_target(),
+            _ => return false,
+        };
+        let on = Vec::from_iter(peers.iter().filter_map(|id| self.others.get(id)));
+        !peers.contains(&self.me) && !on.is_empty() && on.iter().all(|peer| peer.is_metered)
+    }
+
+    fn devices_with_target(&self) -> BTreeSet<NodeId> {
+        self.state.usable_targets().flat_map(|t| &t.reached_by).copied().collect()
+    }
+
+    /// True if the request is not fulfilled without this work.
+    fn serves(&self, wanted: Wanted, work: &Work) -> bool {
+        match wanted {
+            Wanted::Move { source, .. } => matches!(work, Work::Pack { source: packed, .. } if *packed == source),
+            Wanted::Checkpoint(id) => {
+                let Some(asked) = self.state.checkpoints.get(&id) else { return false };
+                match *work {
+                    Work::Pack { checkpoint, .. } => checkpoint == id,
+                    Work::WriteSystem { .. } => self.needs_system(asked),
+                    Work::Copy { sector, .. } | Work::Stage { sector } => self.needs_sector(asked, sector),
+                    _ => false,
+                }
+            }
+        }
+    }
+
+    fn needs_system(&self, asked: &Checkpoint) -> bool {
+        asked.state == CheckpointState::Stored || self.state.newest().is_some_and(|newest| newest.id == asked.id)
+    }
+
+    /// A backup builds on the earlier ones of its sources.
+    fn needs_sector(&self, asked: &Checkpoint, sector: SectorId) -> bool {
+        let Some(sector) = self.state.sectors.get(&sector) else { return false };
+        if sector.system {
+            return self.needs_system(asked);
+        }
+        if asked.state == CheckpointState::Abandoned {
+            return false;
+        }
+        let Some(maker) = self.state.checkpoints.get(&sector.checkpoint) else { return true };
+        let shares_source = maker.rewrite.is_some() || maker.reads().any(|one| asked.reads().any(|own| own == one));
+        maker.seq <= asked.seq && shares_source
+    }
+
+    /// True if a device without restraints can do the work instead.
+    fn is_for_free_device(&self, work: &Work) -> bool {
+        let state = self.state;
+        let is_free = |id: &NodeId| {
+            self.others.get(id).is_some_and(|other| other.is_free())
+                && state.nodes.get(id).is_some_and(|node| node.standing == Standing::Member)
+        };
+        let mut able = self.devices_with_target();
+        match *work {
+            Work::Stage { .. } => {
+                let mut own = state.usable_targets().filter(|t| t.reached_by.contains(&self.me));
+                return !self.own.is_free() && own.all(|t| t.reached_by.iter().any(is_free));
+            }
+            Work::Copy { sector, target } => {
+                let Some(target) = state.targets.get(&target) else { return false };
+                able = &state.holders(sector) & &target.reached_by;
+            }
+            Work::Pack { checkpoint, source } => {
+                let reads_source = state.checkpoints.get(&checkpoint).is_some_and(|c| c.rewrite.is_none());
+                if reads_source && let Some(source) = state.sources.get(&source) {
+                    able = &able & &state.left_to(checkpoint, source, state.last_time_ms);
+                }
+            }
+            _ => {}
+        }
+        able.iter().any(is_free)
+    }
+}
+
+/// True if the step with this lease writes to a target that was paused meanwhile.
+pub fn writes_to_paused_target(state: &State, epoch: u64) -> bool {
+    let Some(lease) = state.leases.get(&epoch) else { return false };
+    state.targets.values().filter(|t| t.paused).any(|paused| {
+        lease.work.iter().any(|work| matches!(work, Work::Copy { target, .. } if *target == paused.id))
+            || state
+                .copies
+                .unsettled()
+                .any(|c| c.target == paused.id && c.state == CopyState::Open && c.lease == Some(epoch))
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! A pause of all transfers. It has an end from the start, so nobody has to remember it, and no device has to be on.
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply::{Applied, Change, Refusal, Row};
+use crate::model::State;
+use crate::time::SLACK_MS;
+
+pub const LEVEL: u32 = 5;
+/// The longest pause: a day.
+pub const SECONDS_MAX: u32 = 24 * 3600;
+/// Pauses with a shorter gap count as one row.
+const GAP_MS: u64 = 3_600_000;
+
+/// The zone's last pause. It stays after its end, so that a row of pauses is noticed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    /// The entry that set it. Work that a person asks for afterwards is not paused.
+    pub revision: u64,
+    pub from_ms: u64,
+    /// Zero if a person ended the pause at `from_ms`.
+    pub seconds: u32,
+    /// The start of the first pause in this row.
+    pub since_ms: u64,
+}
+
+impl Pause {
+    pub fn length_ms(self) -> u64 {
+        u64::from(self.seconds) * 1000
+    }
+
+    pub fn until_ms(self) -> u64 {
+        self.from_ms.saturating_add(self.length_ms())
+    }
+}
+
+impl State {
+    /// The pause that holds at this time. One that a wrong clock dated far ahead does not.
+    pub fn pause_at(&self, now_ms: u64) -> Option<Pause> {
+        let pause = self.policy.pause?;
+        let span = pause.from_ms.saturating_sub(SLACK_MS)..pause.until_ms();
+        (pause.seconds > 0 && span.contains(&now_ms)).then_some(pause)
+    }
+}
+
+pub(crate) fn set(c: &mut Change<'_>, seconds: u32) -> Applied {
+    if c.state.feature_level() < LEVEL {
+        return Err(Refusal::State("the record"));
+    }
+    if seconds > SECONDS_MAX {
+        return Err(Refusal::Range("the time to wait"));
+    }
+    if seconds == 0 && c.state.pause_at(c.now).is_none() {
+        return Ok(());
+    }
+    let since_ms = match c.state.policy.pause {
+        Some(last) if c.now < last.until_ms().saturating_add(GAP_MS) => last.since_ms,
+        _ => c.now,
+    };
+    c.state.policy.pause = Some(Pause { revision: c.index, from_ms: c.now, seconds, since_ms });
+    c.rows.insert(Row::Policy);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::{Outcome, apply};
+    use crate::command::Command;
+    use crate::samples as s;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn zone(level: u32) -> State {
+        let mut state = s::state_after(&s::begin());
+        state.zone.as_mut().unwrap().feature_level = level;
+        state
+    }
+
+    fn pause(state: &mut State, at_hour: u64, hours: u32) -> bool {
+        let index = state.revision + 1;
+        apply(state, index, at_hour * HOUR, s::node(), &Command::Pause { seconds: hours * 3600 }).0 == Outcome::Done
+    }
+
+    #[test]
+    fn a_pause_is_bounded_and_ends_by_itself_or_on_request() {
+        assert!(!pause(&mut zone(4), 100, 2));
+        let mut state = zone(LEVEL);
+        assert!(!pause(&mut state, 100, 25) && pause(&mut state, 100, 2));
+        assert_eq!([100, 101, 102].map(|hour| state.pause_at(hour * HOUR).is_some()), [true, true, false]);
+        assert!(pause(&mut state, 101, 0));
+        assert_eq!(state.pause_at(101 * HOUR - 1), None, "also by a clock that is a little late");
+    }
+
+    #[test]
+    fn a_clock_that_was_a_year_ahead_makes_no_pause_of_a_year() {
+        let mut state = zone(LEVEL);
+        pause(&mut state, 9000, 2);
+        assert_eq!(state.pause_at(100 * HOUR), None);
+        assert_eq!(crate::time::redated(&state, 100 * HOUR).policy.pause.unwrap().until_ms(), 102 * HOUR);
+    }
+
+    #[test]
+    fn a_short_gap_does_not_hide_a_row_of_pauses() {
+        let mut state = zone(LEVEL);
+        for (at_hour, hours, since_hour) in [(100, 24, 100), (123, 0, 100), (123, 2, 100), (125, 1, 100), (127, 1, 127)]
+        {
+            pause(&mut state, at_hour, hours);
+            assert_eq!(state.policy.pause.unwrap().since_ms, since_hour * HOUR);
+        }
+    }
+}
