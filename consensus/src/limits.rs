@@ -137,6 +137,12 @@ pub const REST_AFTER_MS: u64 = 60_000;
 pub const REST_BEAT_MS: u64 = 4_000;
 /// Milliseconds for which such a heartbeat, and its answer, count as a sign of life.
 pub const REST_MS: u64 = 5_000;
+/// Milliseconds between two looks for work on a node that dozes. A schedule or a disk that is plugged in waits so long.
+pub const DOZE_MS: u64 = 10_000;
+/// Milliseconds between two calls of a dozing leader to a node that is off. One that comes back calls by itself.
+pub const RAFT_DOZE_MS: u64 = 3 * DOZE_MS;
+/// Milliseconds for which a node stays awake after it was roused: each of its loops gets a turn.
+pub const ROUSED_MS: u64 = 2_000;
 /// Milliseconds without a leader after which a node asks a voter that hears one to take the lead.
 pub const STRANDED_MS: u64 = 5_000;
 /// Milliseconds for which a leader keeps a lead that it got or gave for such a node. Two nodes may ask in turn.

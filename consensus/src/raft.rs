@@ -33,6 +33,6 @@ pub use wire::WireError;
 pub use zone_clock::ZoneClock;
 
 pub use crate::raft_types::{
-    Dice, LogEntry, LogId, Membership, Peer, Refused, Reply, Runtime, SnapshotFile, SnapshotMeta, Types, Vote,
+    Dice, Doze, LogEntry, LogId, Membership, Peer, Refused, Reply, Runtime, SnapshotFile, SnapshotMeta, Types, Vote,
     load_dice,
 };

@@ -1,11 +1,14 @@
 //! The types that openraft is used with. The store keeps them and `raft` sends them, so they depend on neither.
 
+mod doze;
 mod runtime;
 mod snapshot_file;
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
 
+pub use self::doze::Doze;
+pub(crate) use self::runtime::DOZE;
 pub use self::runtime::{Dice, Runtime, load_dice};
 pub use self::snapshot_file::SnapshotFile;
 use crate::RefusalCode;

@@ -263,12 +263,14 @@ async fn race(
             return Err(failures.into_values().next().unwrap_or_else(nowhere));
         }
         tokio::select! {
-            Some(Ok((rank, shaken))) = running.join_next() => match shaken {
-                Ok(connection) => return Ok(connection),
-                Err(e) => drop(failures.insert(rank, e)),
+            Some(shaken) = running.join_next() => match shaken {
+                Ok((_, Ok(connection))) => return Ok(connection),
+                Ok((rank, Err(e))) => drop(failures.insert(rank, e)),
+                // A handshake that panicked has said so itself.
+                Err(_) => {}
             },
             () = news => {}
-            () = sleep(Duration::from_millis(DIAL_STAGGER_MS)) => {}
+            () = sleep(Duration::from_millis(DIAL_STAGGER_MS)), if next.is_some() || looking_up => {}
         }
     }
 }

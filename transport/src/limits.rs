@@ -21,10 +21,11 @@ pub const INITIAL_SEND_WINDOW: u64 = 10 * UDP_PAYLOAD_MAX as u64;
 /// Smallest UDP payload that a path must carry, bytes. This is the minimum of QUIC, to which it falls back if large
 /// packets vanish.
 pub const UDP_PAYLOAD_MIN: u16 = 1_200;
-/// A connection without any packet for this long is dead, ms. Three keep-alives in a row are lost by then.
+/// A connection without any packet for this long is dead, ms. QUIC has repeated a lost keep-alive several times by then.
 pub const IDLE_MS_MAX: u32 = 10_000;
 /// Time between two keep-alives of an idle connection, ms. They reveal dead peers and keep firewalls open.
-pub const KEEP_ALIVE_MS: u64 = 2_500;
+/// The heartbeats of a resting leader come a little sooner, so its links need none.
+pub const KEEP_ALIVE_MS: u64 = 4_500;
 
 /// Bytes in flight towards this node on one stream: enough for 100 MB/s at 20 ms. A slow reader holds no more than
 /// this.
@@ -129,7 +130,7 @@ pub const JOIN_PAYLOAD_MAX: usize = 1 << 20;
 pub const MEMORY_IN_FLIGHT_MAX: usize = 4_096;
 
 const _: () = assert!(UDP_PAYLOAD_MAX as usize * 10 <= 65_507);
-const _: () = assert!(IDLE_MS_MAX as u64 > 3 * KEEP_ALIVE_MS);
+const _: () = assert!(IDLE_MS_MAX as u64 > 2 * KEEP_ALIVE_MS);
 const _: () = assert!(STREAM_WINDOW as usize * BULK_PER_PEER_MAX <= CONNECTION_WINDOW as usize / 2);
 const _: () = assert!(
     RPC_BODY_MAX <= RAFT_BYTES_PER_PEER_MAX

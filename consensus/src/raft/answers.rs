@@ -28,6 +28,9 @@ impl Consensus {
         let failed = |e: &dyn std::fmt::Display| Response::Failed(e.to_string());
         let raft = &self.0.raft;
         let writing = self.0.storage.writes().now();
+        if !matches!(request, Request::Rest(_) | Request::ReadIndex) {
+            self.0.contacts.doze.rouse();
+        }
         match request {
             Request::Next(rpc) if rpc.vote.leader_id().node_id == from => self.follow(rpc, Some(Duration::ZERO)).await,
             Request::Rest(rpc) if rpc.vote.leader_id().node_id == from => {
@@ -79,7 +82,7 @@ impl Consensus {
             }
             Request::Hear if writing.is_stuck() => failed(&"its disk does not answer"),
             Request::Hear => {
-                self.0.contacts.asked();
+                self.0.contacts.need_leader();
                 Response::Heard(self.heard())
             }
             Request::Lead if self.leader() == Some(from) => {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use openraft::{Membership, Raft};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zoneward_base::ids::NodeId;
 
 use super::histories::Histories;
@@ -23,9 +23,11 @@ use super::node::leads_without_a_vote;
 use super::rest::{Rest, Scene};
 use super::storage::Storage;
 use super::wire::{Heard, Request, Response};
-use crate::limits::{LEAD_KEPT_MS, NODES_MAX, REST_MS, STRANDED_MS, WRITE_MS_MAX};
+use crate::limits::{
+    ELECTION_MS, LEAD_KEPT_MS, NODES_MAX, REST_AFTER_MS, REST_MS, ROLL_CALL_MS, STRANDED_MS, WRITE_MS_MAX,
+};
 use crate::planted::{Bug, planted};
-use crate::raft_types::{LogId, Peer, Types, Vote};
+use crate::raft_types::{Doze, LogId, Peer, Types, Vote};
 
 /// The nodes that this one heard, and when.
 #[derive(Debug)]
@@ -34,6 +36,7 @@ pub(crate) struct Contacts {
     /// A leader counts as heard for this long.
     lease: Duration,
     pub histories: Histories,
+    pub doze: Arc<Doze>,
 }
 
 #[derive(Debug, Default)]
@@ -55,8 +58,12 @@ struct Seen {
     forgot: bool,
     /// True while this node leads and rests.
     rests: bool,
-    /// How often other nodes have asked whether this one hears a leader.
+    /// How often a leader was needed, here or by a node that asked this one.
     calls: u64,
+    /// True from when a resting leader is needed until it speaks.
+    awaits_leader: bool,
+    /// When a voter last answered the question whether it hears a leader.
+    voter_answered: Option<Instant>,
     /// When this node last gave up the lead for a stranded one.
     yielded: Option<Instant>,
 }
@@ -71,7 +78,7 @@ pub(crate) struct Vouched {
 
 impl Contacts {
     pub fn new(lease: Duration, histories: Histories) -> Self {
-        Self { seen: Mutex::default(), lease, histories }
+        Self { seen: Mutex::default(), lease, histories, doze: Arc::default() }
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -86,7 +93,12 @@ impl Contacts {
     /// Like [`Self::led`], and the leader counts as heard for so much longer.
     pub fn led_for(&self, leader: NodeId, promised: Duration) {
         let mut seen = self.seen();
-        (seen.leader, seen.outdone) = (Some((leader, Instant::now() + promised)), false);
+        seen.leader = Some((leader, Instant::now() + promised));
+        seen.outdone = false;
+        seen.awaits_leader = false;
+        if promised.is_zero() {
+            self.doze.rouse();
+        }
     }
 
     /// For how long a heartbeat that this node sends now counts.
@@ -94,9 +106,19 @@ impl Contacts {
         Duration::from_millis(if self.seen().rests { REST_MS } else { 0 })
     }
 
-    /// Records that another node looks for a leader. That ends a rest.
-    pub fn asked(&self) {
-        self.seen().calls += 1;
+    /// Records that a leader is needed. A leader ends its rest. A follower calls a resting leader, and waits for it only
+    /// as long as for one at work.
+    pub fn need_leader(&self) {
+        let mut seen = self.seen();
+        seen.calls += 1;
+        let latest = Instant::now() + Duration::from_millis(ELECTION_MS.0);
+        if let Some((leader, heard_until)) = seen.leader
+            && heard_until > latest
+        {
+            seen.leader = Some((leader, latest));
+            seen.awaits_leader = true;
+        }
+        self.doze.rouse();
     }
 
     /// True unless the lead has moved to or from this node a short time ago. It then counts as moved.
@@ -168,6 +190,7 @@ impl Contacts {
 
     pub fn forgot(&self) {
         self.seen().forgot = true;
+        self.doze.rouse();
     }
 
     pub fn has_forgotten(&self) -> bool {
@@ -249,12 +272,58 @@ impl Guard {
             self.contacts.seen().rests = rests;
             self.raft.runtime_config().heartbeat(speaks && !rests);
             if speaks && rests && rest.beats() && self.raft.trigger().heartbeat().await.is_err() {
-                return;
+                break;
             }
             let may = self.may_stand(began, &mut stranded).await;
             self.raft.runtime_config().elect(may);
-            sleep(self.period).await;
+            self.pause(&rest, began).await;
             if self.raft.metrics().borrow().running_state.is_err() {
+                break;
+            }
+        }
+        self.contacts.doze.rouse();
+    }
+
+    /// Waits for the next look. The node dozes during a rest, and while it is cut off from all voters.
+    async fn pause(&self, rest: &Rest, began: Instant) {
+        let doze = &self.contacts.doze;
+        if let Some(until) = rest.next_beat().or_else(|| self.promised_until()) {
+            if doze.begin() {
+                let _ = timeout_at(until, doze.ended()).await;
+                return;
+            }
+        } else if self.is_cut_off(began) && doze.begin() {
+            tokio::select! {
+                biased;
+                () = doze.ended() => {}
+                () = self.await_voter() => doze.rouse(),
+            }
+            return;
+        } else if doze.is_on() {
+            doze.rouse();
+        }
+        sleep(self.period).await;
+    }
+
+    /// The moment by which a resting leader will have spoken again, if that lies ahead.
+    fn promised_until(&self) -> Option<Instant> {
+        let until = self.contacts.seen().leader?.1;
+        (until > Instant::now()).then_some(until)
+    }
+
+    /// True if this node does not lead, and has long heard neither a leader nor a voter.
+    fn is_cut_off(&self, began: Instant) -> bool {
+        let leads = self.raft.metrics().borrow().current_leader == Some(self.me);
+        let unanswered = self.contacts.seen().voter_answered.unwrap_or(began).elapsed();
+        !leads && unanswered.min(self.quiet(began)) >= Duration::from_millis(REST_AFTER_MS)
+    }
+
+    /// Asks the voters at each look of the doze, until one answers. They get the time that a new link needs.
+    async fn await_voter(&self) {
+        loop {
+            self.contacts.doze.nap(self.period).await;
+            let members = Arc::clone(&self.raft.metrics().borrow().membership_config);
+            if !self.ask_all(members.membership(), None, Duration::from_millis(ROLL_CALL_MS)).await.is_empty() {
                 return;
             }
         }
@@ -307,9 +376,14 @@ impl Guard {
         }
         if leads || self.contacts.hears_leader() || self.contacts.has_forgotten() {
             *stranded = None;
+            let awaits_leader = self.contacts.seen().awaits_leader;
+            if awaits_leader && !leads {
+                // The question ends the leader's rest, and has the other voters call it too.
+                self.ask_all(membership, last, self.period).await;
+            }
             return false;
         }
-        let answers = self.ask_all(membership, last).await;
+        let answers = self.ask_all(membership, last, self.period).await;
         self.ask_for_help(membership, &answers, stranded);
         answers.values().filter_map(|h| h.roster.as_ref()).for_each(|roster| self.storage.admission().hear(roster));
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
@@ -324,14 +398,19 @@ impl Guard {
             && !self.contacts.awaits_disk(ahead)
     }
 
-    /// Asks all other voters. A node that does not answer within one period does not count.
-    async fn ask_all(&self, membership: &Membership<NodeId, Peer>, last: Option<u64>) -> BTreeMap<NodeId, Heard> {
+    /// Asks all other voters. A node that does not answer within `wait` does not count.
+    async fn ask_all(
+        &self,
+        membership: &Membership<NodeId, Peer>,
+        last: Option<u64>,
+        wait: Duration,
+    ) -> BTreeMap<NodeId, Heard> {
         let mut asked = JoinSet::new();
         for id in membership.voter_ids().filter(|id| *id != self.me) {
             let Some(peer) = membership.get_node(&id).cloned() else { continue };
-            let (peers, period) = (Arc::clone(&self.peers), self.period);
+            let peers = Arc::clone(&self.peers);
             asked.spawn(async move {
-                match timeout(period, ask(peers.as_ref(), id, &peer, &Request::Hear)).await {
+                match timeout(wait, ask(peers.as_ref(), id, &peer, &Request::Hear)).await {
                     Ok(Ok(Response::Heard(heard))) => Some((id, heard)),
                     _ => None,
                 }
@@ -343,6 +422,7 @@ impl Guard {
                 // This node led before its start. The heartbeat of a rest would keep all waiting for it.
                 heard.leader &= heard.follows != Some(self.me) || heard.last > last;
                 answers.insert(id, heard);
+                self.contacts.seen().voter_answered = Some(Instant::now());
             }
             // A dead node will not answer, so there is no need to wait for it.
             if agree(self.me, membership, &answers) {

@@ -98,6 +98,7 @@ impl Consensus {
     async fn hand_lead_to(&self, node: NodeId) -> Result<(), ProposeError> {
         let peer = self.members_now().get_node(&node).cloned();
         let peer = peer.ok_or_else(|| ProposeError::Members(format!("the device {node} is not a member")))?;
+        self.0.contacts.need_leader();
         let _all_places = self.0.places.acquire_many(PROPOSALS_MAX as u32).await;
         while self.metrics().lag.get(&node) != Some(&Some(0)) {
             self.must_lead()?;
@@ -161,6 +162,7 @@ impl Consensus {
         change: ChangeMembers<NodeId, Peer>,
         retain: bool,
     ) -> Result<Option<Membership<NodeId, Peer>>, ProposeError> {
+        self.0.contacts.need_leader();
         match self.wait(self.0.raft.change_membership(change, retain)).await? {
             Ok(written) => Ok(written.membership),
             Err(RaftError::APIError(e)) => Err(refused(e)),

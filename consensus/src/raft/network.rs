@@ -264,6 +264,8 @@ impl RaftNetwork<Types> for Link {
         }
         match self.ask(&Request::Chunk(rpc.into())).await? {
             Response::Chunk(answer) => {
+                // A leader that dozed would pause before each piece.
+                self.links.contacts.need_leader();
                 if answer <= vote {
                     self.links.contacts.acknowledges(self.to, vote, installed);
                     self.links.contacts.answered(self.to);

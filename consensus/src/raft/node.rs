@@ -22,7 +22,7 @@ use crate::command::{Command, DecodeError, Entry};
 use crate::limits;
 use crate::model::State;
 use crate::planted::{Bug, planted};
-use crate::raft_types::{LogId, Membership, Peer, Reply, Types};
+use crate::raft_types::{DOZE, Doze, LogId, Membership, Peer, Reply, Types};
 use crate::store::{Store, StoreError};
 
 /// A node's own measure of time, which no leader can change.
@@ -212,7 +212,8 @@ impl Consensus {
         let lease = Duration::from_millis(settings.election_ms.1);
         let contacts = Arc::new(Contacts::new(lease, Histories::new(settings.is_forked)));
         let links = Links { peers: Arc::clone(&peers), contacts: Arc::clone(&contacts), storage: storage.downgrade() };
-        let raft = Raft::new(me, config, links, storage.clone(), storage.clone()).await;
+        let raft = Raft::new(me, config, links, storage.clone(), storage.clone());
+        let raft = DOZE.scope(Arc::clone(&contacts.doze), raft).await;
         let raft = raft.map_err(|e| StartError::Stopped(e.to_string()))?;
         let guard = Guard {
             me,
@@ -251,6 +252,11 @@ impl Consensus {
         self.0.me
     }
 
+    /// The doze of this node.
+    pub fn doze(&self) -> Arc<Doze> {
+        Arc::clone(&self.0.contacts.doze)
+    }
+
     /// Proposes a command of this node. `Ok` means that a majority has it on disk and that it is applied here.
     pub async fn propose(&self, time_ms: u64, command: &Command) -> Result<Reply, ProposeError> {
         self.propose_entry(Entry::new(time_ms, self.0.me, command)?).await
@@ -260,6 +266,10 @@ impl Consensus {
     /// refused before it is logged.
     pub async fn propose_entry(&self, entry: Entry) -> Result<Reply, ProposeError> {
         entry.command()?;
+        // A node that is cut off repeats its proposals for days, and must doze meanwhile.
+        if self.takes_part() {
+            self.0.contacts.need_leader();
+        }
         // From here on, "not the leader" means "no longer the leader". openraft also says so of an entry that it logged
         // and then removed here, although another node may still commit it.
         self.must_lead()?;
@@ -385,6 +395,7 @@ impl Consensus {
     pub async fn shutdown(&self) -> Result<(), ProposeError> {
         self.0.guard.abort();
         self.0.pulse.abort();
+        self.0.contacts.doze.rouse();
         let done = self.0.raft.shutdown().await.map_err(|e| ProposeError::Stopped(e.to_string()));
         self.0.storage.ends();
         done

@@ -13,7 +13,7 @@ use crate::limits::{REST_AFTER_MS, REST_BEAT_MS};
 pub(super) struct Scene {
     pub last_log: Option<u64>,
     pub answering: BTreeSet<NodeId>,
-    /// How often other nodes have asked for a leader.
+    /// How often a leader was needed.
     pub calls: u64,
 }
 
@@ -35,9 +35,14 @@ impl Rest {
         rests
     }
 
+    /// When the next heartbeat is due; `None` outside a rest.
+    pub fn next_beat(&self) -> Option<Instant> {
+        self.beaten.map(|at| at + Duration::from_millis(REST_BEAT_MS))
+    }
+
     /// True if a resting leader's next heartbeat is due. It then counts as sent.
     pub fn beats(&mut self) -> bool {
-        let is_due = self.beaten.is_none_or(|at| at.elapsed() >= Duration::from_millis(REST_BEAT_MS));
+        let is_due = self.next_beat().is_none_or(|at| at <= Instant::now());
         self.beaten = if is_due { Some(Instant::now()) } else { self.beaten };
         is_due
     }

@@ -26,6 +26,7 @@ const ASK: Duration = Duration::from_millis(ROLL_CALL_MS / 3);
 impl Consensus {
     /// Returns as soon as a majority is known to be there. The error has the voters that did not answer.
     pub async fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
+        self.0.contacts.doze.rouse();
         let members = self.members_now();
         let mut there = BTreeSet::from([self.0.me]);
         let mut asked = JoinSet::new();

@@ -2,16 +2,24 @@
 
 use std::cell::Cell;
 use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand::RngCore;
 
-use crate::limits::{ELECTION_MS, WRITE_MS_MAX};
+use super::Doze;
+use crate::limits::{ELECTION_MS, RAFT_DOZE_MS, WRITE_MS_MAX};
 
-/// tokio, except for the random numbers and the wait for votes.
+/// tokio, except for the random numbers, the wait for votes, and the pauses of a node that dozes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Runtime;
+
+tokio::task_local! {
+    /// The doze of the node that a task of openraft belongs to. The tasks that it spawns inherit it.
+    pub(crate) static DOZE: Arc<Doze>;
+}
 
 thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
@@ -64,7 +72,7 @@ fn splitmix(seed: u64) -> u64 {
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = tokio::task::JoinHandle<T>;
-    type Sleep = tokio::time::Sleep;
+    type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
     type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
@@ -78,15 +86,19 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        TokioRuntime::spawn(DOZE.scope(DOZE.try_with(Arc::clone).unwrap_or_default(), future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
+        Self::sleep_until(TokioInstant::now() + duration)
     }
 
+    /// openraft sleeps between its ticks, before it tries an absent node again, and between the pieces of a snapshot.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
+        match DOZE.try_with(Arc::clone) {
+            Ok(doze) => Box::pin(async move { doze.nap_until(deadline, RAFT_DOZE_MS).await }),
+            Err(_) => Box::pin(TokioRuntime::sleep_until(deadline)),
+        }
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {

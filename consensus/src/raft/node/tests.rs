@@ -1,5 +1,6 @@
 //! Three real nodes on tokio's paused clock, with real stores on disks in memory.
 
+mod dozing;
 mod forgetting;
 mod put_back;
 mod real;
