@@ -34,6 +34,7 @@ pub mod model;
 pub mod names;
 pub mod owner;
 pub mod parallel;
+pub mod parts;
 pub mod pause;
 pub mod plan;
 pub mod policy;

@@ -1,10 +1,13 @@
 //! Finds changes: compares the scan of a source with its catalog, in one pass over both.
 
+mod gone;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::iter::Peekable;
 use std::sync::Arc;
 
+pub use self::gone::GoneFiles;
 use crate::beneath::split;
 use crate::blocks::TRACKED_MIN;
 use crate::catalog::CatalogError;
@@ -228,6 +231,7 @@ pub struct Differ<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, Ca
     pub server: Option<Vec<u8>>,
     /// The marks of the large files that stay as the base has them. Their block hashes are still needed.
     pub large_kept: Vec<u64>,
+    pub gone_files: GoneFiles,
 }
 
 impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>> std::fmt::Debug for Differ<W, B> {
@@ -335,6 +339,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             newly_out: None,
             server: None,
             large_kept: Vec::new(),
+            gone_files: GoneFiles::default(),
         }
     }
 
@@ -495,6 +500,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             return self.stays(e);
         }
         self.counts.gone += 1;
+        self.gone_files.note(&e);
         self.note_dropped(&e);
         (!self.whole).then_some(Change::Gone(e.path))
     }

@@ -8,6 +8,7 @@ mod feeding;
 mod finding;
 mod fold;
 pub(crate) mod orphans;
+mod parts;
 pub mod patches;
 pub mod plan_source;
 pub(crate) mod reachable_base;
@@ -328,7 +329,8 @@ fn pack_group(
                 (changes, Some(found))
             }
         };
-        scans.push(if p.source.taken_ms.is_some() { (unread::without_fallbacks(scan.0), scan.1) } else { scan });
+        let changes = if p.source.taken_ms.is_some() { unread::without_fallbacks(scan.0) } else { scan.0 };
+        scans.push((parts::limit(zone, checkpoint, p, changes)?, scan.1));
     }
     let mut provider = Provider::new(zone, checkpoint, of.clone(), min_priority)?;
     provider.index = (request.kind != CheckpointKind::Full).then_some(&index);

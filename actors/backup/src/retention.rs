@@ -85,6 +85,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
     let for_alarms = held_for_alarms(state);
     let for_moments = state.for_moments();
+    let for_parts = zoneward_consensus::parts::kept(state);
     let mut reads: BTreeMap<(SourceId, bool), Vec<usize>> = BTreeMap::new();
     for (i, c) in all.iter().enumerate() {
         if !c.tags.is_disjoint(&rules.tags) {
@@ -101,13 +102,16 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
         if for_moments.contains(&c.id) {
             keep(&mut out, i, "for moments");
         }
+        if for_parts.contains(&c.id) {
+            keep(&mut out, i, "until a long backup is whole");
+        }
         if mirrored.contains(&c.id) {
             keep(&mut out, i, "in a mirror");
         }
         for t in c.tasks.iter().filter(|t| t.state == TaskState::Done && c.kind != CheckpointKind::Synthetic) {
             reads.entry((t.source, false)).or_default().push(i);
-            // A backup that a sleep has cut must not push out a whole one, so those count alone too.
-            if !t.stats.is_cut {
+            // A part, or a backup that a sleep has cut, must not push out a whole one, so those count alone too.
+            if t.stats.is_whole() {
                 reads.entry((t.source, true)).or_default().push(i);
             }
         }

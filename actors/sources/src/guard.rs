@@ -85,7 +85,8 @@ pub fn stored_by_replaced(state: &State, replaces: Option<NodeId>) -> BTreeSet<S
 pub fn adopt(here: Here<'_>, inherited: &BTreeSet<SourceId>) -> Result<(), ZoneError> {
     consent(here).adopt(inherited)?;
     let was_write_only = |source: &&Source| {
-        let layer = here.state.newest_version(source.id).and_then(|version| here.state.layers.get(&version.layer));
+        let layer =
+            here.state.newest_version_or_part(source.id).and_then(|version| here.state.layers.get(&version.layer));
         let mut sectors = layer.into_iter().flat_map(|l| &l.parts).filter_map(|p| here.state.sectors.get(&p.sector));
         sectors.any(|sector| sector.write_only)
             || last_refusal(here.state, source.id) == Some(ZoneError::WAS_WRITE_ONLY)

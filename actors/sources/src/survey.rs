@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zoneward_consensus::model::SourceMounts;
 use zoneward_sectors::catalog::Merge;
-use zoneward_sectors::diff::{Change, Counts, Trouble, Unseen};
+use zoneward_sectors::diff::{Change, Counts, GoneFiles, Trouble, Unseen};
 
 use crate::facts::Facts;
 
@@ -60,6 +60,8 @@ pub struct Survey {
     /// All changes, if they are few enough to keep.
     pub changes: Option<Vec<Change>>,
     pub any_change: bool,
+    /// Only a folder tells them.
+    pub gone_files: GoneFiles,
     /// The source's path on this node, with links followed.
     pub live: PathBuf,
     /// The source's file systems.

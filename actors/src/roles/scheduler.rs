@@ -14,7 +14,7 @@ use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::raft;
 use zoneward_consensus::time::SLACK_MS;
 use zoneward_consensus::turns::OFF_MS;
-use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Authority;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -38,6 +38,7 @@ fn schedule_is_due(node: &Arc<Node>) -> bool {
         || redate(node).is_some()
         || upgrade(node).is_some()
         || turns::is_due(node)
+        || next_part(node).is_some()
         || (calendar_waits(node) && node.memory.schedules_due(SCHEDULES_EVERY))
         || (leads(node)
             && node.memory.repairs(|r| r.is_due(SCHEDULES_EVERY))
@@ -145,6 +146,26 @@ fn begin_repair(node: &Arc<Node>) -> Result<bool, ZoneError> {
     Ok(begun)
 }
 
+/// On the leader: the source whose long backup can go on.
+fn next_part(node: &Arc<Node>) -> Option<SourceId> {
+    if !leads(node) {
+        return None;
+    }
+    let state = node.view();
+    zoneward_consensus::parts::next(&state, &|id| turns::fit(node, &state, id, OFF_MS))
+}
+
+/// Comes after all other backups that are due, so that those go between two parts.
+fn begin_part(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    let Some(source) = next_part(node) else { return Ok(false) };
+    turns::begin(node, vec![source], |checkpoint, sources| Command::OpenCheckpoint {
+        checkpoint,
+        checkpoint_kind: CheckpointKind::Incremental,
+        sources,
+        allow_empty: false,
+    })
+}
+
 fn decide(node: &Arc<Node>) -> Vec<decide::Act> {
     let m = node.cluster.metrics();
     let leading = node.leading(|l| l.look(m.role == raft::Role::Leader));
@@ -203,7 +224,7 @@ fn schedule(node: &Arc<Node>) -> Result<bool, ZoneError> {
     }
     did |= retention_is_due(node) && retention::apply(&**node)?.forgotten > 0;
     // Last: nodes are asked how busy they are, and one that is dead takes its time.
-    Ok(turns::step(node)? || begin_scheduled(node)? || begin_repair(node)? || did)
+    Ok(turns::step(node)? || begin_scheduled(node)? || begin_repair(node)? || begin_part(node)? || did)
 }
 
 /// On the leader: whether checkpoints are to be forgotten now, without the owner's word.

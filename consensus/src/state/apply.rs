@@ -437,6 +437,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         departure: None,
         reunion: None,
         alarms: Vec::new(),
+        parts_due: Default::default(),
         given_up: 0,
         journals: Default::default(),
     });

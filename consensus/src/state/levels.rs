@@ -121,6 +121,12 @@ pub enum Cause {
     StoredInPart {
         source: About,
     },
+    /// Its newest backup is a part of a long one. So many files and bytes are still to come.
+    OnlyPart {
+        source: About,
+        files: u64,
+        bytes: u64,
+    },
     /// The source's newest checkpoint is this old.
     Stale {
         source: About,
@@ -384,7 +390,7 @@ impl Cause {
             Self::CopiesMissing { .. } | Self::CopiesDamaged { .. } => Next::MakeCopies,
             Self::NoSources => Next::AddSource,
             Self::NoTargets => Next::AddTarget,
-            Self::NeverStored { .. } | Self::Stale { .. } => Next::Backup,
+            Self::NeverStored { .. } | Self::OnlyPart { .. } | Self::Stale { .. } => Next::Backup,
             Self::StoredInPart { .. } => Next::StoreAgain,
             Self::OneDisk { source, .. } | Self::OriginalGone { source, .. } => {
                 Next::Restore { path: source.path.clone() }
@@ -442,6 +448,7 @@ impl Cause {
         match self {
             Self::NeverStored { source }
             | Self::StoredInPart { source }
+            | Self::OnlyPart { source, .. }
             | Self::Stale { source, .. }
             | Self::OneDisk { source, .. }
             | Self::OneDevice { source, .. }
@@ -489,7 +496,8 @@ fn worst(mut found: Vec<Finding>, fine: Cause) -> Level {
     let mut all: Vec<Finding> = Vec::new();
     for mut f in found {
         // A cause that names a path or an error is never merged with another.
-        let single = matches!(f.cause, Cause::Unread { .. } | Cause::Refused { .. }) || f.cause.about().is_none();
+        let single = matches!(f.cause, Cause::Unread { .. } | Cause::Refused { .. } | Cause::OnlyPart { .. })
+            || f.cause.about().is_none();
         let same = |k: &&mut Finding| {
             let kind = std::mem::discriminant(&k.cause) == std::mem::discriminant(&f.cause);
             !single && k.number == f.number && kind

@@ -173,7 +173,12 @@ impl Checkpoint {
         self.tasks.iter().find(|task| self.is_complete() && task.source == source && !task.layers.is_empty())
     }
 
+    /// The version for a mirror, which never takes a part of a long backup.
     pub fn version_of(&self, source: SourceId) -> Option<Version> {
+        if self.rest_of(source).is_some() { None } else { self.version_or_part(source) }
+    }
+
+    fn version_or_part(&self, source: SourceId) -> Option<Version> {
         Some(Version { checkpoint: self.id, seq: self.seq, layer: *self.content_of(source)?.layers.last()? })
     }
 }
@@ -181,6 +186,16 @@ impl Checkpoint {
 impl State {
     pub fn newest_version(&self, source: SourceId) -> Option<Version> {
         self.history().rev().find_map(|c| c.version_of(source))
+    }
+
+    pub fn newest_version_or_part(&self, source: SourceId) -> Option<Version> {
+        self.history().rev().find_map(|c| c.version_or_part(source))
+    }
+
+    /// The version in backup `seq`, or the last whole one before it if that is a part.
+    pub fn version_at(&self, source: SourceId, seq: u64) -> Option<Version> {
+        self.checkpoints.of(seq).next()?.content_of(source)?;
+        self.checkpoints.before(seq.saturating_add(1), CheckpointId::default()).find_map(|c| c.version_of(source))
     }
 
     /// Whether a mirror holds the newest content of its source.

@@ -160,6 +160,9 @@ pub struct Zone {
     /// Oldest first. Empty below feature level 5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<crate::alarms::Alarm>,
+    /// The sources whose next part is not begun yet, each with its last one. Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parts_due: BTreeMap<SourceId, CheckpointId>,
     /// The number of given-up checkpoints that have left the state. Zero below feature level 5.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub given_up: u64,

@@ -109,6 +109,7 @@ pub fn is_needed(state: &State, wanted: &[SourceId], asker: Option<NodeId>) -> b
     let one_device = state.nodes.keys().any(|node| reads_all(*node, wanted) && reads_all(*node, &running));
     (!wanted.is_empty() && (!one_device || state.pruning().is_some()))
         || state.running().is_some_and(|c| state.overtakes(wanted, c))
+        || (wanted.iter().any(|id| !running.contains(id)) && state.running().is_some_and(|c| state.may_become_part(c)))
         || asker.is_some_and(|node| !reads_all(node, &running))
         || state.in_maintenance().any(|(node, _)| !reads_all(node, wanted))
 }

@@ -15,6 +15,7 @@ pub use self::placed::{Takes, stored_len};
 pub use crate::work::Work;
 
 mod placed;
+pub mod queue;
 mod stand_in;
 
 /// The work that is to be done now.

@@ -95,7 +95,8 @@ fn changed(_: &Checkpoint, t: &Task) -> Option<(u64, u64)> {
 pub fn most_changed(s: &TaskStats) -> Option<(u64, u64)> {
     let of = s.files.saturating_add(s.removed).saturating_sub(s.new_files);
     let files = s.changed_files.saturating_add(s.removed.min(s.new_files)).min(of);
-    (of >= FILES_MIN && files > of / 2).then_some((files, of))
+    // A part does not count all files. A sudden change of a whole backup is never stored in parts.
+    (!s.is_part() && of >= FILES_MIN && files > of / 2).then_some((files, of))
 }
 
 /// The files that a task found gone, and all files; if those are nine in ten, and nobody said that this is right. Its

@@ -49,6 +49,7 @@ fn number(c: &Cause) -> usize {
         Cause::OneWay { .. } => 35,
         Cause::LoginUnprinted { .. } => 36,
         Cause::TargetMissing { .. } => 37,
+        Cause::OnlyPart { .. } => 38,
     }
 }
 
@@ -72,7 +73,7 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn every_advice_is_a_command_that_the_program_takes() {
     let known: std::collections::BTreeSet<usize> = causes().iter().map(number).collect();
-    assert_eq!(known, (0..38).collect());
+    assert_eq!(known, (0..39).collect());
     for c in causes() {
         let commands = next::commands(&c.next());
         assert!(!commands.is_empty(), "{c:?}");

@@ -280,7 +280,7 @@ const LEFT_OUT: [(&str, &str); 15] = [
     (
         "it needs a kill, a race or another user",
         "backup-cut backup-failed files-unsteady files-unread maintenance prune-cut rollback-unreported \
-         snapshot-needs-root",
+         backup-in-parts snapshot-needs-root",
     ),
 ];
 

@@ -89,7 +89,7 @@ pub(super) fn judge(
 }
 
 /// A catalog that is closed or lost has a note of its own.
-fn is_readable(zone: &Zone, layers: &[LayerId]) -> bool {
+pub(super) fn is_readable(zone: &Zone, layers: &[LayerId]) -> bool {
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
     catalogs.are_open(layers) && catalogs.are_readable(layers, &zone.state().gone_under(layers))

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_consensus::parts::Rest;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 use zoneward_sources::folder::watch::round::Round;
@@ -66,6 +68,8 @@ pub struct Planned {
     pub(super) files_before: u64,
     /// Set if this daemon watches the source.
     pub(super) round: Option<Round>,
+    /// The new files that are left to a later part.
+    pub(super) rest: Arc<Mutex<Rest>>,
 }
 
 /// The layers a source is compared with.
@@ -193,7 +197,21 @@ pub(crate) fn plan_source(
         targets: source.targets.clone(),
     };
     let files_before = files_of(zone.state(), source.id);
-    Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, merge, group, files_before, round })
+    Ok(Planned {
+        begun_ms,
+        source,
+        ready,
+        survey,
+        base,
+        gone,
+        stand,
+        compare,
+        merge,
+        group,
+        files_before,
+        round,
+        rest: Arc::default(),
+    })
 }
 
 /// A full or differential backup is not compared with the newest one. On a new device, a further scan does that.

@@ -7,6 +7,7 @@ use zoneward_consensus::alarms::Finding;
 use zoneward_consensus::continuous::Step;
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{SourceMounts, TaskStats};
+use zoneward_consensus::parts::Rest;
 use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::diff::{Counts, Difference, Trouble};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
@@ -52,6 +53,8 @@ pub struct SourceReport {
     pub hooks_failed: u64,
     /// Its computer stopped answering.
     pub(super) is_cut: bool,
+    /// Set if this is a part of a long backup. `counts` include the rest.
+    pub rest: Option<Rest>,
     /// It expects new or changed files, and had one.
     pub(super) is_fed: bool,
     pub(super) finding: Option<Finding>,
@@ -116,7 +119,9 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         let first = if u.first.is_empty() { &p.source.path } else { &u.first };
         told(first, &format!("stored without {}{more}: {}", u.what, u.why))
     }));
+    let rest = Some(Rest { unread_bytes: packed.absent_bytes, ..*p.rest.lock() }).filter(|rest| rest.files > 0);
     SourceReport {
+        rest,
         source: p.source.id,
         path: source_path(&p.source),
         ground: p.survey.ground,
@@ -132,11 +137,12 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) ->
         is_cut,
         is_fed: false,
         finding: None,
-        read: p.source.continuous.then_some(Step::Read { read_ms: p.begun_ms, log }),
+        read: (p.source.continuous && rest.is_none()).then_some(Step::Read { read_ms: p.begun_ms, log }),
         facts: p.ready.facts(),
         has_base: p.compare != Compare::All && p.gone.is_empty() && !p.base.is_empty(),
         refusal,
-        round: p.round,
+        // The files that wait raise no event, so the next part must scan.
+        round: if rest.is_some() { None } else { p.round },
         merge: p.merge,
     }
 }
@@ -165,13 +171,15 @@ pub(super) fn base_and_result(
 
 fn stats_of(r: &SourceReport) -> TaskStats {
     let (counts, packed) = (&r.counts, &r.packed);
-    let seen = Difference { new: counts.new.saturating_sub(packed.absent), changed: counts.changed, gone: counts.gone };
+    let rest = r.rest.unwrap_or_default();
+    let absent = packed.absent + rest.files;
+    let seen = Difference { new: counts.new.saturating_sub(absent), changed: counts.changed, gone: counts.gone };
     let difference = r.whole.unwrap_or(seen);
     TaskStats {
-        files: counts.files.saturating_sub(packed.absent),
+        files: counts.files.saturating_sub(absent),
         dirs: counts.dirs,
         others: counts.others,
-        bytes: counts.bytes.saturating_sub(packed.absent_bytes),
+        bytes: counts.bytes.saturating_sub(packed.absent_bytes + rest.bytes),
         new_files: difference.new,
         changed_files: difference.changed,
         removed: difference.gone,
@@ -184,6 +192,7 @@ fn stats_of(r: &SourceReport) -> TaskStats {
         hooks_failed: r.hooks_failed,
         is_cut: r.is_cut,
         is_fed: r.is_fed,
+        rest: r.rest.map(Box::new),
         finding: r.finding.map(Box::new),
     }
 }

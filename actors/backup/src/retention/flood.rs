@@ -37,7 +37,7 @@ pub fn pushed_out(state: &State) -> Vec<u64> {
         if c.kind == CheckpointKind::Synthetic || c.tags.contains(FOLD) || c.tags.contains(REPAIR) {
             continue;
         }
-        for task in c.tasks.iter().filter(|task| task.state == TaskState::Done && !task.stats.is_cut) {
+        for task in c.tasks.iter().filter(|task| task.state == TaskState::Done && task.stats.is_whole()) {
             of_sources.entry(task.source).or_default().push(c);
         }
     }

@@ -379,7 +379,7 @@ impl<'a> Inheritance<'a> {
         // Another device still reads a shared source, so its content was not lost.
         let is_elsewhere = source.nodes.iter().any(|id| *id != heir && state.nodes.contains_key(id));
         if let Some(mut part) = part_of(state, source)
-            && state.newest_version(source.id).is_some()
+            && state.newest_version_or_part(source.id).is_some()
             && !is_elsewhere
         {
             if part.comes_with_the_rest() && part != Part::Bucket && !is_allowed {
@@ -454,7 +454,7 @@ pub fn rows(here: Here<'_>, answers: impl Fn(TargetId) -> bool) -> Vec<Row> {
         let item = Item::Content(source.id);
         let is_known =
             records.losses().any(|(_, loss)| loss.sources.contains(&source.id) || loss.settled.contains(&item));
-        if !is_known && state.newest_version(source.id).is_some() && !noted_back(home).contains(&source.id) {
+        if !is_known && state.newest_version_or_part(source.id).is_some() && !noted_back(home).contains(&source.id) {
             let is_allowed = allowed::in_force(here).unwrap_or_default().iter().any(|own| own.id == source.id);
             let part = if is_allowed { Part::Folder } else { Part::UnsignedSource };
             all.push(Row { part, name: state.full_name(source), device: Some(node), item, lost: node });

@@ -130,6 +130,7 @@ pub(crate) fn survey_by<W: Iterator<Item = Found>>(
         scanned: findings(&mut scan),
         changes: (total <= KEEP_MAX).then_some(kept),
         any_change: total > 0,
+        gone_files: std::mem::take(&mut scan.gone_files),
         newly_out: scan.newly_out.take(),
         relies_on: std::mem::take(&mut *relies_on.lock()),
         ..Survey::default()

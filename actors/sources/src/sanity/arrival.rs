@@ -84,7 +84,7 @@ pub fn backup_in_doubt(zone: &Zone, source: &Source, counts: &Counts) -> Option<
         Some(Workload::Remote(_)) => false,
         _ => counts.new + counts.changed + counts.gone > 0 && !is_settled(zone, source),
     };
-    if may_be_older { Some(state.newest_version(source.id)?.seq) } else { None }
+    if may_be_older { Some(state.newest_version_or_part(source.id)?.seq) } else { None }
 }
 
 /// Whether the list after a loss has brought a source back, or a person has given its content up.

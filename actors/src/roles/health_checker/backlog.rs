@@ -39,7 +39,7 @@ pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
 pub fn last_backup_ms(state: &State, source: &Source) -> Option<u64> {
     state.latest_ms(0, |c| {
         let task = c.task(source.id)?;
-        (c.is_complete() && task.state == TaskState::Done && !task.stats.is_cut).then_some(task.as_of_ms)
+        (c.is_complete() && task.state == TaskState::Done && task.stats.is_whole()).then_some(task.as_of_ms)
     })
 }
 

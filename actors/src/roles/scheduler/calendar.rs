@@ -294,6 +294,10 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
             .after(since.max(drilled))
             .filter(|at| *at <= now_ms && zoneward_backup::health::drill::newest_of(state, source).is_some());
     }
+    // Its next part would hold up the schedule's other sources, or become a full backup.
+    if state.awaits_part(source) {
+        return None;
+    }
     let first_missed = |read: Option<u64>| tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms);
     // Mostly the newest checkpoint shows that the source is not due.
     first_missed(state.newest().and_then(|c| read_ms(state, c, source, now_ms)))?;

@@ -39,6 +39,9 @@ pub fn open(
     }
     begin(c, id, kind, tasks, allow_empty)?;
     parallel::no_longer_put_off(c, sources);
+    if let Some(zone) = &mut c.state.zone {
+        zone.parts_due.retain(|source, _| !sources.contains(source) && c.state.sources.contains_key(source));
+    }
     Ok(())
 }
 
@@ -368,6 +371,13 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     if let Some(x) = c.state.checkpoints.get_mut(&id) {
         x.tasks.shrink_to_fit();
         for task in &mut x.tasks {
+            if task.state == TaskState::Done
+                && task.stats.is_part()
+                && let Some(zone) = &mut c.state.zone
+            {
+                zone.parts_due.insert(task.source, id);
+                c.rows.insert(Row::Zone);
+            }
             if let Some(earlier) = earlier_tasks.iter().find(|earlier| earlier.source == task.source) {
                 task.share_with(earlier);
             }

@@ -64,6 +64,7 @@ impl Command {
             Self::Excuse { .. } => crate::credit::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
+            Self::FinishTask { stats, .. } if stats.is_part() => crate::parts::LEVEL,
             Self::OpenMerge { .. } | Self::FinishMerge { .. } => crate::apply::merges::LEVEL,
             Self::RemovedCopies { .. } => crate::state::compact::LEVEL,
             Self::Journals { .. } => crate::journals::LEVEL,

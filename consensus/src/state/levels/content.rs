@@ -18,6 +18,7 @@ pub struct Version<'a> {
     /// Number of the checkpoint.
     pub seq: u64,
     pub as_of_ms: u64,
+    pub is_part: bool,
     /// The layers of this version's catalog.
     layers: &'a [LayerId],
 }
@@ -34,7 +35,12 @@ pub struct Held<'a> {
 /// The versions of a source, newest first.
 fn versions(state: &State, source: Option<SourceId>) -> impl Iterator<Item = Version<'_>> {
     let tasks = state.history().rev().filter_map(move |c| Some((c, c.task(source?)?)));
-    without_repeats(tasks).map(|(c, task)| Version { seq: c.seq, as_of_ms: task.as_of_ms, layers: &task.layers })
+    without_repeats(tasks).map(|(c, task)| Version {
+        seq: c.seq,
+        as_of_ms: task.as_of_ms,
+        is_part: task.stats.is_part(),
+        layers: &task.layers,
+    })
 }
 
 fn sectors_of(layer: &Layer) -> impl Iterator<Item = SectorId> {

@@ -30,7 +30,11 @@ pub fn level<'a>(
     for s in sources {
         let (cause, all) = world.of_source(s);
         lost += usize::from(all);
-        if let Some(Finding { number, cause: Cause::Stale { .. } | Cause::StoredInPart { .. } }) = &cause {
+        if let Some(Finding {
+            number,
+            cause: Cause::Stale { .. } | Cause::StoredInPart { .. } | Cause::OnlyPart { .. },
+        }) = &cause
+        {
             // An old or damaged backup must not hide a greater risk.
             found.extend(world.of_disks(s).filter(|disk| disk.number > *number));
         }
@@ -239,7 +243,7 @@ impl<'a> World<'a> {
         if told == 0 || (!has_target && !held.needs(newest).is_empty()) {
             return Cost::Everything;
         }
-        let Some(v) = held.newest_of(there, |v| v.seq <= told) else { return Cost::Everything };
+        let Some(v) = held.newest_of(there, |v| v.seq <= told && !v.is_part) else { return Cost::Everything };
         let known_whole = v.seq == newest.seq && self.seen.unsaved.get(&s.id) == Some(&0);
         // A source that is gone does not change any more.
         let until = if original == Original::Gone || known_whole { newest.as_of_ms } else { self.now_ms };
@@ -260,7 +264,10 @@ impl<'a> World<'a> {
             // The newest content cannot come back.
             if own != Cost::Little || held.newest.as_ref().is_none_or(|v| !self.is_whole(held, v)) {
                 let cause = Cause::Lost { source: about(self.state, s) };
-                return (Some(Finding { number: 6, cause }), own == Cost::Everything);
+                return (
+                    Some(Finding { number: 6, cause }),
+                    own == Cost::Everything && self.only_part(s, held).is_none(),
+                );
             }
         } else if let Some(number) = of_disk(own, s) {
             // The source's own disk may fail.
@@ -271,6 +278,9 @@ impl<'a> World<'a> {
         }
         if let Some(disk) = self.of_disks(s) {
             return (Some(disk), false);
+        }
+        if let Some(cause) = self.only_part(s, held) {
+            return found(3, cause);
         }
         let devices = if self.is_spread(s) { Vec::new() } else { self.devices(s, original) };
         if let Some(device) = devices.into_iter().find(|(_, loss)| cost(loss) != Cost::Little) {
@@ -343,12 +353,24 @@ impl<'a> World<'a> {
 
     /// Why losing the source's own disk would cost too much.
     fn why_own(&self, s: &Source, held: &Held, cost: Cost) -> Cause {
+        if let Some(cause) = self.only_part(s, held) {
+            return cause;
+        }
         let source = about(self.state, s);
         match (held.newest.as_ref(), cost) {
             (None, _) => Cause::NeverStored { source },
             (Some(newest), Cost::Changes(age_ms)) if self.is_whole(held, newest) => Cause::Stale { source, age_ms },
             _ => Cause::StoredInPart { source },
         }
+    }
+
+    /// Set if the newest backup is a part, and is not damaged.
+    fn only_part(&self, s: &Source, held: &Held) -> Option<Cause> {
+        let rest = self.state.rest_of(s.id)?;
+        if !self.is_whole(held, held.newest.as_ref()?) {
+            return None;
+        }
+        Some(Cause::OnlyPart { source: about(self.state, s), files: rest.files, bytes: rest.bytes })
     }
 
     /// The devices whose loss could affect a source, by name: those with its files, or all devices if the source's own

@@ -209,4 +209,7 @@ pub struct TaskStats {
     /// Needs feature level 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finding: Option<Box<crate::alarms::Finding>>,
+    /// Set if this is a part of a long backup. The other figures leave the rest out. Needs feature level 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rest: Option<Box<crate::parts::Rest>>,
 }

@@ -123,6 +123,9 @@ impl Waiter<'_, '_> {
         if let Some(refusal) = made.and_then(|c| c.refused.iter().find(|r| self.sources.contains(&r.source))) {
             return Err(not_moved(&refusal.why));
         }
+        if self.sources.iter().any(|id| state.rest_of(*id).is_some()) {
+            return Err(not_moved("its backup is stored in parts, and is not whole yet"));
+        }
         let is_read = |id: &SourceId| made.and_then(|c| c.content_of(*id)).is_some_and(|t| t.state == TaskState::Done);
         match self.sources.iter().all(is_read) {
             true => Ok((state.clone(), checkpoint)),

@@ -38,7 +38,7 @@ pub(super) fn alarm_in(state: &State, source: SourceId, version: Version) -> Opt
 
 fn version_before(state: &State, alarm: &Alarm) -> Option<Version> {
     let seq = alarm.good?.seq;
-    state.checkpoints.values().filter(|c| c.seq == seq).find_map(|c| c.version_of(alarm.source))
+    state.version_at(alarm.source, seq)
 }
 
 /// The version that stays beside a mirror while such an alarm stands.

@@ -132,7 +132,7 @@ fn apart(source: &Source, me: NodeId) -> Result<&Folder, Failure> {
 /// The backup that the takeover from a device went on with. Later backups of that device are no part of the live folder.
 fn parted_at(state: &State, source: &Source, me: NodeId) -> Option<Version> {
     let seq = source.mirrors.moves.iter().rfind(|moved| moved.from == me)?.seq;
-    state.checkpoints.values().find(|c| c.seq == seq)?.version_of(source.id)
+    state.version_at(source.id, seq)
 }
 
 /// Fails if a folder that is apart cannot become a mirror.

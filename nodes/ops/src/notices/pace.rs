@@ -29,6 +29,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
             | Cause::NobodyWorks { .. }
             | Cause::AllPaused { .. }
             | Cause::NeverStored { .. }
+            | Cause::OnlyPart { .. }
             | Cause::Unaudited { .. }
             | Cause::NoSources
             | Cause::NoTargets,

@@ -68,7 +68,7 @@ pub fn end(home: &Path, heir: &dyn Heir) -> Result<(), Failure> {
 }
 
 fn is_back(zone: &Zone, source: &Source, recovery: &Pending, voice: &dyn Voice) -> Result<bool, Failure> {
-    let Some(newest) = zone.state().newest_version(source.id) else { return Ok(true) };
+    let Some(newest) = zone.state().newest_version_or_part(source.id) else { return Ok(true) };
     if !zone.state().is_folder(source) {
         return Ok(true);
     }

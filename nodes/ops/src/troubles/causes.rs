@@ -18,6 +18,7 @@ pub(super) fn row(cause: &Cause) -> (&'static str, Severity, Area) {
         Cause::NoSources => ("no-sources", Warning, Zone),
         Cause::NoTargets => ("no-targets", Warning, Zone),
         Cause::NeverStored { .. } => ("never-stored", Warning, Source),
+        Cause::OnlyPart { .. } => ("backup-in-parts", Warning, Source),
         Cause::StoredInPart { .. } => ("stored-in-part", Error, Source),
         // A daily backup is a little over a day old each night.
         Cause::Stale { age_ms, .. } => ("backup-stale", if *age_ms > WEEK_MS { Warning } else { Info }, Source),
@@ -80,6 +81,7 @@ pub(super) fn facts(cause: &Cause) -> Value {
         | Cause::DiskUnknown { source, target, .. }
         | Cause::PlaceUnknown { source, target } => of(source, json!({"target": target})),
         Cause::OneDevice { source, device, .. } => of(source, json!({"device": device})),
+        Cause::OnlyPart { source, files, bytes } => of(source, json!({"files": files, "bytes": bytes})),
         Cause::Unread { source, paths, first } => of(source, json!({"paths": paths, "first": first})),
         Cause::CopiesMissing { copies, short } => json!({"copies": copies, "too_few_targets": short}),
         Cause::CopiesDamaged { copies, targets } => json!({"copies": copies, "targets": targets}),
@@ -130,6 +132,12 @@ fn trouble(sight: Sight<'_>, cause: &Cause) -> Trouble {
         Cause::TargetAway { target, .. } | Cause::WrongTarget { target } => {
             let paused = state.targets.values().any(|t| t.name == *target && t.paused);
             about(Subject::Target(target.clone())).on(holder(state, target)).rated_if(paused, Severity::Info)
+        }
+        Cause::OnlyPart { source, .. } => {
+            let goes_on = find(source).is_some_and(|s| state.awaits_part(s) || state.reading(s.id).is_some());
+            about(Subject::Source(show_path(&source.path)))
+                .on(find(source).and_then(|s| reader(state, s)))
+                .rated_if(goes_on && sight.here.daemon.is_some(), Severity::Info)
         }
         Cause::TargetMissing { target } => about(Subject::Target(target.clone())),
         Cause::NodeDown { node, standing: standing @ (Standing::Faulty | Standing::Standby) } => {

@@ -56,6 +56,7 @@ pub fn causes() -> Vec<Cause> {
         Cause::NoSources,
         Cause::NoTargets,
         Cause::NeverStored { source: source() },
+        Cause::OnlyPart { source: source(), files: 120, bytes: 400 << 30 },
         Cause::StoredInPart { source: source() },
         Cause::Stale { source: source(), age_ms: 90_000_000 },
         Cause::OneDisk { source: source(), target: target() },

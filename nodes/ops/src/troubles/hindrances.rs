@@ -22,6 +22,7 @@ fn hinders(by: &Trouble, trouble: &Trouble) -> bool {
             NeverStored { source }
             | Stale { source, .. }
             | StoredInPart { source }
+            | Cause::OnlyPart { source, .. }
             | Unreadable { source, target: None, gone: false },
         ) => {
             stops_all(&by.kind)

@@ -82,6 +82,12 @@ pub fn cause(c: &Cause) -> String {
         Cause::NoSources => "no folder is chosen to be backed up".into(),
         Cause::NoTargets => "there is no target for backups".into(),
         Cause::NeverStored { source: s } => format!("{} {} in no backup yet", source(s), is(s)),
+        Cause::OnlyPart { source: s, files, bytes } => format!(
+            "only a part of {} is backed up so far; still to come: {}, {}",
+            source(s),
+            plural(*files, "file", "files"),
+            crate::units::bytes(*bytes)
+        ),
         Cause::StoredInPart { source: s } => {
             format!("the backup of {} is not whole: copies are damaged or lost", source(s))
         }

@@ -87,6 +87,14 @@ fn with_spaces(c: &Cause) -> String {
         Cause::NoSources => "没有选择任何要备份的文件夹".into(),
         Cause::NoTargets => "没有备份目标".into(),
         Cause::NeverStored { source: s } => format!("{} 还没有备份过", source(s)),
+        Cause::OnlyPart { source: s, files, bytes } => {
+            format!(
+                "{} 目前只备份了一部分，还剩 {} 个文件，共 {}",
+                source(s),
+                count(*files),
+                crate::units::bytes(*bytes)
+            )
+        }
         Cause::StoredInPart { source: s } => format!("{} 的备份不完整：有副本损坏或丢失", source(s)),
         Cause::Stale { source: s, age_ms } => format!("{} 最近一次完整的备份是在 {}前", source(s), age(*age_ms)),
         Cause::OneDisk { source: s, target } => {

@@ -1,0 +1,237 @@
+//! Ends a long backup of a folder early, as a [part](zoneward_consensus::parts).
+//!
+//! A filter stands between the scan and the packer. Once the part is long or old enough, it holds back new files. All
+//! other changes pass, so a part is never worse than the backup before it.
+
+use std::collections::HashSet;
+use std::iter::Peekable;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_consensus::model::{CheckpointKind, Source, State, TaskStats};
+use zoneward_consensus::parts::{LEN_MIN, LEVEL, Rest};
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_consensus::retention_rules::{FILES_MIN, most_changed};
+use zoneward_sectors::catalog::{CatalogError, Merge};
+use zoneward_sectors::diff::{Change, GoneFiles};
+use zoneward_sectors::entry::{Kind, path_cmp};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::walk::Seen;
+use zoneward_sources::ready::Changes;
+use zoneward_sources::survey::Compare;
+use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
+use zoneward_zone::errors::ZoneError;
+
+use super::plan_source::Planned;
+
+const PART_MS: u64 = 3 * 3_600_000;
+/// Each part scans the source again, so it packs at least this many times as long as its scan took.
+const SCANS: u64 = 4;
+/// Bytes of the first part of a source with a distant target: an hour at 20 Mbit/s.
+const FIRST_LEN: u64 = 8 << 30;
+/// Replaces [`FIRST_LEN`] in tests, for any target.
+const TEST_LEN: &str = "ZONEWARD_TEST_PART_BYTES";
+/// Shorter files, such as letters, get a further quarter of a part, so that they do not wait behind films.
+const SHORT_LEN: u64 = 1 << 20;
+
+/// Decides which new files still belong to a part.
+#[derive(Debug)]
+struct Budget {
+    /// The part is full with `len_max` bytes, or with `len_min` at the deadline.
+    len_max: u64,
+    len_min: u64,
+    deadline: Instant,
+    taken: u64,
+    /// Bytes that the survey has found and that have not come yet.
+    left: u64,
+    /// Set once the part is full.
+    room_for_short: Option<u64>,
+}
+
+impl Budget {
+    fn takes(&mut self, len: u64, now: Instant) -> bool {
+        let is_full = self.taken >= self.len_max || (self.taken >= self.len_min && now >= self.deadline);
+        // A small rest is not worth another scan.
+        if self.room_for_short.is_none() && is_full && self.left > self.taken / 4 {
+            self.room_for_short = Some(self.taken / 4);
+        }
+        match &mut self.room_for_short {
+            None => self.taken += len,
+            Some(room) if len < SHORT_LEN && len <= *room => *room -= len,
+            Some(_) => return false,
+        }
+        true
+    }
+}
+
+/// Each part is a quarter longer than the one before, so 10 TB take 26 scans.
+fn grown(first_len: u64, parts_before: u32) -> u64 {
+    (0..parts_before.min(200)).fold(first_len, |len, _| len.saturating_add(len.div_ceil(4)))
+}
+
+/// A quick disk takes in hours what a distant target takes in weeks. That one needs parts too.
+fn first_len(state: &State, source: &Source) -> Result<u64, ZoneError> {
+    if let Some(text) = zoneward_zone::test_switch::read(TEST_LEN) {
+        let len = text.to_str().and_then(|text| text.parse().ok()).filter(|len| *len > 0);
+        return len.ok_or_else(|| ZoneError::Sector(format!("{TEST_LEN} is not a number: unset it")));
+    }
+    let is_distant = state.usable_of(&source.targets).any(|target| !target.url.starts_with("file:"));
+    Ok(if is_distant { FIRST_LEN } else { u64::MAX })
+}
+
+/// Whether this reading of a source may end as a part.
+fn is_allowed(zone: &Zone, kind: CheckpointKind, p: &Planned) -> bool {
+    let state = zone.state();
+    let reading = &p.source.reading;
+    // A command may stop a service or write a dump. It runs once for a backup.
+    let has_command = reading.before.is_some() || reading.after.is_some() || reading.snapshot == SnapshotKind::Command;
+    let is_plain_folder = state.is_folder(&p.source) && p.source.taken_ms.is_none() && !has_command;
+    if state.feature_level() < LEVEL || zone.is_aside() || !is_plain_folder {
+        return false;
+    }
+    let Some(last) = state.newest().and_then(|c| c.content_of(p.source.id)) else { return true };
+    // Moments need a whole base, and a repair must not leave lost files out.
+    if kind != CheckpointKind::Incremental || p.compare == Compare::All || !p.gone.is_empty() || last.base.is_some() {
+        return false;
+    }
+    let counts = &p.survey.scanned.counts;
+    let figures = TaskStats {
+        files: counts.files,
+        new_files: counts.new,
+        changed_files: counts.changed,
+        removed: counts.gone,
+        ..TaskStats::default()
+    };
+    // A sudden change is judged in one piece.
+    let is_sudden =
+        most_changed(&figures).is_some() && state.readings_back(p.source.id).any(|(_, task)| !task.stats.is_part());
+    !is_sudden && (last.stats.is_part() || p.base.starts_with(&last.layers))
+}
+
+struct Filter {
+    budget: Budget,
+    gone: GoneFiles,
+    /// The last part, if the scan is compared with another catalog, as after a cut in the writing of a whole one.
+    stored: Option<Peekable<Merge>>,
+    /// Files with several names that were held back.
+    holders: HashSet<Vec<u8>>,
+    rest: Arc<Mutex<Rest>>,
+}
+
+impl Filter {
+    fn is_new(&mut self, seen: &Seen) -> Result<bool, CatalogError> {
+        let Some(stored) = &mut self.stored else { return Ok(!seen.had_base) };
+        while let Some(entry) = stored.next_if(|e| !matches!(e, Ok(e) if path_cmp(&e.path, &seen.path).is_gt())) {
+            if entry?.path == seen.path {
+                return Ok(false);
+            }
+        }
+        Ok(!seen.had_base)
+    }
+
+    fn may_wait(&mut self, seen: &Seen) -> Result<bool, CatalogError> {
+        // Ransomware renames files, and is only recognised if the old name goes when the new one comes.
+        let may_be_ruin = self.gone.count >= FILES_MIN && self.gone.any_lay_beside(&seen.path);
+        let replaces_one = may_be_ruin || self.gone.may_have_moved_to(&seen.meta);
+        Ok(seen.in_use.is_none() && !replaces_one && self.is_new(seen)?)
+    }
+
+    fn pass(&mut self, change: Change) -> Result<Option<Change>, CatalogError> {
+        match change {
+            Change::Put(seen) if seen.meta.kind == Kind::File => {
+                let waits = self.may_wait(&seen)? && !self.budget.takes(seen.data, Instant::now());
+                self.budget.left = self.budget.left.saturating_sub(seen.data);
+                if !waits {
+                    return Ok(Some(Change::Put(seen)));
+                }
+                self.rest.lock().bytes += seen.meta.size;
+                if seen.meta.nlink > 1 {
+                    self.holders.insert(seen.path);
+                }
+            }
+            Change::Link { seen, holder } if self.holders.contains(&holder) => {
+                if !self.is_new(&seen)? {
+                    return Ok(Some(Change::Put(seen)));
+                }
+            }
+            other => return Ok(Some(other)),
+        }
+        self.rest.lock().files += 1;
+        Ok(None)
+    }
+}
+
+/// The changes that belong to this checkpoint. The others are counted in `p.rest` as they come.
+pub(super) fn limit(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    p: &mut Planned,
+    changes: Changes,
+) -> Result<Changes, ZoneError> {
+    let state = zone.state();
+    let Some(c) = state.checkpoints.get(&checkpoint) else { return Ok(changes) };
+    if !p.survey.any_change || !is_allowed(zone, c.kind, p) {
+        return Ok(changes);
+    }
+    let before = state.rest_of(p.source.id).unwrap_or_default();
+    let own_layers = state.layers.of(checkpoint).filter(|layer| layer.source == p.source.id);
+    let sealed: HashSet<_> = own_layers.flat_map(|layer| &layer.parts).map(|part| part.sector).collect();
+    let scan_ms = now_ms().saturating_sub(p.begun_ms).min(PART_MS);
+    let left_ms = PART_MS.saturating_sub(now_ms().saturating_sub(c.started_ms)).max(SCANS * scan_ms);
+    let budget = Budget {
+        len_max: grown(first_len(state, &p.source)?, before.number).saturating_add(before.unread_bytes),
+        len_min: LEN_MIN.saturating_add(before.unread_bytes),
+        deadline: Instant::now() + Duration::from_millis(left_ms),
+        taken: sealed.iter().filter_map(|id| state.sectors.get(id)).map(|sector| sector.raw_len).sum(),
+        left: p.survey.scanned.counts.changed_data,
+        room_for_short: None,
+    };
+    let mut stored = None;
+    if let Some(last) = state.newest().and_then(|newest| newest.content_of(p.source.id))
+        && !p.base.starts_with(&last.layers)
+    {
+        if !super::finding::is_readable(zone, &last.layers) {
+            return Ok(changes);
+        }
+        stored = Some(zone.catalogs(&zone.opener()).entries(&last.layers)?.peekable());
+    }
+    p.rest.lock().number = before.number.saturating_add(1);
+    let gone = std::mem::take(&mut p.survey.gone_files);
+    let mut filter = Filter { budget, gone, stored, holders: HashSet::new(), rest: p.rest.clone() };
+    Ok(Box::new(changes.filter_map(move |change| change.and_then(|change| filter.pass(change)).transpose())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILM: u64 = 1 << 30;
+
+    fn budget(deadline: Instant) -> Budget {
+        Budget { len_max: 3 * FILM, len_min: LEN_MIN, deadline, taken: 0, left: 100 * FILM, room_for_short: None }
+    }
+
+    #[test]
+    fn a_part_ends_by_its_length_or_its_age_and_still_takes_letters() {
+        let now = Instant::now();
+        let files = [FILM, FILM, FILM, FILM, 1000];
+        let mut young = budget(now + Duration::from_secs(1));
+        assert_eq!(files.map(|len| young.takes(len, now)), [true, true, true, false, true]);
+        let mut old = budget(now);
+        assert_eq!(files.map(|len| old.takes(len, now)), [true, false, false, false, true]);
+    }
+
+    #[test]
+    fn a_small_rest_makes_no_part() {
+        let now = Instant::now();
+        assert!(Budget { taken: 4 * FILM, left: FILM, ..budget(now) }.takes(FILM, now));
+    }
+
+    #[test]
+    fn ten_terabytes_take_few_scans() {
+        assert!((0..26).map(|before| grown(FIRST_LEN, before)).sum::<u64>() > 10_000_000_000_000);
+        assert_eq!(grown(u64::MAX, u32::MAX), u64::MAX);
+    }
+}
