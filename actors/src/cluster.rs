@@ -5,6 +5,7 @@
 //! a removed node before the next entry is applied. A crash leaves nothing to tidy: all that lasts is in the store.
 
 pub(super) mod door;
+mod dozing;
 mod forward;
 pub mod member_change;
 mod peers;
@@ -250,6 +251,7 @@ impl Cluster {
     /// Ends all waiting for the zone: what was proposed may or may not come about.
     pub fn stop_waiting(&self) {
         self.parts.stopping.send_replace(true);
+        self.rouse();
     }
 
     fn unless_stopping<T>(&self, what: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
@@ -493,10 +495,16 @@ pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> Settings {
 }
 
 /// Waits a moment, unless that would pass `until`.
-async fn pause(until: Instant) -> bool {
-    let next = Instant::now() + Duration::from_millis(LEADER_WAIT_MS);
-    tokio::time::sleep_until(next.min(until)).await;
-    next < until
+async fn pause(parts: &Parts, until: Instant) -> bool {
+    let _ = tokio::time::timeout_at(until, parts.consensus.doze().nap(Duration::from_millis(LEADER_WAIT_MS))).await;
+    Instant::now() < until
+}
+
+/// The pause of a lasting task. It lets go of the node first, which may stop meanwhile.
+async fn nap(parts: Arc<Parts>, pause: Duration) {
+    let doze = parts.consensus.doze();
+    drop(parts);
+    doze.nap(pause).await;
 }
 
 #[cfg(test)]

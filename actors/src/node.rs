@@ -249,6 +249,7 @@ impl Node {
             if self.stopping() {
                 return;
             }
+            self.cluster.park_while_dozing(Duration::MAX);
             std::thread::sleep(MEET_LOOK);
         }
         if !self.cluster.may_announce_start() {

@@ -18,7 +18,7 @@ use crate::roles;
 use crate::services::{self, Service, Stop};
 use crate::worker::{self, Job, Wake, Worker};
 
-/// The actors look around at least so often: what time alone brings, no entry tells.
+/// The actors look around at least so often unless the node dozes: what time alone brings, no entry tells.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 /// A leader looks so often whether others still hold what they claimed.
 const LEADER_TICK: Duration = Duration::from_millis(100);
@@ -101,14 +101,19 @@ async fn supervise(node: Arc<Node>, mut added: UnboundedReceiver<Job>) {
     let starting = node.clone();
     let start = std::thread::spawn(move || starting.announce_start());
     let mut applied = None;
+    let doze = node.cluster.doze();
     while !node.stopping() {
         tokio::select! {
             Some(job) = added.recv() => all.push(watched(job)),
-            () = tokio::time::sleep(if watches(&node) { LEADER_TICK } else { TICK }) => {}
+            () = doze.nap(if watches(&node) { LEADER_TICK } else { TICK }) => {}
             next = node.cluster.applied_beyond(applied) => match next {
                 Some(_) => applied = next,
                 None => break,
             },
+        }
+        // A side backup holds no lease that would keep the node awake.
+        if !node.board.running().is_empty() {
+            doze.rouse();
         }
         node.board.tick();
         node.take_over_limits();

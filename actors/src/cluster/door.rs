@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::{debug, error, info};
 use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
 use zoneward_sectors::ids::NodeId;
@@ -15,7 +15,7 @@ use zoneward_transport::{Boxed, CallError, Door, Endpoint, Refusal, Retry};
 use zoneward_zone::home::{HomeError, files, io_at};
 use zoneward_zone::log;
 
-use super::{Cluster, LOOK_MS, Parts, peers};
+use super::{Cluster, LOOK_MS, Parts, nap, peers};
 use crate::calls::handler::{alive, question};
 use crate::node::known::Known;
 use crate::node::refetch;
@@ -84,18 +84,18 @@ pub(super) async fn watch_refusals(parts: Weak<Parts>) {
                 knocks.insert(id, (Instant::now(), task));
             }
         }
-        drop(p);
-        sleep(Duration::from_millis(LOOK_MS)).await;
+        nap(p, Duration::from_millis(LOOK_MS)).await;
     }
 }
 
 /// Keeps `known.json` and the mark of a fork right, until the node stops.
 pub(super) async fn keep_known(parts: Weak<Parts>) {
     while let Some(p) = parts.upgrade() {
+        let doze = p.consensus.doze();
         if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
             log::dropped("note the zone's devices", written);
         }
-        sleep(KEEP_EVERY).await;
+        doze.nap(KEEP_EVERY).await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Entry;
 use zoneward_consensus::raft::{Peer, ProposeError, Reply};
@@ -14,7 +14,7 @@ use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, Services, kind};
 
 use super::peers::set_addresses;
-use super::{CommandError, LEADER_WAIT_MS, LOOK_MS, Parts, pause};
+use super::{CommandError, LEADER_WAIT_MS, LOOK_MS, Parts, nap, pause};
 use crate::calls::handler::alive;
 
 /// Longest text of an address: a DNS name and a port.
@@ -127,7 +127,7 @@ pub(super) async fn propose(parts: &Parts, entry: Entry) -> Result<Reply, Comman
                 Err(_) => {}
             }
         }
-        if !pause(until).await {
+        if !pause(parts, until).await {
             return Err(CommandError::NoLeader);
         }
     }
@@ -136,7 +136,7 @@ pub(super) async fn propose(parts: &Parts, entry: Entry) -> Result<Reply, Comman
 /// Waits until a node is no longer taken for the leader: one that died does not answer, and its links take long to end.
 async fn falls(parts: &Parts, leader: NodeId) {
     while parts.consensus.leader() == Some(leader) {
-        sleep(Duration::from_millis(LEADER_WAIT_MS)).await;
+        parts.consensus.doze().nap(Duration::from_millis(LEADER_WAIT_MS)).await;
     }
 }
 
@@ -198,8 +198,7 @@ pub(super) async fn announce(parts: Weak<Parts>) {
                 }
             }
         }
-        drop(p);
-        sleep(Duration::from_millis(LOOK_MS)).await;
+        nap(p, Duration::from_millis(LOOK_MS)).await;
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use tokio::time::timeout;
 use zoneward_consensus::limits::{CHUNK_WAIT_MS, FRAME_LEN_MAX};
 use zoneward_consensus::model::State;
 use zoneward_consensus::raft::{Peer, Peers, PendingAnswer, SendError};
@@ -15,7 +14,7 @@ use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::{DEADLINE_MS_MAX, RPC_BODY_MAX};
 use zoneward_transport::{CallError, Endpoint, Member, MemberView, Members, MembersError, Origin, kind};
 
-use super::{LOOK_MS, Parts};
+use super::{LOOK_MS, Parts, nap};
 
 // Every message of the consensus must fit a call, and the longest it waits for a call's deadline.
 const _: () = assert!(FRAME_LEN_MAX <= RPC_BODY_MAX && CHUNK_WAIT_MS <= DEADLINE_MS_MAX as u64);
@@ -105,11 +104,12 @@ pub(super) async fn follow(parts: Weak<Parts>, view: MemberView, shown: BTreeMap
             shown = now;
         }
         let consensus = p.consensus.clone();
-        drop(p);
-        match timeout(Duration::from_millis(LOOK_MS), consensus.applied_beyond(applied)).await {
-            Ok(Some(index)) => applied = Some(index),
-            Ok(None) => return,
-            Err(_) => {}
+        tokio::select! {
+            () = nap(p, Duration::from_millis(LOOK_MS)) => {}
+            next = consensus.applied_beyond(applied) => match next {
+                Some(_) => applied = next,
+                None => return,
+            },
         }
     }
 }

@@ -113,6 +113,11 @@ impl Cluster {
         recently && !self.takes_part() && self.members().keys().any(missed)
     }
 
+    /// True if this node has been without a majority for so long that a proposal would only wait.
+    pub(crate) fn is_apart(&self) -> bool {
+        !self.takes_part() && self.parts.position.took_part.lock().elapsed() >= ALL_TRIED
+    }
+
     /// The pause between two visits to the note on a target. `None` if nobody is missed.
     pub(crate) fn note_pause(&self, pace: &mut NotePace) -> Option<Duration> {
         pace.pause(&self.parts.consensus, |id| self.endpoint().linked_at(id).is_some())
@@ -144,6 +149,7 @@ impl Search {
     /// Runs until the node stops.
     pub async fn run(mut self, parts: Weak<Parts>) {
         while let Some(p) = parts.upgrade() {
+            let doze = p.consensus.doze();
             // The kernel may take its time to list interfaces while they change.
             let looked = tokio::task::spawn_blocking(move || {
                 self.look(&p);
@@ -153,7 +159,7 @@ impl Search {
                 Ok(search) => search,
                 Err(e) => return e.try_into_panic().map_or((), |panic| std::panic::resume_unwind(panic)),
             };
-            tokio::time::sleep(PAUSE).await;
+            doze.nap(PAUSE).await;
         }
     }
 
@@ -166,7 +172,11 @@ impl Search {
         let linked: Vec<_> = others.iter().filter_map(|id| p.endpoint.linked_at(*id)).collect();
         let interfaces = p.position.interfaces();
         if let Some(interfaces) = &interfaces {
+            let before = p.position.address();
             p.position.update(interfaces, &linked, others.is_empty());
+            if p.position.address() != before {
+                p.consensus.doze().rouse();
+            }
         }
         let led = p.consensus.takes_part();
         if led {
@@ -187,6 +197,10 @@ impl Search {
             }
         }
         for id in self.others.iter().filter(|id| p.endpoint.linked_at(**id).is_none()) {
+            // A node that is off is still asked for its report, and calls by itself when it is back.
+            if led && p.consensus.doze().is_on() && p.endpoint.hints(*id).failure.is_some() {
+                continue;
+            }
             // The call also shows the other node where this one is.
             p.endpoint.look_for(*id);
             if lost {

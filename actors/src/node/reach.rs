@@ -257,7 +257,7 @@ impl Node {
         let (view, open) = (self.cluster.view(), self.reached());
         let me = self.id();
         let differs = view.targets.values().any(|t| t.reached_by.contains(&me) != open.contains_key(&t.id));
-        if self.parts.is_none() || !differs {
+        if self.parts.is_none() || !differs || self.cluster.is_apart() {
             return Ok(());
         }
         match self.cluster.propose(&Command::Reach { targets: open.into_keys().collect() }) {

@@ -172,9 +172,10 @@ impl Service for Chores {
 fn pause(node: &Node, stop: &Stop) {
     let known = node.cluster.view().targets.len();
     let until = Instant::now() + PAUSE;
-    while stop.pause(Duration::from_millis(50)) && Instant::now() < until && node.cluster.view().targets.len() == known
-    {
-    }
+    while stop.nap(node, Duration::from_millis(50))
+        && Instant::now() < until
+        && node.cluster.view().targets.len() == known
+    {}
 }
 
 /// Deletes the leftovers of an earlier start. A failure stops nothing: the next start tries again.

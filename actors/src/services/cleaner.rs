@@ -41,7 +41,7 @@ impl Service for Cleaner {
             }
             // A service that stays stopped is a trouble.
             clean(Depth::Stopped).into_iter().try_for_each(Err)?;
-            if !stop.pause(TICK) {
+            if !stop.nap(node, TICK) {
                 return Ok(());
             }
         }

@@ -102,7 +102,7 @@ fn spool(node: &Arc<Node>, stop: &Stop) -> Option<Arc<Spool>> {
                 Err(e) => failed("open_journals", &e),
             }
         }
-        stop.pause(TICK).then_some(())?;
+        stop.nap(node, TICK).then_some(())?;
     }
     node.journaler.spool.get().cloned()
 }
@@ -138,7 +138,7 @@ impl Service for Journaler {
             folds.keep(is_member.then_some(()));
             notes.keep((is_member && state.knows_journals()).then_some(()));
             drop(state);
-            if !stop.pause(TICK) {
+            if !stop.nap(node, TICK) {
                 break;
             }
         }

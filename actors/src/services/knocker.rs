@@ -26,7 +26,7 @@ impl Service for Knocker {
 
     fn run(&self, node: &Arc<Node>, stop: &Stop) -> Result<(), ZoneError> {
         let mut knocked = BTreeMap::new();
-        while stop.pause(TICK) {
+        while stop.nap(node, TICK) {
             let state = node.cluster.view();
             knocked.retain(|_, at: &mut Instant| at.elapsed() < node.awake.day() / KNOCKS_A_DAY);
             for source in state.sources.values().filter(|source| source.is_remote() && source.is_on(node.id())) {

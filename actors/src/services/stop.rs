@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Finally;
 use crate::health_board::panic_if_planted;
+use crate::node::Node;
 
 #[derive(Debug)]
 pub struct Stop {
@@ -45,6 +46,15 @@ impl Stop {
                 None => return !self.is_set(),
             }
         }
+    }
+
+    /// The pause of a polling loop: like [`Self::pause`], but longer while the node dozes.
+    pub fn nap(&self, node: &Node, time: Duration) -> bool {
+        let begun = Instant::now();
+        if !self.is_set() {
+            node.cluster.park_while_dozing(Duration::MAX);
+        }
+        self.pause(time.saturating_sub(begun.elapsed()))
     }
 
     /// Runs work on this thread, unless the order has come already.

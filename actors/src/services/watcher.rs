@@ -30,8 +30,12 @@ impl Service for Watcher {
         let mut pause = Duration::ZERO;
         while stop.pause(pause) && !node.stopping() {
             log.look(node);
-            visits.look(node);
+            let next_visit = visits.look(node);
             folders.keep(&node.cluster.view(), node.id());
+            if node.cluster.dozes() {
+                node.cluster.park_while_dozing(next_visit);
+                continue;
+            }
             let next = async { tokio::time::timeout(TICK, node.cluster.applied_beyond(applied)).await };
             match node.cluster.runtime().block_on(next) {
                 Ok(None) => pause = TICK,

@@ -1,5 +1,7 @@
 //! Starts and stops HTTP servers. No caller could act on a failure to stop, so it is logged.
 
+mod lasting;
+
 use std::io;
 use std::thread::JoinHandle;
 
@@ -7,6 +9,7 @@ use actix_web::dev::{Server, ServerHandle, ServiceFactory, ServiceRequest, Servi
 use actix_web::{App, HttpServer};
 use tracing::{error, warn};
 
+pub use self::lasting::{ServerLimits, Socket, serve};
 use crate::api::{Listener, connection};
 
 /// Waits for a thread to end. `None` if it panicked.
@@ -29,7 +32,7 @@ impl Drop for Running {
 }
 
 /// Runs an HTTP server on a thread of its own.
-pub fn start(name: &str, make: impl FnOnce() -> io::Result<Server> + Send + 'static) -> io::Result<Running> {
+fn start(name: &str, make: impl FnOnce() -> io::Result<Server> + Send + 'static) -> io::Result<Running> {
     let (ready, is_ready) = std::sync::mpsc::channel();
     let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
         actix_web::rt::System::new().block_on(async move {

@@ -1,11 +1,14 @@
 //! Ctrl-C and SIGTERM: the first asks running work to stop where it loses nothing, the second ends the process at once
 //! (which loses nothing either, but leaves the tidying to the next run).
 
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
+use signal_hook::low_level::pipe;
 
 static STOP: OnceLock<Arc<AtomicBool>> = OnceLock::new();
 
@@ -29,4 +32,20 @@ pub fn stop() -> Arc<AtomicBool> {
         stop
     };
     STOP.get_or_init(take_over).clone()
+}
+
+/// Like [`stop`], and the first signal also unparks this thread.
+pub fn stop_and_unpark() -> io::Result<Arc<AtomicBool>> {
+    // Handlers run in the order in which they were registered, so the thread finds the flag set.
+    let stop = stop();
+    let (mut signals, handler) = UnixStream::pair()?;
+    pipe::register(SIGINT, handler.try_clone()?)?;
+    pipe::register(SIGTERM, handler)?;
+    let parked = std::thread::current();
+    std::thread::Builder::new().name("signals".into()).spawn(move || {
+        while signals.read_exact(&mut [0]).is_ok() {
+            parked.unpark();
+        }
+    })?;
+    Ok(stop)
 }

@@ -99,7 +99,8 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     }
     zoneward_ops::recover::refuse_while_pending(&dir)?;
     refetch::replace_missing(&dir)?;
-    let stop = zoneward_ops::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop_and_unpark()
+        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
     // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
     let mut again = None::<Instant>;
@@ -225,7 +226,11 @@ fn run(
         }
         api.follow_phones();
         notify::alive();
-        std::thread::sleep(Duration::from_millis(LOOK_MS));
+        if node.cluster.dozes() && !stop.load(Ordering::Relaxed) {
+            node.cluster.park_while_dozing(notify::alive_every());
+        } else {
+            std::thread::sleep(Duration::from_millis(LOOK_MS));
+        }
     }
     info!("stopping");
     notify::stopping(time_to_stop(&node.cluster.view()));

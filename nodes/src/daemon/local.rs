@@ -105,6 +105,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
 
 /// Gives a request the id that the command line sent with it, or one of its own, for all that is logged meanwhile.
 pub async fn known(
+    shared: web::Data<Shared>,
     req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<impl MessageBody>, actix_web::Error> {
@@ -112,7 +113,9 @@ pub async fn known(
     let span = error_span!("request", request = sent.map_or_else(request_id, str::to_owned));
     let (method, begun) = (req.method().clone(), Instant::now());
     async move {
+        shared.node.cluster.rouse();
         let res = next.call(req).await?;
+        shared.node.cluster.rouse();
         let (route, ms) = (res.request().match_pattern(), millis(begun.elapsed()));
         debug!(method = method.as_str(), route, status = res.status().as_u16(), ms, "answered");
         Ok(res)

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -30,6 +31,12 @@ pub fn alive() {
     if let Some(to) = std::env::var_os("WATCHDOG_USEC").and(std::env::var_os(VARIABLE)) {
         zoneward_zone::log::dropped("give a sign of life", send(&to, "WATCHDOG=1\n"));
     }
+}
+
+/// The longest pause between two signs of life.
+pub fn alive_every() -> Duration {
+    let limit_us = std::env::var("WATCHDOG_USEC").ok().and_then(|text| text.parse::<NonZeroU64>().ok());
+    limit_us.map_or(Duration::MAX, |us| Duration::from_micros(us.get()) / 8)
 }
 
 /// Asks for so much time to stop, if the unit gives less.

@@ -5,11 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix_web::middleware::from_fn;
-use actix_web::{App, HttpServer, web};
+use actix_web::{App, web};
 use zoneward_actors::node::Node;
 use zoneward_http::console_auth::ConsoleAuth;
+use zoneward_http::server::{self, Running, ServerLimits, Socket};
 use zoneward_zone::home::{Home, files};
 
 use super::local;
@@ -17,15 +19,17 @@ use super::outdated::{self, Outdated};
 
 /// Bytes of one request: a command, and room around it.
 const BODY_LEN_MAX: usize = zoneward_consensus::limits::COMMAND_LEN_MAX + (64 << 10);
-/// Seconds that requests under way get when the daemon stops.
-const STOP_S: u64 = 3;
+/// A request has no deadline: actix counts it from a clock of its own, which is late after the daemon has hung.
+const LIMITS: ServerLimits = ServerLimits {
+    workers: 1,
+    blocking: 256,
+    connections: 25_600,
+    head_wait: Duration::ZERO,
+    idle: Duration::from_secs(5),
+};
 
 /// Serves the home's socket on a thread of its own.
-pub fn serve(
-    dir: &Path,
-    node: &Arc<Node>,
-    console_auth: Arc<ConsoleAuth>,
-) -> std::io::Result<zoneward_http::server::Running> {
+pub fn serve(dir: &Path, node: &Arc<Node>, console_auth: Arc<ConsoleAuth>) -> std::io::Result<Running> {
     let listener = listen(dir)?;
     let shared = web::Data::new(local::Shared {
         node: node.clone(),
@@ -42,16 +46,7 @@ pub fn serve(
             .configure(super::through::routes)
             .wrap(from_fn(local::known))
     };
-    zoneward_http::server::start("socket", move || {
-        // actix counts a request's deadline from a clock of its own, which is late after the daemon has hung.
-        let server = HttpServer::new(app).workers(1).client_request_timeout(std::time::Duration::ZERO);
-        Ok(server
-            .on_connect(outdated::note_process)
-            .disable_signals()
-            .shutdown_timeout(STOP_S)
-            .listen_uds(listener)?
-            .run())
-    })
+    server::serve("socket", Socket::Unix(listener), LIMITS, app, outdated::note_process)
 }
 
 /// Binds the socket. The home's lock is held, so a socket that lies there is a leftover.

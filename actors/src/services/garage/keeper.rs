@@ -100,7 +100,7 @@ impl Post<'_> {
                     relay = None;
                 }
                 board.end();
-                self.stop.pause(TICK);
+                self.stop.nap(self.node, TICK);
                 continue;
             };
             let begun = Instant::now();

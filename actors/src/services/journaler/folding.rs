@@ -54,7 +54,7 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
     let not_before = Instant::now();
     let mut folding =
         Folding { node, spool, not_before, begun, urgent, waiting, looked, tidied, tidy_again, given_up, exposed };
-    while stop.pause(TICK) {
+    while stop.nap(node, TICK) {
         folding.leave_damaged();
         folding.fold_stranded();
         dropped("delete spent journals", folding.tidy());

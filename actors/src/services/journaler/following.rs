@@ -69,8 +69,15 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, source: SourceId, stop: 
         baseless_since_ms: None,
     };
     let goes_on = || stop.pause(Duration::ZERO) && !node.stopping();
+    let mut last_news = None;
     while goes_on() {
         let (begun, wish) = (Instant::now(), thread.turn());
+        // New records must reach the targets at once.
+        let news = Some((spool.bytes(), wish));
+        if news != last_news {
+            last_news = news;
+            node.cluster.rouse();
+        }
         let mark = thread.at_work.as_ref().and_then(|(_, _, recorder)| recorder.mark());
         let unsent_since_ms = spool.unsent_since_ms(&node.view(), source);
         let unsent_why = unsent_since_ms.and_then(|_| node.journaler.unsent.lock().values().next().cloned());

@@ -24,7 +24,7 @@ const AUDIT_EVERY: Duration = Duration::from_secs(24 * 3600);
 pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, (): (), stop: &Stop) {
     let mut news_since = None;
     let mut audited = Instant::now();
-    while stop.pause(LOOK_EVERY) {
+    while stop.nap(node, LOOK_EVERY) {
         if node.cluster.is_linked_with_majority() {
             dropped("tell the zone of a journal", note(node, spool, &mut news_since));
             dropped("audit the journals", audit(node, &mut audited));

@@ -40,7 +40,8 @@ pub(super) fn run(node: &Arc<Node>, spool: &Arc<Spool>, id: TargetId, stop: &Sto
             break;
         }
         // One more round follows the stop, for the marks.
-        goes_on = stop.pause(wait.saturating_sub(begun.elapsed()));
+        let left = wait.saturating_sub(begun.elapsed());
+        goes_on = if wait == LOOK_EVERY { stop.nap(node, left) } else { stop.pause(left) };
     }
     node.journaler.unsent.lock().remove(&id);
 }

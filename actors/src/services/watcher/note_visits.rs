@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tracing::warn;
 use zoneward_consensus::raft::NotePace;
@@ -13,6 +13,7 @@ use zoneward_zone::log::{self, chain};
 
 use super::address_note::{Places, Visit};
 use crate::node::Node;
+use crate::supervisor::TICK;
 
 /// The visits of one node.
 #[derive(Default)]
@@ -31,19 +32,23 @@ struct Visited {
 }
 
 impl Visits {
-    /// Takes in the visits that have ended, and begins those that are due. It never waits.
-    pub fn look(&mut self, node: &Node) {
-        let Some(parts) = &node.parts else { return };
+    /// Takes in the visits that have ended, and begins those that are due. It never waits. Returns the time
+    /// after which it should be called again.
+    pub fn look(&mut self, node: &Node) -> Duration {
+        let Some(parts) = &node.parts else { return Duration::MAX };
         let view = node.cluster.view();
         let others: Vec<NodeId> = node.cluster.members().into_keys().filter(|id| *id != node.id()).collect();
         self.targets.retain(|id, _| view.targets.contains_key(id));
         self.take_in(node, &others);
         self.follow_own_addresses(node);
-        let Some(pause) = node.cluster.note_pause(&mut self.pace) else { return };
+        let Some(pause) = node.cluster.note_pause(&mut self.pace) else { return Duration::MAX };
+        let mut next = Duration::MAX;
         for (id, target) in node.reached() {
             let Some(record) = view.targets.get(&id).filter(|t| !t.paused) else { continue };
             let visited = self.targets.entry(id).or_default();
-            if visited.running.is_some() || visited.begun.is_some_and(|at| at.elapsed() < pause) {
+            let left = visited.begun.map_or(Duration::ZERO, |at| pause.saturating_sub(at.elapsed()));
+            next = next.min(if visited.running.is_some() || left.is_zero() { TICK } else { left });
+            if visited.running.is_some() || !left.is_zero() {
                 continue;
             }
             let (keys, me, name) = (parts.keys.clone(), node.id(), record.name.clone());
@@ -61,6 +66,7 @@ impl Visits {
             visited.begun = Some(Instant::now());
             log::dropped("visit the note on a target", thread.map(|thread| visited.running = Some(thread)));
         }
+        next
     }
 
     fn follow_own_addresses(&mut self, node: &Node) {
@@ -77,6 +83,9 @@ impl Visits {
         let mut news = false;
         for visited in self.targets.values_mut() {
             if let Some(Ok(found)) = visited.running.take_if(|thread| thread.is_finished()).map(JoinHandle::join) {
+                if !found.is_empty() && found != visited.found {
+                    node.cluster.rouse();
+                }
                 (visited.found, news) = (found, true);
             }
         }

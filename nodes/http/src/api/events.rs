@@ -192,12 +192,14 @@ impl Service for Follower {
         let events = &self.0;
         while stop.pause(Duration::ZERO) {
             let Some(old) = events.base(Instant::now()).filter(|_| !events.stopped()) else {
-                stop.pause(LOOK);
+                stop.nap(node, LOOK);
                 continue;
             };
             let next = async { tokio::time::timeout(LOOK, node.cluster.applied_beyond(Some(old))).await };
             match node.cluster.runtime().block_on(next) {
-                Err(_) => {}
+                Err(_) => {
+                    stop.nap(node, Duration::ZERO);
+                }
                 Ok(None) => events.stop(),
                 Ok(Some(_)) => {
                     let begun = Instant::now();

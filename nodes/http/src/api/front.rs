@@ -187,6 +187,10 @@ async fn answer(
     let (method, route) = (req.method().clone(), if for_page { Some("console") } else { document::route(req.path()) });
     let (res, rate) = match check(&mut req, api, for_page).await {
         Ok(login) => {
+            // A program that only reads, such as a monitor, lets the node doze.
+            if !method.is_safe() || (for_page && !api.marks.is_visited()) {
+                api.node.cluster.rouse();
+            }
             let rate = login.as_ref().map(|l| l.rate);
             if let Some(login) = login {
                 req.extensions_mut().insert(login);
@@ -210,6 +214,7 @@ async fn answer(
     api.times.count(route, &method, status, begun.elapsed());
     if !method.is_safe() && status < 400 {
         api.console_auth.watchers.changed();
+        api.node.cluster.rouse();
     }
     Ok(res.map_body(|_, body| BoxBody::new(Served { body, _serving })))
 }

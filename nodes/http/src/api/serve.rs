@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use actix_web::dev::{ServiceFactory, ServiceRequest, ServiceResponse};
 use actix_web::middleware::from_fn;
-use actix_web::{App, HttpServer, web};
+use actix_web::{App, web};
 use tracing::warn;
 use zoneward_actors::supervisor::{ServiceHandle, Supervisor};
 use zoneward_ops::errors::{Failure, table};
@@ -19,24 +19,19 @@ use super::watch::Watch;
 use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
 use crate::console_auth::certificate::Certificate;
 use crate::console_auth::{Addresses, ConsoleAuth};
-use crate::server::{self, Running};
+use crate::server::{self, Running, ServerLimits, Socket};
 
 /// Where the API listens unless something else is said.
 const LISTEN: &str = "127.0.0.1:7440";
 /// The port for phones that the console has let in, if it is free.
 const PHONES_PORT: u16 = 7446;
-/// Threads that answer.
-const WORKERS: usize = 2;
-/// Requests of one thread that wait for other nodes at once; more queue.
-pub(super) const BLOCKING_MAX: usize = 16;
-/// Connections at once, of each thread; more wait.
-pub(super) const CONNECTIONS_MAX: usize = 128;
-/// Time for the head of a request.
-pub(super) const HEAD_WAIT: Duration = Duration::from_secs(10);
-/// Time that an idle connection is kept.
-pub(super) const IDLE: Duration = Duration::from_secs(30);
-/// Seconds that requests under way get when the daemon stops.
-pub(super) const STOP_S: u64 = 3;
+pub(super) const LIMITS: ServerLimits = ServerLimits {
+    workers: 2,
+    blocking: 16,
+    connections: 128,
+    head_wait: Duration::from_secs(10),
+    idle: Duration::from_secs(30),
+};
 
 /// A place to listen.
 #[derive(Debug)]
@@ -136,12 +131,11 @@ impl Server {
             server.services = vec![supervisor.keep(Follower(api.events.clone())), supervisor.keep(Watch(api.clone()))];
         }
         if let Some(Listener { socket, .. }) = local {
-            let api = api.clone();
-            server.running.push(server::start("api", move || plain(socket, api, pages)).map_err(failed)?);
+            server.running.push(plain(socket, api.clone(), pages).map_err(failed)?);
         }
         if let Some((Listener { socket, .. }, certificate)) = tls {
-            let serve = move || tls::serve(socket, certificate, api, pages, tls::Opener::Operator);
-            server.running.push(server::start("tls", serve).map_err(failed)?);
+            let running = tls::serve(socket, certificate, api, pages, tls::Opener::Operator);
+            server.running.push(running.map_err(failed)?);
         }
         server.follow_phones();
         Ok(server)
@@ -167,7 +161,7 @@ impl Server {
         let at = |port| Listener::at((Ipv4Addr::UNSPECIFIED, port).into());
         let Listener { socket, address } = at(PHONES_PORT).or_else(|_| at(0))?;
         let (api, pages, fingerprint) = (self.api.clone(), self.pages, certificate.fingerprint);
-        let running = server::start("tls", move || tls::serve(socket, certificate, api, pages, tls::Opener::Console))?;
+        let running = tls::serve(socket, certificate, api, pages, tls::Opener::Console)?;
         (self.places.tls, self.places.fingerprint) = (Some(address), fingerprint);
         Ok(running)
     }
@@ -203,17 +197,11 @@ pub(super) fn app(
         .wrap(from_fn(front::front))
 }
 
-fn plain(socket: TcpListener, api: web::Data<Api>, pages: Pages) -> io::Result<actix_web::dev::Server> {
-    let server = HttpServer::new(move || app(api.clone(), pages))
-        .on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE))
-        .workers(WORKERS)
-        .worker_max_blocking_threads(BLOCKING_MAX)
-        .max_connections(CONNECTIONS_MAX)
-        .client_request_timeout(HEAD_WAIT)
-        .keep_alive(IDLE)
-        .disable_signals()
-        .shutdown_timeout(STOP_S);
-    Ok(server.listen(socket)?.run())
+fn plain(socket: TcpListener, api: web::Data<Api>, pages: Pages) -> io::Result<Running> {
+    let app = move || app(api.clone(), pages);
+    server::serve("api", Socket::Tcp(socket), LIMITS, app, |stream, data| {
+        connection::limit(stream, data, connection::PATIENCE)
+    })
 }
 
 /// How bodies are read.

@@ -63,7 +63,8 @@ impl Service for Watch {
         let pace = ScanPace::default();
         let mut level = None;
         let mut shown = Default::default();
-        while stop.pause(TICK) {
+        let pause = || if api.marks.is_visited() { stop.pause(TICK) } else { stop.nap(node, TICK) };
+        while pause() {
             if api.marks.is_visited() {
                 let now = (outline(&api.reports_within(Duration::ZERO)), node.places.all());
                 if std::mem::replace(&mut shown, now) != shown {

@@ -62,7 +62,7 @@ impl Service for Keeper {
         let has_folder = |source: &&Source| source.mirrors.folders.contains_key(&node.id());
         let mut look = || folders.keep(node.cluster.view().sources.values().filter(has_folder).map(|source| source.id));
         look();
-        while stop.pause(LOOK_FOR_FOLDERS) {
+        while stop.nap(node, LOOK_FOR_FOLDERS) {
             look();
         }
         // A folder that came during the last pause may have a program to stop.
@@ -86,7 +86,9 @@ fn keep(node: &Arc<Node>, keeper: &Keeper, id: SourceId, stop: &Stop) {
         scope.spawn(|| run(Post::keep_files));
         scope.spawn(|| run(Post::keep_program));
         scope.spawn(|| run(Post::keep_in_touch));
-        while stop.pause(LOOK_FOR_FOLDERS) {}
+        while stop.nap(node, LOOK_FOR_FOLDERS) {}
+        // Only this thread was woken by the stop.
+        node.cluster.rouse();
     });
 }
 
@@ -175,7 +177,22 @@ impl Post {
                 round(&state, source);
             }
             drop(state);
-            std::thread::sleep(TICK);
+            if self.node.cluster.dozes() && !self.has_deadlines() && !self.progress.stop.load(Ordering::Relaxed) {
+                self.node.cluster.park_while_dozing(Duration::MAX);
+            } else {
+                std::thread::sleep(TICK);
+            }
+        }
+    }
+
+    /// True if a takeover or a check may be due at a moment that nothing announces.
+    fn has_deadlines(&self) -> bool {
+        if self.node.cluster.view().sources.get(&self.id).is_some_and(|source| source.auto_s(self.me()).is_some()) {
+            return true;
+        }
+        match self.records.settings() {
+            Ok(settings) => settings.auto_s.is_some() || settings.check.is_some(),
+            Err(_) => true,
         }
     }
 
