@@ -52,6 +52,9 @@ tests:
       - {series: 'zoneward_sectors{instance="b",target="usb",state="lost"}', values: '1x60'}
       - {series: 'zoneward_audit_oldest_timestamp_seconds{instance="a",target="usb"}', values: '-4000000x60'}
       - {series: 'zoneward_audit_oldest_timestamp_seconds{instance="b",target="usb"}', values: '-4000000x60'}
+      # As old, but within its budget.
+      - {series: 'zoneward_audit_oldest_timestamp_seconds{instance="a",target="cloud"}', values: '-4000000x60'}
+      - {series: 'zoneward_audit_overdue_seconds{instance="a",target="cloud"}', values: '9000000x60'}
       - {series: 'zoneward_node_up{instance="a",node="c"}', values: '0x60'}
       - {series: 'zoneward_node_up{instance="b",node="c"}', values: '0x60'}
       - {series: 'zoneward_node_up{instance="a",node="a"}', values: '1x60'}

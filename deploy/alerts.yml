@@ -46,11 +46,14 @@ groups:
         annotations:
           summary: "Copies on {{ $labels.target }} are {{ $labels.state }}: zoneward check names them"
       - alert: ZonewardAuditOld
-        expr: time() - max by (job, target) (zoneward_audit_oldest_timestamp_seconds) > 35 * 86400
+        expr: >-
+          time() - max by (job, target) (zoneward_audit_oldest_timestamp_seconds) > 35 * 86400
+          unless time() - max by (job, target) (zoneward_audit_oldest_timestamp_seconds)
+          <= max by (job, target) (zoneward_audit_overdue_seconds)
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Some of what {{ $labels.target }} holds was not read back for 35 days: zoneward check --read-data"
+          summary: "Some of what {{ $labels.target }} holds was not read back in time: zoneward check --read-data-subset 5%"
       - alert: ZonewardReliability
         expr: max by (job) (zoneward_reliability_level) >= 4
         for: 1h

@@ -70,6 +70,9 @@ pub fn run_as(kind: &'static str, node: &Arc<Node>, work: &[Work]) -> Result<boo
         let shown = node.board.show(Running::new(epoch, kind, work.to_vec()));
         Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, work, e))
     });
+    if let Some(Work::Publish { target } | Work::Audit { target, .. }) = work.first() {
+        node.wakes_disk(*target);
+    }
     Ok(done?.is_some())
 }
 
@@ -155,6 +158,10 @@ impl Daemon for Step<'_> {
     fn has_readers(&self) -> bool {
         self.node.reports();
         self.node.hears_of_reader()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.node.cluster.time().now_ms
     }
 
     fn doubt(&self, target: TargetId) {

@@ -18,7 +18,7 @@ use zoneward_sectors::owner::OwnerKeys;
 
 /// Random segments read of a copy that is not read whole. With its tables, some 20 MiB a week for each copy; the rest is
 /// left to the reading of everything now and then.
-pub const SAMPLES: u64 = 16;
+pub const SAMPLES: u64 = zoneward_consensus::audits::SAMPLES;
 
 /// The data key in a header, if the owner's key opens it.
 pub(crate) fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {

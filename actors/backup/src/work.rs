@@ -30,7 +30,7 @@ use crate::copies::removal;
 use crate::copies::target_capacity::target_error;
 use crate::heads::freshness::Heads;
 use crate::heads::system;
-use crate::health::audit::audit;
+use crate::health::audit::{Batch, audit};
 use crate::packing::plan_source::Surveyed;
 use crate::packing::{Event, Packed, pack_sources};
 use crate::repack::rewrite::{self, Rewritten};
@@ -47,6 +47,8 @@ pub trait Daemon {
     fn has_readers(&self) -> bool;
     /// Notes that a target kept silent.
     fn doubt(&self, target: TargetId);
+    /// The zone's time, by which the work was chosen.
+    fn now_ms(&self) -> u64;
     /// Fetches a sector from the one node that can read it.
     fn stage(&self, zone: &mut Zone, sector: SectorId) -> Result<(), ZoneError>;
 }
@@ -115,9 +117,12 @@ pub fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, 
             let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another device"));
             cx.daemon.ok_or_else(no_links)?.stage(zone, sector)?;
         }
-        Work::Audit { .. } => {
-            let doubt = |target| cx.daemon.iter().for_each(|d| d.doubt(target));
-            audit(zone, work, &mut |label| (cx.tell)(Event::Doing(label)), cx.copy, &doubt)?;
+        Work::Audit { target, .. } => {
+            let now_ms = cx.daemon.map_or(zone.state().last_time_ms, |daemon| daemon.now_ms());
+            if let Some(batch) = Batch::claimed(zone.state(), target, work, now_ms) {
+                let doubt = |target| cx.daemon.iter().for_each(|d| d.doubt(target));
+                audit(zone, &batch, &mut |label| (cx.tell)(Event::Doing(label)), cx.copy, &doubt)?;
+            }
         }
         Work::WriteSystem { checkpoint } => system::write_system(zone, checkpoint)?,
         Work::Publish { target } => system::publish(zone, target)?,

@@ -10,6 +10,9 @@ use zoneward_zone::copy_reader::Targets;
 
 use crate::node::Node;
 
+/// A disk that is awake is checked if its last check is so old. Less than a day, since backups do not keep their hour.
+const AWAKE_DISK_PAUSE: Duration = Duration::from_secs(12 * 3600);
+
 /// A leader's records. Each start begins without them.
 #[derive(Default)]
 pub(super) struct LeaderRecords {
@@ -18,6 +21,8 @@ pub(super) struct LeaderRecords {
     moved: Mutex<Option<Instant>>,
     /// When this node checks the copies on each target again.
     next_check: Mutex<BTreeMap<TargetId, Instant>>,
+    /// The disks whose next check waits until other work wakes them, and their last check.
+    sleeping: Mutex<BTreeMap<TargetId, Instant>>,
     /// How each checked target keeps deleted data.
     guards: Mutex<BTreeMap<TargetId, Guard>>,
 }
@@ -62,6 +67,20 @@ impl Node {
 
     pub(crate) fn check_in(&self, target: TargetId, pause: Duration) {
         self.leader.next_check.lock().insert(target, Instant::now() + pause);
+    }
+
+    /// Puts off the next check of a disk until other work wakes it, and at most for `pause`.
+    pub(crate) fn check_when_awake(&self, target: TargetId, pause: Duration) {
+        self.leader.sleeping.lock().insert(target, Instant::now());
+        self.check_in(target, pause);
+    }
+
+    pub(crate) fn wakes_disk(&self, target: TargetId) {
+        let mut sleeping = self.leader.sleeping.lock();
+        if sleeping.get(&target).is_some_and(|checked| checked.elapsed() >= AWAKE_DISK_PAUSE) {
+            sleeping.remove(&target);
+            self.check_in(target, Duration::ZERO);
+        }
     }
 
     pub(crate) fn guard(&self, target: TargetId) -> Option<Guard> {

@@ -135,7 +135,12 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         }
         zoneward_backup::heads::freshness::check_head(&**node, id, target.as_ref())?;
         node.look_for_unknown_head(id)?;
-        node.check_in(id, pause);
+        if state.targets.get(&id).is_some_and(|t| t.is_disk()) {
+            // A round of audits comes sooner, unless another node makes it.
+            node.check_when_awake(id, pause + Duration::from_secs(state.policy.audits.every_s.into()));
+        } else {
+            node.check_in(id, pause);
+        }
         let home = node.parts.as_ref().map(|p| &*p.home);
         let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
         if let Some(command) = zoneward_zone::sealed_key::look(&state, id, target.as_ref(), home, now) {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_consensus::model::{Copy as BackupCopy, State};
@@ -33,11 +34,16 @@ pub use suspects::Suspects;
 pub type Targets = HashMap<TargetId, Arc<dyn Target>>;
 
 /// A target's sector as the data plane reads it.
-pub struct OnTarget(ReadAhead);
+pub struct OnTarget(ReadAhead, Arc<AtomicU64>);
 
 impl OnTarget {
     pub fn new(reader: Box<dyn zoneward_targets::SectorReader>) -> Self {
-        Self(ReadAhead::new(reader))
+        Self::counting(reader, Arc::default())
+    }
+
+    /// Adds the length of each read to `read_bytes`.
+    fn counting(reader: Box<dyn zoneward_targets::SectorReader>, read_bytes: Arc<AtomicU64>) -> Self {
+        Self(ReadAhead::new(reader), read_bytes)
     }
 }
 
@@ -56,6 +62,7 @@ impl SectorIn for OnTarget {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.1.fetch_add(buf.len() as u64, Ordering::Relaxed);
         self.0.read_at(buf, offset).map_err(to_io)
     }
 
@@ -180,6 +187,11 @@ impl Opener {
     pub fn sealed(&self, c: &BackupCopy) -> Result<Arc<dyn SectorIn>, SectorReadError> {
         let copies = &self.0.copies;
         copies.sealed(&copies.known(c)?)
+    }
+
+    /// The bytes that were read from targets since the last call.
+    pub fn take_read_bytes(&self) -> u64 {
+        self.0.copies.read_bytes.swap(0, Ordering::Relaxed)
     }
 
     fn held(&self) -> MutexGuard<'_, HashMap<u32, Arc<SectorReader>>> {

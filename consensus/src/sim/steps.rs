@@ -10,7 +10,7 @@ use super::eyes;
 use super::segments::SEGMENTS;
 use super::voice::{Lost, Voice};
 use crate::RefusalCode;
-use crate::audits::{Audited, Found, reads_all};
+use crate::audits::{Audited, Depth, Found, due_on};
 use crate::command::Command;
 use crate::model::{CheckpointKind, Copy, CopyState, Part, Rebased, State, TaskStats};
 use crate::plan::{Work, newest_system};
@@ -289,7 +289,8 @@ impl Step<'_> {
         let state = self.voice.state();
         let Some(k) = state.copies.get(&copy) else { return Ok(()) };
         let first = state.copies.values().find(|o| o.sector == k.sector && o.is_stored()).map(|o| o.id);
-        let all = reads_all(&state, k, self.voice.now_ms());
+        let Some(target) = state.targets.get(&k.target) else { return Ok(()) };
+        let all = due_on(&state, target, self.voice.now_ms()).contains(&(copy, Depth::WHOLE));
         let why = || "as drawn".to_owned();
         let found = match self.voice.net.roll(20) {
             _ if first == Some(copy) || self.voice.net.trouble_is_over() => Found::Whole { all },

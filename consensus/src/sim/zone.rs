@@ -55,7 +55,13 @@ pub fn furnish(calm: u64) -> Vec<Command> {
         source(2, 0),
         source(3, -20),
         Command::SetAudits {
-            audits: Audits { every_s: 450 * calm as u32, read_s: 900 * calm as u32, paid_read_s: 0, silence_s: 20 },
+            audits: Audits {
+                every_s: 315 * calm as u32,
+                read_s: 630 * calm as u32,
+                paid_read_s: 0,
+                silence_s: 20,
+                ..Audits::default()
+            },
         },
     ]
 }

@@ -175,6 +175,8 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         }),
         // Sending it again only uses up another key.
         Command::SpendStripes { .. } => false,
+        // Bytes that are counted twice only delay an audit.
+        Command::CountAudits { .. } => false,
         Command::SetAudits { audits } => state.policy.audits == *audits,
         Command::RaiseCopies { sectors, copies } => {
             sectors.iter().all(|s| state.sectors.get(s).is_none_or(|s| s.copies_wanted >= *copies))

@@ -363,6 +363,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::MarkCopy { copy, state } => sectors::mark(c, *copy, *state),
         Command::Verified { copies, read, sampled } => sectors::verified(c, copies, *read, *sampled),
         Command::Audited { results } => sectors::audited(c, results),
+        Command::CountAudits { target, spent, bookmark } => crate::audits::ledger::count(c, *target, *spent, *bookmark),
         Command::SetStripes { sets } => crate::stripes::set(c, sets),
         Command::SpendStripes { copies } => crate::stripes::spend(c, copies),
         Command::RaiseCopies { sectors, copies } => sectors::raise_copies(c, sectors, *copies),

@@ -4,9 +4,18 @@
 //! each checked by its tag and its leaf hash. Now and then it reads the whole copy. The node reports the result under
 //! the lease of the audit ([`crate::command::Command::Audited`]). Wrong bytes count at once. A silent copy counts as
 //! lost only after its third silence, [`Audits::silence_s`] after the first.
+//!
+//! A target in the house is audited in rounds, so that its disk sleeps in between (`rounds`). A distant one is audited
+//! within a [`budget`] of bytes.
+
+pub mod budget;
+pub mod ledger;
+mod rounds;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use zoneward_base::ids::CopyId;
+use zoneward_base::ids::{CopyId, TargetId};
 
 use crate::limits::{CLAIM_AUDITS_MAX, CLAIM_MAX, PLAN_AUDIT_MAX};
 use crate::model::{Copy, State, Target};
@@ -24,7 +33,29 @@ pub struct Audits {
     pub paid_read_s: u32,
     /// Seconds after which a copy that never answered counts as lost, if it was asked at least three times.
     pub silence_s: u32,
+    /// Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "Pinned::is_empty")]
+    pub pinned: Pinned,
 }
+
+/// The periods that a person has set to their initial values. Any other value shows by itself that it was set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pinned {
+    pub every: bool,
+    pub read: bool,
+    pub paid_read: bool,
+}
+
+impl Pinned {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The feature level at which the bytes of audits are counted, and a budget can be set.
+pub const LEVEL: u32 = 5;
+/// Segments in one sample.
+pub const SAMPLES: u64 = 16;
 
 /// Seconds of a day.
 const DAY_S: u32 = 24 * 3600;
@@ -32,16 +63,48 @@ const DAY_S: u32 = 24 * 3600;
 pub const SILENT_MAX: u8 = 3;
 /// Up to this length, a copy's commands cost more than reading it. Such copies are audited together.
 const SMALL_LEN: u64 = 4 << 20;
-/// Small copies are due only so many times in a period: every six hours by default.
-const SMALL_ROUNDS: u64 = 28;
 
 impl Default for Audits {
     fn default() -> Self {
-        Self { every_s: 7 * DAY_S, read_s: 30 * DAY_S, paid_read_s: 180 * DAY_S, silence_s: DAY_S }
+        Self {
+            every_s: 7 * DAY_S,
+            read_s: 30 * DAY_S,
+            paid_read_s: 180 * DAY_S,
+            silence_s: DAY_S,
+            pinned: Pinned::default(),
+        }
     }
 }
 
 impl Audits {
+    /// Drops the pins of periods that do not have their initial values.
+    pub fn normalized(mut self) -> Self {
+        let initial = Self::default();
+        self.pinned.every &= self.every_s == initial.every_s;
+        self.pinned.read &= self.read_s == initial.read_s;
+        self.pinned.paid_read &= self.paid_read_s == initial.paid_read_s;
+        self
+    }
+
+    fn samples(&self) -> Period {
+        Period::new(self.every_s, Self::default().every_s, self.pinned.every)
+    }
+
+    /// The period of full readings on a target, unless they are switched off.
+    fn readings(&self, target: &Target) -> Option<Period> {
+        let period = if is_paid(target) {
+            Period::new(self.paid_read_s, Self::default().paid_read_s, self.pinned.paid_read)
+        } else {
+            Period::new(self.read_s, Self::default().read_s, self.pinned.read)
+        };
+        (period.ms > 0).then_some(period)
+    }
+
+    /// When a silent copy is asked again.
+    fn retry_ms(&self, copy: &Copy) -> Option<u64> {
+        Some(copy.silent?.last_ms + u64::from(self.silence_s) * 1000 / u64::from(SILENT_MAX - 1))
+    }
+
     /// True if the values make sense: at most ten years each.
     pub fn is_valid(&self) -> bool {
         let most = 3653 * DAY_S;
@@ -77,12 +140,38 @@ pub struct Audited {
     pub found: Found,
 }
 
-/// When a copy is audited next.
+#[derive(Clone, Copy)]
+struct Period {
+    ms: u64,
+    /// A person chose it.
+    is_set: bool,
+}
+
+impl Period {
+    fn new(seconds: u32, initial_s: u32, is_pinned: bool) -> Self {
+        Self { ms: u64::from(seconds) * 1000, is_set: is_pinned || seconds != initial_s }
+    }
+}
+
+/// How much of a copy an audit reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct When {
-    pub at_ms: u64,
-    /// The time from which on the whole copy is read.
-    pub read_ms: Option<u64>,
+pub enum Depth {
+    /// Its header and length. A target that can must also prove that it has the rest.
+    Header,
+    Sample,
+    /// The segments in order, from `from` to before `to` or to the end.
+    Full {
+        from: u64,
+        to: u64,
+    },
+}
+
+impl Depth {
+    pub const WHOLE: Self = Self::Full { from: 0, to: u64::MAX };
+
+    pub fn is_full(self) -> bool {
+        matches!(self, Self::Full { .. })
+    }
 }
 
 /// True if people usually pay for reading from this target, as at most stores in a cloud.
@@ -95,48 +184,84 @@ pub fn may_be_away(t: &Target) -> bool {
     t.is_disk() || t.paused
 }
 
-/// Three to four fifths of `period_ms`, different for each copy. So copies that were stored together are not audited
-/// together, and none is late.
-fn spread(copy: CopyId, period_ms: u64) -> u64 {
-    // Ids are random.
-    let part = u64::from(copy.0[0]) << 8 | u64::from(copy.0[1]);
-    period_ms * 3 / 5 + (u128::from(period_ms / 5) * u128::from(part) / 65_536) as u64
-}
-
-/// The next audit of a copy on this target.
-pub fn when(audits: &Audits, copy: &Copy, target: &Target) -> When {
-    let ms = |s: u32| u64::from(s) * 1000;
-    let period = if is_paid(target) { audits.paid_read_s } else { audits.read_s };
-    let read_ms = (period > 0).then(|| copy.read_or_written_ms() + spread(copy.id, ms(period)));
-    let at_ms = match copy.silent {
-        Some(s) => s.last_ms + ms(audits.silence_s) / u64::from(SILENT_MAX - 1),
-        None => {
-            let sampled_ms = copy.proved_ms() + spread(copy.id, ms(audits.every_s));
-            let step_ms = if copy.stored_len <= SMALL_LEN { ms(audits.every_s) / SMALL_ROUNDS } else { 1 };
-            sampled_ms.min(read_ms.unwrap_or(u64::MAX)).next_multiple_of(step_ms.max(1))
-        }
-    };
-    When { at_ms, read_ms }
-}
-
-/// Audits that are due, the longest overdue first. Every target gets the same share of a round.
-pub fn due(state: &State, now_ms: u64) -> Vec<Work> {
+/// The copies on a target that audits look after.
+fn copies_on(state: &State, target: TargetId) -> Vec<&Copy> {
     let replaced = state.replaced_systems();
-    let audits = &state.policy.audits;
-    let with_keys = std::collections::BTreeSet::from_iter(crate::keyless::with_keys(state));
-    let mut due: Vec<(u64, &Copy)> = Vec::new();
-    for c in state.copies.values().filter(|c| c.is_stored() && !replaced.contains(&c.sector)) {
-        let Some(t) = state.targets.get(&c.target) else { continue };
-        let is_urgent = with_keys.contains(&c.sector) && holds_up_keys(state, c) && c.silent.is_none();
-        let at = if is_urgent { 0 } else { when(audits, c, t).at_ms };
-        if at <= now_ms {
-            due.push((at, c));
+    state.copies.values().filter(|c| c.target == target && c.is_stored() && !replaced.contains(&c.sector)).collect()
+}
+
+/// All audits that are due on a target, in the order in which they are to be made.
+pub fn due_on(state: &State, target: &Target, now_ms: u64) -> Vec<(CopyId, Depth)> {
+    let copies = copies_on(state, target.id);
+    let with_keys = BTreeSet::from_iter(crate::keyless::with_keys(state));
+    let mut due = Vec::new();
+    for copy in &copies {
+        if with_keys.contains(&copy.sector) && holds_up_keys(state, copy) && copy.silent.is_none() {
+            due.push((copy.id, Depth::WHOLE));
         }
     }
-    due.sort_by_cached_key(|(at, c)| (*at, c.id));
+    if budget::applies_to(target) {
+        due.extend(budget::Budget::new(state, target, &copies).due(now_ms));
+    } else {
+        due.extend(rounds::due(state, target, &copies, now_ms));
+    }
+    let mut seen = BTreeSet::new();
+    due.retain(|(copy, _)| seen.insert(*copy));
+    due
+}
+
+/// The next audits of all targets. Every target gets the same share, and the one that was audited longest ago is first.
+pub fn due(state: &State, now_ms: u64) -> Vec<(Work, Depth)> {
     let mut shares = Shares::of(PLAN_AUDIT_MAX, state.targets.len());
-    let taken = due.into_iter().filter(|(_, c)| shares.take(c.target));
-    taken.map(|(_, c)| Work::Audit { target: c.target, copy: c.id }).collect()
+    let mut by_turn = BTreeMap::new();
+    for target in state.targets.values() {
+        let mut next = Vec::new();
+        for (copy, depth) in due_on(state, target, now_ms) {
+            if shares.take(target.id) {
+                next.push((Work::Audit { target: target.id, copy }, depth));
+            }
+        }
+        if !next.is_empty() {
+            let last_ms = copies_on(state, target.id).iter().filter_map(|c| c.audited_ms).max();
+            by_turn.insert((last_ms, target.id), next);
+        }
+    }
+    by_turn.into_values().flatten().collect()
+}
+
+/// How one target is audited: the periods that really hold, and what they cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuditPace {
+    /// Bytes for a month. A target in the house has no budget.
+    pub budget_bytes: Option<u64>,
+    /// A period that a person has set wins over this budget.
+    pub is_overruled: bool,
+    /// Bytes that audits have read in the last month, if they are counted.
+    pub spent_bytes: Option<u64>,
+    pub sample_every_ms: u64,
+    pub read_every_ms: Option<u64>,
+    /// A copy that was neither written nor audited for so long is overdue.
+    pub overdue_ms: u64,
+    /// Every copy was written or read in full at this time or later.
+    pub oldest_read_ms: Option<u64>,
+}
+
+pub fn pace(state: &State, target: &Target, now_ms: u64) -> AuditPace {
+    let copies = copies_on(state, target.id);
+    let audits = &state.policy.audits;
+    let mut pace = AuditPace {
+        budget_bytes: None,
+        is_overruled: false,
+        spent_bytes: None,
+        sample_every_ms: audits.samples().ms,
+        read_every_ms: audits.readings(target).map(|period| period.ms),
+        overdue_ms: 2 * audits.samples().ms,
+        oldest_read_ms: copies.iter().map(|c| c.read_or_written_ms()).min(),
+    };
+    if budget::applies_to(target) {
+        budget::Budget::new(state, target, &copies).slow_down(&mut pace, now_ms);
+    }
+    pace
 }
 
 /// True if its audit reads a copy for its stored id, which the owner waits for.
@@ -144,35 +269,32 @@ pub fn holds_up_keys(state: &State, copy: &Copy) -> bool {
     state.spares_hashes() && state.awaits_id(copy)
 }
 
-/// True if an audit at this time reads the whole copy.
-pub fn reads_all(state: &State, copy: &Copy, now_ms: u64) -> bool {
-    let target = state.targets.get(&copy.target);
-    let read_ms = target.and_then(|t| when(&state.policy.audits, copy, t).read_ms);
-    read_ms.is_some_and(|at| at <= now_ms) || holds_up_keys(state, copy)
-}
-
 /// The audits that one node claims together, out of those that are due and free: all on one target. A large copy that is
 /// read whole is claimed alone.
-pub(crate) fn together(state: &State, free: impl Iterator<Item = Work>, now_ms: u64) -> Vec<Work> {
+pub(crate) fn together(state: &State, free: impl Iterator<Item = (Work, Depth)>) -> Vec<Work> {
     let mut some: Vec<Work> = Vec::new();
     let mut large = 0;
-    for w in free {
+    for (w, depth) in free {
         let Work::Audit { target, copy } = w else { continue };
         if some.len() == CLAIM_MAX || some.first().is_some_and(|first| first.target() != Some(target)) {
             continue;
         }
         match state.copies.get(&copy) {
             Some(c) if c.stored_len <= SMALL_LEN => some.push(w),
-            Some(c) if reads_all(state, c, now_ms) && some.is_empty() => return vec![w],
-            Some(c) if !reads_all(state, c, now_ms) && large < CLAIM_AUDITS_MAX => {
+            Some(_) if depth.is_full() && some.is_empty() => return vec![w],
+            Some(_) if !depth.is_full() && large < CLAIM_AUDITS_MAX => {
                 large += 1;
                 some.push(w);
             }
-            _ => {}
+            // The last audit of a round ends it, so none may overtake another.
+            _ => break,
         }
     }
     some
 }
+
+#[cfg(test)]
+mod years;
 
 #[cfg(test)]
 mod tests {
@@ -203,6 +325,10 @@ mod tests {
         Work::Audit { target: s::target(t), copy: s::copy(c) }
     }
 
+    fn due(state: &State, now_ms: u64) -> Vec<Work> {
+        super::due(state, now_ms).into_iter().map(|(work, _)| work).collect()
+    }
+
     /// Applies a command at a given time.
     fn say(state: &mut State, at_ms: u64, command: Command) -> Outcome {
         let index = state.revision + 1;
@@ -226,54 +352,26 @@ mod tests {
     }
 
     #[test]
-    fn each_copy_is_audited_once_a_period_at_its_own_time() {
+    fn each_copy_is_audited_once_a_period() {
         let mut state = zone();
-        assert_eq!(due(&state, 2 * DAY), vec![]);
-        assert_eq!(due(&state, 7 * DAY), vec![audit(1, 1), audit(2, 11)], "late");
-        let at = 7 * DAY;
+        assert_eq!(due(&state, 6 * DAY), vec![]);
+        assert_eq!(due(&state, 8 * DAY), vec![audit(1, 1), audit(2, 11)], "late");
+        let at = 8 * DAY;
         assert_eq!(report(&mut state, at, 1, 1, Found::Whole { all: false }), Outcome::Done);
         assert_eq!(due(&state, at + 2 * DAY), vec![audit(2, 11)]);
         assert_eq!(state.copies[&s::copy(1)].audited_ms, Some(at));
         assert_eq!(state.copies[&s::copy(1)].read_ms, None);
-        // Each id gives another moment, between three and four fifths of the period.
-        let moments: std::collections::BTreeSet<u64> = (0..=255).map(|n| spread(CopyId([n; 16]), 7 * DAY)).collect();
-        assert_eq!(moments.len(), 256);
-        assert!(moments.iter().all(|m| (7 * DAY * 3 / 5..7 * DAY * 4 / 5).contains(m)));
     }
 
     #[test]
-    fn whole_copies_are_read_rarely_and_claimed_alone() {
-        let mut state = zone();
-        let at = 20 * DAY;
-        assert!(reads_all(&state, &state.copies[&s::copy(1)], at));
+    fn small_copies_share_a_lease_also_when_they_are_read_whole() {
         let me = Me { id: s::node(), reaches: &|_| true, rests: &|_| false, leads: false };
-        assert_eq!(choose(Kind::Audit, &state, &me, at), vec![audit(1, 1)], "not together with others");
-        assert_eq!(report(&mut state, at, 1, 1, Found::Whole { all: true }), Outcome::Done);
-        assert_eq!(state.copies[&s::copy(1)].read_ms, Some(at));
-        assert!(!reads_all(&state, &state.copies[&s::copy(1)], at + 10 * DAY));
-        // Copies are read less often where reading costs money, and never if that is switched off.
-        state.targets.get_mut(&s::target(2)).unwrap().url = "s3://bucket".into();
-        assert!(!reads_all(&state, &state.copies[&s::copy(11)], at));
-        assert!(reads_all(&state, &state.copies[&s::copy(11)], 180 * DAY));
-        state.policy.audits.paid_read_s = 0;
-        assert!(!reads_all(&state, &state.copies[&s::copy(11)], 3000 * DAY));
-    }
-
-    #[test]
-    fn small_copies_are_due_together_and_share_a_lease_also_when_they_are_read_whole() {
-        let me = Me { id: s::node(), reaches: &|_| true, rests: &|_| false, leads: false };
-        for (stored_len, moments, sampled, read) in
-            [(SMALL_LEN, 7, CLAIM_MAX, CLAIM_MAX), (SMALL_LEN + 1, 256, CLAIM_AUDITS_MAX, 1)]
-        {
+        for (stored_len, sampled, read) in [(SMALL_LEN, CLAIM_MAX, CLAIM_MAX), (SMALL_LEN + 1, CLAIM_AUDITS_MAX, 1)] {
             let mut state = zone();
             let like = Copy { stored_len, ..state.copies[&s::copy(1)].clone() };
             state.copies = (0..=255).map(|n| CopyId([n; 16])).map(|id| (id, Copy { id, ..like.clone() })).collect();
-            let at_ms = |c: &Copy| when(&state.policy.audits, c, &state.targets[&c.target]).at_ms;
-            let times = std::collections::BTreeSet::from_iter(state.copies.values().map(at_ms));
-            assert_eq!(times.len(), moments);
-            assert!(times.last() < Some(&(6 * DAY)));
-            assert_eq!(choose(Kind::Audit, &state, &me, 7 * DAY).len(), sampled);
-            assert_eq!(choose(Kind::Audit, &state, &me, 30 * DAY).len(), read);
+            assert_eq!(choose(Kind::Audit, &state, &me, 8 * DAY).len(), sampled);
+            assert_eq!(choose(Kind::Audit, &state, &me, 31 * DAY).len(), read);
         }
     }
 
@@ -281,7 +379,7 @@ mod tests {
     fn a_copy_is_lost_after_three_silences_over_a_day() {
         let mut state = zone();
         let state_of = |s: &State| s.copies[&s::copy(1)].state;
-        let at = 7 * DAY;
+        let at = 8 * DAY;
         assert_eq!(report(&mut state, at, 1, 1, silent()), Outcome::Done);
         assert!(!due(&state, at + DAY / 2 - 1).contains(&audit(1, 1)), "asked again too soon");
         assert!(due(&state, at + DAY / 2).contains(&audit(1, 1)));
@@ -312,7 +410,7 @@ mod tests {
             (Found::Gone { why: "not found".into() }, CopyState::Lost),
         ] {
             let mut state = zone();
-            assert_eq!(report(&mut state, 7 * DAY, 1, 1, found), Outcome::Done);
+            assert_eq!(report(&mut state, 8 * DAY, 1, 1, found), Outcome::Done);
             assert_eq!(state.copies[&s::copy(1)].state, becomes);
             assert!(state.copies[&s::copy(1)].trouble.is_some());
             let plan = crate::plan::plan(&state);
@@ -330,20 +428,20 @@ mod tests {
         let mut state = zone();
         let results = vec![Audited { copy: s::copy(1), found: Found::Gone { why: String::new() } }];
         let claim = Command::Claim { incarnation: 1, work: vec![audit(1, 1)] };
-        assert_eq!(say(&mut state, 7 * DAY, claim), Outcome::Done);
-        let stray = say(&mut state, 7 * DAY, Command::Audited { results: results.clone() });
+        assert_eq!(say(&mut state, 8 * DAY, claim), Outcome::Done);
+        let stray = say(&mut state, 8 * DAY, Command::Audited { results: results.clone() });
         assert_eq!(stray, Outcome::Refused(Refusal::Lease));
         let long = vec![Audited { copy: s::copy(1), found: Found::Gone { why: "x".repeat(3000) } }];
         let epoch = state.revision - 1;
         let long = Command::Under { epoch, command: Box::new(Command::Audited { results: long }) };
-        assert!(matches!(say(&mut state, 7 * DAY, long), Outcome::Refused(Refusal::Range(_))));
+        assert!(matches!(say(&mut state, 8 * DAY, long), Outcome::Refused(Refusal::Range(_))));
         assert_eq!(state.copies[&s::copy(1)].state, CopyState::Stored);
     }
 
     #[test]
     fn nodes_audit_only_targets_that_they_reach_and_the_leader_reports_silent_servers() {
         let mut state = zone();
-        let at = 7 * DAY;
+        let at = 8 * DAY;
         let ask = |state: &State, leads, reaches: &dyn Fn(zoneward_base::ids::TargetId) -> bool| {
             choose(Kind::Audit, state, &Me { id: s::node(), reaches, rests: &|_| false, leads }, at)
         };

@@ -71,8 +71,9 @@ pub fn choose_of(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64, plan: &[Wo
 fn audits(state: &State, me: &Me<'_>, now_ms: u64) -> Vec<Work> {
     let silent = |t: &Target| me.leads && t.reached_by.is_empty() && !may_be_away(t);
     let mine = |t: TargetId| (me.reaches)(t) || state.targets.get(&t).is_some_and(silent);
-    let free = due(state, now_ms).into_iter().filter(|w| state.lease_of(w).is_none() && w.target().is_some_and(mine));
-    together(state, free, now_ms)
+    let free =
+        due(state, now_ms).into_iter().filter(|(w, _)| state.lease_of(w).is_none() && w.target().is_some_and(mine));
+    together(state, free)
 }
 
 /// The sources of one checkpoint that this node should pack next: of the oldest, unless that one is minor or just

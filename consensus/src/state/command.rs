@@ -12,6 +12,7 @@ use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
 
+use crate::audits::ledger::{Bookmark, Spent};
 use crate::audits::{Audited, Audits};
 use crate::chosen::Choice;
 use crate::heads::Vouched;
@@ -331,6 +332,12 @@ pub enum Command {
     /// audit may send this.
     SpendStripes {
         copies: Vec<CopyId>,
+    },
+    /// Adds the bytes that audits have read to a target's ledger. Needs level 5.
+    CountAudits {
+        target: TargetId,
+        spent: Spent,
+        bookmark: Option<Bookmark>,
     },
     SetAudits {
         audits: Audits,

@@ -76,8 +76,9 @@ pub fn of_conditions(c: &Conditions) -> Digest {
 }
 
 pub fn of_audits(a: &Audits) -> Digest {
-    let Audits { every_s, read_s, paid_read_s, silence_s } = a;
-    digest(&("audits", every_s, read_s, paid_read_s, silence_s))
+    let Audits { every_s, read_s, paid_read_s, silence_s, pinned } = a;
+    let older = digest(&("audits", every_s, read_s, paid_read_s, silence_s));
+    if pinned.is_empty() { older } else { digest(&(older, pinned)) }
 }
 
 /// The rules of retention, the grace, and who prunes. Older nodes must get the same hash of the settings that they know.

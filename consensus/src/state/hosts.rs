@@ -48,6 +48,16 @@ pub fn is_public(ip: IpAddr) -> bool {
     }
 }
 
+/// True for the names and addresses of a local network. The loopback is none: it is often the end of a tunnel.
+pub fn is_on_lan(host: &str) -> bool {
+    const ENDS: [&str; 6] = [".local", ".localdomain", ".lan", ".home", ".home.arpa", ".fritz.box"];
+    match host.parse() {
+        Ok(IpAddr::V4(ip)) => ip.is_private() || ip.is_link_local(),
+        Ok(IpAddr::V6(ip)) => ip.is_unique_local() || ip.is_unicast_link_local(),
+        Err(_) => !is_loopback(host) && (!host.contains('.') || ENDS.iter().any(|end| host.ends_with(end))),
+    }
+}
+
 /// True if nothing in a name or address hints at a home.
 pub fn looks_public(host: &str) -> bool {
     let ends = |end: &str| host.strip_suffix(end).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));

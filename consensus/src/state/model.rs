@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use super::derived::{Derived, Placement};
+use crate::audits::ledger::AuditLedger;
 use crate::chosen::Choice;
 use crate::heads::{Handover, Vouched};
 use crate::journals::Journals;
@@ -357,6 +358,9 @@ pub struct Target {
     /// The disk is used in turns with others, and they are swapped after so many seconds ([`crate::rotation`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swap_s: Option<u32>,
+    /// Empty below feature level 5.
+    #[serde(default, skip_serializing_if = "AuditLedger::is_empty")]
+    pub audit_ledger: AuditLedger,
 }
 
 impl Target {
@@ -377,6 +381,7 @@ impl Target {
             credentials: None,
             terms: Terms::default(),
             swap_s: None,
+            audit_ledger: AuditLedger::default(),
         }
     }
 

@@ -327,8 +327,12 @@ pub fn edit_target(t: u8, leaving: Option<bool>) -> Command {
 
 pub fn set_terms(t: u8, quota: u64) -> Command {
     let price = Price { currency: "EUR".into(), micros: 4_990_000, per: Per::Month };
-    let terms =
-        Terms { price: Some(price), paid_until_ms: Some(1_803_859_200_000), quota_bytes: Some(quota), in_return: None };
+    let terms = Terms {
+        price: Some(price),
+        paid_until_ms: Some(1_803_859_200_000),
+        quota_bytes: Some(quota),
+        ..Terms::default()
+    };
     Command::SetTerms { target: target(t), terms }
 }
 

@@ -89,6 +89,9 @@ pub struct Terms {
     pub quota_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_return: Option<InReturn>,
+    /// Bytes that audits may read there in a month. Needs level 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit_bytes: Option<u64>,
 }
 
 /// The feature level of [`InReturn`].
@@ -115,6 +118,7 @@ impl Terms {
         self.price.as_ref().is_none_or(Price::is_valid)
             && self.paid_until_ms.is_none_or(|t| t > 0 && i64::try_from(t).is_ok())
             && self.quota_bytes.is_none_or(|q| q > 0)
+            && self.audit_bytes.is_none_or(|bytes| bytes >= crate::audits::budget::BUDGET_MIN)
             && self
                 .in_return
                 .as_ref()

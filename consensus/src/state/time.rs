@@ -118,6 +118,9 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) {
         put(rows, Row::Node(n.id), now, now, [&mut n.joined_ms]);
     }
     for t in state.targets.values_mut() {
+        if t.audit_ledger.redate(now) {
+            rows.insert(Row::Target(t.id));
+        }
         let misshown = t.misshown.iter_mut().map(|m| &mut m.at_ms);
         put(rows, Row::Target(t.id), now, now, [&mut t.added_ms].into_iter().chain(misshown));
     }

@@ -2,6 +2,7 @@
 
 mod add;
 pub mod alone;
+pub mod audits;
 pub mod balance;
 mod change;
 pub mod checks;

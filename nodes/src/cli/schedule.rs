@@ -108,6 +108,9 @@ pub struct AuditArgs {
     /// Time after which a copy counts as lost if its target did not answer three times [initially: 24h]
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
     pub silence: Option<u32>,
+    /// Go back to the initial times. The default budget of a distant target stretches those, and none that you have set
+    #[arg(long)]
+    pub reset: bool,
 }
 
 #[derive(Debug, Args)]

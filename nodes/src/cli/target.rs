@@ -117,6 +117,10 @@ pub struct SetTargetArgs {
     /// Space that this zone may use there, as in 2TiB. '' removes the limit
     #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::terms::parse_quota)]
     pub quota: Option<Said<u64>>,
+    /// Amount that audits may download from there in a month, as in 20GiB. '' brings back the default for a distant
+    /// target: a twelfth of its data, and at least 1GiB
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::targets::audits::parse_budget)]
+    pub audit_budget: Option<Said<u64>>,
     /// Account that the owner of this target has on your own target server, for `target balance`. '' removes it
     #[arg(long, value_name = "ACCOUNT")]
     pub in_return: Option<String>,

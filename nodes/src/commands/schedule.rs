@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::roles::scheduler::calendar::{Stands, Wait};
-use zoneward_consensus::audits::Audits;
+use zoneward_consensus::audits::{Audits, Pinned};
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
 use zoneward_ops::errors::Failure;
@@ -118,11 +118,17 @@ fn conditions(old: Conditions, a: &ConditionArgs) -> Conditions {
 }
 
 fn audits(old: Audits, a: &AuditArgs) -> Audits {
+    let old = if a.reset { Audits::default() } else { old };
     Audits {
         every_s: a.every.unwrap_or(old.every_s),
         read_s: a.read_all.unwrap_or(old.read_s),
         paid_read_s: a.read_all_s3.unwrap_or(old.paid_read_s),
         silence_s: a.silence.unwrap_or(old.silence_s),
+        pinned: Pinned {
+            every: old.pinned.every || a.every.is_some(),
+            read: old.pinned.read || a.read_all.is_some(),
+            paid_read: old.pinned.paid_read || a.read_all_s3.is_some(),
+        },
     }
 }
 
@@ -208,6 +214,9 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
     }
     push(&format!("scheduled work {}", said_of(&policy.conditions)));
     push(&said_of_audits(&policy.audits));
+    if state.targets.values().any(zoneward_consensus::audits::budget::applies_to) {
+        push("the budget of a distant target may stretch these times: zoneward target ls");
+    }
     for l in &policy.limits {
         push(&format!("limit {}: {}", show_window(l.window), limits::text(l)));
     }

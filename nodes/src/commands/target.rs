@@ -81,6 +81,7 @@ fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure>
         price,
         paid_until,
         quota,
+        audit_budget,
         swap_every: swap,
         in_return,
         data,
@@ -96,7 +97,20 @@ fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure>
         g,
         zone,
         &target,
-        Change { name, url, login, domain, price, paid_until, quota, swap, in_return, parity, ..Change::default() },
+        Change {
+            name,
+            url,
+            login,
+            domain,
+            price,
+            paid_until,
+            quota,
+            audit_budget,
+            swap,
+            in_return,
+            parity,
+            ..Change::default()
+        },
     )?;
     if moves {
         place::tell(g.out(), zone, id);

@@ -63,6 +63,11 @@ impl Records {
         self.layout
     }
 
+    /// The root from which the keys of its stripes derive.
+    pub fn audit_root(&self) -> &Secret32 {
+        self.keys.audit_root()
+    }
+
     /// Opens segment `i` into `out`, which must be exactly as long as the segment's plaintext. `scratch` is reused room.
     pub fn segment(&self, i: u64, scratch: &mut Vec<u8>, out: &mut [u8]) -> Result<(), SectorReadError> {
         if i >= self.layout.segments() || out.len() != self.layout.segment_len(i) {

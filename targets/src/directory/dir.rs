@@ -63,6 +63,12 @@ fn same(a: &Stat, b: &Stat) -> bool {
     a.st_dev == b.st_dev && a.st_ino == b.st_ino
 }
 
+/// Lets reads leave the time of access alone. The look at an idle target is served from the page cache, but the
+/// kernel would wake the disk once a day to write that time. Only root and the file's owner may ask for this.
+pub(super) fn keep_atime(file: &File) {
+    _ = fs::fcntl_setfl(file, OFlags::NOATIME | OFlags::NONBLOCK);
+}
+
 /// The current metadata of an open file.
 pub(super) fn file_stat(file: &File) -> io::Result<Stat> {
     fsx::gate(Call::Stat)?;
@@ -229,6 +235,7 @@ impl Dir {
     pub fn names(&self) -> io::Result<Option<Vec<OsString>>> {
         fsx::gate(Call::List)?;
         let mut out = Vec::new();
+        keep_atime(&self.0);
         for entry in fs::Dir::read_from(&self.0)? {
             let entry = entry?;
             let name = entry.file_name().to_bytes();

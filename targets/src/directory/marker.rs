@@ -34,6 +34,7 @@ pub(super) fn read(root: &Dir, op: Op, what: &dyn Display) -> Result<Option<Targ
     if len > MARKER_LEN_MAX {
         return Err(bad(format!("{len} bytes")));
     }
+    super::dir::keep_atime(&file);
     let mut bytes = vec![0u8; len as usize];
     let got = fsx::read_full_at(&file, &mut bytes, 0).map_err(io)?;
     bytes.truncate(got);
@@ -46,6 +47,7 @@ fn spare_of(id: TargetId) -> Vec<u8> {
 
 pub(super) fn spare(root: &Dir) -> Option<TargetId> {
     let Found::File(file, _) = root.open(PARITY).ok()?.read(SPARE).ok()? else { return None };
+    super::dir::keep_atime(&file);
     let mut bytes = [0; 20];
     fsx::read_exact_at(&file, &mut bytes, 0).ok()?;
     Some(TargetId(*bytes.first_chunk()?)).filter(|id| spare_of(*id) == bytes)

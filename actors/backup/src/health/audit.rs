@@ -6,28 +6,31 @@
 //! A target that can compute gets a challenge over the whole copy (`docs/dev/format.md` §3.4), whose answer is known.
 //! After a wrong answer the whole copy is read at once, which finds the damage or clears the copy.
 
+mod meter;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_consensus::audits::{Audited, Found, may_be_away, reads_all};
+use zoneward_consensus::audits::{Audited, Depth, Found, budget, due_on, may_be_away};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::TROUBLE_LEN_MAX;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::ids::{CopyId, TargetId};
+use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sectors::stream::Layout;
 use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
 use zoneward_targets::protocol::Challenge;
 use zoneward_targets::{ObjectName, ParityWork, Target};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, archived};
 
+use self::meter::Meter;
 use crate::copies::SAMPLES;
 use crate::copies::any_of;
 use crate::copies::copy_sector::CopyProgress;
@@ -42,32 +45,54 @@ const SAMPLES_PROVED: u64 = 2;
 const MISPROVED: &str =
     "asked about all of it, its target gave a wrong answer, though every byte was right when it was read";
 
+/// Copies of one target that are audited together.
+pub(crate) struct Batch {
+    pub target: TargetId,
+    pub copies: Vec<(CopyId, Depth)>,
+    /// The target's budget pays for them.
+    pub is_budgeted: bool,
+}
+
+impl Batch {
+    /// The claimed audits that are still due: another node may have used up the budget since they were chosen.
+    pub fn claimed(state: &State, target: TargetId, work: &[Work], now_ms: u64) -> Option<Self> {
+        let record = state.targets.get(&target)?;
+        let mut copies = due_on(state, record, now_ms);
+        copies.retain(|&(copy, _)| work.contains(&Work::Audit { target, copy }));
+        Some(Self { target, copies, is_budgeted: budget::applies_to(record) })
+    }
+}
+
 /// Looks at copies, and reports. `doubt` hears of targets that keep silent.
 pub(crate) fn audit(
     zone: &mut Zone,
-    work: &[Work],
+    batch: &Batch,
     say: &mut dyn FnMut(String),
     progress: &CopyProgress,
     doubt: &dyn Fn(TargetId),
 ) -> Result<(), ZoneError> {
     let opener = zone.opener();
-    let asked = spend(zone, work)?;
-    let (mut results, mut sets, mut stopped) = (Vec::new(), Vec::new(), false);
-    // A target that left a question open is not asked again in this round: each may cost a deadline.
-    let mut mute = false;
-    for w in work {
-        let Work::Audit { copy, .. } = *w else { continue };
+    let asked = spend(zone, batch)?;
+    let meter = Meter::new(zone, batch);
+    let mut auditor = Auditor { opener: &opener, progress, batch, asked, is_mute: false, meter, sets: Vec::new() };
+    let mut results = Vec::new();
+    let mut stopped = false;
+    for &(copy, depth) in &batch.copies {
         let Some(c) = zone.state().copies.get(&copy).filter(|c| c.is_stored()).cloned() else { continue };
         let target = zone.state().targets.get(&c.target).map_or("", |t| &t.name);
         say(format!("sector {:.8} on {target}", c.sector.to_string()));
-        let mut set = None;
         let looked = match identify::is_due(zone, &c) {
             true => identify::identify(zone, &opener, &c, progress),
-            false => look(zone, &opener, &c, asked.contains(&copy), &mut mute, progress, &mut set),
+            false => auditor.look(zone, &c, depth),
         };
+        auditor.meter.count(&opener, depth);
         match looked {
+            // A stop cuts the reads that are under way.
+            Ok(Some(Found::Silent { .. })) if progress.stop.load(Ordering::Relaxed) => {
+                stopped = true;
+                break;
+            }
             Ok(Some(found)) => {
-                sets.extend(set);
                 if let Found::Silent { .. } = &found {
                     doubt(c.target);
                 }
@@ -82,9 +107,11 @@ pub(crate) fn audit(
                 stopped = true;
                 break;
             }
-            Err(e) => return Err(e),
+            Err(e) => return auditor.meter.record(zone).and(Err(e)),
         }
     }
+    auditor.meter.record(zone)?;
+    let sets = auditor.sets;
     let audited = BTreeSet::from_iter(results.iter().filter_map(|r| Some(zone.state().copies.get(&r.copy)?.target)));
     mending::tend(zone, ParityWork::Rewrite, |id| audited.contains(&id) && !stopped);
     let gone = |r: &&Audited| matches!(r.found, Found::Gone { .. });
@@ -121,14 +148,12 @@ pub(super) fn weigh(zone: &Zone, copy: &BackupCopy, found: Found, stop: &AtomicB
 }
 
 /// Uses up a key of each copy that its target can be asked about. Answers which.
-fn spend(zone: &mut Zone, work: &[Work]) -> Result<BTreeSet<CopyId>, ZoneError> {
-    let (mut copies, now) = (BTreeSet::new(), now_ms());
-    for w in work {
-        let Work::Audit { copy, target } = *w else { continue };
-        let has_some = |c: &&BackupCopy| c.stripes.as_ref().is_some_and(|s| s.left() > 0);
-        let Some(c) = zone.state().copies.get(&copy).filter(|c| c.is_stored()).filter(has_some) else { continue };
-        let proves = zone.target(target).is_some_and(|t| t.capabilities().proves);
-        if proves && !reads_all(zone.state(), c, now) {
+fn spend(zone: &mut Zone, batch: &Batch) -> Result<BTreeSet<CopyId>, ZoneError> {
+    let mut copies = BTreeSet::new();
+    for &(copy, depth) in &batch.copies {
+        let has_some = |c: &BackupCopy| c.stripes.as_ref().is_some_and(|s| s.left() > 0);
+        let has_keys = zone.state().copies.get(&copy).is_some_and(|c| c.is_stored() && has_some(c));
+        if has_keys && !depth.is_full() && zone.target(batch.target).is_some_and(|t| t.capabilities().proves) {
             copies.insert(copy);
         }
     }
@@ -140,9 +165,9 @@ fn spend(zone: &mut Zone, work: &[Work]) -> Result<BTreeSet<CopyId>, ZoneError> 
 
 /// Asks a copy's target about all of it, with the key that was used up for it; `None` if there is no answer. Whether the
 /// answer is right is all that comes of it: a target that does not answer is read like one that cannot.
-fn ask(target: &dyn Target, copy: &BackupCopy, of: &Examined<'_>) -> Option<bool> {
+fn ask(target: &dyn Target, copy: &BackupCopy, opener: &Opener) -> Option<bool> {
     let (j, right) = copy.stripes.as_ref()?.told()?;
-    let reader = of.reader()?;
+    let reader = opener.records(copy).ok()?;
     let key = stripe_key(reader.audit_root(), j);
     let spans = spans(&reader.layout());
     let windows: u64 = spans.iter().map(|s| s.windows()).sum();
@@ -165,54 +190,112 @@ pub(super) fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     if gone && shown.is_some() { crate::heads::system::publish(zone, id) } else { Ok(()) }
 }
 
-/// Audits one copy. `None`: there is nothing to report.
-///
-/// If the whole copy was read, `set` gets the answers for future challenges.
-fn look(
-    zone: &Zone,
-    opener: &Opener,
-    copy: &BackupCopy,
-    asked: bool,
-    mute: &mut bool,
-    p: &CopyProgress,
-    set: &mut Option<StripeSet>,
-) -> Result<Option<Found>, ZoneError> {
-    let Some(target) = zone.state().targets.get(&copy.target) else { return Ok(None) };
-    let Some(store) = zone.target(copy.target).cloned() else {
-        let why = "its target cannot be reached from any device".to_owned();
-        return Ok((!may_be_away(target)).then_some(Found::Silent { why }));
-    };
-    let mut all = reads_all(zone.state(), copy, now_ms());
-    let mut answered = None;
-    let next = copy.stripes.as_ref().map_or(0, |s| s.next);
-    let read = Examined::of(opener, copy).and_then(|x| {
-        if asked && !*mute {
-            answered = ask(store.as_ref(), copy, &x);
-            *mute = answered.is_none();
+/// The audits of one batch.
+struct Auditor<'a> {
+    opener: &'a Opener,
+    progress: &'a CopyProgress,
+    batch: &'a Batch,
+    /// The copies for whose challenge a key was used up.
+    asked: BTreeSet<CopyId>,
+    /// The target has left a challenge open. It gets no further one, because each may cost a timeout.
+    is_mute: bool,
+    meter: Meter,
+    /// The answers for future challenges, of the copies that were read whole.
+    sets: Vec<StripeSet>,
+}
+
+impl Auditor<'_> {
+    /// Audits one copy. `None`: there is nothing to report.
+    fn look(&mut self, zone: &mut Zone, copy: &BackupCopy, depth: Depth) -> Result<Option<Found>, ZoneError> {
+        if self.progress.stop.load(Ordering::Relaxed) {
+            return Err(ZoneError::Interrupted);
         }
-        all |= answered == Some(false);
-        let some = if answered == Some(true) { SAMPLES_PROVED } else { SAMPLES };
-        let large = store.capabilities().proves && x.units() > SAMPLES;
-        let learns = x.reader().filter(|_| large).map(|r| Stripes::new(r.audit_root(), copy.id, next));
-        let is_full = all || x.units() <= SAMPLES;
-        if is_full {
-            x.begin_full_read(zone, copy);
+        let Some(target) = zone.state().targets.get(&copy.target) else { return Ok(None) };
+        let Some(store) = zone.target(copy.target).cloned() else {
+            let why = "its target cannot be reached from any device".to_owned();
+            return Ok((!may_be_away(target)).then_some(Found::Silent { why }));
+        };
+        let mut answered = None;
+        if self.asked.contains(&copy.id) && !self.is_mute && !copy.is_keyless() {
+            answered = ask(store.as_ref(), copy, self.opener);
+            self.is_mute = answered.is_none();
         }
-        let read = sample(&x, is_full, some, learns.as_ref(), p)?;
-        x.protect(zone, copy);
-        let answers = learns.and_then(|s| s.answers(copy.stored_len));
-        *set = answers.map(|a| StripeSet::new(copy.id, next, &a));
-        Ok(read)
-    });
-    Ok(match read {
-        Ok(Read::Stopped) => return Err(ZoneError::Interrupted),
-        Ok(Read::All) if answered == Some(false) => Some(Found::Misproved { why: MISPROVED.into() }),
-        Ok(Read::Some) => Some(Found::Whole { all: false }),
-        Ok(Read::All) => Some(Found::Whole { all: true }),
-        // That is this zone's own trouble.
-        Err(e @ SectorReadError::Key) => return Err(e.into()),
-        Err(e) => judge(zone, copy, &e),
-    })
+        let read = match (depth, answered) {
+            // No budget holds this up: it is the first step of a repair.
+            (_, Some(false)) => self.read(zone, copy, Depth::WHOLE, SAMPLES),
+            (Depth::Header, _) => self.read_header(copy),
+            (_, Some(true)) => self.read(zone, copy, depth, SAMPLES_PROVED),
+            (_, None) => self.read(zone, copy, depth, SAMPLES),
+        };
+        Ok(match read {
+            Ok(Read::Stopped(e)) => return Err(e),
+            Ok(Read::All) if answered == Some(false) => Some(Found::Misproved { why: MISPROVED.into() }),
+            Ok(Read::Some) => Some(Found::Whole { all: false }),
+            Ok(Read::All) => Some(Found::Whole { all: true }),
+            // That is this zone's own trouble.
+            Err(e @ SectorReadError::Key) => return Err(e.into()),
+            Err(e) => judge(zone, copy, &e),
+        })
+    }
+
+    fn read_header(&self, copy: &BackupCopy) -> Result<Read, SectorReadError> {
+        let len = self.opener.sealed(copy)?.len()?;
+        if len == copy.stored_len { Ok(Read::Some) } else { Err(SectorReadError::Length(len)) }
+    }
+
+    /// Reads the segments that `depth` names, or `some` random ones.
+    fn read(&mut self, zone: &mut Zone, copy: &BackupCopy, depth: Depth, some: u64) -> Result<Read, SectorReadError> {
+        let examined = Examined::of(self.opener, copy)?;
+        let units = examined.units();
+        let chosen: Vec<u64> = match depth {
+            Depth::Full { from, to } => (from.min(units.saturating_sub(1))..to.min(units)).collect(),
+            // This node has neither its key nor the hashes of its pieces. The next full reading yields those.
+            _ if self.batch.is_budgeted && examined.len(0) > SAMPLES * SEGMENT_LEN as u64 => return Ok(Read::Some),
+            _ if units <= SAMPLES => (0..units).collect(),
+            _ => draw(some, units),
+        };
+        let is_whole = chosen.len() as u64 == units;
+        let ends_reading = is_whole || matches!(depth, Depth::Full { to, .. } if to >= units);
+        let next_key = copy.stripes.as_ref().map_or(0, |s| s.next);
+        let mut learns = None;
+        if is_whole {
+            examined.begin_full_read(zone, copy);
+            if let Some(reader) = examined.reader()
+                && units > SAMPLES
+                && zone.target(copy.target).is_some_and(|t| t.capabilities().proves)
+            {
+                let stripes = Stripes::new(reader.audit_root(), copy.id, next_key);
+                reader.pass_header(&stripes)?;
+                learns = Some((reader, stripes));
+            }
+        }
+        self.progress.total.fetch_add(chosen.iter().map(|unit| examined.len(*unit)).sum(), Ordering::Relaxed);
+        let mut room = Room::new();
+        let ahead = examined.announce(chosen.iter().copied());
+        for unit in chosen {
+            let Some(len) = examined.read(unit, &mut room, &self.progress.stop)? else {
+                return Ok(Read::Stopped(ZoneError::Interrupted));
+            };
+            if let Some((_, stripes)) = &learns {
+                stripes.pass(Layout::segment_at(unit), room.sealed());
+            }
+            self.progress.done.fetch_add(len, Ordering::Relaxed);
+            self.meter.count(self.opener, depth);
+            if depth.is_full()
+                && units > SAMPLES
+                && let Err(e) = self.meter.advance(zone, copy, unit + 1)
+            {
+                return Ok(Read::Stopped(e));
+            }
+        }
+        drop(ahead);
+        if let Some((reader, stripes)) = learns {
+            reader.pass_tables(&stripes)?;
+            self.sets.extend(stripes.answers(copy.stored_len).map(|all| StripeSet::new(copy.id, next_key, &all)));
+        }
+        examined.protect(zone, copy);
+        Ok(if ends_reading { Read::All } else { Read::Some })
+    }
 }
 
 /// The verdict on a copy that could not be read. `None`: the failure says nothing about the copy.
@@ -241,46 +324,16 @@ pub(super) fn judge(zone: &Zone, copy: &BackupCopy, e: &SectorReadError) -> Opti
 enum Read {
     Some,
     All,
-    Stopped,
+    Stopped(ZoneError),
 }
 
-/// Reads `some` random segments, or all. What is read from beginning to end passes by `learns`.
-fn sample(
-    copy: &Examined<'_>,
-    all: bool,
-    some: u64,
-    learns: Option<&Stripes>,
-    p: &CopyProgress,
-) -> Result<Read, SectorReadError> {
-    let n = copy.units();
-    let learns = copy.reader().zip(learns).filter(|_| all);
-    if let Some((reader, stripes)) = learns {
-        reader.pass_header(stripes)?;
+/// `some` different numbers below `units`, in order.
+fn draw(some: u64, units: u64) -> Vec<u64> {
+    let mut drawn = BTreeSet::new();
+    while (drawn.len() as u64) < some {
+        drawn.insert(any_of(units));
     }
-    let chosen: Vec<u64> = if all {
-        (0..n).collect()
-    } else {
-        let mut drawn = BTreeSet::new();
-        while (drawn.len() as u64) < some {
-            drawn.insert(any_of(n));
-        }
-        drawn.into_iter().collect()
-    };
-    let total = if all { (0..n).map(|u| copy.len(u)).sum() } else { some * copy.len(n / 2) };
-    p.total.fetch_add(total, Ordering::Relaxed);
-    let mut room = Room::new();
-    let _ahead = copy.announce(chosen.iter().copied());
-    for s in chosen {
-        let Some(read) = copy.read(s, &mut room, &p.stop)? else { return Ok(Read::Stopped) };
-        if let Some((_, stripes)) = learns {
-            stripes.pass(Layout::segment_at(s), room.sealed());
-        }
-        p.done.fetch_add(read, Ordering::Relaxed);
-    }
-    if let Some((reader, stripes)) = learns {
-        reader.pass_tables(stripes)?;
-    }
-    Ok(if all { Read::All } else { Read::Some })
+    drawn.into_iter().collect()
 }
 
 /// One line of bounded length.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use zoneward_consensus::audits::Depth;
 use zoneward_consensus::limits::CLAIM_AUDITS_MAX;
 use zoneward_consensus::model::{Copy, CopyState, State};
-use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-use super::audit::audit;
+use super::audit::{Batch, audit};
 use crate::copies::copy_sector::CopyProgress;
 
 /// How often, and after which pause, copies are tried again that a daemon is auditing.
@@ -86,9 +86,10 @@ pub fn prove(
     let (all, mut proof): (Vec<(CopyId, Option<u64>)>, _) =
         (stored.map(|c| (c.id, c.audited_ms)).collect(), Proof::default());
     for some in all.chunks(CLAIM_AUDITS_MAX) {
-        let work: Vec<Work> = some.iter().map(|(copy, _)| Work::Audit { target, copy: *copy }).collect();
+        let copies = some.iter().map(|(copy, _)| (*copy, Depth::Sample)).collect();
+        let batch = Batch { target, copies, is_budgeted: false };
         for left in (0..TRIES).rev() {
-            match audit(zone, &work, say, progress, &|_| {}) {
+            match audit(zone, &batch, say, progress, &|_| {}) {
                 Err(ZoneError::LeaseEnded) if left > 0 => std::thread::sleep(PAUSE),
                 done => {
                     done?;

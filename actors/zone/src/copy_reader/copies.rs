@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -98,6 +99,7 @@ pub(super) struct Copies {
     state: State,
     spare: Mutex<HashMap<CopyId, Spare>>,
     troubles: Mutex<Troubles>,
+    pub read_bytes: Arc<AtomicU64>,
 }
 
 /// Builds a sector's trailer, as far as the zone's state knows it.
@@ -136,7 +138,15 @@ fn announce_opening(input: &dyn SectorIn, k: &Known, known: &Trailer, with_heade
 impl Copies {
     pub fn new(state: &State, targets: Targets, means: Means) -> Self {
         let patience = targets.keys().map(|id| (*id, Arc::default())).collect();
-        Self { targets, patience, means, state: state.clone(), spare: Mutex::default(), troubles: Mutex::default() }
+        Self {
+            targets,
+            patience,
+            means,
+            state: state.clone(),
+            spare: Mutex::default(),
+            read_bytes: Arc::default(),
+            troubles: Mutex::default(),
+        }
     }
 
     /// The copies of a sector that the state knows.
@@ -194,7 +204,12 @@ impl Copies {
                 staged(&self.means.home, k.copy).ok_or_else(|| io::Error::other("its target is not reachable"))?;
             return Ok(Arc::new(staged));
         };
-        let open = || target.reader(k.alias, k.copy).map(OnTarget::new).map_err(to_io);
+        let open = || {
+            target
+                .reader(k.alias, k.copy)
+                .map(|reader| OnTarget::counting(reader, self.read_bytes.clone()))
+                .map_err(to_io)
+        };
         match self.patience.get(&k.target).filter(|_| read != Asked::Always) {
             Some(patience) => {
                 let input = patience.ask(Asked::Last, open)?;

@@ -60,6 +60,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
             bucket: crate::names::Bucket { url: "s3://host/photos".into(), credentials: String::new() },
         },
         Command::Store { change: crate::bucket_store::Change::Init { copies: 3 } },
+        Command::CountAudits { target: s::target(1), spent: Default::default(), bookmark: None },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },
         Command::IdentifyCopy { copy: s::copy(1), stored_id: token },
         Command::AbandonSector { sector },

@@ -60,7 +60,7 @@ table! {
             SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
             RemovedCopies, OpenMerge, FinishMerge,
-            RaiseCopies, FinishTask, PassTask, Verified, Audited, SetStripes, SpendStripes, HandOver,
+            RaiseCopies, FinishTask, PassTask, Verified, Audited, CountAudits, SetStripes, SpendStripes, HandOver,
             PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled,
             SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals];
 }

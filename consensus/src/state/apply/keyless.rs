@@ -228,7 +228,7 @@ mod tests {
         assert!(matches!(say(&mut state, identify(2)), Outcome::Refused(_)), "the zone has level 1");
         assert_eq!(say(&mut state, Command::RaiseLevel {}), Outcome::Done);
         let audit = Work::Audit { target: s::target(2), copy: s::copy(2) };
-        assert_eq!(crate::audits::due(&state, 1000), [audit]);
+        assert_eq!(crate::audits::due(&state, 1000), [(audit, crate::audits::Depth::WHOLE)]);
         // A copy that is lost meanwhile holds up nothing, and never counts again.
         let mut lost = state.clone();
         let mark = |state| Command::MarkCopy { copy: s::copy(2), state };

@@ -66,6 +66,9 @@ pub fn set_audits(c: &mut Change<'_>, audits: Audits) -> Applied {
     if !audits.is_valid() {
         return Err(Refusal::Range("how often copies are looked at"));
     }
+    if !audits.pinned.is_empty() {
+        crate::audits::ledger::demand_level(c)?;
+    }
     c.state.policy.audits = audits;
     c.rows.insert(Row::Policy);
     Ok(())

@@ -62,6 +62,9 @@ pub fn edit(c: &mut Change<'_>, command: &Command) -> Applied {
 }
 
 pub fn set_terms(c: &mut Change<'_>, target: TargetId, terms: &Terms) -> Applied {
+    if terms.audit_bytes.is_some() {
+        crate::audits::ledger::demand_level(c)?;
+    }
     if !terms.are_valid() {
         return Err(Refusal::Range("the target's price, quota or date"));
     }

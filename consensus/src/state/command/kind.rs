@@ -57,6 +57,7 @@ impl Command {
             Self::Audited { .. } => "audited",
             Self::SetStripes { .. } => "set_stripes",
             Self::SpendStripes { .. } => "spend_stripes",
+            Self::CountAudits { .. } => "count_audits",
             Self::SetAudits { .. } => "set_audits",
             Self::RaiseCopies { .. } => "raise_copies",
             Self::FinishTask { .. } => "finish_task",

@@ -170,8 +170,16 @@ impl<'a> Content<'a> {
         let long_ms = 2 * u64::from(state.policy.audits.every_s) * 1000;
         let copies = self.needed.iter().flat_map(|sector| state.copies.of(*sector));
         let old = copies.filter(|c| c.is_stored() && now_ms.saturating_sub(c.proved_ms()) > long_ms);
-        let excused: Vec<_> = state.targets.values().filter(|t| state.is_excused(t, now_ms)).map(|t| t.id).collect();
-        let old: Vec<_> = old.filter(|c| !excused.contains(&c.target)).collect();
+        let mut old: Vec<_> = old.collect();
+        for target in state.targets.values() {
+            if old.iter().any(|c| c.target == target.id) {
+                let overdue_ms = match state.is_excused(target, now_ms) {
+                    true => u64::MAX,
+                    false => crate::audits::pace(state, target, now_ms).overdue_ms,
+                };
+                old.retain(|c| c.target != target.id || now_ms.saturating_sub(c.proved_ms()) > overdue_ms);
+            }
+        }
         let oldest = old.iter().min_by_key(|c| (c.proved_ms(), c.id))?;
         Some(Cause::Unaudited { copies: old.len() as u64, target: super::target_name(state, oldest.target) })
     }

@@ -395,7 +395,8 @@ impl<'a> World<'a> {
 /// Whether a target that does not answer may have been lost: in the fire before a recovery, with its device, or long ago.
 fn is_missing(state: &State, seen: &Seen, t: &Target, now_ms: u64) -> bool {
     let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
-    let Some(last_ms) = stored.map(|c| c.proved_ms()).max() else { return false };
+    // Under a small budget, a month may pass with listings only.
+    let Some(last_ms) = stored.map(|c| c.proved_ms().max(c.verified_ms.unwrap_or(0))).max() else { return false };
     let is_recovered = state.zone.as_ref().is_some_and(|z| z.generation > 0);
     let holders = Place::found(state, &seen.places, t).nodes;
     let is_broken = |n: &NodeId| state.nodes.get(n).is_none_or(|n| n.standing == Standing::Faulty);

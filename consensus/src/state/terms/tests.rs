@@ -92,7 +92,7 @@ fn entered_terms_take_precedence_over_those_of_the_target() {
         price: Some(price(7, Per::Month)),
         paid_until_ms: Some(70 * DAY),
         quota_bytes: Some(quota),
-        in_return: None,
+        ..Terms::default()
     };
     state.targets.get_mut(&one).unwrap().terms = terms(used + 100);
     let o = look(&state, Some(&told));

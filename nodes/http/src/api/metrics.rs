@@ -25,7 +25,7 @@ use super::troubles::{Found, find};
 use super::{Api, HttpResult, Problem, views};
 
 /// Every metric: name, type, meaning.
-pub const METRICS: [(&str, &str, &str); 39] = [
+pub const METRICS: [(&str, &str, &str); 43] = [
     ("zoneward_trouble", "gauge", "1 for each open trouble, as this node sees it"),
     ("zoneward_build_info", "gauge", "1; the release as a label"),
     ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "The moment that the newest backup of a source is of"),
@@ -83,6 +83,26 @@ pub const METRICS: [(&str, &str, &str); 39] = [
         "zoneward_audit_oldest_timestamp_seconds",
         "gauge",
         "When that copy on a target was written or last read, in part or whole, for which this is longest ago",
+    ),
+    (
+        "zoneward_audit_overdue_seconds",
+        "gauge",
+        "The age from which the last audit of a copy on a target is overdue; it follows the budget",
+    ),
+    (
+        "zoneward_audit_oldest_read_timestamp_seconds",
+        "gauge",
+        "Every copy on a target was written or read in full at this time or later",
+    ),
+    (
+        "zoneward_audit_budget_bytes",
+        "gauge",
+        "Bytes that audits may read from a target in 31 days; absent if it has no budget",
+    ),
+    (
+        "zoneward_audit_month_bytes",
+        "gauge",
+        "Bytes that audits have read from a target with a budget in 31 days; absent below feature level 5",
     ),
     ("zoneward_audit_silent_copies", "gauge", "Copies of a target that did not answer when they were last looked at"),
     ("zoneward_target_paused", "gauge", "1 if a target is given nothing new"),
@@ -313,6 +333,17 @@ impl Figures<'_> {
             put("zoneward_target_used_bytes", target.clone(), used as f64);
             put("zoneward_audit_silent_copies", target.clone(), silent as f64);
             put("zoneward_target_paused", target.clone(), f64::from(u8::from(t.paused)));
+            let pace = zoneward_consensus::audits::pace(self.state, t, self.now_ms);
+            for (metric, value) in [
+                ("zoneward_audit_overdue_seconds", Some(pace.overdue_ms / 1000)),
+                ("zoneward_audit_oldest_read_timestamp_seconds", pace.oldest_read_ms.map(|ms| ms / 1000)),
+                ("zoneward_audit_budget_bytes", pace.budget_bytes),
+                ("zoneward_audit_month_bytes", pace.spent_bytes),
+            ] {
+                if let Some(value) = value {
+                    put(metric, target.clone(), value as f64);
+                }
+            }
             if let Some(ms) = oldest_ms {
                 put("zoneward_audit_oldest_timestamp_seconds", target, ms as f64 / 1000.0);
             }

@@ -286,6 +286,7 @@ pub async fn set_audits(api: web::Data<Api>, req: HttpRequest, body: web::Json<A
         read_s: v.read_seconds,
         paid_read_s: v.s3_read_seconds,
         silence_s: v.silence_seconds,
+        pinned: state.policy.audits.pinned,
     };
     operate(&api, of_token(&api, &req), move |cx| settings::set_audits(cx, wanted, Some(digest))).await?;
     show_audits(&req, &api.now())

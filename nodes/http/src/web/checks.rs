@@ -188,6 +188,7 @@ fn audits(v: &Visit, c: &ChecksView, retry: &Retry) -> Markup {
             (select(Field::new("every_seconds", say!(v, "Read samples", "抽查")).fault(fault), "every_seconds", &[1, 7, 30], c.audits.every_s))
             (select(Field::new("read", say!(v, "Read everything on disks and servers", "完整读取磁盘和服务器")), "read", &[7, 30, 180, 0], c.audits.read_s))
             (select(Field::new("paid", say!(v, "Read everything in S3 buckets", "完整读取 S3 存储桶")), "paid", &[30, 180, 365, 0], c.audits.paid_read_s))
+            p { (say!(v, "The budget of a distant target stretches the times that you have not changed. The target's page shows the real ones.", "远程备份目标的预算会拉长您未更改过的周期。实际周期见该备份目标的页面。")) }
             (retry::save(v))
         }
     }

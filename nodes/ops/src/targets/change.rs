@@ -44,6 +44,8 @@ pub struct Change {
     pub price: Option<Said<Price>>,
     pub paid_until: Option<Said<u64>>,
     pub quota: Option<Said<u64>>,
+    /// Bytes that audits may read in a month.
+    pub audit_budget: Option<Said<u64>>,
     /// The account of the target's owner on a server of this device, and that server's folder.
     pub in_return: Option<Said<(String, std::path::PathBuf)>>,
     /// Seconds between two swaps of a disk that is used in turns with others.
@@ -68,15 +70,26 @@ impl Change {
     }
 
     fn edits_terms(&self) -> bool {
-        self.price.is_some() || self.paid_until.is_some() || self.quota.is_some() || self.in_return.is_some()
+        self.price.is_some()
+            || self.paid_until.is_some()
+            || self.quota.is_some()
+            || self.in_return.is_some()
+            || self.audit_budget.is_some()
     }
 
     fn check(&self, cx: &Context, state: &State, old: &Target) -> Result<(), Failure> {
         let is_empty = self.paused.is_none() && self.login.is_none() && self.swap.is_none() && self.parity.is_none();
         if is_empty && !self.edits_record() && !self.edits_terms() {
             return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
-                .help("--name, --url, --domain, --price, --paid-until, --quota, --swap-every or --parity")
+                .help(
+                    "--name, --url, --domain, --price, --paid-until, --quota, --audit-budget, --swap-every or --parity",
+                )
                 .at("", "there is nothing to change"));
+        }
+        if matches!(self.audit_budget, Some(Said(Some(_)))) && state.feature_level() < zoneward_consensus::audits::LEVEL
+        {
+            let why = "only a zone of feature level 5 can set a budget for audits";
+            return Err(Failure::new(table::CHANGE_REFUSED, why).help("zoneward zone upgrade").conflict(why));
         }
         self.name.as_deref().filter(|name| *name != old.name).map_or(Ok(()), |name| check_name(state, name))?;
         self.domain.as_deref().map_or(Ok(()), check_domain)?;
@@ -167,6 +180,9 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
         let now = known(&cx.state(), target)?.clone();
         let mut terms = terms::changed(now.terms.clone(), price, paid_until, quota);
         terms.in_return = in_return.unwrap_or(terms.in_return);
+        if let Some(Said(budget)) = change.audit_budget {
+            terms.audit_bytes = budget;
+        }
         cx.propose_if(seen.or(Some(of_target(&now))), Command::SetTerms { target, terms })?;
         seen = renewed(seen)?;
     }

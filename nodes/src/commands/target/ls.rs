@@ -4,10 +4,12 @@ use zoneward_backup::copies::bucket_locks::Guard;
 use zoneward_consensus::levels::Place;
 use zoneward_ops::errors::typed;
 use zoneward_ops::status::Status;
+use zoneward_ops::targets::audits;
 use zoneward_ops::terms;
 use zoneward_ops::units::{bytes, local_time, plural, span, utc_time};
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
+use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::chain;
 use zoneward_zone::places::Places;
 
@@ -35,6 +37,8 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             "misshown": t.misshown.as_ref().map(|m| serde_json::json!({"at": utc_time(m.at_ms), "what": m.what})),
         });
         let alone = zoneward_consensus::rotation::alone(zone.state(), t);
+        let pace = zoneward_consensus::audits::pace(zone.state(), t, now_ms());
+        row["audits"] = audits::json(&pace, t.terms.audit_bytes.is_some());
         row["swap_every_seconds"] = t.swap_s.into();
         row["whole_as_of"] = alone.as_of.map(|c| utc_time(c.content_ms())).into();
         row["lacks_sources"] = zoneward_ops::targets::alone::lacking(zone.state(), &alone).into();
@@ -70,7 +74,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             let line = format!("used in turns with other disks, swapped every {}", span(swap_s.into()));
             out.row(format!("{:<12} {line}", ""));
         }
-        if let Some(line) = terms::line(o) {
+        for line in terms::line(o).into_iter().chain(audits::lines(&pace, now_ms())) {
             out.row(format!("{:<12} {line}", ""));
         }
     }

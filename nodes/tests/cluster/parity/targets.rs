@@ -18,7 +18,7 @@ fn subject(side: &Side) -> Value {
         let settings = json!({
             "url": t.url, "domain": t.domain, "paused": t.paused, "leaving": t.leaving, "login": login,
             "micros": terms.price.as_ref().map(|p| p.micros), "paid": terms.paid_until_ms, "quota": terms.quota_bytes,
-            "swap": t.swap_s,
+            "swap": t.swap_s, "audit_budget": t.terms.audit_bytes,
         });
         (t.name.clone(), settings)
     });
@@ -131,6 +131,7 @@ fn settings_are_changed_and_refused_alike() {
         ("paid_until", "2027-02-30", (2, 1703), (422, 3010)),
         ("paid_until", "1970-01-01", (2, 1703), (422, 3010)),
         ("quota", "0GiB", (2, 1703), (422, 3010)),
+        ("audit_budget", "20", (2, 1703), (422, 3010)),
         ("swap_every", "often", (2, 1703), (422, 3010)),
         ("quota", "much", (2, 1703), (422, 3010)),
     ] {
@@ -143,6 +144,8 @@ fn settings_are_changed_and_refused_alike() {
     let all = json!({"domain": "office", "price": "4.99EUR/month", "paid_until": "2099-03-01", "quota": "2TiB"});
     let first = set("--domain office --price 4.99EUR/month --paid-until 2099-03-01 --quota 2TiB", all);
     assert_eq!([&first["micros"], &first["paid"], &first["quota"]], [4_990_000, 4_076_006_400_000, 2u64 << 40]);
+    assert_eq!(set("--audit-budget 1GiB", json!({"audit_budget": "1GiB"}))["audit_budget"], 1 << 30);
+    assert!(set("--audit-budget ''", json!({"audit_budget": ""}))["audit_budget"].is_null());
     assert_eq!(set("--swap-every 7d", json!({"swap_every": "7d"}))["swap"], 604_800);
     assert!(set("--swap-every ''", json!({"swap_every": ""}))["swap"].is_null());
     let first = set("--name first --price ''", json!({"name": "first", "price": ""}));

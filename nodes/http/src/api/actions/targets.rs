@@ -66,6 +66,9 @@ pub struct TargetPatch {
     /// With its unit, as in `2TiB`.
     #[serde(default)]
     pub quota: Option<String>,
+    /// The amount that audits may download in a month, as in `20GiB`. Needs feature level 5.
+    #[serde(default)]
+    pub audit_budget: Option<String>,
     /// For a disk that is used in turns with others: the time between two swaps, as in `7d`.
     #[serde(default)]
     pub swap_every: Option<String>,
@@ -126,7 +129,18 @@ pub async fn change(api: &Data<Api>, id: &str, basis: Basis<'_>, patch: TargetPa
         text.map(|text| parse(&text).map_err(|why| Problem::value(pointer, why))).transpose()
     }
     let (id, seen) = seen(api, id, basis)?;
-    let TargetPatch { paused, evacuating, name, domain, price, paid_until, quota, swap_every, credentials } = patch;
+    let TargetPatch {
+        paused,
+        evacuating,
+        name,
+        domain,
+        price,
+        paid_until,
+        quota,
+        audit_budget,
+        swap_every,
+        credentials,
+    } = patch;
     if quota.as_deref().is_some_and(terms::lacks_unit) {
         return Err(Problem::value("/quota", "a size needs its unit, as in 500GiB"));
     }
@@ -142,6 +156,7 @@ pub async fn change(api: &Data<Api>, id: &str, basis: Basis<'_>, patch: TargetPa
         price: parsed(price, "/price", terms::parse_price)?,
         paid_until: parsed(paid_until, "/paid_until", terms::parse_day)?,
         quota: parsed(quota, "/quota", terms::parse_quota)?,
+        audit_budget: parsed(audit_budget, "/audit_budget", targets::audits::parse_budget)?,
         in_return: None,
         parity: None,
         swap: parsed(swap_every, "/swap_every", terms::parse_swap)?,

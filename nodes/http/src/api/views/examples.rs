@@ -93,6 +93,15 @@ pub fn target(name: &str, url: &str, used_bytes: u64) -> TargetView {
         place: if rented { "elsewhere" } else { "device" }.into(),
         found_place: if rented { "elsewhere" } else { "device" }.into(),
         last_audit: Some(hours_ago(30.0)),
+        audits: super::target::TargetAuditsView {
+            budget_bytes: Some(20 << 30),
+            budget_is_set: true,
+            budget_is_overruled: false,
+            month_bytes: Some(7 << 30),
+            sample_every_seconds: 7 * 86_400,
+            read_every_seconds: Some(400 * 86_400),
+            oldest_read: Some(hours_ago(900.0)),
+        },
         left_to_copy: None,
         seen: String::new(),
     }

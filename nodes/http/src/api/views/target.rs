@@ -67,6 +67,7 @@ pub struct TargetView {
     /// When a copy there was last read and found right, in part or whole.
     #[schema(format = DateTime)]
     pub last_audit: Option<String>,
+    pub audits: TargetAuditsView,
     /// While it is evacuated: sectors that still lack their copies elsewhere.
     pub left_to_copy: Option<u64>,
     /// For a disk that is used in turns with others: the time between two swaps.
@@ -81,6 +82,41 @@ pub struct TargetView {
     /// The version of its settings, for a form. REST has it in the ETag.
     #[serde(skip)]
     pub seen: String,
+}
+
+/// How often a target is really audited, and what that may download.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = TargetAudits)]
+pub struct TargetAuditsView {
+    /// For any 31 days; `null` for a target in the house.
+    pub budget_bytes: Option<u64>,
+    /// A person has set the budget.
+    pub budget_is_set: bool,
+    /// A period that a person has set wins over the default budget.
+    pub budget_is_overruled: bool,
+    /// Read by audits in the last 31 days; `null` without a budget, and below feature level 5.
+    pub month_bytes: Option<u64>,
+    pub sample_every_seconds: u64,
+    /// `null` if full readings are switched off.
+    pub read_every_seconds: Option<u64>,
+    /// Every copy was written or read in full at this time or later.
+    #[schema(format = DateTime)]
+    pub oldest_read: Option<String>,
+}
+
+impl TargetAuditsView {
+    fn of(state: &State, t: &Target, now_ms: u64) -> Self {
+        let pace = zoneward_consensus::audits::pace(state, t, now_ms);
+        Self {
+            budget_bytes: pace.budget_bytes,
+            budget_is_set: t.terms.audit_bytes.is_some(),
+            budget_is_overruled: pace.is_overruled,
+            month_bytes: pace.spent_bytes,
+            sample_every_seconds: pace.sample_every_ms / 1000,
+            read_every_seconds: pace.read_every_ms.map(|ms| ms / 1000),
+            oldest_read: pace.oldest_read_ms.map(utc_time),
+        }
+    }
 }
 
 /// Why a node cannot use a target.
@@ -165,6 +201,7 @@ impl TargetView {
             place: word(Place::of_target(state, &seen.places, t).distance),
             found_place: word(Place::found(state, &seen.places, t).distance),
             last_audit: stored.filter_map(|c| c.audited_ms.max(c.read_ms)).max().map(utc_time),
+            audits: TargetAuditsView::of(state, t, now),
             left_to_copy: t.leaving.then(|| state.left_on(t.id) as u64),
             swap_every_seconds: t.swap_s,
             swapped_out: !up && state.is_excused(t, now),

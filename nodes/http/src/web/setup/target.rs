@@ -86,7 +86,7 @@ pub fn page(v: &Visit, setup: &Setup, (t, days): (&TargetView, &[u64]), check: O
     let body = html! {
         (up(v))
         (states::target(v, setup, t).unless_failed(v, has_failed).hero(&t.name, action(v, t, testing)))
-        (retry.notice(v, &["name", "price", "paid_until", "quota", "swap_every", "place", "credentials"]))
+        (retry.notice(v, &["name", "price", "paid_until", "quota", "audit_budget", "swap_every", "place", "credentials"]))
         div #asks .stack data-live { (away(v, t)) (on_trust(v, t)) (states::troubles(v, setup, &t.id)) }
         section #test data-live {
             @if let Some(check) = check { h2 { (say!(v, "Test", "测试")) span.hush { (v.moment(&check.started)) } } (lines(v, check)) }
@@ -161,6 +161,23 @@ fn facts(v: &Visit, t: &TargetView) -> Markup {
             }
             dt { (say!(v, "Last audit", "上次抽查")) }
             dd { @match &t.last_audit { Some(at) => (v.moment(at)), None => (say!(v, "None yet", "尚未抽查")) } }
+            @if let Some(at) = &t.audits.oldest_read {
+                dt { (say!(v, "All written or read whole since", "最早的完整读取或写入")) } dd { (v.moment(at)) }
+            }
+            @if let Some(budget) = t.audits.budget_bytes {
+                dt { (say!(v, "Budget of audits for a month", "每月抽查预算")) }
+                dd {
+                    (bytes(budget))
+                    @if t.audits.budget_is_overruled { " " (say!(v, "(the times that you have set win over it)", "（您设置的周期优先）")) }
+                }
+                @if let Some(spent) = t.audits.month_bytes {
+                    dt { (say!(v, "Used in the last 31 days", "最近 31 天已用")) } dd { (bytes(spent)) }
+                }
+                dt { (say!(v, "Sampled every", "抽查周期")) } dd { (v.span(t.audits.sample_every_seconds)) }
+                @if let Some(seconds) = t.audits.read_every_seconds {
+                    dt { (say!(v, "Read whole about every", "完整读取周期（约）")) } dd { (v.span(seconds)) }
+                }
+            }
             dt { (say!(v, "Added", "添加时间")) } dd { (v.moment(&t.added)) }
         } }
     }

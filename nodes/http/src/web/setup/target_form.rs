@@ -58,6 +58,7 @@ struct Shown {
     price: [String; 3],
     paid_until: String,
     quota: String,
+    audit_budget: String,
     swap_every: String,
 }
 
@@ -71,6 +72,10 @@ impl Shown {
             price: price.unwrap_or_else(|| [String::new(), String::new(), "month".into()]),
             paid_until: said.and_then(|at| at.split('T').next()).unwrap_or_default().to_owned(),
             quota: t.quota_bytes.map(whole).unwrap_or_default(),
+            audit_budget: match t.audits.budget_bytes {
+                Some(budget) if t.audits.budget_is_set => whole(budget),
+                _ => String::new(),
+            },
             swap_every: t.swap_every_seconds.map(|s| zoneward_ops::units::span(s.into())).unwrap_or_default(),
         }
     }
@@ -88,6 +93,7 @@ impl Shown {
             price: (price != self.price).then_some(price_text),
             paid_until: changed("paid_until", &self.paid_until),
             quota: changed("quota", &self.quota),
+            audit_budget: changed("audit_budget", &self.audit_budget),
             swap_every: changed("swap_every", &self.swap_every),
             ..TargetPatch::default()
         }
@@ -109,7 +115,8 @@ fn whole(bytes: u64) -> String {
 }
 
 pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
-    let Shown { name, place, price: [amount, currency, per], paid_until, quota, swap_every } = Shown::of(t);
+    let Shown { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
+        Shown::of(t);
     let pers =
         [("month".into(), say!(v, "month", "每月")), ("TiB/month".into(), say!(v, "TiB and month", "每 TiB 每月"))];
     html! {
@@ -132,6 +139,12 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
                 .hint(say!(v, "Such as 500 GiB. Leave it empty to use all the room that it has.", "例如 500 GiB。留空则可使用全部空间。"))
                 .fault(retry.fault(v, "quota", say!(v, "This size cannot be used.", "无法使用此大小。")))
                 .input("text", &retry.value("quota", quota)))
+            @if t.audits.month_bytes.is_some() {
+                (Field::new("audit_budget", say!(v, "Audits download at most, each month", "抽查每月最多下载"))
+                    .hint(say!(v, "Such as 20 GiB. Leave it empty for a twelfth of the data there, and at least 1 GiB.", "例如 20 GiB。留空则为所存数据的十二分之一，至少 1 GiB。"))
+                    .fault(retry.fault(v, "audit_budget", say!(v, "This size cannot be used.", "无法使用此大小。")))
+                    .input("text", &retry.value("audit_budget", audit_budget)))
+            }
             @if t.url.starts_with("file:") || t.swap_every_seconds.is_some() {
                 (Field::new("swap_every", say!(v, "Swapped every", "换盘间隔"))
                     .hint(say!(v, "For disks that you use in turns, such as 7 d. Leave it empty if this one stays.", "用于轮换使用的硬盘，例如 7 天。这块硬盘一直接着的话请留空。"))

@@ -1,0 +1,49 @@
+//! Counts the bytes that audits read, and records them in the target's ledger, also after a failure or a stop.
+
+use zoneward_consensus::audits::ledger::{Bookmark, Spent};
+use zoneward_consensus::audits::{Depth, LEVEL};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Copy;
+use zoneward_sectors::ids::TargetId;
+use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Opener;
+use zoneward_zone::errors::ZoneError;
+
+use super::Batch;
+
+/// A full reading whose node dies has read at most so many bytes that no ledger knows, and that are read again.
+const UNRECORDED_MAX: u64 = 128 << 20;
+
+pub(super) struct Meter {
+    target: TargetId,
+    has_ledger: bool,
+    unrecorded: Spent,
+    bookmark: Option<Bookmark>,
+}
+
+impl Meter {
+    pub fn new(zone: &Zone, batch: &Batch) -> Self {
+        let has_ledger = batch.is_budgeted && zone.state().feature_level() >= LEVEL;
+        Self { target: batch.target, has_ledger, unrecorded: Spent::default(), bookmark: None }
+    }
+
+    /// Charges the opener's latest bytes to audits of this depth.
+    pub fn count(&mut self, opener: &Opener, depth: Depth) {
+        let half = if depth.is_full() { &mut self.unrecorded.readings } else { &mut self.unrecorded.samples };
+        *half += opener.take_read_bytes();
+    }
+
+    /// Notes that a full reading has found all before this segment right.
+    pub fn advance(&mut self, zone: &mut Zone, copy: &Copy, segment: u64) -> Result<(), ZoneError> {
+        self.bookmark = Some(Bookmark { copy: copy.id, segment, after_ms: copy.read_or_written_ms() });
+        if self.unrecorded.total() < UNRECORDED_MAX { Ok(()) } else { self.record(zone) }
+    }
+
+    pub fn record(&mut self, zone: &mut Zone) -> Result<(), ZoneError> {
+        let spent = std::mem::take(&mut self.unrecorded);
+        if self.has_ledger && spent.total() > 0 {
+            zone.propose(Command::CountAudits { target: self.target, spent, bookmark: self.bookmark.take() })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,54 @@
+//! Parses a target's budget for audits, and shows how the target is audited.
+
+use zoneward_consensus::audits::AuditPace;
+use zoneward_consensus::audits::budget::BUDGET_MIN;
+use zoneward_consensus::levels::DAY_MS;
+
+use crate::terms::Said;
+use crate::units::{bytes, parse_size, plural, span, utc_time};
+
+pub fn parse_budget(text: &str) -> Result<Said<u64>, String> {
+    if text.is_empty() {
+        return Ok(Said(None));
+    }
+    match parse_size(text)? {
+        ..BUDGET_MIN => Err(format!("audits need at least {} a month", bytes(BUDGET_MIN))),
+        budget => Ok(Said(Some(budget))),
+    }
+}
+
+/// The lines for `target ls`. A target without a budget has none.
+pub fn lines(pace: &AuditPace, now_ms: u64) -> Vec<String> {
+    let Some(budget) = pace.budget_bytes.map(bytes) else { return Vec::new() };
+    let mut lines = vec![match pace.spent_bytes {
+        Some(spent) => format!("audits read {} in the last 31 days, of a budget of {budget}", bytes(spent)),
+        None => {
+            format!("audits have a budget of {budget} in an average month, and are counted from feature level 5 on")
+        }
+    }];
+    if pace.is_overruled {
+        lines.push("the audit times that you have set win over this budget".to_owned());
+    }
+    let mut times = vec![format!("each copy is sampled every {}", span(pace.sample_every_ms / 1000))];
+    if let Some(every_ms) = pace.read_every_ms {
+        times.push(format!("read whole about every {}", span(every_ms / 1000)));
+    }
+    if let Some(at_ms) = pace.oldest_read_ms {
+        let age = plural(now_ms.saturating_sub(at_ms) / DAY_MS, "day", "days");
+        times.push(format!("the oldest full reading or upload is {age} old"));
+    }
+    lines.push(times.join("; "));
+    lines
+}
+
+pub fn json(pace: &AuditPace, is_set: bool) -> serde_json::Value {
+    serde_json::json!({
+        "budget_bytes": pace.budget_bytes,
+        "budget_is_set": is_set,
+        "budget_is_overruled": pace.is_overruled,
+        "month_bytes": pace.spent_bytes,
+        "sample_every_seconds": pace.sample_every_ms / 1000,
+        "read_every_seconds": pace.read_every_ms.map(|ms| ms / 1000),
+        "oldest_read": pace.oldest_read_ms.map(utc_time),
+    })
+}
