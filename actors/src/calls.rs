@@ -73,9 +73,14 @@ impl Handler for Read {
 struct Report(Weak<Node>);
 
 impl Handler for Report {
-    fn handle(&self, _: NodeId, _: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+    fn handle(&self, _: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
-            let report = alive(&self.0)?.report();
+            let node = alive(&self.0)?;
+            // The body is empty, unless a person waits for work there.
+            if let Ok(request) = serde_json::from_slice(&body) {
+                node.note_request(request);
+            }
+            let report = node.report();
             serde_json::to_vec(&report).map_err(|e| Refusal::new(Retry::Never, e.to_string()))
         })
     }

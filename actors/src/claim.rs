@@ -9,6 +9,7 @@ use zoneward_backup::packing::Event;
 use zoneward_backup::packing::plan_source::Surveyed;
 use zoneward_backup::work::{Context, Daemon, run_one, under_lease};
 use zoneward_consensus::choose::{Kind, Me, choose_of};
+use zoneward_consensus::gate::writes_to_paused_target;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
@@ -33,11 +34,18 @@ pub fn choose(
     fits: impl Fn(&Work) -> bool,
 ) -> Option<Vec<Work>> {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
+    let gate = node.gate(state);
+    let passes = |w: &Work| gate.as_ref().is_none_or(|gate| gate.hold(w).is_none());
     // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
-    let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
+    let reaches = |t| match kind {
+        Kind::Pack => node.reaches(t) || node.lender(t).is_some(),
+        Kind::Audit => node.reaches(t) && gate.as_ref().is_none_or(|gate| gate.hold_audits(t).is_none()),
+        _ => node.reaches(t),
+    };
     let is_busy = |w: &Work| w.target().is_some_and(|t| busy.contains(&t));
     let me = Me { id: node.id(), reaches: &reaches, rests: &|w| is_busy(w) || node.memory.rests(w), leads };
     let mut plan = node.memory.plan(state, node.takes(state));
+    plan.retain(passes);
     if kind == Kind::Stage {
         // A sector that is too long must not hide a shorter one.
         plan.retain(|w| matches!(w, Work::Stage { sector } if node.has_room_to_stage(state, *sector)));
@@ -50,7 +58,7 @@ pub fn choose(
     } else {
         choose_of(kind, state, &me, now_ms, &plan)
     };
-    work.retain(|w| !is_busy(w) && fits(w));
+    work.retain(|w| !is_busy(w) && fits(w) && passes(w));
     Some(work).filter(|work| !work.is_empty())
 }
 
@@ -61,6 +69,10 @@ pub fn run(node: &Arc<Node>, work: &[Work]) -> Result<bool, ZoneError> {
 
 /// Like [`run`]. People see the work as this `kind`.
 pub fn run_as(kind: &'static str, node: &Arc<Node>, work: &[Work]) -> Result<bool, ZoneError> {
+    node.look_for_work();
+    if node.hold_work(&node.view(), work).is_some() {
+        return Err(ZoneError::Interrupted);
+    }
     let done = under_lease(&mut node.zone(None)?, node.incarnation, work, |zone, epoch| {
         // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
         let borrows = work.iter().any(|w| matches!(w, Work::Pack { .. }) || uploader::is_for(node, &node.view(), w));
@@ -68,12 +80,24 @@ pub fn run_as(kind: &'static str, node: &Arc<Node>, work: &[Work]) -> Result<boo
         // An open sector could not be deleted.
         node.close_left_sectors();
         let shown = node.board.show(Running::new(epoch, kind, work.to_vec()));
-        Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, work, e))
+        let running = &*shown.running;
+        node.until(&running.stop, || must_stop(node, running), || Step { node, running }.run(zone))
+            .inspect_err(|e| remember(node, work, e))
     });
     if let Some(Work::Publish { target } | Work::Audit { target, .. }) = work.first() {
         node.wakes_disk(*target);
     }
     Ok(done?.is_some())
+}
+
+/// True if a step is to end now. Its work stays planned, and the next holder goes on with it.
+fn must_stop(node: &Node, running: &Running) -> bool {
+    let state = node.view();
+    if let Some(why) = node.hold_work(&state, &running.work) {
+        tracing::debug!(lease = running.epoch, work = running.kind, ?why, "step held back");
+        return true;
+    }
+    writes_to_paused_target(&state, running.epoch)
 }
 
 /// Notes a failure, so that other work comes first for a while.

@@ -2,6 +2,7 @@
 
 mod authority;
 pub mod forks;
+pub mod gate;
 pub mod join;
 pub mod known;
 mod leader;
@@ -43,7 +44,6 @@ use crate::calls::{ReadCopy, device_records, lending};
 use crate::cluster::Cluster;
 use crate::health_board::HealthBoard;
 use crate::node::leader::LeaderRecords;
-use crate::node::machine_load::{MachineLoad, Watch};
 use crate::node::memory::Memory;
 use crate::node::reach::Reach;
 use crate::node::reports::Others;
@@ -85,7 +85,7 @@ pub struct Node {
     /// Why the zone does not take this start.
     refused: Mutex<Option<String>>,
     /// The machine's load, power and network conditions.
-    pub(crate) machine_load: Mutex<(Watch, MachineLoad)>,
+    gate_facts: gate::GateFacts,
     /// Unsaved changes that this node found in sources whose last backup is old.
     backlog: Mutex<Vec<Backlog>>,
     /// The actors' record of their work and findings.
@@ -151,7 +151,7 @@ impl Node {
             leader: LeaderRecords::default(),
             awake,
             refused: Mutex::default(),
-            machine_load: Mutex::default(),
+            gate_facts: gate::GateFacts::default(),
             backlog: Mutex::default(),
             indexer: Mutex::default(),
             memory: Memory::default(),
@@ -284,18 +284,6 @@ impl Node {
         if let Some(parts) = &self.parts {
             parts.pace.set(&self.cluster.view().policy);
         }
-    }
-
-    /// Looks at the machine.
-    pub(crate) fn look_around(&self) {
-        let machine_load = {
-            let mut watch = self.machine_load.lock();
-            // Nobody else looks: the lock is free while a slow answer is waited for.
-            std::mem::take(&mut watch.0)
-        };
-        let mut watch = machine_load;
-        let seen = watch.look();
-        *self.machine_load.lock() = (watch, seen);
     }
 
     /// Finds out where targets and sources lie. A witness has none, and only hears the others.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::WorkRequest;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
@@ -54,6 +55,11 @@ impl Authority for Node {
 
     fn absent_nodes(&self, _: NodeId) -> BTreeSet<NodeId> {
         self.lagging()
+    }
+
+    fn ask_for(&self, request: WorkRequest) -> Result<(), ZoneError> {
+        self.spread_request(request);
+        Ok(())
     }
 
     fn close_journals(&self) {

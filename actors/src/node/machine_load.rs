@@ -1,4 +1,4 @@
-//! The machine's load, battery and network, which scheduled work checks before it starts.
+//! The machine's load, battery and network, as the calendar and the [gate](super::gate) need them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,13 +6,15 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use zoneward_consensus::gate::Restraints;
+use zoneward_consensus::policy::Conditions;
 
 /// Looked at so often.
 const EVERY: Duration = Duration::from_secs(10);
-/// The network manager is asked so often: that starts a process.
-const METERED_EVERY: Duration = Duration::from_secs(300);
-/// It may take so long to answer.
+/// NetworkManager may take so long to answer.
 const METERED_WAIT: Duration = Duration::from_secs(5);
+/// If it takes longer, it is left alone for this time.
+const METERED_REST: Duration = Duration::from_secs(60);
 
 /// The conditions that a node observes on its machine. `None`: the machine does not tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +26,19 @@ pub struct MachineLoad {
     pub io_percent: Option<u8>,
     pub on_battery: Option<bool>,
     pub metered: Option<bool>,
+    /// The zone's pause holds, by this node's clocks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
+}
+
+impl MachineLoad {
+    pub fn restraints(&self, conditions: &Conditions) -> Restraints {
+        Restraints {
+            is_paused: self.is_paused,
+            is_metered: !conditions.on_metered && self.metered == Some(true),
+            is_on_battery: !conditions.on_battery && self.on_battery == Some(true),
+        }
+    }
 }
 
 /// Processor time since the start, in ticks.
@@ -57,18 +72,20 @@ impl Watch {
         Self { proc, power, ticks: None, at: None, metered_at: None, last: MachineLoad::default() }
     }
 
-    /// A look, at most every ten seconds; what the last one saw in between.
-    pub fn look(&mut self) -> MachineLoad {
-        if self.at.is_some_and(|at| at.elapsed() < EVERY) {
-            return self.last;
+    /// Renews the figures that are ten seconds old, and the answer about the line if it is older than `line_age`.
+    pub fn look(&mut self, line_age: Duration) -> MachineLoad {
+        if self.at.is_none_or(|at| at.elapsed() >= EVERY) {
+            self.at = Some(Instant::now());
+            self.last.load_percent = self.load();
+            self.last.io_percent = io_pressure(&self.proc.join("pressure/io"));
+            self.last.on_battery = on_battery(&self.power);
         }
-        self.at = Some(Instant::now());
-        self.last.load_percent = self.load();
-        self.last.io_percent = io_pressure(&self.proc.join("pressure/io"));
-        self.last.on_battery = on_battery(&self.power);
-        if self.metered_at.is_none_or(|at| at.elapsed() >= METERED_EVERY) {
-            self.metered_at = Some(Instant::now());
+        if self.metered_at.is_none_or(|at| at.elapsed() >= line_age) {
+            let begun = Instant::now();
             self.last.metered = metered();
+            // A program that hangs must not hold up each step.
+            let rest = if begun.elapsed() >= METERED_WAIT { METERED_REST } else { Duration::ZERO };
+            self.metered_at = Some(Instant::now() + rest);
         }
         self.last
     }

@@ -28,6 +28,7 @@ use zoneward_zone::following::Following;
 
 use crate::node::Node;
 use crate::node::forks::Signs;
+use crate::node::gate::HeldWork;
 use crate::node::machine_load::MachineLoad;
 use crate::node::no_room::NoRoom;
 use crate::node::reach::Tries;
@@ -84,6 +85,9 @@ pub struct NodeReport {
     /// The other load on its machine.
     #[serde(default, rename = "ambient")]
     pub machine_load: MachineLoad,
+    /// The work that it holds back. Older releases hold none back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<HeldWork>,
     /// Whether it stays on. The first release does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habit: Option<Habit>,
@@ -169,7 +173,7 @@ impl Node {
     /// How this node does.
     pub fn report(&self) -> NodeReport {
         let m = self.cluster.metrics();
-        let machine_load = self.machine_load.lock().1;
+        let machine_load = self.load();
         NodeReport {
             node: self.id(),
             version: self.version.to_owned(),
@@ -186,6 +190,7 @@ impl Node {
             tries: self.tries(),
             through: self.lenders(),
             machine_load,
+            held: self.held_work(),
             habit: Some(self.awake.habit(machine_load.on_battery.is_some())),
             backlog: self.backlog(),
             dead_data: self.memory.pruning(|p| p.measured),
@@ -195,7 +200,7 @@ impl Node {
             told: self.target_terms(),
             guards: self.guards(),
             free_bytes: self.free_bytes(),
-            spool_room_bytes: Some(self.spool_room()),
+            spool_room_bytes: Some(self.offered_spool_room()),
             signs: self.signs(),
             failing_disks: self.disks.failing(),
             following: self.followed_here(),
@@ -232,15 +237,25 @@ impl Node {
     pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, MachineLoad> {
         let mut all: BTreeMap<NodeId, MachineLoad> =
             self.others.heard.lock().iter().map(|(id, r)| (*id, r.machine_load)).collect();
-        all.insert(self.id(), self.machine_load.lock().1);
+        all.insert(self.id(), self.load());
         all
+    }
+
+    /// No backup is to wait for a node that holds its staging back.
+    fn offered_spool_room(&self) -> u64 {
+        if self.is_restrained() { 0 } else { self.spool_room() }
+    }
+
+    /// True if a node's last report named a lower feature level. Asks nobody.
+    pub(super) fn speaks_below(&self, id: NodeId, level: u32) -> bool {
+        self.others.heard.lock().get(&id).is_some_and(|r| r.level < level)
     }
 
     /// The room for staging that each node reported last. Asks nobody.
     pub(crate) fn spool_rooms(&self) -> BTreeMap<NodeId, u64> {
         let mut all: BTreeMap<NodeId, u64> =
             self.others.heard.lock().iter().filter_map(|(id, r)| Some((*id, r.spool_room_bytes?))).collect();
-        all.insert(self.id(), self.spool_room());
+        all.insert(self.id(), self.offered_spool_room());
         all
     }
 

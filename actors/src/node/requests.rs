@@ -46,6 +46,7 @@ impl Node {
 
     /// Brings a command through for somebody who waits.
     pub fn request(self: &Arc<Self>, command: Command) -> Result<Arc<State>, ZoneError> {
+        self.ask_for_work_of(&command);
         let waiting = Arc::new(());
         let waits = Arc::downgrade(&waiting);
         self.with_majority(move |node| node.propose_while(command, &|| waits.strong_count() > 0))

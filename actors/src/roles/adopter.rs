@@ -183,6 +183,7 @@ fn wanted(node: &Node, private: &State) -> Vec<SourceId> {
 fn back_up(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let look_in = |rounds: u32| node.adopter.seen.lock().next_look = Some(Instant::now() + node.hear_every() * rounds);
     look_in(1);
+    node.look_for_work();
     let zone = node.zone(None)?;
     let is_possible = zone.state().older_devices(node.id()).is_empty() && !zone.targets().is_empty();
     if !is_possible || node.makes_side_backup() || !refused_by(zone.home.dir()).is_empty() {
@@ -198,8 +199,12 @@ fn back_up(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let (kind, threads) = (CheckpointKind::Incremental, node.threads_now());
     let request = BackupRequest { sources, kind, dry_run: false, allow_empty: false, allow_older_home: false, threads };
     let step = Step { node, running: &shown.running };
-    let mut made = || step.metered(|progress, _, tell| backup(&mut zone, &request, progress, tell));
-    let refused = if request.sources.is_empty() { Vec::new() } else { made()?.refused };
+    let made = || step.metered(|progress, _, tell| backup(&mut zone, &request, progress, tell));
+    let refused = if request.sources.is_empty() {
+        Vec::new()
+    } else {
+        node.until(&shown.running.stop, || node.is_restrained(), made)?.refused
+    };
     write_records(&mut zone)?;
     refused.into_iter().next().map_or(Ok(true), Err)
 }

@@ -36,9 +36,8 @@ fn scheduled<'s>(state: &'s State, node: &Node) -> Option<(&'s Source, &'s Check
 
 fn unasked<'s>(state: &'s State, node: &Node) -> Option<(&'s Source, &'s Checkpoint)> {
     let due = unasked_drill::due(state, node.id()).next()?;
-    let is_fit = calendar::is_fit(&state.policy.conditions, &node.machine_load.lock().1);
     let has_target = state.targets.keys().any(|id| node.reaches(*id)) || node.borrows(state, node.id());
-    (is_fit && has_target && !backs_up(state, node)).then_some(due)
+    (!node.is_restrained() && has_target && !backs_up(state, node)).then_some(due)
 }
 
 fn backs_up(state: &State, node: &Node) -> bool {
@@ -60,7 +59,7 @@ fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
 fn drill_by_schedule(node: &Arc<Node>, checkpoint: &Checkpoint, source: &Source) -> Result<(), ZoneError> {
     let mut zone = node.zone(None)?;
     let _reader = Reader::in_home(zone.home.dir());
-    let finding = match drill(&zone, checkpoint, source, Chooser::Zone, Arc::default(), &node.stop) {
+    let finding = match node.gated(|stop| drill(&zone, checkpoint, source, Chooser::Zone, Arc::default(), stop))? {
         // No further try mends these, and a drill that never runs must not look like one that passes.
         Err(e) if e.is_about_the_source() || e.needs_owner_key() => Err(chain(&e)),
         found => found?,
@@ -76,9 +75,10 @@ fn drill_unasked(node: &Arc<Node>, checkpoint: &Checkpoint, source: &Source) -> 
     let halt = || {
         let state = node.view();
         let is_wanted = state.sources.get(&source.id).is_some_and(|now| unasked_drill::is_of(&state, now, node.id()));
-        (node.stopping() || !is_wanted || (makes_way && backs_up(&state, node))).then_some(WorkloadError::Stopped)
+        (node.stopping() || node.is_restrained() || !is_wanted || (makes_way && backs_up(&state, node)))
+            .then_some(WorkloadError::Stopped)
     };
-    let attempt = unasked_drill::attempt(&zone, checkpoint, source, halt);
+    let attempt = node.gated(|_| unasked_drill::attempt(&zone, checkpoint, source, halt))?;
     node.memory.is_drill_cut.store(matches!(attempt, Attempt::Stopped), Ordering::Relaxed);
     let command = attempt.record(checkpoint, source).ok_or(ZoneError::Interrupted)?;
     let passed = matches!(attempt, Attempt::Made(Ok(_)));

@@ -57,11 +57,11 @@ fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
 }
 
 fn mended_at_hand(state: &State, node: &Node) -> Vec<TargetId> {
-    mending::due(state).into_iter().filter(|id| node.reaches(*id)).collect()
+    mending::due(state).into_iter().filter(|id| node.reaches(*id) && !node.is_restrained()).collect()
 }
 
 fn has_suspects(node: &Node) -> bool {
-    node.parts.as_ref().is_some_and(|parts| !parts.suspects.is_empty())
+    node.parts.as_ref().is_some_and(|parts| !parts.suspects.is_empty()) && !node.is_restrained()
 }
 
 /// Targets whose copies are to be looked after: the leader does it.
@@ -76,7 +76,9 @@ fn copies_are_due(state: &State, node: &Arc<Node>) -> Targets {
 /// A source whose backup is old and that this node should look at.
 fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
-    node.parts.as_ref()?;
+    if node.parts.is_none() || node.is_restrained() {
+        return None;
+    }
     let now_ms = node.cluster.time().now_ms;
     node.memory.backlog_scan.find(state, || backlog::next(state, node.id(), leads, &node.backlog(), now_ms))
 }
@@ -87,7 +89,7 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     if has_suspects(node) {
         let mut zone = node.zone(None)?;
         let suspects = zone.suspects().clone();
-        zoneward_backup::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
+        node.gated(|stop| zoneward_backup::health::suspects::examine(&mut zone, &suspects, stop))??;
     }
     let state = node.view();
     let mended = mended_at_hand(&state, node);
@@ -97,7 +99,7 @@ fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     if let Some(source) = waiting_source(&state, node) {
         let unknown = backlog::Backlog { source, bytes: None, files: 0, at_ms: now_ms() };
         // One that cannot be read says so in its backup; it is looked at again when its time comes.
-        let found = backlog::look(node, source).unwrap_or_else(|e| {
+        let found = node.gated(|stop| backlog::look(node, source, stop))?.unwrap_or_else(|e| {
             debug!(%source, error = whole(&e), "a source whose backup is old cannot be looked at");
             Some(unknown)
         });

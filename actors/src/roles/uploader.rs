@@ -41,5 +41,7 @@ fn next(node: &Node, state: &State) -> Option<Work> {
         return None;
     }
     let planned = node.memory.plan(state, node.takes(state)).into_iter();
-    planned.filter(|w| state.lease_of(w).is_none() && is_for(node, state, w)).min_by_key(|w| node.memory.rests(w))
+    planned
+        .filter(|w| state.lease_of(w).is_none() && is_for(node, state, w) && node.hold_work(state, &[*w]).is_none())
+        .min_by_key(|w| node.memory.rests(w))
 }

@@ -68,12 +68,11 @@ impl Node {
     /// The continuous sources that record little or nothing until they are backed up.
     pub(crate) fn baseless(&self) -> Vec<SourceId> {
         let sources = self.journaler.sources.lock().clone();
-        sources.into_iter().filter(|(_, (_, wish))| *wish == Wish::Backup && !self.spares_line()).map(|s| s.0).collect()
-    }
-
-    /// Whether the line is metered, and the zone spares such lines.
-    fn spares_line(&self) -> bool {
-        !self.view().policy.conditions.on_metered && self.machine_load.lock().1.metered == Some(true)
+        sources
+            .into_iter()
+            .filter(|(_, (_, wish))| *wish == Wish::Backup && !self.is_restrained())
+            .map(|s| s.0)
+            .collect()
     }
 }
 

@@ -48,6 +48,6 @@ impl Service for Knocker {
 fn due(node: &Node, source: &Source) -> Option<calendar::Due> {
     let state = node.cluster.view();
     let has_target = state.usable_targets().any(|target| node.reaches(target.id)) || node.borrows(&state, node.id());
-    let here = BTreeMap::from([(node.id(), node.machine_load.lock().1)]);
+    let here = BTreeMap::from([(node.id(), node.load())]);
     calendar::due_remote(&state, node.cluster.time().now_ms, &here, source.id).filter(|_| has_target)
 }

@@ -165,6 +165,7 @@ fn wait_text(wait: Wait) -> &'static str {
         Wait::Nodes => {
             "waits for a device that can read its sources, reaches a target, and is not on battery or a metered line"
         }
+        Wait::Pause => "waits for the end of the pause: zoneward resume",
         Wait::Idle => "waits for idle devices",
     }
 }

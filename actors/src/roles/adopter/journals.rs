@@ -91,9 +91,11 @@ impl Memory {
     }
 }
 
-/// The leader does the work. If it has no data, the first device that is heard does.
+/// The leader does the work. If it has no data or is held back, the first device that is heard does.
 fn is_responsible(node: &Node, state: &State) -> bool {
-    let works = |id: &NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
+    let loads = node.last_heard();
+    let is_free = |id: &NodeId| loads.get(id).is_none_or(|load| load.restraints(&state.policy.conditions).is_free());
+    let works = |id: &NodeId| is_free(id) && state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
     let is_heard = |id: &NodeId| *id == node.id() || node.cluster.endpoint().linked_at(*id).is_some();
     let first = || state.nodes.keys().copied().filter(works).find(is_heard);
     node.cluster.metrics().leader.filter(works).or_else(first) == Some(node.id())

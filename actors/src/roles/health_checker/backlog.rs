@@ -1,6 +1,7 @@
 //! Measures the new data in sources whose last backup is old. Each node measures the sources that it reads.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
@@ -62,7 +63,7 @@ pub fn next(state: &State, me: NodeId, leads: bool, known: &[Backlog], now_ms: u
 }
 
 /// Counts what is new in a source since its last backup. Reads names and times, no content.
-pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError> {
+pub fn look(node: &Arc<Node>, id: SourceId, stop: &Arc<AtomicBool>) -> Result<Option<Backlog>, ZoneError> {
     let zone: Zone = node.zone(None)?;
     let state = node.view();
     let Some(source) = state.sources.get(&id) else { return Ok(None) };
@@ -78,8 +79,8 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     }
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
     let base = Base { entries, gone: Arc::default(), compare: Compare::Changes };
-    let pass = Pass { zone: &zone, purpose: Purpose::Backlog, allow_empty: true, stop: &node.stop };
-    let counts = zoneward_sources::prepare(pass, source)?.survey(base, node.threads_now(), &node.stop)?.scanned.counts;
+    let pass = Pass { zone: &zone, purpose: Purpose::Backlog, allow_empty: true, stop };
+    let counts = zoneward_sources::prepare(pass, source)?.survey(base, node.threads_now(), stop)?.scanned.counts;
     let (bytes, files) = (Some(counts.changed_bytes), counts.new + counts.changed);
     Ok(Some(Backlog { source: id, bytes, files, at_ms: now_ms() }))
 }

@@ -118,6 +118,7 @@ pub(super) fn is_due(state: &State, node: &Arc<Node>) -> bool {
 /// Makes that step. `false`: there is none, or it came to nothing.
 pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let state = node.view();
+    node.look_for_work();
     let rest = match next(&state, node) {
         None => return Ok(false),
         Some(Step::Measure) => (!measure(node)).then_some(REST),
@@ -168,14 +169,14 @@ fn begin(node: &Arc<Node>) -> Result<bool, ZoneError> {
     )
 }
 
-/// True for another node's prune, if that one is there, and is better placed or this one is on battery or a metered line.
+/// True for another node's prune, if that one is there, is not held back, and is better placed.
 pub(crate) fn leaves_to_others(state: &State, node: &Node, work: &Work) -> bool {
     let Work::Pack { checkpoint, .. } = work else { return false };
     let prune = state.checkpoints.get(checkpoint).filter(|c| c.is_prune());
-    let is_spared = || node.last_heard().get(&node.id()).is_some_and(|a| !is_fit(&state.policy.conditions, a));
+    let is_free = |id| node.last_heard().get(&id).is_some_and(|a| is_fit(&state.policy.conditions, a));
     let can = |id| node.is_heard(id) && state.usable_targets().any(|t| t.reached_by.contains(&id));
     prune.is_some_and(|c| {
-        c.node != node.id() && can(c.node) && (is_spared() || is_better_placed(state, c.node, node.id()))
+        c.node != node.id() && can(c.node) && is_free(c.node) && is_better_placed(state, c.node, node.id())
     })
 }
 

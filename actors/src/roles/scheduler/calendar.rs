@@ -53,6 +53,8 @@ pub enum Wait {
     Sources,
     /// No node that can read the sources is there with a target, off battery and off a metered line.
     Nodes,
+    /// All transfers are paused.
+    Pause,
     Idle,
 }
 
@@ -256,7 +258,8 @@ fn stands(
     let readable = |(x, _): &&(&Source, u64)| workers(x).iter().any(|a| is_fit(c, a));
     let fit: Vec<(&Source, u64)> = due.iter().filter(readable).copied().collect();
     let Some(at) = fit.iter().map(|(_, at)| *at).min() else {
-        return Stands::Waits(at, Wait::Nodes);
+        let is_paused = nodes.values().any(|load| load.is_paused);
+        return Stands::Waits(at, if is_paused { Wait::Pause } else { Wait::Nodes });
     };
     // Sources wait for idle devices together, unless each device has its own checkpoints.
     let patient = |own: u64| {
@@ -354,7 +357,7 @@ fn readers<'a>(
 }
 
 pub(crate) fn is_fit(c: &Conditions, a: &MachineLoad) -> bool {
-    (c.on_battery || a.on_battery != Some(true)) && (c.on_metered || a.metered != Some(true))
+    a.restraints(c).is_free()
 }
 
 /// An unknown load counts as idle: better a backup on a busy node than none.

@@ -161,7 +161,7 @@ impl Folding<'_> {
     fn fold(&mut self) -> Result<(), ZoneError> {
         let (node, sources) = (self.node, Vec::from_iter(self.due()));
         if sources.is_empty()
-            || node.spares_line()
+            || node.is_restrained()
             || !node.cluster.is_linked_with_majority()
             || node.zone(None)?.targets().is_empty()
         {

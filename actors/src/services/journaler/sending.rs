@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::journal::sender::Sender;
 use zoneward_backup::journal::spool::Spool;
+use zoneward_consensus::gate::{Cost, Hold};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Journals;
 use zoneward_zone::Authority;
@@ -54,9 +55,14 @@ fn send(node: &Arc<Node>, sender: &mut Sender, id: TargetId) -> Result<Journals,
     if target.journals() == Journals::None {
         return Err(format!("target {name} takes no journals, and gets the moments each hour"));
     }
-    if node.spares_line() && (!known.url.starts_with("file:") || target.through().is_some()) {
-        return Err(format!("the line to target {name} is metered"));
-    }
-    let sent = sender.send(&zone, &**target).inspect_err(|e| failed("send_journal", e));
+    // Journals are small, and a laptop on battery is where they matter.
+    let cost = Cost { uses_line: !known.is_disk() || target.through().is_some(), is_heavy: false };
+    let Ok(sent) = node.unless(|| node.hold(cost).is_some(), |_| sender.send(&zone, &**target)) else {
+        return Err(match node.hold(cost) {
+            Some(Hold::Metered) => format!("the line to target {name} is metered"),
+            _ => "transfers are paused".into(),
+        });
+    };
+    let sent = sent.inspect_err(|e| failed("send_journal", e));
     sent.map(|()| target.journals()).map_err(|e| chain(&e))
 }

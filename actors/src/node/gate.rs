@@ -1,0 +1,282 @@
+//! The one gate for all work that the zone begins by itself. [`zoneward_consensus::gate`] has the rules. This file gives
+//! them the facts, and stops running work when they change.
+//!
+//! The line is asked about often only while work runs or waits. People's requests are kept in memory: after a restart,
+//! their work counts as the zone's own, unless a command still waits for it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::{Cost, Gate, Hold, Wanted, WorkRequest};
+use zoneward_consensus::model::State;
+use zoneward_consensus::pause::{self, Pause};
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::{CheckpointId, TargetId};
+use zoneward_transport::kind;
+use zoneward_zone::clock::steady_ms;
+use zoneward_zone::errors::ZoneError;
+
+use crate::node::Node;
+use crate::node::machine_load::{MachineLoad, Watch};
+
+/// How often running work is compared with the gate.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The oldest answer about the line that counts while work runs, while work waits, and otherwise. Each costs a process.
+const LINE_AGE_AT_WORK: Duration = Duration::from_secs(5);
+const LINE_AGE_WAITING: Duration = Duration::from_secs(15);
+const LINE_AGE_IDLE: Duration = Duration::from_secs(300);
+/// How long a request lasts unless it is renewed. Yesterday's click must not use today's hotspot.
+const BACKUP_REQUEST_MS: u64 = 12 * 3_600_000;
+const MOVE_REQUEST_MS: u64 = 60_000;
+const REQUESTS_MAX: usize = 64;
+/// How long another node may take to accept a request.
+const TELL_TIME: Duration = Duration::from_secs(5);
+
+/// The work that a node holds back, for its report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldWork {
+    pub why: Hold,
+    /// Backups and prunes that have begun.
+    pub checkpoints: BTreeSet<CheckpointId>,
+    /// Targets that wait for copies.
+    pub targets: BTreeSet<TargetId>,
+}
+
+#[derive(Default)]
+pub(crate) struct GateFacts {
+    /// Locked during a look, which may take seconds.
+    watch: Mutex<Watch>,
+    load: Mutex<MachineLoad>,
+    /// Each with its end by the steady clock, the newest last.
+    requests: Mutex<VecDeque<(WorkRequest, u64)>>,
+    /// The revision of the last pause, and the steady clock when it was first seen.
+    pause_seen: Mutex<Option<(u64, u64)>>,
+}
+
+impl GateFacts {
+    fn note(&self, mut request: WorkRequest, steady_ms: u64) {
+        let mut all = self.requests.lock();
+        let known = all.iter().position(|(known, _)| known.wanted == request.wanted && known.on == request.on);
+        if let Some((known, _)) = known.and_then(|at| all.remove(at)) {
+            request.revision = request.revision.max(known.revision);
+        }
+        if all.len() >= REQUESTS_MAX {
+            all.pop_front();
+        }
+        let life_ms = match request.wanted {
+            Wanted::Checkpoint(_) => BACKUP_REQUEST_MS,
+            Wanted::Move { .. } => MOVE_REQUEST_MS,
+        };
+        all.push_back((request, steady_ms + life_ms));
+    }
+
+    fn requests(&self, steady_ms: u64) -> Vec<WorkRequest> {
+        self.requests.lock().iter().filter(|(_, end_ms)| steady_ms < *end_ms).map(|(request, _)| *request).collect()
+    }
+
+    /// A wall clock that stands still or is set back must not prolong a pause.
+    fn has_run_out(&self, pause: Pause, steady_ms: u64) -> bool {
+        let mut seen = self.pause_seen.lock();
+        let seen_ms = match *seen {
+            Some((revision, seen_ms)) if revision == pause.revision => seen_ms,
+            _ => steady_ms,
+        };
+        *seen = Some((pause.revision, seen_ms));
+        steady_ms.saturating_sub(seen_ms) >= pause.length_ms()
+    }
+
+    fn look(&self, line_age: Duration) {
+        let mut watch = self.watch.lock();
+        let seen = watch.look(line_age);
+        *self.load.lock() = seen;
+    }
+}
+
+impl Node {
+    /// The machine at the last look, and whether the zone's pause holds here.
+    pub(crate) fn load(&self) -> MachineLoad {
+        let state = self.cluster.view();
+        let is_paused = state.policy.pause.is_some_and(|pause| !self.gate_facts.has_run_out(pause, steady_ms()))
+            && state.pause_at(self.cluster.time().now_ms).is_some();
+        MachineLoad { is_paused, ..*self.gate_facts.load.lock() }
+    }
+
+    /// The chore that looks at the machine.
+    pub(crate) fn look_around(&self) {
+        let has_work = |held: HeldWork| !(held.checkpoints.is_empty() && held.targets.is_empty());
+        let waits = self.hold(Cost::TRANSFER) == Some(Hold::Metered) && self.held_work().is_some_and(has_work);
+        self.gate_facts.look(if waits { LINE_AGE_WAITING } else { LINE_AGE_IDLE });
+    }
+
+    /// Renews the facts for work that begins or runs. This may take seconds, so no actor's `choose` calls it.
+    pub(crate) fn look_for_work(&self) {
+        let spares_line = !self.cluster.view().policy.conditions.on_metered;
+        self.gate_facts.look(if spares_line { LINE_AGE_AT_WORK } else { LINE_AGE_IDLE });
+    }
+
+    /// Why work of this cost waits, if no person asked for it.
+    pub fn hold(&self, cost: Cost) -> Option<Hold> {
+        self.load().restraints(&self.cluster.view().policy.conditions).hold(cost)
+    }
+
+    /// The gate as it is now. `None` if it holds nothing back.
+    pub fn gate<'a>(&self, state: &'a State) -> Option<Gate<'a>> {
+        let conditions = &state.policy.conditions;
+        let own = self.load().restraints(conditions);
+        let mut heard = self.last_heard();
+        if own.is_free() && !heard.values().any(|load| load.restraints(conditions).is_metered) {
+            return None;
+        }
+        heard
+            .retain(|id, _| *id != self.id() && self.is_heard(*id) && self.cluster.endpoint().linked_at(*id).is_some());
+        let mut others = std::collections::BTreeMap::new();
+        for (id, load) in heard {
+            // Their reports may be older than the pause, or than its end.
+            others.insert(id, MachineLoad { is_paused: own.is_paused, ..load }.restraints(conditions));
+        }
+        let mut requests = self.gate_facts.requests(steady_ms());
+        // An older release does not tell which of its backups a person waits for.
+        for c in state.checkpoints.unsettled().filter(|c| self.speaks_below(c.node, pause::LEVEL)) {
+            requests.push(WorkRequest { wanted: Wanted::Checkpoint(c.id), on: c.node, revision: 0 });
+        }
+        Some(Gate { state, me: self.id(), own, others, requests })
+    }
+
+    /// Why work that is claimed together waits.
+    pub(crate) fn hold_work(&self, state: &State, work: &[Work]) -> Option<Hold> {
+        let gate = self.gate(state)?;
+        work.iter().find_map(|one| gate.hold(one))
+    }
+
+    /// `None` if nothing restrains this node.
+    pub(crate) fn held_work(&self) -> Option<HeldWork> {
+        self.parts.as_ref()?;
+        let state = self.cluster.view();
+        let gate = self.gate(&state)?;
+        let mut why = gate.own.hold(Cost::TRANSFER);
+        let mut checkpoints = BTreeSet::new();
+        let mut targets = BTreeSet::new();
+        let reads = |source| state.sources.get(&source).is_some_and(|source| state.can_read(self.id(), source));
+        for work in self.memory.plan(&state, self.takes(&state)).into_iter().filter(|w| state.lease_of(w).is_none()) {
+            let Some(hold) = gate.hold(&work) else { continue };
+            match work {
+                Work::Pack { checkpoint, source } if reads(source) => checkpoints.insert(checkpoint),
+                Work::WriteSystem { checkpoint } => checkpoints.insert(checkpoint),
+                Work::Copy { target, .. } if self.reaches(target) => targets.insert(target),
+                _ => continue,
+            };
+            why.get_or_insert(hold);
+        }
+        Some(HeldWork { why: why?, checkpoints, targets })
+    }
+
+    /// Runs work while a second thread sets `stop` as soon as it `must_stop`.
+    pub(crate) fn until<T>(
+        &self,
+        stop: &AtomicBool,
+        must_stop: impl Fn() -> bool + Sync,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        let (end, ended) = crossbeam_channel::bounded::<()>(0);
+        std::thread::scope(|scope| {
+            // Dropped on a panic too, or the scope would wait for ever.
+            let _end = end;
+            scope.spawn(|| {
+                while ended.recv_timeout(CHECK_EVERY).is_err_and(|e| e.is_timeout()) {
+                    self.look_for_work();
+                    if must_stop() {
+                        return stop.store(true, Ordering::SeqCst);
+                    }
+                }
+            });
+            work()
+        })
+    }
+
+    /// Runs work that has no lease, and gives it its stop flag. Fails with `Interrupted` if it `must_stop` before its end.
+    pub fn unless<T>(
+        &self,
+        must_stop: impl Fn() -> bool + Sync,
+        work: impl FnOnce(&Arc<AtomicBool>) -> T,
+    ) -> Result<T, ZoneError> {
+        self.look_for_work();
+        if must_stop() {
+            return Err(ZoneError::Interrupted);
+        }
+        let stop = Arc::new(AtomicBool::new(false));
+        let done = self.until(&stop, must_stop, || work(&stop));
+        if stop.load(Ordering::SeqCst) { Err(ZoneError::Interrupted) } else { Ok(done) }
+    }
+
+    /// Like [`Self::unless`], for work that every restraint holds back, and that ends with the node.
+    pub(crate) fn gated<T>(&self, work: impl FnOnce(&Arc<AtomicBool>) -> T) -> Result<T, ZoneError> {
+        self.unless(|| self.stopping() || self.is_restrained(), work)
+    }
+
+    pub(crate) fn is_restrained(&self) -> bool {
+        self.hold(Cost::TRANSFER).is_some()
+    }
+
+    /// Takes a person's command for a request, if it begins a backup or a prune.
+    pub fn ask_for_work_of(&self, command: &Command) {
+        if let Command::OpenCheckpoint { checkpoint, .. } | Command::OpenRewrite { checkpoint, .. } = command {
+            let revision = self.cluster.view().revision;
+            self.spread_request(WorkRequest { wanted: Wanted::Checkpoint(*checkpoint), on: self.id(), revision });
+        }
+    }
+
+    /// Notes a request, and tells the nodes that are on. It is the body of a call for a report, which older releases ignore.
+    pub(crate) fn spread_request(&self, request: WorkRequest) {
+        self.note_request(request);
+        let body = serde_json::json!(request).to_string();
+        for id in self.cluster.members().into_keys().filter(|id| *id != self.id()) {
+            let endpoint = self.cluster.endpoint().clone();
+            let body = body.clone();
+            // Nobody waits for a node that is off. It meets the conditions when it is back.
+            self.cluster
+                .runtime()
+                .spawn(async move { drop(endpoint.call(id, kind::REPORT, body.as_bytes(), TELL_TIME).await) });
+        }
+    }
+
+    pub(crate) fn note_request(&self, request: WorkRequest) {
+        self.gate_facts.note(request, steady_ms());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_sectors::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_pause_runs_out_by_the_steady_clock_however_it_is_dated() {
+        let facts = GateFacts::default();
+        let pause = Pause { revision: 1, from_ms: 5, seconds: 60, since_ms: 0 };
+        assert!(!facts.has_run_out(pause, 1_000) && !facts.has_run_out(pause, 60_999));
+        assert!(facts.has_run_out(Pause { from_ms: 0, ..pause }, 61_000));
+        assert!(!facts.has_run_out(Pause { revision: 2, ..pause }, 61_000));
+    }
+
+    #[test]
+    fn requests_are_bounded_and_end_unless_they_are_renewed() {
+        let facts = GateFacts::default();
+        let request = |n, revision| WorkRequest {
+            wanted: Wanted::Checkpoint(CheckpointId([n; 16])),
+            on: NodeId([1; 16]),
+            revision,
+        };
+        for n in 0..100 {
+            facts.note(request(n, 7), 0);
+        }
+        facts.note(request(99, 3), 1);
+        assert_eq!(facts.requests(1).len(), REQUESTS_MAX);
+        assert_eq!(facts.requests(BACKUP_REQUEST_MS), [request(99, 7)]);
+    }
+}
