@@ -225,6 +225,14 @@ pub enum Command {
     /// Set when the zone backs itself up, and how much it may use meanwhile
     #[command(subcommand)]
     Schedule(ScheduleCommand),
+    /// Pause all transfers of the zone for some hours. They go on by themselves afterwards
+    Pause {
+        /// Length of the pause, as in 90min or 8h. At most a day [default: 3h]
+        #[arg(value_parser = zoneward_ops::units::parse_time)]
+        time: Option<u32>,
+    },
+    /// End the pause now
+    Resume,
     /// Change the owner's passphrase and keys, or print a recovery kit
     #[command(subcommand)]
     Key(KeyCommand),

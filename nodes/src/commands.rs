@@ -19,6 +19,7 @@ mod mirror;
 mod mount;
 mod node;
 mod notify;
+mod pause;
 mod prune;
 mod question;
 mod quorum;
@@ -329,6 +330,8 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         Command::Target(TargetCommand::Serve(a)) => target::serve::serve(out, &a),
         Command::Target(TargetCommand::Token(c)) => target::token::token(out, c),
         Command::Target(c) => target::target(g, out, c),
+        Command::Pause { time } => pause::pause(g, out, time),
+        Command::Resume => pause::resume(g, out),
         Command::Schedule(c) => schedule::schedule(g, out, c),
         Command::Key(KeyCommand::Seal) => service::start(g, out, seal::seal(g, out)?),
         Command::Key(KeyCommand::Unseal) => service::start(g, out, seal::unseal(g, out)?),

@@ -30,6 +30,7 @@ mod names;
 mod nodes;
 mod noticed;
 mod page;
+mod pause;
 mod pictures;
 mod problem;
 pub mod queries;

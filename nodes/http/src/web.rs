@@ -36,6 +36,7 @@ mod live;
 mod login;
 mod moments;
 mod parts;
+mod pause;
 mod people;
 mod phones;
 mod plain;

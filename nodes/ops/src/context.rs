@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use zoneward_actors::node::{Node, NodeReport};
 use zoneward_actors::roles::scheduler::turns::{self, Proposed};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::{Wanted, WorkRequest};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
 use zoneward_zone::errors::ZoneError;
@@ -190,8 +191,23 @@ impl<'a> Context<'a> {
     pub fn propose_all(&self, commands: Vec<Command>) -> Result<Proposed, Failure> {
         Ok(match &self.access {
             Access::Zone(zone) => turns::propose_all(commands, |command| zone.borrow_mut().propose(command))?,
-            Access::Node(node) => node.with_majority(|node| turns::propose_all(commands, |c| node.propose(c)))?,
+            Access::Node(node) => {
+                for command in &commands {
+                    node.ask_for_work_of(command);
+                }
+                node.with_majority(|node| turns::propose_all(commands, |c| node.propose(c)))?
+            }
         })
+    }
+
+    /// Tells the daemons that a person has waited for this work since that revision, so that they do not hold it back.
+    pub fn ask_for(&self, wanted: Wanted, revision: u64) -> Result<(), Failure> {
+        let request = WorkRequest { wanted, on: self.me, revision };
+        match &self.access {
+            Access::Zone(zone) => zone.borrow().ask_for(request)?,
+            Access::Node(node) => node.ask_for(request)?,
+        }
+        Ok(())
     }
 
     /// Runs work that reads the zone's keys or targets, and changes no state. It needs no majority.

@@ -56,6 +56,7 @@ pub mod moments;
 pub mod nodes;
 pub mod notices;
 pub mod observations;
+pub mod pause;
 pub mod ports;
 pub mod recover;
 pub mod release;

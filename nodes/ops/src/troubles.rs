@@ -9,6 +9,7 @@ mod commands;
 mod continuous;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
+mod held;
 mod here;
 mod hindrances;
 mod kind;
@@ -32,6 +33,7 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::NodeId;
 
 pub use self::brief::{Brief, Headline, brief};
+pub use self::held::holds;
 pub use self::here::Here;
 pub use self::hindrances::note_hindrances;
 pub use self::kind::{Area, Kind};
@@ -209,6 +211,7 @@ fn explains(state: &State, cause: &Trouble, effect: &Trouble) -> bool {
             Kind::TargetArchived { .. },
             Level(Cause::CopiesDamaged { .. } | Cause::OlderDamaged { .. } | Unreadable { target: None, .. }),
         ) => zoneward_zone::archived::is_all_harm(state),
+        (Kind::TransfersPaused { .. }, Kind::MomentsUnsent { .. }) => true,
         (Kind::NoRoom { .. }, Kind::ActorWaits { actor, .. }) => actor == "packer",
         (Level(Refused { .. }), Kind::MomentsStopped { .. }) => cause.subject == effect.subject,
         (Level(NoMajority { .. }), Level(NothingWorks { .. })) => true,

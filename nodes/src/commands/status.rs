@@ -72,16 +72,23 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             || matches!(kind, Kind::HandoversMany {} | Kind::TokenExpires { .. })
             || matches!(kind.area(), Area::Notices | Area::Store)
     };
-    troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
+    troubles
+        .iter()
+        .filter(|t| !is_left_out(&t.kind) && !t.is_hold())
+        .map(|t| words::troubles::text(Lang::En, t))
+        .collect()
 }
 
 /// The first lines, as on the console's Home: the cost of a loss, why, and at most three things to do.
-fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &str, lang: Lang, all: bool) {
+fn brief_lines(out: &mut Vec<String>, Look { levels, brief, troubles, .. }: &Look, me: &str, lang: Lang, all: bool) {
     out.push(words::headline(lang, brief.headline).to_owned());
     let reason = brief.headline.reason(&levels.reliability.reason, &levels.availability.reason);
     let alarm =
         || brief.alarm.as_ref().filter(|t| !t.is_not_back()).map(|t| words::troubles::without_commands(lang, t));
     out.extend(reason.map(|cause| words::cause(lang, cause)).or_else(alarm).map(|why| format!("  {}", one_line(&why))));
+    for hold in troubles.iter().filter(|t| t.is_hold() && !brief.to_do.contains(t)) {
+        trouble_line(out, hold, me, lang);
+    }
     out.extend(words::troubles::not_back_lines(lang, &brief.not_back, me));
     if !brief.to_do.is_empty() {
         out.push(words::troubles::to_do(lang).to_owned());
@@ -97,7 +104,9 @@ fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &st
 fn trouble_lines(out: &mut Vec<String>, Look { troubles, brief, .. }: &Look, me: &str, lang: Lang) {
     let rest: Vec<_> = troubles
         .iter()
-        .filter(|t| !matches!(t.kind, Kind::Level(_) | Kind::NotBack { .. }) && !brief.to_do.contains(t))
+        .filter(|t| {
+            !matches!(t.kind, Kind::Level(_) | Kind::NotBack { .. }) && !t.is_hold() && !brief.to_do.contains(t)
+        })
         .collect();
     if troubles.is_empty() {
         out.push(words::troubles::summary(lang, 0));

@@ -504,6 +504,14 @@ impl Authority for Guest {
         Ok(self.put(self.client.confirmed_state()?))
     }
 
+    fn ask_for(&self, request: zoneward_consensus::gate::WorkRequest) -> Result<(), ZoneError> {
+        match self.client.send(Method::POST, "/local/requests", &request) {
+            // An older daemon holds nothing back.
+            Ok(_) | Err(ClientError::NotFound) => Ok(()),
+            Err(e) => Err(e.into()),
+        }
+    }
+
     fn following(&self) -> Vec<Following> {
         // Without an answer, only the recorded times count as covered.
         self.client.get("/local/following").ok().flatten().unwrap_or_default()

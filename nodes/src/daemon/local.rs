@@ -21,6 +21,7 @@ use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::{Node, role_name};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::WorkRequest;
 use zoneward_http::console_auth::ConsoleAuth;
 use zoneward_ops::channels::exchange;
 use zoneward_ops::request_id::{REQUEST_ID, is_request_id, request_id};
@@ -89,6 +90,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/steps", web::get().to(steps))
         .route("/local/following", web::get().to(following))
         .route("/local/commands", web::post().to(command))
+        .route("/local/requests", web::post().to(ask_for))
         .route("/local/majority", web::get().to(majority))
         .route("/local/adoptions", web::post().to(adoptions))
         .route("/local/members", web::post().to(members))
@@ -255,6 +257,10 @@ async fn command(request: HttpRequest, shared: web::Data<Shared>, command: web::
         Ok(state) => shared.sent_states.answer(&request, state),
         Err(e) => e,
     }
+}
+
+async fn ask_for(shared: web::Data<Shared>, request: web::Json<WorkRequest>) -> HttpResponse {
+    done(on_node(&shared, move |node| node.ask_for(request.0)).await)
 }
 
 async fn majority(shared: web::Data<Shared>) -> HttpResponse {

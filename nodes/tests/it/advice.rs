@@ -240,6 +240,7 @@ const LEFT_OUT: [(&str, &str); 15] = [
         "`moments.rs` has the continuous sources that these need",
         "moments-need-daemon source-unfollowed moments-stopped moments-unsent source-polled changes-missed files-late",
     ),
+    ("`gate.rs` has the daemons that these need, and types their advice", "transfers-paused work-held"),
     ("it needs weeks or years to pass", "deleting-waits state-large handovers-many token-expires"),
     ("`mirrors/ruin.rs` types its command", "takeover-waits"),
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::scheduler::turns::fit_of;
+use zoneward_consensus::gate::Hold;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, Target, TaskState};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{How, OFF_MS, hindrance};
@@ -18,7 +19,7 @@ use super::{Api, Problem, Reports};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[schema(as = Wait)]
 pub struct WaitView {
-    /// `target`, `device`, `majority`, `retry` after a failure, or its `turn`.
+    /// `target`, `device`, `majority`, `retry` after a failure, its `turn`, or `held` by a pause, a metered line or a battery.
     pub reason: &'static str,
     /// The id of the target, or of the device's node.
     pub id: Option<String>,
@@ -47,6 +48,7 @@ pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<Wai
     if !api.node.cluster.takes_part() {
         waits.add("majority", None, "this device hears no majority of the zone's voters");
     }
+    waits.held(c);
     unread.into_iter().for_each(|source| waits.source(c, source));
     if c.state == CheckpointState::Stored {
         state.usable_targets().filter(|t| t.reached_by.is_empty()).for_each(|t| waits.target(t, api.node.id()));
@@ -85,6 +87,17 @@ impl Waits<'_> {
         let wait = WaitView { reason, id, why: self.api.outside(why), ..details };
         if !self.found.iter().any(|w| (w.reason, &w.id, &w.why) == (wait.reason, &wait.id, &wait.why)) {
             self.found.push(wait);
+        }
+    }
+
+    fn held(&mut self, c: &Checkpoint) {
+        let reports = self.reports.clone();
+        for report in reports.values().filter(|r| is_up(&reports, r.node)) {
+            if let Some(held) = report.held.as_ref().filter(|held| held.checkpoints.contains(&c.id)) {
+                let why = zoneward_ops::pause::hold_text(held.why, &self.state.label(report.node));
+                let device = (held.why != Hold::Pause).then(|| report.node.to_string());
+                self.add("held", device, &why);
+            }
         }
     }
 

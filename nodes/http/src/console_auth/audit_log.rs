@@ -52,6 +52,8 @@ pub enum Act {
     ShutPhonesOut,
     BeginJob,
     StopJob,
+    Pause,
+    Resume,
     ThatWasMe,
 }
 

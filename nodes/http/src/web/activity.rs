@@ -19,7 +19,7 @@ use zoneward_sectors::ids::CheckpointId;
 use super::form::Fields;
 use super::parts::{Tone, english, heading, name, on_devices, post, state};
 use super::work::Reasons;
-use super::{Answer, Entry, Page, Visit, days, work};
+use super::{Answer, Entry, Page, Visit, days, pause, work};
 use crate::api::actions::backups::NewCheckpoint;
 use crate::api::queries::activity::{ActivityView, DAYS, PastView};
 use crate::api::schedules::ScheduleView;
@@ -30,6 +30,7 @@ const STEPS_MAX: usize = 8;
 
 pub fn configure(config: &mut ServiceConfig) {
     config.service(list).service(one).service(begin).service(stop).service(keeping::change);
+    config.service(pause::pause).service(pause::resume);
 }
 
 #[get("/activity")]
@@ -93,16 +94,20 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
     let body = html! {
         (heading(first, next(v, &a.schedules)))
         section #now data-live {
+            (pause::notes(v, &a.holds, "activity"))
             @for b in &a.running {
                 (work::backup(v, b, Reasons::Whole, html! { div.row { (work::details(v, &format!("activity/{}", b.id))) (stop_button(v, &b.id)) } }))
             }
             @for restore in &a.restoring { (work::restore(v, restore)) }
             (super::jobs::list(v, &a.jobs, None))
             @for step in a.other_steps.iter().take(STEPS_MAX) { (work::step(v, step)) }
-            @if a.running.is_empty() { div.row {
-                (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[]))
-                a.button.quiet href=(v.to("checks")) { (say!(v, "Check the backups", "检查备份")) }
-            } }
+            div.row {
+                @if a.running.is_empty() {
+                    (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[]))
+                    a.button.quiet href=(v.to("checks")) { (say!(v, "Check the backups", "检查备份")) }
+                }
+                (pause::button(v, &a.holds, "activity"))
+            }
         }
         section #days .days data-live { @if !a.past.is_empty() { (days::strip(v, &a.days, false)) } }
         section #past data-live {
@@ -150,6 +155,7 @@ fn waits_for(v: &Visit, s: &ScheduleView) -> String {
         "maintenance" => say!(v, "for a rollback to end", "回滚结束"),
         "window" => say!(v, "for the hours in which it may run", "允许运行的时段"),
         "sources" => say!(v, "for a folder to back up", "添加要备份的文件夹"),
+        "pause" => say!(v, "for the end of the pause", "暂停结束"),
         "idle" => say!(v, "for the devices to be idle", "设备空闲下来"),
         _ => say!(
             v,

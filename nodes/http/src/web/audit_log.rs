@@ -75,6 +75,8 @@ fn act(v: &Visit, act: Act) -> String {
             "撤销毁坏、演练、启动或载入数据库，或更改镜像"
         ),
         Act::ThatWasMe => say!(v, "Answering an alarm with “That was me”", "以“是我本人操作”答复警报"),
+        Act::Pause => say!(v, "Pausing all transfers", "暂停所有传输"),
+        Act::Resume => say!(v, "Ending a pause", "结束暂停"),
         Act::StopJob => say!(v, "Stopping work on a source", "停止对备份源的操作"),
         Act::LetPhoneIn => say!(v, "Letting a phone in", "允许手机登录"),
         Act::ShutPhonesOut => say!(v, "Closing the console to the network", "停止向网络开放控制台"),

@@ -12,7 +12,7 @@ use super::form::Fields;
 use super::front::SignedIn;
 use super::parts::{Tone, callout, figure, gap, name, on_devices, post, state, verdict};
 use super::visit::encoded;
-use super::{Answer, Entry, Page, Visit, alarm, days, frame, plain, to_do, work};
+use super::{Answer, Entry, Page, Visit, alarm, days, frame, pause, plain, to_do, work};
 use crate::api::queries::alarms::ruin::shared_source;
 use crate::api::queries::overview::OverviewView;
 use crate::api::views::SourceView;
@@ -72,8 +72,10 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
         section #not-back data-live { @if !o.not_back.is_empty() { (not_back(v, &o.not_back)) } }
         div #to-do .stack data-live { (things_to_do(v, o)) }
         div #running .stack data-live {
+            (pause::notes(v, &o.holds, ""))
             @for backup in &o.running { (work::backup(v, backup, work::Reasons::Plain, work::details(v, &format!("activity/{}", backup.id)))) }
             @for restore in &o.restoring { (work::restore(v, restore)) }
+            @if o.holds.is_busy { (pause::button(v, &o.holds, "")) }
         }
         div #find data-live {
             @if !o.empty { (search(v)) }

@@ -98,6 +98,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
                 say!(v, "old backups are not deleted while {device} is off", "{device} 关机期间，旧备份不会被删除");
             return (what, Some(say!(v, "switch it on", "请把它开机")));
         }
+        Kind::TransfersPaused { .. } => say!(v, "backups are paused for more than a day", "备份暂停超过一天"),
         Kind::StateLarge { .. } => say!(v, "there are too many old backups", "旧备份太多了"),
         Kind::TokenExpires { label, .. } => {
             say!(v, "the access of the program {label} runs out", "程序 {label} 的访问权限到期")

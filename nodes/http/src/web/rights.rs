@@ -57,6 +57,8 @@ const TABLE: &[(&str, Need, Option<Act>)] = &[
     ("GET /checks", OWNER, None),
     ("POST /checks", OWNER, Some(Act::Check)),
     ("POST /checks/audits", OWNER, Some(Act::ChangeChecks)),
+    ("POST /pause", OWNER, Some(Act::Pause)),
+    ("POST /resume", OWNER, Some(Act::Resume)),
     ("POST /backups", OWNER, Some(Act::BackUp)),
     ("GET /recovery", OWNER, None),
     ("GET /recovery/sheet", OWNER, None),

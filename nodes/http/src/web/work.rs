@@ -88,6 +88,9 @@ fn next_try(v: &Visit, at: &impl Moment) -> String {
 }
 
 fn wait(v: &Visit, w: &WaitView, reasons: Reasons) -> Markup {
+    if w.reason == "held" {
+        return html! { p { (english_sentence(v, &w.why)) } };
+    }
     if let Some(at) = &w.next_try {
         let what = html! {
             @if let (Some(target), Some(id), Some(since)) = (&w.target_name, &w.id, &w.since) {

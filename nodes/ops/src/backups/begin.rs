@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::Refusal;
+use zoneward_consensus::gate::Wanted;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State};
 use zoneward_consensus::parallel::{Obstacle, is_needed, openings};
 use zoneward_consensus::turns::OFF_MS;
@@ -45,6 +46,10 @@ pub fn begin(cx: &Context, request: BeginBackup) -> Result<Outcome<()>, Failure>
         [] => super::all_sources(&state),
         named => named.to_vec(),
     };
+    // A backup of these sources that is held back does the same work.
+    for c in state.running_all().into_iter().filter(|c| c.reads().any(|id| sources.contains(&id))) {
+        cx.ask_for(Wanted::Checkpoint(c.id), state.revision)?;
+    }
     // Until the zone lets devices back up at once, any checkpoint that begins in the same moment is in the way.
     for _ in 1..TRIES {
         if try_to_begin(cx, &request, &sources)?.is_ok() {

@@ -9,6 +9,7 @@ use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_backup::packing::Event;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::Wanted;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{
     Checkpoint, CheckpointState, Copy, Lease, Node, Source, Standing, State, Task, TaskState,
@@ -33,6 +34,8 @@ const BESIDE_MS: u64 = 25;
 const MISSED_MS: u64 = 1_000;
 /// A device that does not answer is asked so often in all.
 const LOOKS: usize = 3;
+/// How often devices that hold work back are told that a person waits.
+const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Work that makes no progress for this long is left to the daemons.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
@@ -70,6 +73,10 @@ pub struct BackupWatch {
     /// The checkpoints that were last waited for.
     watched: Vec<CheckpointId>,
     outages: Outages,
+    /// The revision at the first look. A later pause holds for this work too.
+    first_revision: Option<u64>,
+    /// When the daemons were last told that a person waits.
+    asked: Option<Instant>,
 }
 
 impl BackupWatch {
@@ -83,6 +90,8 @@ impl BackupWatch {
             absence: Absence::default(),
             watched: Vec::new(),
             outages: Outages::default(),
+            first_revision: None,
+            asked: None,
         }
     }
 
@@ -97,6 +106,7 @@ impl BackupWatch {
         self.await_log(cx);
         loop {
             let status = self.run_job_once(cx)?;
+            self.ask_for_watched(cx, &status)?;
             let state = &*cx.state();
             let Some(target) = self.awaited(state, &status) else { return Ok(status) };
             self.watched.iter().rev().for_each(|id| self.show(state, *id, &status));
@@ -113,6 +123,19 @@ impl BackupWatch {
             // After the outage the daemon may be between two steps, and that is no standstill yet.
             self.still_since = Instant::now();
         }
+    }
+
+    /// The watched checkpoints may be the zone's own, which come first. And a daemon that restarts forgets all requests.
+    fn ask_for_watched(&mut self, cx: &Context, status: &Status) -> Result<(), Failure> {
+        let revision = *self.first_revision.get_or_insert_with(|| cx.state().revision);
+        let is_held = status.reports.values().filter(fresh).any(|r| r.held.is_some());
+        if is_held && self.asked.is_none_or(|at| at.elapsed() >= ASK_EVERY) {
+            for id in &self.watched {
+                cx.ask_for(Wanted::Checkpoint(*id), revision)?;
+                self.asked = Some(Instant::now());
+            }
+        }
+        Ok(())
     }
 
     /// Work has no lease while a slow disk writes its claim, or during an election. A confirmed read queues behind both,
@@ -212,6 +235,9 @@ impl BackupWatch {
         let mut left: Vec<String> = checkpoints.iter().flat_map(|id| left(state, *id, status)).collect();
         left.dedup();
         left.extend(lacking.iter().map(|target| lacks(state, *target, status)));
+        if !left.is_empty() {
+            left.extend(held_back(state, status, checkpoints, &lacking));
+        }
         // Work under a lease counts as progress, also another backup's that comes first on a target. Audits do not,
         // because they never end.
         let works = |w: &Work| {
@@ -350,6 +376,23 @@ fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String>
     }
     if c.state == CheckpointState::Stored {
         all.push("the backup's system data is not published yet".into());
+    }
+    all
+}
+
+/// The reasons why devices hold back these checkpoints, or copies to these targets.
+fn held_back(
+    state: &State,
+    status: &Status,
+    checkpoints: &[CheckpointId],
+    targets: &BTreeSet<TargetId>,
+) -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for report in status.reports.values().filter(fresh) {
+        let Some(held) = &report.held else { continue };
+        if checkpoints.iter().any(|id| held.checkpoints.contains(id)) || !held.targets.is_disjoint(targets) {
+            all.insert(crate::pause::hold_text(held.why, &state.label(report.node)));
+        }
     }
     all
 }

@@ -220,7 +220,7 @@ impl Post {
             // Once a day is enough: each try on a full disk fetches the files again.
             if is_due || is_started {
                 is_good_tried = false;
-            } else if good.is_some() && !is_good_tried && ready_at == Some(state.revision) {
+            } else if good.is_some() && !is_good_tried && ready_at == Some(state.revision) && !self.is_held() {
                 is_good_tried = self.keep_good().unwrap_or_else(|e| {
                     warn!(source = %self.id, error = format!("ZW-{}", e.code), "a mirror may lack its last good version: zoneward mirror update says why");
                     true
@@ -229,6 +229,9 @@ impl Post {
             if let Some(mirror) = source.mirror_on(self.me()).filter(|_| is_due || ready_at != Some(state.revision)) {
                 let newest = state.newest_version(self.id).filter(|_| is_due || !state.is_ready(source, mirror));
                 let Some(newest) = newest else { return ready_at = Some(state.revision) };
+                if self.is_held() {
+                    return;
+                }
                 if wanted.replace((newest.layer, source.mirrors.turn)) != wanted {
                     backoff = Backoff::new();
                 }
@@ -249,11 +252,24 @@ impl Post {
         });
     }
 
+    fn is_held(&self) -> bool {
+        self.node.gate(&self.node.cluster.view()).is_some_and(|gate| gate.hold_mirror(self.id).is_some())
+    }
+
+    /// Runs work that fetches files, until the gate closes or the threads end.
+    fn gated<T>(&self, work: impl FnOnce(&Watch<'_>) -> T) -> Result<T, ZoneError> {
+        let must_stop = || self.progress.stop.load(Ordering::Relaxed) || self.is_held();
+        self.node.unless(must_stop, |stop| {
+            work(&Watch { progress: &Progress { stop: stop.clone(), ..Progress::default() }, say: &drop })
+        })
+    }
+
     fn update(&self, trail: &mut Trail) -> Result<(), Failure> {
         // A command that holds the trees brings them forward itself.
         let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(()) };
         self.node.need_majority()?;
-        let (version, updated, told) = update::bring(&self.context(), &mut trees, self.id, None, trail, &self.watch())?;
+        let (version, updated, told) =
+            self.gated(|watch| update::bring(&self.context(), &mut trees, self.id, None, trail, watch))??;
         if let Some(written) = &updated.written {
             let (put_aside, warnings) = (updated.put_aside.count, written.warnings_count);
             info!(source = %self.id, seq = version.seq, put_aside, warnings, focused = updated.is_focused, "mirror updated");
@@ -264,10 +280,13 @@ impl Post {
         told
     }
 
-    /// `false` if the trees are busy.
+    /// `false` if the trees are busy, or the gate has closed.
     fn keep_good(&self) -> Result<bool, Failure> {
         let Some(mut trees) = Trees::try_lock(&self.home, self.id)? else { return Ok(false) };
-        update::keep_good(&self.context(), &mut trees, self.id, &self.watch()).map(|()| true)
+        match self.gated(|watch| update::keep_good(&self.context(), &mut trees, self.id, watch)) {
+            Ok(kept) => kept.map(|()| true),
+            Err(_) => Ok(false),
+        }
     }
 
     /// `false` if the trees are busy.

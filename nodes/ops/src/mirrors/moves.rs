@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::Wanted;
 use zoneward_consensus::mirrors::{Change, How, Version};
 use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, Standing, State, TaskState};
 use zoneward_restore::mirror::moving::Readiness;
@@ -92,6 +93,9 @@ impl Waiter<'_, '_> {
                 return Ok(Err(format!("it took longer than {} s", program::LIMIT.as_secs())));
             }
             if asked.elapsed() > ASK {
+                for source in self.sources {
+                    self.cx.ask_for(Wanted::Move { source: *source, to: self.to }, state.revision)?;
+                }
                 if self.to != self.cx.me() && !answers(self.cx, self.to) {
                     return Ok(Err(format!("{} does not answer", state.label(self.to))));
                 }

@@ -53,6 +53,9 @@ impl Trouble {
                     format!("zoneward token revoke {}", typed(id)),
                 ];
             }
+            Kind::TransfersPaused { .. } => "zoneward resume".into(),
+            Kind::WorkHeld { metered: true, .. } => "zoneward schedule conditions --metered run".into(),
+            Kind::WorkHeld { .. } => "zoneward schedule conditions --battery run".into(),
             Kind::PruneCut {} => prune_command(false).into(),
             Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             Kind::TargetFails { has_credentials: true, .. } => {

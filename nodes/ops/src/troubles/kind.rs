@@ -80,6 +80,8 @@ kinds! {
     StateLarge { bytes: u64, limit: u64 } = "state-large", Warning, Zone;
     HandoversMany {} = "handovers-many", Warning, Devices;
     TokenExpires { id: String, label: String, scopes: Vec<String>, life_days: u64, until_ms: u64 } = "token-expires", Warning, Zone;
+    TransfersPaused { until_ms: u64 } = "transfers-paused", Info, Zone;
+    WorkHeld { metered: bool, checkpoints: Vec<u64>, targets: Vec<String> } = "work-held", Info, Devices;
     PruneCut {} = "prune-cut", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;

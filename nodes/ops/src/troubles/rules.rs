@@ -76,6 +76,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     all.extend(super::of_store(sight.state, sight.reports, &count, sight.now_ms));
     sight.of_retention(&mut all);
     sight.of_upkeep(&mut all);
+    all.extend(super::holds(sight.state, sight.reports, sight.here.me, sight.now_ms));
     let grows = |(bytes, before)| Trouble::new(Kind::BacklogGrows { bytes, before }, Subject::Zone);
     all.extend(sight.here.notes.growing_backlog(sight.now_ms).map(grows));
     all.extend(sight.of_secret());

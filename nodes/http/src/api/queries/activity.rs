@@ -13,6 +13,7 @@ use zoneward_backup::retention::UNDELETED;
 use zoneward_consensus::limits::STAGED_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
 use zoneward_ops::activity_log::{Event, Line, Outcome, devices_of};
+use zoneward_ops::troubles::{Kind, Trouble, holds};
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_zone::clock::now_ms;
 
@@ -36,6 +37,9 @@ pub struct ActivityView {
     pub running: Vec<RunningView>,
     /// Restores of this node that have not ended.
     pub restoring: Vec<RestoreView>,
+    /// REST has these at `/troubles` and `/pause`.
+    #[serde(skip)]
+    pub holds: Holds,
     /// REST has them at `/jobs`, under another scope.
     #[serde(skip)]
     pub jobs: Vec<JobView>,
@@ -48,6 +52,26 @@ pub struct ActivityView {
     pub past: Vec<PastView>,
     /// The `skip` that gives the lines before these; `null` with the oldest.
     pub older: Option<usize>,
+}
+
+/// The pause, and the devices that hold work back.
+#[derive(Debug, Default)]
+pub struct Holds {
+    pub troubles: Vec<Trouble>,
+    pub can_pause: bool,
+    /// Some device has work under way.
+    pub is_busy: bool,
+}
+
+impl Holds {
+    pub fn of(api: &Api, state: &State, reports: &Reports) -> Self {
+        let troubles = holds(state, reports, api.node.id(), zoneward_zone::clock::now_ms());
+        let is_paused = troubles.iter().any(|t| matches!(t.kind, Kind::TransfersPaused { .. }));
+        let is_busy = !state.leases.is_empty();
+        // A backup that a person began during the pause can be paused again.
+        let can_pause = state.feature_level() >= zoneward_consensus::pause::LEVEL && (!is_paused || is_busy);
+        Self { troubles, can_pause, is_busy }
+    }
 }
 
 /// A backup that is being made.
@@ -288,6 +312,7 @@ pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<Activi
     Ok(ActivityView {
         running,
         restoring: restoring(api),
+        holds: Holds::of(api, &state, &reports),
         jobs: jobs::all(api),
         other_steps,
         schedules: schedules::all(&state, &reports),

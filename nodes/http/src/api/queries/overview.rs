@@ -52,6 +52,9 @@ pub struct OverviewView {
     pub running: Vec<RunningView>,
     /// Restores of this node that have not ended.
     pub restoring: Vec<RestoreView>,
+    /// REST has these at `/troubles` and `/pause`.
+    #[serde(skip)]
+    pub holds: activity::Holds,
     #[schema(format = DateTime)]
     pub last_backup: Option<String>,
     pub backlog: BacklogView,
@@ -156,6 +159,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         can_back_up: !state.sources.is_empty() && !state.targets.is_empty(),
         running: activity::running(api, &state, &reports, &crate::api::steps::of(api, &state, &reports)).await?,
         restoring: activity::restoring(api),
+        holds: activity::Holds::of(api, &state, &reports),
         last_backup: state.latest_ms(0, |c| c.is_complete().then(|| c.content_ms())).map(utc_time),
         backlog: BacklogView::of(&state, &reports),
         room: room.min_by_key(|room| room.free_bytes),

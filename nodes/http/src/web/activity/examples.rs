@@ -57,6 +57,7 @@ fn quiet() -> ActivityView {
     ActivityView {
         running: Vec::new(),
         restoring: Vec::new(),
+        holds: crate::api::queries::activity::Holds { can_pause: true, ..Default::default() },
         jobs: Vec::new(),
         other_steps: Vec::new(),
         schedules: schedule("next", -16.5, None),

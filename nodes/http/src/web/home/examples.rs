@@ -129,6 +129,7 @@ fn good() -> OverviewView {
         can_back_up: true,
         running: Vec::new(),
         restoring: Vec::new(),
+        holds: Default::default(),
         last_backup: Some(hours_ago(7.5)),
         backlog: BacklogView { since: Some(hours_ago(7.5)), ..BacklogView::default() },
         room: Some(RoomView { target: "usb".into(), free_bytes: 1_270 << 30, full_in_days: None }),

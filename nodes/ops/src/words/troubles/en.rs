@@ -14,10 +14,24 @@ use crate::words::{holds, rollback};
 pub const UNFINISHED: &str = "the recovery is unfinished, so no new backups are made";
 const MORE_ROOM: &str = "give it more room, delete old backups for good, or add another target";
 
+fn work_held(device: &str, metered: bool, checkpoints: &[u64], targets: &[String]) -> String {
+    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| format!("backup {seq}")));
+    work.extend(targets.iter().map(|name| format!("copies to {name}")));
+    work.push("scheduled backups and checks".into());
+    let awaited = if metered { "a line that is not metered" } else { "mains power" };
+    format!("work on {device} waits for {awaited}: {}", work.join(", "))
+}
+
 pub fn text(t: &Trouble) -> String {
     let (name, since_ms) = (t.subject.name(), t.since_ms.unwrap_or(0));
     match &t.kind {
         Kind::Level(c) => format!("{}; {}", cause(c), next(&c.next())),
+        Kind::TransfersPaused { until_ms } => format!(
+            "transfers have been paused since {}: backups, copies and checks go on by themselves on {}",
+            local_time(since_ms),
+            local_time(*until_ms)
+        ),
+        Kind::WorkHeld { metered, checkpoints, targets } => work_held(name, *metered, checkpoints, targets),
         Kind::PruneCut {} => "a prune was cut, and no room is freed until it ends: zoneward prune --apply".into(),
         Kind::BackupCut {} => "a backup was cut: zoneward backup resumes it".into(),
         Kind::RecoveryUnfinished {} => format!(

@@ -13,10 +13,22 @@ use crate::words::zh::{age, cause, next, told};
 pub const UNFINISHED: &str = "灾难恢复尚未完成，因此不会做任何备份";
 const MORE_ROOM: &str = "请扩容、永久删除旧备份，或添加其他备份目标";
 
+fn work_held(device: &str, metered: bool, checkpoints: &[u64], targets: &[String]) -> String {
+    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| format!("备份 {seq}")));
+    work.extend(targets.iter().map(|name| format!("发往 {name} 的副本")));
+    work.push("定时备份和检查".into());
+    let awaited = if metered { "不按流量计费的网络" } else { "接通电源" };
+    format!("{device} 上的工作正在等待{awaited}：{}", work.join("、"))
+}
+
 pub fn text(t: &Trouble) -> String {
     let (name, since) = (t.subject.name(), local_time(t.since_ms.unwrap_or(0)));
     match &t.kind {
         Kind::Level(c) => format!("{}；{}", cause(c), next(&c.next())),
+        Kind::TransfersPaused { until_ms } => {
+            format!("传输自 {since} 起已暂停：备份、复制和检查将于 {} 自动继续", local_time(*until_ms))
+        }
+        Kind::WorkHeld { metered, checkpoints, targets } => work_held(name, *metered, checkpoints, targets),
         Kind::PruneCut {} => "有一次清理被中断，它结束之前不会释放任何空间".into(),
         Kind::BackupCut {} => "有一次备份被中断，再次备份即可继续".into(),
         Kind::RecoveryUnfinished {} => format!(

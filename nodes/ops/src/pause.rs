@@ -1,0 +1,69 @@
+//! Pauses and resumes all transfers of the zone.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::gate::Hold;
+use zoneward_consensus::model::State;
+use zoneward_consensus::pause::{LEVEL, SECONDS_MAX};
+use zoneward_zone::clock::now_ms;
+
+use crate::errors::{Failure, table};
+use crate::units::utc_time;
+use crate::{Context, Outcome};
+
+/// The length of a pause unless another one is named: enough for a film.
+pub const DEFAULT_HOURS: u32 = 3;
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Pause)]
+pub struct PauseView {
+    /// When the pause ends by itself; `null` if there is none.
+    #[schema(format = DateTime)]
+    pub until: Option<String>,
+}
+
+impl PauseView {
+    pub fn of(state: &State) -> Self {
+        Self { until: until_ms(state, now_ms()).map(utc_time) }
+    }
+}
+
+/// The end of the pause. This device's clock may be behind the zone's time.
+pub fn until_ms(state: &State, now_ms: u64) -> Option<u64> {
+    Some(state.pause_at(now_ms.max(state.last_time_ms))?.until_ms())
+}
+
+/// Replaces a pause that holds already.
+pub fn pause(cx: &Context, seconds: Option<u32>) -> Result<Outcome<()>, Failure> {
+    let seconds = seconds.unwrap_or(DEFAULT_HOURS * 3600);
+    if !(1..=SECONDS_MAX).contains(&seconds) {
+        return Err(Failure::new(table::CHANGE_REFUSED, "a pause lasts a day at most")
+            .help("to spare one target for longer: zoneward target pause NAME")
+            .at("/seconds", format!("1 … {SECONDS_MAX}")));
+    }
+    if cx.state().feature_level() < LEVEL {
+        let what = "a pause of all transfers needs feature level 5";
+        return Err(Failure::new(table::CHANGE_REFUSED, what)
+            .help("raise it: zoneward zone upgrade. Or spare one target: zoneward target pause NAME")
+            .conflict(what));
+    }
+    cx.propose(Command::Pause { seconds })?;
+    Ok(Outcome::new(()))
+}
+
+pub fn resume(cx: &Context) -> Result<Outcome<()>, Failure> {
+    if cx.state().feature_level() >= LEVEL {
+        cx.propose(Command::Pause { seconds: 0 })?;
+    }
+    Ok(Outcome::new(()))
+}
+
+/// Why a device holds work back.
+pub fn hold_text(why: Hold, device: &str) -> String {
+    match why {
+        Hold::Pause => "transfers are paused".into(),
+        Hold::Metered => format!("{device} waits for a line that is not metered"),
+        Hold::Battery => format!("{device} waits for mains power"),
+    }
+}

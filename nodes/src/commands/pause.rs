@@ -1,0 +1,33 @@
+//! `pause` and `resume`: all transfers of the zone.
+
+use zoneward_consensus::model::State;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::pause as ops;
+use zoneward_ops::units::{local_time, utc_time};
+
+use super::{open, operate};
+use crate::cli::Global;
+use crate::output::Out;
+
+pub fn pause(g: &Global, out: Out, seconds: Option<u32>) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    operate(g, &mut zone, |cx| ops::pause(cx, seconds))?;
+    show(out, zone.state());
+    Ok(0)
+}
+
+pub fn resume(g: &Global, out: Out) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    operate(g, &mut zone, ops::resume)?;
+    show(out, zone.state());
+    Ok(0)
+}
+
+fn show(out: Out, state: &State) {
+    let until_ms = ops::until_ms(state, state.last_time_ms);
+    match until_ms {
+        Some(ms) => out.say(format!("transfers are paused until {}. To go on sooner: zoneward resume", local_time(ms))),
+        None => out.say("transfers are not paused any more"),
+    }
+    out.json(&serde_json::json!({"schema": "zoneward.pause/1", "until": until_ms.map(utc_time)}));
+}
