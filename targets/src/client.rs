@@ -1,7 +1,7 @@
 //! The adapter of the target server: `zoneward://host:port/#fingerprint`.
 //!
 //! Calls come from any thread and wait for one small runtime that all servers of the process share. Every exchange has
-//! a deadline and bounds for both bodies; what is safe to repeat is repeated a few times, appends from the offset that
+//! a timeout and bounds for both bodies; what is safe to repeat is repeated a few times, appends from the offset that
 //! the server acknowledged. An answer that breaks the protocol is [`TargetError::Protocol`], and nothing of it is used.
 
 mod incoming;
@@ -48,10 +48,10 @@ const PAGES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub connect: Duration,
-    /// For a request without its bytes.
+    /// The silence that ends a request without bytes.
     pub request: Duration,
     pub seal: Duration,
-    /// Bytes a second that a transfer must reach.
+    /// A request may be silent for a further second for so many of its bytes.
     pub rate_min: u64,
 }
 

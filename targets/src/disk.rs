@@ -12,6 +12,7 @@ use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use self::lane::{Lane, Laned};
 use crate::directory::{ClosedDirectory, DirectoryTarget};
 use crate::errors::{Op, TargetError};
+use crate::flow::{Flow, PacedFile};
 use crate::target::{Capabilities, Incoming, Journals, Listing, Mended, ObjectName, ParityWork, SectorReader, Target};
 
 /// A directory target.
@@ -51,8 +52,8 @@ impl Disk {
 
     fn begun(&self, incoming: Box<dyn Incoming>) -> Box<dyn Incoming> {
         match &self.lane {
-            Some(lane) => Box::new(Laned::new(lane, incoming)),
-            None => incoming,
+            Some(lane) => Box::new(PacedFile(Box::new(Laned::new(lane, incoming)))),
+            None => Box::new(PacedFile(incoming)),
         }
     }
 }
@@ -145,6 +146,7 @@ impl Target for Disk {
     }
 
     fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        Flow::current().wait_to_send(bytes.len()).map_err(|e| e.named(Op::Write, &crate::journal::subject(id)))?;
         let bytes = bytes.to_vec();
         self.call(Op::Write, move |d| d.append_journal(alias, id, offset, &bytes))
     }

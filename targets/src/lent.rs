@@ -1,6 +1,7 @@
 //! A target that another process has open and lends to this one. [`LentTarget`] asks, a [`Lender`] answers, and a [`Line`]
 //! carries the bytes between them. Every call may be repeated.
 
+mod call_len;
 mod incoming;
 mod lender;
 #[cfg(test)]
@@ -9,13 +10,15 @@ pub(crate) mod wire;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
+use self::call_len::CallLen;
 use crate::errors::{Op, TargetError};
+use crate::flow::{Direction, Flow, Stopped};
 use crate::journal;
 use crate::limits::NAMES_MAX;
 use crate::protocol::Challenge;
@@ -29,16 +32,21 @@ pub use wire::{Ask, Call, Failed};
 
 /// How long a line waits for one answer.
 pub const CALL_TIME: Duration = Duration::from_secs(45);
-/// Bytes of one read, or of one append to a journal: a segment with its tag fits.
+/// Bytes of one read: a segment with its tag fits.
 const READ_LEN_MAX: usize = (1 << 20) + 4096;
-/// Reads under way: enough for 200 MB/s at 20 ms. They arrive in time at 100 kB/s, however far a caller reads ahead.
+/// Reads under way: enough for 200 MB/s at 20 ms.
 const READS_MAX: usize = 4;
+/// How often a late read is repeated. Each is shorter than the one before.
+const LATE_READS_MAX: u32 = 2;
+/// Under an upload limit, so many calls share the bytes of a second.
+const LIMITED_CALLS_PER_S: u64 = 10;
 /// Sectors in one page of a listing.
 const PAGE_LEN: usize = if cfg!(test) { 7 } else { crate::limits::PAGE_LEN };
 
 /// Carries calls to the lender of one target.
 pub trait Line: Send + Sync {
-    /// Sends the parts of a call, and returns the lender's answer.
+    /// Sends the parts of a call, and returns the lender's answer. It may give up as [`Failed::Late`] when the
+    /// current [`Flow`] is interrupted.
     fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, Failed>;
 }
 
@@ -51,6 +59,8 @@ pub struct LentTarget {
     can: Capabilities,
     line: Arc<dyn Line>,
     reads: Arc<Reads>,
+    read_len: Arc<CallLen>,
+    write_len: Arc<CallLen>,
 }
 
 #[derive(Default)]
@@ -70,10 +80,43 @@ impl Reads {
     }
 }
 
+impl From<Stopped> for Failed {
+    fn from(stopped: Stopped) -> Self {
+        Self::Lost(stopped.to_string())
+    }
+}
+
 impl LentTarget {
     /// Sends nothing yet. `can` is what the target could do when `device` last looked at it.
     pub fn new(id: TargetId, url: &str, device: &str, can: Capabilities, line: Arc<dyn Line>) -> Self {
-        Self { id, url: url.to_owned(), device: device.to_owned(), can, line, reads: Arc::default() }
+        let read_len = Arc::new(CallLen::new(READ_LEN_MAX));
+        let write_len = Arc::new(CallLen::new(incoming::BATCH_LEN));
+        Self {
+            id,
+            url: url.to_owned(),
+            device: device.to_owned(),
+            can,
+            line,
+            reads: Arc::default(),
+            read_len,
+            write_len,
+        }
+    }
+
+    /// Bytes of content for the next call that writes.
+    fn batch_len(&self) -> usize {
+        let fitting = self.write_len.get();
+        match Flow::current().rate(Direction::Up) {
+            Some(rate) => (rate / LIMITED_CALLS_PER_S).clamp(call_len::LEN_MIN as u64, fitting as u64) as usize,
+            None => fitting,
+        }
+    }
+
+    fn call<T: DeserializeOwned>(&self, call: &[Bytes]) -> Result<(T, Bytes), Failed> {
+        if Flow::current().is_interrupted() {
+            return Err(Stopped.into());
+        }
+        wire::read_answer(self.line.call(call)?)
     }
 
     fn error(&self, op: Op, failed: Failed) -> TargetError {
@@ -88,7 +131,7 @@ impl LentTarget {
     /// One call with bytes in both directions. A late one is repeated once: a disk may have been asleep.
     fn exchange<T: DeserializeOwned>(&self, op: Op, call: &Call<'_>) -> Result<(T, Bytes), TargetError> {
         let call = [call.to_bytes().into()];
-        let once = || wire::read_answer(self.line.call(&call)?);
+        let once = || self.call(&call);
         once().or_else(|e| if matches!(e, Failed::Late) { once() } else { Err(e) }).map_err(|e| self.error(op, e))
     }
 
@@ -105,18 +148,36 @@ impl LentTarget {
         &self,
         what: &str,
         alias: ZoneAlias,
-        buf: &mut [u8],
+        mut buf: &mut [u8],
         mut offset: u64,
         ask: impl Fn(u64, usize) -> Ask,
     ) -> Result<(), TargetError> {
-        for part in buf.chunks_mut(READ_LEN_MAX) {
-            let bytes = self.reads.in_turn(|| self.fetch(Op::Read, alias, ask(offset, part.len())))?;
+        let mut late = 0;
+        while !buf.is_empty() {
+            let (len, answer) = self.reads.in_turn(|| {
+                let len = buf.len().min(self.read_len.get());
+                let begun = Instant::now();
+                let answer = self.call::<()>(&[Call { alias, ask: ask(offset, len), bytes: &[] }.to_bytes().into()]);
+                self.read_len.note(len, begun.elapsed());
+                (len, answer)
+            });
+            let bytes = match answer {
+                Ok(((), bytes)) => bytes,
+                Err(Failed::Late) if late < LATE_READS_MAX => {
+                    late += 1;
+                    continue;
+                }
+                Err(e) => return Err(self.error(Op::Read, e)),
+            };
+            let (part, rest) = buf.split_at_mut(len);
             if bytes.len() != part.len() {
                 let reason = format!("{} bytes came instead of {}", bytes.len(), part.len());
                 return Err(TargetError::Protocol { op: Op::Read, what: what.to_owned(), reason });
             }
             part.copy_from_slice(&bytes);
             offset += part.len() as u64;
+            buf = rest;
+            late = 0;
         }
         Ok(())
     }
@@ -206,8 +267,10 @@ impl Target for LentTarget {
 
     fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
         journal::append_fits(id, bytes)?;
-        for (n, bytes) in bytes.chunks(READ_LEN_MAX).enumerate() {
-            let ask = Ask::AppendJournal { id, offset: offset.saturating_add((n * READ_LEN_MAX) as u64) };
+        let batch_len = self.batch_len();
+        for (n, bytes) in bytes.chunks(batch_len).enumerate() {
+            Flow::current().wait_to_send(bytes.len()).map_err(|e| self.error(Op::Write, e.into()))?;
+            let ask = Ask::AppendJournal { id, offset: offset.saturating_add((n * batch_len) as u64) };
             self.exchange::<()>(Op::Write, &Call { alias, ask, bytes })?;
         }
         Ok(())

@@ -65,12 +65,14 @@ pub const SSH_SESSIONS_MAX: usize = 5;
 pub const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Time for a connection to be made, ms.
 pub const CONNECT_MS: u64 = 10_000;
-/// Time for one request that carries nothing, ms; [`SLOWEST_BYTES_PER_S`] says what content adds to it.
+/// Silence after which a request that carries nothing is given up, ms; [`SLOWEST_BYTES_PER_S`] says what content adds to it.
 pub const REQUEST_MS: u64 = 60_000;
 /// Time for the first answer of a server that has taken the call. The disks of a NAS may have to wake up for it.
 pub const OPEN_TIME: Duration = Duration::from_secs(30);
-/// A transfer that is slower than this is given up, bytes per second: 8 MiB may take nine minutes.
+/// Bytes a second that are assumed for content in the buffers of others, whose progress does not show.
 pub const SLOWEST_BYTES_PER_S: u64 = 16 << 10;
+/// Bytes of an answer that count as progress. A server cannot hold a request by sending a byte now and then.
+pub const PROGRESS_LEN: usize = 1 << 10;
 /// How often one request is sent where somebody waits for the answer.
 pub const TRIES: u32 = 4;
 /// The first pause between two tries, ms; each later one is four times as long.
@@ -135,8 +137,12 @@ pub const CONNECT_TIME: Duration = Duration::from_secs(10);
 pub const REQUEST_TIME: Duration = Duration::from_secs(30);
 /// Time to make a sector durable: the largest one, on a slow disk.
 pub const SEAL_TIME: Duration = Duration::from_secs(900);
-/// Bytes a second below which a transfer is given up.
+/// Bytes a second that are assumed for the work of a target server, and for a request in the buffers on its way there.
 pub const RATE_MIN: u64 = 64 << 10;
+/// Bytes a second below which a server ends an append: its writer holds one of few places.
+pub const APPEND_RATE_MIN: u64 = 1 << 10;
+/// Bytes of an append that a server of any release takes on a slow line. Older ones demand [`RATE_MIN`] after a minute.
+pub const SLOW_APPEND_LEN: usize = 64 << 10;
 /// How long a server waits for the next bytes of an append.
 pub const APPEND_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a stretch waits for the one before it, which another thread has in hand, while nothing comes: that thread may

@@ -1,17 +1,41 @@
-//! A wrapper that adds the target's name to its errors, because a zone has several targets.
+//! The wrapper around any target. It adds the target's name to its errors, because a zone has several targets, or it puts
+//! the calls that move content under a [`Flow`].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::TargetError;
+use crate::flow::{Flow, GovernedIncoming, GovernedReader, read_paced};
 use crate::protocol::Challenge;
 use crate::target::{
     Capabilities, Guarded, Incoming, Journals, Listing, Mended, NewCopy, ObjectName, Offer, ParityWork, Protection,
     SectorReader, Target,
 };
 
-/// Any target, or what it handed out, with the URL that is added to its errors.
+struct Wrapped {
+    /// Added to errors that lack it.
+    url: String,
+    flow: Flow,
+    inner: Arc<dyn Target>,
+}
+
+impl Wrapped {
+    fn say<V>(&self, result: Result<V, TargetError>) -> Result<V, TargetError> {
+        result.map_err(|e| e.on(&self.url))
+    }
+
+    fn begin(
+        &self,
+        open: impl FnOnce() -> Result<Box<dyn Incoming>, TargetError>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        let inner = Box::new(GovernedIncoming::new(self.flow.clone(), self.say(self.flow.enter(open))?));
+        Ok(Box::new(Named::<dyn Incoming> { url: self.url.clone(), inner }))
+    }
+}
+
+/// A writer or a reader, with the URL that is added to its errors.
 struct Named<T: ?Sized> {
     url: String,
     inner: Box<T>,
@@ -21,24 +45,29 @@ impl<T: ?Sized> Named<T> {
     fn say<V>(&self, result: Result<V, TargetError>) -> Result<V, TargetError> {
         result.map_err(|e| e.on(&self.url))
     }
-
-    fn with<U: ?Sized>(&self, inner: Box<U>) -> Box<Named<U>> {
-        Box::new(Named { url: self.url.clone(), inner })
-    }
 }
 
 /// Names a target in all its errors, and in those of its writers and readers.
 pub fn named(target: impl Target + 'static) -> Box<dyn Target> {
-    Box::new(Named::<dyn Target> { url: target.describe(), inner: Box::new(target) })
+    Box::new(Wrapped { url: target.describe(), flow: Flow::default(), inner: Arc::new(target) })
 }
 
-impl Target for Named<dyn Target> {
+/// Its errors stay as they are.
+pub fn governed(target: Arc<dyn Target>, flow: Flow) -> Arc<dyn Target> {
+    Arc::new(Wrapped { url: String::new(), flow, inner: target })
+}
+
+impl Target for Wrapped {
     fn id(&self) -> TargetId {
         self.inner.id()
     }
 
     fn describe(&self) -> String {
-        self.url.clone()
+        self.inner.describe()
+    }
+
+    fn through(&self) -> Option<&str> {
+        self.inner.through()
     }
 
     fn capabilities(&self) -> Capabilities {
@@ -58,7 +87,7 @@ impl Target for Named<dyn Target> {
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open(alias, copy))?))
+        self.begin(|| self.inner.open(alias, copy))
     }
 
     fn open_with_epoch(
@@ -67,7 +96,7 @@ impl Target for Named<dyn Target> {
         copy: CopyId,
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_with_epoch(alias, copy, epoch))?))
+        self.begin(|| self.inner.open_with_epoch(alias, copy, epoch))
     }
 
     fn open_urgent(
@@ -76,11 +105,11 @@ impl Target for Named<dyn Target> {
         copy: CopyId,
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_urgent(alias, copy, epoch))?))
+        self.begin(|| self.inner.open_urgent(alias, copy, epoch))
     }
 
     fn open_new(&self, alias: ZoneAlias, copy: CopyId, new: NewCopy) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_new(alias, copy, new))?))
+        self.begin(|| self.inner.open_new(alias, copy, new))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
@@ -96,11 +125,13 @@ impl Target for Named<dyn Target> {
     }
 
     fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn SectorReader>, TargetError> {
-        Ok(self.with(self.say(self.inner.reader(alias, copy))?))
+        let reader = self.say(self.flow.enter(|| self.inner.reader(alias, copy)))?;
+        let inner = Box::new(GovernedReader { flow: self.flow.clone(), inner: reader });
+        Ok(Box::new(Named::<dyn SectorReader> { url: self.url.clone(), inner }))
     }
 
     fn read_at(&self, alias: ZoneAlias, copy: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(self.inner.read_at(alias, copy, offset, buf))
+        self.say(read_paced(&self.flow, buf, offset, &|piece, at| self.inner.read_at(alias, copy, at, piece)))
     }
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
@@ -124,7 +155,7 @@ impl Target for Named<dyn Target> {
     }
 
     fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
-        self.say(self.inner.append_journal(alias, id, offset, bytes))
+        self.say(self.flow.enter(|| self.inner.append_journal(alias, id, offset, bytes)))
     }
 
     fn list_journals(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
@@ -132,7 +163,7 @@ impl Target for Named<dyn Target> {
     }
 
     fn read_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(self.inner.read_journal(alias, id, offset, buf))
+        self.say(read_paced(&self.flow, buf, offset, &|piece, at| self.inner.read_journal(alias, id, at, piece)))
     }
 
     fn remove_journal(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {

@@ -12,6 +12,7 @@ mod patience;
 #[cfg(test)]
 pub(crate) mod served;
 mod turn;
+mod watchdog;
 mod wire;
 mod writer;
 
@@ -29,11 +30,13 @@ pub(crate) use cadence::Cadence;
 pub(crate) use held::Held;
 pub(crate) use patience::{Patience, Pauses};
 pub(crate) use turn::wait_for_turn;
+pub(crate) use watchdog::{LastHeard, Watchdog};
 pub use wire::how_to_certify;
 pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, is_name, request_ms};
 pub(crate) use writer::{PartWriter, Start};
 
 use crate::errors::{Op, TargetError};
+use crate::flow::Flow;
 
 /// The runtime of all targets of this process. Threads that wait on sockets need not be many.
 pub(crate) fn runtime() -> io::Result<&'static Runtime> {
@@ -76,6 +79,7 @@ type Answer = Box<dyn Any + Send>;
 /// Not generic, or the compiler would build a task and a channel for each kind of request.
 fn wait_boxed(runtime: &Runtime, patience: Patience, future: BoxFuture<'static, Answer>) -> Option<Answer> {
     let (tx, rx) = mpsc::sync_channel(1);
+    let future = Flow::inherit(future);
     runtime.spawn(async move {
         // The caller is there until it has heard.
         let _ = tx.send(patience.with(future).await);

@@ -104,6 +104,10 @@ pub fn under_lease<T>(
 
 /// Does work that was claimed together. All of it is of one kind.
 pub fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, ZoneError> {
+    zone.stoppable(cx.copy.stop.clone(), |zone| dispatch(zone, work, cx))
+}
+
+fn dispatch(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, ZoneError> {
     let mut done = Done::default();
     let Some(first) = work.first() else { return Ok(done) };
     match *first {

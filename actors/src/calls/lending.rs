@@ -15,8 +15,8 @@ use zoneward_consensus::model::{Standing, State, Target};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft::Role;
 use zoneward_sectors::ids::{NodeId, TargetId};
-use zoneward_targets::Capabilities;
 use zoneward_targets::lent::{CALL_TIME, Failed, Line};
+use zoneward_targets::{Capabilities, Flow};
 use zoneward_transport::{CallError, Status, kind};
 use zoneward_zone::borrowed_targets::{LenderSearch, device_name};
 use zoneward_zone::copy_reader::Targets;
@@ -307,9 +307,11 @@ impl Node {
             true => Failed::Late,
             false => Failed::Lost(hint(&device_name(&self.cluster.view(), node), Some(&e))),
         };
+        let flow = Flow::current();
         self.cluster.runtime().block_on(async {
             tokio::select! {
                 answer = call => answer.map_err(failed),
+                () = flow.interrupted() => Err(Failed::Late),
                 () = stopped => Err(Failed::Lost("this device is stopping".into())),
             }
         })

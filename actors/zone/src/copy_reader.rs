@@ -106,6 +106,7 @@ impl SectorIn for Staged {
 /// All that an opener needs besides a state and targets.
 #[derive(Clone)]
 pub(crate) struct Means {
+    pub node: zoneward_sectors::ids::NodeId,
     /// Where copies are staged.
     pub home: Arc<Home>,
     pub keys: Arc<ZoneKeys>,

@@ -16,6 +16,7 @@ use crate::borrowed_targets::Lenders;
 use crate::catalogs::Catalogs;
 use crate::catalogs::seek::Seeker;
 use crate::copy_reader::{Means, Opener, Targets};
+use crate::distance::Distance;
 use crate::errors::ZoneError;
 use crate::home::Home;
 use crate::{Zone, open_target};
@@ -30,6 +31,7 @@ pub struct Still {
     state: Arc<State>,
     means: Means,
     reach: Mutex<Reach>,
+    flow: zoneward_targets::Flow,
     ways: Option<Arc<dyn Lenders>>,
 }
 
@@ -54,7 +56,7 @@ impl Zone {
         let (state, targets) = (self.shared_state(), self.targets().clone());
         let opener = Opener::new(&state, targets.clone(), means.clone());
         let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
-        Still { node: self.node(), state, means, reach, ways: self.authority.ways() }
+        Still { node: self.node(), state, means, reach, flow: self.flow.clone(), ways: self.authority.ways() }
     }
 }
 
@@ -93,7 +95,7 @@ impl Still {
         let through = || self.ways.as_ref().and_then(|w| w.find(id).open(&self.state, id, w.line(id)));
         if let Some(opened) = open_target(target, &self.means.keys, Some(self.home())).ok().or_else(through) {
             let mut reach = self.reach();
-            reach.targets.insert(id, opened);
+            reach.targets.insert(id, self.flow.govern(opened));
             reach.opener = self.opener_of(reach.targets.clone());
         }
     }
@@ -121,9 +123,14 @@ impl Still {
         let Some(sector) = self.means.table.id(number) else { return Vec::new() };
         let mut all: Vec<_> = self.state.copies.of(sector).filter(|c| c.state != CopyState::Open).collect();
         let reach = self.reach();
-        let borrowed = |c: &BackupCopy| reach.targets.get(&c.target).is_some_and(|t| t.through().is_some());
+        let distance = |c: &BackupCopy| match reach.targets.get(&c.target) {
+            Some(target) => Distance::to(&**target, &self.state, self.node),
+            // A disk may be back, and is quickly tried.
+            None if self.state.targets.get(&c.target).is_some_and(|t| t.is_disk()) => Distance::LentDisk,
+            None => Distance::Detour,
+        };
         // One that is known to be damaged comes last: some of it may still be read.
-        all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c)));
+        all.sort_by_key(|c| (c.state != CopyState::Stored, distance(c)));
         all
     }
 

@@ -19,6 +19,7 @@ pub mod content;
 pub mod copy_reader;
 pub mod credited_time;
 pub mod device_records;
+pub mod distance;
 pub mod errors;
 pub mod failure_log;
 pub mod following;
@@ -57,7 +58,7 @@ use zoneward_sectors::extents::Overflow;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
-use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
+use zoneward_targets::{Credentials, Flow, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
 pub use self::authority::Authority;
@@ -88,6 +89,8 @@ pub struct Zone {
     identity: Arc<NodeIdentity>,
     owner: Arc<OwnerPublic>,
     pace: Arc<Pace>,
+    /// Governs all of `targets`.
+    flow: Flow,
     targets: Targets,
     unreachable: Arc<Vec<Unreachable>>,
     /// Targets that are used through another device, and why they could not be opened here.
@@ -133,13 +136,19 @@ impl Zone {
 
     /// Opens the zone of a home whose state the given authority keeps.
     pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
-        Self::build(&ZoneParts::of(home, &authority.view())?, authority)
+        let parts = ZoneParts::of(home, &authority.view())?;
+        if authority.has_workers() {
+            parts.pace.follow(&authority);
+        }
+        Self::build(&parts, authority)
     }
 
     fn build(parts: &ZoneParts, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
-        let zone = parts.handle(authority, None, Targets::new())?;
+        let mut zone = parts.handle(authority, None, Targets::new())?;
         let (targets, unreachable) = open_targets(zone.state(), zone.keys(), &zone.home)?;
-        let mut zone = Self { targets, ..zone };
+        for target in targets.into_values() {
+            zone.add_target(target);
+        }
         zone.borrow_targets(unreachable);
         Ok(zone)
     }
@@ -262,7 +271,7 @@ impl Zone {
         &self.owner
     }
 
-    /// The limits on upload speed and cores.
+    /// The limits on speed and cores.
     pub fn pace(&self) -> &Arc<Pace> {
         &self.pace
     }
@@ -303,7 +312,7 @@ impl Zone {
     }
 
     pub fn add_target(&mut self, target: Arc<dyn Target>) {
-        self.targets.insert(target.id(), target);
+        self.targets.insert(target.id(), self.flow.govern(target));
     }
 
     pub fn table(&self) -> &SectorTable {
@@ -338,6 +347,7 @@ impl Zone {
 
     fn means(&self) -> Means {
         Means {
+            node: self.node(),
             home: self.home.clone(),
             keys: self.keys.clone(),
             owner_sign_public: *self.owner.sign_public(),
@@ -384,6 +394,7 @@ impl Zone {
 
     /// Like [`Self::propose`], for a source that this device will never read.
     pub fn propose_without_consent(&mut self, command: Command) -> Result<(), ZoneError> {
+        self.refuse_after_cut(&command)?;
         let command = match self.epoch {
             Some(epoch) => Command::Under { epoch, command: Box::new(command) },
             None => command,
@@ -506,6 +517,8 @@ impl ZoneParts {
             Some(zone) => Arc::new(owner_of(zone)?),
             None => self.owner.clone(),
         };
+        let flow = self.pace.flow();
+        let targets = targets.into_iter().map(|(id, target)| (id, flow.govern(target))).collect();
         Ok(Zone {
             home: self.home.clone(),
             authority,
@@ -518,6 +531,7 @@ impl ZoneParts {
             identity: self.identity.clone(),
             owner,
             pace: self.pace.clone(),
+            flow,
             targets,
             unreachable: Arc::default(),
             borrowed: Vec::new(),

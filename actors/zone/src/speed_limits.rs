@@ -1,48 +1,58 @@
-//! How fast a node may send to targets, and how many cores its work may use, by the hour.
+//! The limits of this hour: how fast a process may send to targets and read from them, and how many cores it may use.
+//!
+//! The adapters keep the rates, through the [`Flow`] that each handle on the zone has.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
+use zoneward_consensus::command::Command;
 use zoneward_consensus::policy::{Limit, Policy};
+use zoneward_targets::{Bandwidth, Flow, Rates};
 
 use crate::clock::{minute_of_day, now_ms};
+use crate::errors::ZoneError;
+use crate::{Authority, Zone};
 
-/// A rate is worked out anew so often: the hour changes, and so may the settings.
-const RATE_EVERY: Duration = Duration::from_secs(1);
-/// Longest sleep between two looks at the rate.
-const NAP: Duration = Duration::from_millis(100);
-/// The burst allowed after a pause, in seconds at the full rate.
-const BURST_S: f64 = 0.25;
+/// During a transfer the rates are worked out anew so often: the hour changes, and so may the settings.
+const RATES_EVERY: Duration = Duration::from_secs(1);
 
-/// The pace of one process, shared by everything in it that sends.
-#[derive(Debug)]
+/// The limits of one process, shared by all its transfers.
 pub struct Pace {
-    gate: Mutex<Gate>,
-    /// Set when the process ends: nobody waits any more.
-    open: AtomicBool,
+    settings: Arc<Mutex<Settings>>,
+    bandwidth: Arc<Bandwidth>,
 }
 
-#[derive(Debug)]
-struct Gate {
+struct Settings {
     limits: Vec<Limit>,
-    /// Bytes a second; `None`: as fast as it goes.
-    rate: Option<u64>,
+    rates: Rates,
     looked: Instant,
-    /// Bytes that may be sent now; below zero while a large piece is being paid off.
-    credit: f64,
-    filled: Instant,
+    /// The daemon beside a typed command. `None` also while it is being asked.
+    daemon: Option<Weak<dyn Authority>>,
+    /// The process ends: nobody waits any more.
+    is_open: bool,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        let now = Instant::now();
-        let gate = Gate { limits: Vec::new(), rate: None, looked: now, credit: 0.0, filled: now };
-        Self { gate: Mutex::new(gate), open: AtomicBool::new(false) }
+        let settings = Settings {
+            limits: Vec::new(),
+            rates: Rates::default(),
+            looked: Instant::now(),
+            daemon: None,
+            is_open: false,
+        };
+        let settings = Arc::new(Mutex::new(settings));
+        let shared = settings.clone();
+        Self { settings, bandwidth: Arc::new(Bandwidth::new(move || rates_now(&shared))) }
     }
 }
 
 fn limit_now(limits: &[Limit]) -> Option<Limit> {
+    if limits.is_empty() {
+        return None;
+    }
     limit_at(limits, minute_of_day(now_ms(), None))
 }
 
@@ -51,74 +61,98 @@ fn limit_at(limits: &[Limit], minute: u16) -> Option<Limit> {
     limits.iter().find(|l| l.window.holds(minute)).copied()
 }
 
-impl Gate {
+impl Settings {
     fn look(&mut self) {
-        self.rate = limit_now(&self.limits).and_then(|l| l.upload_bytes_s);
+        self.rates = match limit_now(&self.limits) {
+            Some(limit) if !self.is_open => Rates { upload: limit.upload_bytes_s, download: limit.download_bytes_s },
+            _ => Rates::default(),
+        };
         self.looked = Instant::now();
     }
 
-    /// How long `bytes` more must wait; zero if they may go now, and then they are counted.
-    fn ask(&mut self, bytes: u64, now: Instant) -> Duration {
-        let Some(rate) = self.rate else {
-            (self.credit, self.filled) = (0.0, now);
-            return Duration::ZERO;
-        };
-        let rate = rate as f64;
-        let earned = now.saturating_duration_since(self.filled).as_secs_f64() * rate;
-        self.credit = (self.credit + earned).min(rate * BURST_S);
-        self.filled = now;
-        if self.credit < 0.0 {
-            return Duration::from_secs_f64(-self.credit / rate);
+    fn set(&mut self, policy: &Policy) {
+        if self.limits != policy.limits {
+            self.limits.clone_from(&policy.limits);
+            self.look();
         }
-        // A piece may be larger than what was saved up: who comes next waits for it.
-        self.credit -= bytes as f64;
-        Duration::ZERO
     }
 }
 
-impl Pace {
-    fn lock(&self) -> MutexGuard<'_, Gate> {
-        self.gate.lock()
+fn rates_now(shared: &Arc<Mutex<Settings>>) -> Rates {
+    let mut settings = shared.lock();
+    if settings.looked.elapsed() >= RATES_EVERY {
+        settings.look();
+        if let Some(daemon) = settings.daemon.take() {
+            let shared = shared.clone();
+            // The caller may be a thread that serves sockets, and must not wait.
+            let asking = std::thread::Builder::new().name("limits".into()).spawn(move || ask_daemon(daemon, &shared));
+            crate::log::dropped("ask the daemon for the limits", asking);
+        }
     }
+    settings.rates
+}
 
+fn ask_daemon(daemon: Weak<dyn Authority>, settings: &Mutex<Settings>) {
+    let Some(state) = daemon.upgrade().map(|daemon| daemon.view()) else { return };
+    let mut settings = settings.lock();
+    settings.set(&state.policy);
+    settings.daemon = Some(daemon);
+}
+
+impl Pace {
     /// Takes over the zone's settings.
     pub fn set(&self, policy: &Policy) {
-        let mut gate = self.lock();
-        if gate.limits != policy.limits {
-            gate.limits.clone_from(&policy.limits);
-            gate.look();
-        }
+        self.settings.lock().set(policy);
     }
 
-    /// Waits until `bytes` may be sent.
-    pub fn send(&self, bytes: usize) {
-        loop {
-            let wait = {
-                let mut gate = self.lock();
-                if gate.limits.is_empty() || self.open.load(Ordering::Relaxed) {
-                    return;
-                }
-                if gate.looked.elapsed() >= RATE_EVERY {
-                    gate.look();
-                }
-                gate.ask(bytes as u64, Instant::now())
-            };
-            if wait.is_zero() {
-                return;
-            }
-            std::thread::sleep(wait.min(NAP));
-        }
+    /// Takes over each change of them from a daemon, while transfers run.
+    pub(crate) fn follow(&self, daemon: &Arc<dyn Authority>) {
+        self.settings.lock().daemon = Some(Arc::downgrade(daemon));
+    }
+
+    /// A flow under these limits, with a stop of its own.
+    pub fn flow(&self) -> Flow {
+        Flow::new(self.bandwidth.clone())
     }
 
     /// Of `cores` those that work may use now.
     pub fn threads(&self, cores: usize) -> usize {
-        let percent = limit_now(&self.lock().limits).and_then(|l| l.cpu_percent).unwrap_or(100);
+        let percent = limit_now(&self.settings.lock().limits).and_then(|l| l.cpu_percent).unwrap_or(100);
         (cores * usize::from(percent) / 100).max(1)
     }
 
     /// Lets everything through: the process ends.
     pub fn open(&self) {
-        self.open.store(true, Ordering::Relaxed);
+        let mut settings = self.settings.lock();
+        settings.is_open = true;
+        settings.look();
+    }
+}
+
+impl Zone {
+    /// Cuts this handle's transfers a second after the flag is set, also those in flight.
+    pub fn stop_transfers_on(&self, flag: Arc<AtomicBool>) {
+        self.flow.stop_on(flag);
+    }
+
+    /// Runs a step whose transfers this flag stops. If one was cut, the step counts as interrupted.
+    pub fn stoppable<T>(
+        &mut self,
+        flag: Arc<AtomicBool>,
+        step: impl FnOnce(&mut Self) -> Result<T, ZoneError>,
+    ) -> Result<T, ZoneError> {
+        let outer = self.flow.stop_on(flag);
+        let done = step(self);
+        let was_cut = self.flow.was_cut();
+        self.flow.stop_on(outer);
+        if was_cut { Err(ZoneError::Interrupted) } else { done }
+    }
+
+    /// A cut transfer looks like a silent target to the step that made it. So that step may tidy up, but record no verdict.
+    pub(crate) fn refuse_after_cut(&self, command: &Command) -> Result<(), ZoneError> {
+        let tidies =
+            matches!(command, Command::AbandonCopy { .. } | Command::AbandonSector { .. } | Command::EndLease { .. });
+        if self.flow.was_cut() && !tidies { Err(ZoneError::Interrupted) } else { Ok(()) }
     }
 }
 
@@ -127,58 +161,27 @@ mod tests {
     use super::*;
     use zoneward_consensus::policy::{DAY_MIN, Window};
 
-    fn policy(upload: Option<u64>, cpu: Option<u8>) -> Policy {
-        let window = Window { from_min: 0, to_min: DAY_MIN };
-        Policy { limits: vec![Limit { window, upload_bytes_s: upload, cpu_percent: cpu }], ..Policy::default() }
+    fn limit(from_min: u16, to_min: u16, rate: u64) -> Limit {
+        let window = Window { from_min, to_min };
+        Limit { window, upload_bytes_s: Some(rate), download_bytes_s: Some(2 * rate), cpu_percent: Some(30) }
     }
 
     #[test]
     fn the_first_limit_that_fits_counts() {
-        let limit = |from_min, to_min, n| Limit {
-            window: Window { from_min, to_min },
-            upload_bytes_s: Some(n),
-            cpu_percent: None,
-        };
         let limits = [limit(480, 1080, 1), limit(0, 1440, 2)];
-        assert_eq!(limit_at(&limits, 500).and_then(|l| l.upload_bytes_s), Some(1));
-        assert_eq!(limit_at(&limits, 1080).and_then(|l| l.upload_bytes_s), Some(2));
+        assert_eq!(limit_at(&limits, 500), Some(limits[0]));
+        assert_eq!(limit_at(&limits, 1080), Some(limits[1]));
         assert_eq!(limit_at(&Policy::default().limits, 500), None);
-        assert_eq!(limit_now(&[limit(0, 1440, 3), limit(0, 1440, 4)]).and_then(|l| l.upload_bytes_s), Some(3));
-    }
-
-    #[test]
-    fn over_a_while_no_more_than_the_rate_goes_out() {
-        let mut gate = Gate { rate: Some(1000), ..Pace::default().gate.into_inner() };
-        let begin = gate.filled;
-        let (mut sent, mut refused) = (0, 0);
-        for ms in 0..10_000 {
-            if gate.ask(100, begin + Duration::from_millis(ms)).is_zero() {
-                sent += 100;
-            } else {
-                refused += 1;
-            }
-        }
-        assert!((9_900..=10_400).contains(&sent), "{sent}");
-        assert!(refused > 9_000);
-        // One piece larger than a second's worth goes, and is paid off before the next.
-        let later = begin + Duration::from_secs(100);
-        assert!(gate.ask(5000, later).is_zero());
-        let wait = gate.ask(1, later);
-        assert!((4.7..=5.0).contains(&wait.as_secs_f64()), "{wait:?}");
-        gate.rate = None;
-        assert!(gate.ask(u64::MAX, later).is_zero());
-        assert!(gate.ask(u64::MAX, later).is_zero());
     }
 
     #[test]
     fn settings_take_effect_at_once_and_an_end_waits_for_nobody() {
         let pace = Pace::default();
-        pace.send(usize::MAX);
-        assert_eq!(pace.threads(8), 8);
-        pace.set(&policy(Some(1), Some(30)));
+        assert_eq!((rates_now(&pace.settings), pace.threads(8)), (Rates::default(), 8));
+        pace.set(&Policy { limits: vec![limit(0, DAY_MIN, 1)], ..Policy::default() });
         assert_eq!((pace.threads(8), pace.threads(2)), (2, 1));
-        pace.send(1 << 30);
+        assert_eq!(rates_now(&pace.settings), Rates { upload: Some(1), download: Some(2) });
         pace.open();
-        pace.send(1 << 30);
+        assert_eq!(rates_now(&pace.settings), Rates::default());
     }
 }

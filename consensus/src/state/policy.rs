@@ -154,12 +154,18 @@ impl Default for Conditions {
     }
 }
 
+/// The feature level from which downloads can be limited.
+pub const DOWNLOAD_LIMIT_LEVEL: u32 = 5;
+
 /// Limits for the zone's work on each node, in some hours of the day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     pub window: Window,
     /// Bytes a second that a node may send to targets.
     pub upload_bytes_s: Option<u64>,
+    /// Bytes a second that a node may read from targets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub download_bytes_s: Option<u64>,
     /// Percent of a node's cores that the work may use.
     pub cpu_percent: Option<u8>,
 }

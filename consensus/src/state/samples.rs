@@ -376,7 +376,12 @@ pub fn put_schedule(name: &str, sources: &[u8]) -> Command {
 }
 
 pub fn limit(from_min: u16, to_min: u16) -> Limit {
-    Limit { window: Window { from_min, to_min }, upload_bytes_s: Some(1 << 20), cpu_percent: Some(50) }
+    Limit {
+        window: Window { from_min, to_min },
+        upload_bytes_s: Some(1 << 20),
+        download_bytes_s: None,
+        cpu_percent: Some(50),
+    }
 }
 
 pub fn run_schedule(name: &str, after_ms: u64, due_ms: u64, id: Option<u8>, sources: &[u8]) -> Command {

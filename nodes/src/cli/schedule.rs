@@ -17,7 +17,7 @@ pub enum ScheduleCommand {
     Conditions(ConditionArgs),
     /// Set how often stored copies are checked, and when a silent one counts as lost
     Audits(AuditArgs),
-    /// Limit uploads and CPU use in some hours of the day. Give only --window to remove its limit
+    /// Limit uploads, downloads and CPU use in some hours of the day. Give only --window to remove its limit
     Limit(LimitArgs),
 }
 
@@ -121,10 +121,13 @@ pub struct LimitArgs {
     /// Bytes per second that each device may send to targets, as in 5MiB
     #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
     pub upload: Option<u64>,
+    /// Bytes per second that each device may read from targets, also for restores
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
+    pub download: Option<u64>,
     /// Percent of its cores that each device may use for the work
     #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<1>)]
     pub cpu: Option<u8>,
     /// Remove all limits
-    #[arg(long, conflicts_with_all = ["window", "upload", "cpu"])]
+    #[arg(long, conflicts_with_all = ["window", "upload", "download", "cpu"])]
     pub clear: bool,
 }

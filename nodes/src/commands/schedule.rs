@@ -38,9 +38,14 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
             operate(g, &mut zone, |cx| settings::set_audits(cx, audits, None))?;
             Some(said_of_audits(&audits))
         }
-        ScheduleCommand::Limit(LimitArgs { window, upload, cpu, .. }) => {
+        ScheduleCommand::Limit(LimitArgs { window, upload, download, cpu, .. }) => {
             let request = match window {
-                Some(window) => SetLimits::One(NewLimit { window, upload_bytes_s: upload, cpu_percent: cpu }),
+                Some(window) => SetLimits::One(NewLimit {
+                    window,
+                    upload_bytes_s: upload,
+                    download_bytes_s: download,
+                    cpu_percent: cpu,
+                }),
                 None => SetLimits::All(Vec::new()),
             };
             operate(g, &mut zone, |cx| limits::set(cx, &request, None))?;
@@ -235,7 +240,7 @@ fn json(state: &State, stands: &BTreeMap<String, Stands>) -> serde_json::Value {
     };
     let limit = |l: &Limit| {
         serde_json::json!({"window": show_window(l.window), "upload_bytes_per_second": l.upload_bytes_s,
-                           "cpu_percent": l.cpu_percent})
+                           "download_bytes_per_second": l.download_bytes_s, "cpu_percent": l.cpu_percent})
     };
     serde_json::json!({
         "schema": "zoneward.schedules/1", "schedules": state.policy.schedules.iter().map(schedule).collect::<Vec<_>>(),

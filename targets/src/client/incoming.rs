@@ -5,6 +5,7 @@
 //! a restart of the server, the client asks for the offset and sends the rest.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,18 +18,19 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 use super::link::{Ask, Got, Link, LinkError, start};
 use super::{RemoteServer, SYSTEM, TURN, WRITER, writer_id};
 use crate::errors::{Op, TargetError};
+use crate::flow::Flow;
 use crate::limits::{
-    APPEND_LEN_MAX, APPENDS_IN_FLIGHT, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, SHORT_APPEND_LEN, TRY_PAUSE,
-    WRITER_HOLD,
+    APPEND_LEN_MAX, APPEND_PAUSE_MAX, APPENDS_IN_FLIGHT, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, SHORT_APPEND_LEN,
+    SLOW_APPEND_LEN, TRY_PAUSE, WRITER_HOLD,
 };
 use crate::net::{Buffers, Cadence, wait_for_turn};
 use crate::protocol::{AHEAD, Document, PARTIAL_UPLOAD, ROOT, UPLOAD_COMPLETE, UPLOAD_OFFSET};
 use crate::target::Incoming;
 
-/// How often an append that was not done in its time is sent.
+/// How often an append that met silence is sent.
 const SLOW_TRIES: u32 = 2;
-/// Appends overlap only while each takes less than this part of a request's time. On a slow line they would make each
-/// other miss their deadlines.
+/// Appends overlap only while each takes less than this part of a request's time. On a slow line the server would not
+/// wait for those before them.
 const QUICK_PART: u32 = APPENDS_IN_FLIGHT as u32 + 1;
 /// Time to seal a sector, without that of its bytes.
 const SEAL_TIME_MIN: Duration = Duration::from_secs(60);
@@ -55,6 +57,8 @@ struct Way {
     writer: String,
     epoch: Option<u64>,
     system: bool,
+    /// An append failed after a long time. The server may have found it too slow.
+    is_slow: Arc<AtomicBool>,
 }
 
 /// Bytes that are written and not yet acknowledged.
@@ -163,7 +167,26 @@ impl Way {
     }
 
     /// Sends one append once. With `ahead`, the server waits for the appends before it.
-    async fn append(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), Failed> {
+    async fn append(&self, mut at: u64, mut bytes: Bytes, ahead: bool) -> Result<(), Failed> {
+        if self.is_slow.load(Ordering::Relaxed) {
+            while !bytes.is_empty() {
+                let len = bytes.len().min(SLOW_APPEND_LEN);
+                self.append_whole(at, bytes.split_to(len), ahead).await?;
+                at += len as u64;
+            }
+            return Ok(());
+        }
+        let begun = Instant::now();
+        match self.append_whole(at, bytes, ahead).await {
+            Err(Failed::Broken(e) | Failed::Refused(e)) if begun.elapsed() >= APPEND_PAUSE_MAX => {
+                self.is_slow.store(true, Ordering::Relaxed);
+                Err(Failed::Broken(e))
+            }
+            done => done,
+        }
+    }
+
+    async fn append_whole(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), Failed> {
         let (op, end) = (Op::Write, at + bytes.len() as u64);
         let ask = self.patch(at, false).once().body(bytes);
         let ask = if ahead { ask.field(AHEAD, "?1") } else { ask };
@@ -252,6 +275,7 @@ impl ServerIncoming {
             writer: writer_id(),
             epoch,
             system,
+            is_slow: Arc::default(),
         };
         let (offset, overlaps) = wait(&way, {
             let way = way.clone();
@@ -282,6 +306,9 @@ impl ServerIncoming {
                 return done;
             }
             state.in_flight.pop_front();
+            if state.quick {
+                self.way.is_slow.store(false, Ordering::Relaxed);
+            }
         }
         Ok(())
     }
@@ -446,6 +473,6 @@ impl Drop for ServerIncoming {
         let _ = if state.failed { self.settle(&mut state, 0) } else { self.flush(&mut state) };
         let path = format!("{}/hold", self.way.path);
         let ask = Ask::new(Method::DELETE, path).field(WRITER, self.way.writer.clone()).once();
-        let _ = self.way.link().ask(ask.time(Duration::from_secs(5)));
+        let _ = Flow::exempt(|| self.way.link().ask(ask.time(Duration::from_secs(5))));
     }
 }

@@ -1,5 +1,7 @@
 //! The requests about journals.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use zoneward_base::ids::{CopyId, ZoneAlias};
@@ -8,8 +10,11 @@ use super::link::{Ask, Got};
 use super::{PAGES_MAX, RemoteServer, fits_a_page, in_order, paged};
 use crate::errors::{Op, TargetError};
 use crate::journal::{append_fits, folder, subject};
-use crate::limits::ANSWER_LEN_MAX;
+use crate::limits::{ANSWER_LEN_MAX, SLOWEST_BYTES_PER_S};
 use crate::protocol::{JournalPage, PARTIAL_UPLOAD, ROOT, UPLOAD_OFFSET};
+
+/// Bytes in one request. A server of an older release gives it two minutes.
+const APPEND_LEN: usize = 1 << 20;
 
 fn about(method: Method, alias: ZoneAlias, id: CopyId) -> Ask {
     Ask::new(method, format!("{ROOT}/{}/{id}", folder(alias)))
@@ -19,13 +24,24 @@ pub(super) fn append(
     s: &RemoteServer,
     alias: ZoneAlias,
     id: CopyId,
-    offset: u64,
-    bytes: &[u8],
+    mut offset: u64,
+    mut bytes: &[u8],
 ) -> Result<(), TargetError> {
     append_fits(id, bytes)?;
-    let ask =
-        about(Method::PATCH, alias, id).field("content-type", PARTIAL_UPLOAD).field(UPLOAD_OFFSET, offset.to_string());
-    s.ask(Op::Write, &subject(id), ask.body(Bytes::copy_from_slice(bytes))).map(drop)
+    loop {
+        let (piece, rest) = bytes.split_at(bytes.len().min(APPEND_LEN));
+        let ask = about(Method::PATCH, alias, id)
+            .field("content-type", PARTIAL_UPLOAD)
+            .field(UPLOAD_OFFSET, offset.to_string());
+        // No signs of life go beside it, which would show that the line is only slow.
+        let silence = s.link.timing().request + Duration::from_secs(piece.len() as u64 / SLOWEST_BYTES_PER_S);
+        s.ask(Op::Write, &subject(id), ask.time(silence).body(Bytes::copy_from_slice(piece)))?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+        offset += piece.len() as u64;
+        bytes = rest;
+    }
 }
 
 pub(super) fn list(s: &RemoteServer, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {

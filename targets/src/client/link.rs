@@ -1,11 +1,10 @@
-//! Connections to one server: pinned TLS 1.3, HTTP/1.1, a few at a time, a deadline for each exchange.
+//! Connections to one server: pinned TLS 1.3, HTTP/1.1, a few at a time, a timeout for each exchange.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::Incoming as Body;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue};
@@ -24,7 +23,9 @@ use zoneward_base::ids::Digest;
 
 use super::Timing;
 use crate::errors::{Op, TargetError};
+use crate::flow::{Flow, PacedBody, Stopped};
 use crate::limits::{ANSWER_LEN_MAX, LINK_TRIES, LINKS_MAX, READ_AHEAD, TRY_PAUSE};
+use crate::net::{LastHeard, Watchdog};
 use crate::server::{fingerprint, provider};
 use crate::url::ServerUrl;
 
@@ -38,16 +39,15 @@ const FRAME_LEN_MIN: usize = 16 << 10;
 const PIECES_FREE: u64 = 1 << 16;
 const PIECE_LEN_MEAN: u64 = 16;
 
-/// A late read goes on while all answers together reach this part of the lowest rate.
-const BUSY_PART: f64 = 0.25;
-
 /// Why there is no answer.
 #[derive(Debug, Clone)]
 pub(super) enum LinkError {
     /// No connection, or it broke.
     Broken(String),
-    /// The deadline passed.
+    /// It made no progress for so long.
     Slow(Duration),
+    /// Its flow ended it.
+    Stopped,
     /// Another key than the pinned one.
     Stranger(Digest),
     /// More bytes than were asked for.
@@ -61,8 +61,9 @@ impl LinkError {
         let what = what.to_owned();
         match self {
             LinkError::Broken(reason) => TargetError::Unreachable { op, what, reason },
+            LinkError::Stopped => Stopped.named(op, &what),
             LinkError::Slow(time) => {
-                let reason = format!("it was not done after {:.1} s", time.as_secs_f32());
+                let reason = format!("it was silent for {:.1} s", time.as_secs_f32());
                 TargetError::Unreachable { op, what, reason }
             }
             LinkError::Stranger(found) => {
@@ -171,7 +172,7 @@ fn runtime() -> Result<&'static Runtime, LinkError> {
 pub(super) fn start<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<tokio::task::JoinHandle<T>, LinkError> {
-    Ok(runtime()?.spawn(work))
+    Ok(runtime()?.spawn(Flow::inherit(work)))
 }
 
 /// Runs work on the shared runtime and waits for it: from any thread, also one of another runtime.
@@ -179,13 +180,14 @@ pub(super) fn run<T: Send + 'static>(
     work: impl Future<Output = Result<T, LinkError>> + Send + 'static,
 ) -> Result<T, LinkError> {
     let (tell, told) = std::sync::mpsc::sync_channel(1);
+    let work = Flow::inherit(work);
     runtime()?.spawn(async move {
         let _ = tell.send(work.await);
     });
     told.recv().unwrap_or_else(|_| Err(LinkError::Broken("the work was dropped".into())))
 }
 
-type Sender = SendRequest<Full<Bytes>>;
+type Sender = SendRequest<PacedBody>;
 
 struct Inner {
     host: String,
@@ -200,8 +202,7 @@ struct Inner {
     room: Semaphore,
     /// Limits the connections that are being made. Each may outlast the request that asked for it.
     dialing: Arc<Semaphore>,
-    /// Bytes of all answers so far.
-    received: AtomicU64,
+    heard: LastHeard,
 }
 
 /// The way to one server.
@@ -228,7 +229,7 @@ impl Link {
             freed: Notify::new(),
             room,
             dialing: Arc::new(Semaphore::new(LINKS_MAX)),
-            received: AtomicU64::new(0),
+            heard: LastHeard::default(),
         })))
     }
 
@@ -257,41 +258,23 @@ impl Link {
         self.once(&ask).await
     }
 
-    /// One exchange within its deadline, once.
+    /// One exchange, once.
     pub async fn once(&self, ask: &Ask) -> Result<Got, LinkError> {
+        Flow::current().run(Box::pin(self.until_silent(ask))).await.map_err(|_| LinkError::Stopped)?
+    }
+
+    async fn until_silent(&self, ask: &Ask) -> Result<Got, LinkError> {
         let t = &self.0.timing;
         let bytes = ask.carries.saturating_add(ask.body.len() as u64);
         let time = ask.time.unwrap_or(t.request) + Duration::from_secs(bytes / t.rate_min.max(1));
         let closed = |_| LinkError::Broken("it is closed".into());
         // Waiting for the other exchanges of this process is none of the server's time.
         let _room = self.0.room.acquire().await.map_err(closed)?;
-        let talk = self.talk(ask);
-        tokio::select! {
-            biased;
-            done = talk => done,
-            waited = self.deadline(time, ask.method == Method::GET && ask.carries > 0) => Err(LinkError::Slow(waited)),
-        }
+        let watchdog = Watchdog::new(&self.0.heard);
+        watchdog.watch(time, self.talk(ask, &watchdog)).await.ok_or(LinkError::Slow(time))?
     }
 
-    /// Waits until an exchange is overdue, and returns how long that took. Reads share the line, so each may take the time
-    /// of all connections while bytes keep coming.
-    async fn deadline(&self, time: Duration, is_read: bool) -> Duration {
-        let (t, received) = (&self.0.timing, || self.0.received.load(Ordering::Relaxed));
-        let (step, most) = (t.request.min(time), if is_read { time * LINKS_MAX as u32 } else { time });
-        let least = (t.rate_min as f64 * step.as_secs_f64() * BUSY_PART) as u64;
-        let mut waited = time - step;
-        tokio::time::sleep(waited).await;
-        loop {
-            let before = received();
-            tokio::time::sleep(step).await;
-            waited += step;
-            if waited >= most || received() - before <= least {
-                return waited;
-            }
-        }
-    }
-
-    async fn talk(&self, ask: &Ask) -> Result<Got, LinkError> {
+    async fn talk(&self, ask: &Ask, watchdog: &Watchdog) -> Result<Got, LinkError> {
         let (mut sender, old) = match self.idle().await {
             Some(sender) => (sender, true),
             None => tokio::select! {
@@ -300,16 +283,17 @@ impl Link {
                 sender = self.next_idle() => (sender, true),
             },
         };
-        let answer = match sender.send_request(self.request(ask)?).await {
+        let answer = match sender.send_request(self.request(ask, watchdog)?).await {
             // The server closed it while it was idle: that says nothing.
             Err(e) if old && ask.tries > 1 && (e.is_canceled() || e.is_closed() || e.is_incomplete_message()) => {
                 sender = self.connect().await?;
-                sender.send_request(self.request(ask)?).await
+                sender.send_request(self.request(ask, watchdog)?).await
             }
             answer => answer,
         };
         let (head, body) = answer.map_err(|e| broken(&e))?.into_parts();
-        let frames = collect(body, ask.limit, &self.0.received).await?;
+        watchdog.answered();
+        let frames = collect(body, ask.limit, watchdog).await?;
         self.keep(sender);
         Ok(Got { status: head.status, headers: head.headers, frames })
     }
@@ -323,8 +307,8 @@ impl Link {
         }
     }
 
-    fn request(&self, ask: &Ask) -> Result<Request<Full<Bytes>>, LinkError> {
-        let mut request = Request::new(Full::new(ask.body.clone()));
+    fn request(&self, ask: &Ask, watchdog: &Watchdog) -> Result<Request<PacedBody>, LinkError> {
+        let mut request = Request::new(PacedBody::new(ask.body.clone(), watchdog));
         *request.method_mut() = ask.method.clone();
         let bad = |e: &dyn std::fmt::Display| LinkError::Broken(format!("the request cannot be made: {e}"));
         *request.uri_mut() = ask.path.parse().map_err(|e| bad(&e))?;
@@ -376,7 +360,7 @@ impl Link {
 
     async fn connect(&self) -> Result<Sender, LinkError> {
         let time = self.0.timing.connect;
-        tokio::time::timeout(time, self.connect_slowly()).await.map_err(|_| LinkError::Slow(time))?
+        Watchdog::new(&self.0.heard).watch(time, Box::pin(self.connect_slowly())).await.ok_or(LinkError::Slow(time))?
     }
 
     async fn connect_slowly(&self) -> Result<Sender, LinkError> {
@@ -406,13 +390,13 @@ fn broken(e: &hyper::Error) -> LinkError {
 
 /// A body of at most `limit` bytes. Short pieces are gathered: each costs its place in the list and the buffer that it
 /// lies in, so a body sent byte by byte would take many times its length.
-async fn collect(mut body: Body, limit: u64, received: &AtomicU64) -> Result<Vec<Bytes>, LinkError> {
+async fn collect(mut body: Body, limit: u64, watchdog: &Watchdog) -> Result<Vec<Bytes>, LinkError> {
     let (mut frames, mut gathered, mut len) = (Vec::new(), BytesMut::new(), 0u64);
     let mut pieces = 0;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
         len += data.len() as u64;
-        received.fetch_add(data.len() as u64, Ordering::Relaxed);
+        watchdog.received(data.len());
         if len > limit {
             return Err(LinkError::Endless(limit));
         }
@@ -523,25 +507,5 @@ impl ServerCertVerifier for Pinned {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_read_on_a_busy_line_gets_more_time() {
-        let time = Duration::from_millis(200);
-        let url = ServerUrl { host: "127.0.0.1".into(), port: 1, pin: None };
-        let link = Link::new(&url, None, "t", Timing { request: time, ..Timing::default() }).unwrap();
-        for (is_read, bytes, times) in [(true, 1 << 20, LINKS_MAX as u32), (true, 1, 1), (false, 1 << 20, 1)] {
-            let mut deadline = std::pin::pin!(link.deadline(time, is_read));
-            let waited = runtime().unwrap().block_on(std::future::poll_fn(|cx| {
-                link.0.received.fetch_add(bytes, Ordering::Relaxed);
-                deadline.as_mut().poll(cx)
-            }));
-            assert_eq!(waited, time * times);
-        }
     }
 }

@@ -3,24 +3,27 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use bytes::Bytes;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
-use super::wire::{Ask, Call, Failed, read_answer};
-use super::{CALL_TIME, LentTarget, Line};
+use super::wire::{Ask, Call, Failed};
+use super::{CALL_TIME, LentTarget};
 use crate::errors::{Op, TargetError};
+use crate::flow::Flow;
 use crate::limits::{SEAL_TIME, SECTOR_LEN_MAX, TURN_TIME};
 use crate::net::Buffers;
 use crate::target::{Incoming, Target};
 
-/// Bytes of a batch.
+/// Bytes of a batch on a quick link.
 pub(super) const BATCH_LEN: usize = 512 << 10;
 /// Separate pieces in a batch.
 const PIECES_MAX: usize = 1024;
-/// Batches under way: enough for 100 MB/s at 20 ms. They arrive in time at 50 kB/s.
+/// Batches under way: enough for 100 MB/s at 20 ms.
 pub(super) const UNDER_WAY_MAX: usize = 4;
 /// How often a late batch is sent. A slow disk may sync for minutes.
 const TRIES: u64 = SEAL_TIME.as_secs() / CALL_TIME.as_secs();
@@ -48,6 +51,8 @@ struct Queue {
     /// The number of the next batch.
     next: u64,
     under_way: VecDeque<JoinHandle<()>>,
+    /// Disconnects when the latest batch has ended.
+    latest: Option<Receiver<()>>,
 }
 
 pub(super) fn open(
@@ -65,9 +70,16 @@ pub(super) fn open(
 }
 
 /// Brings one batch to the lender, or notes why not.
-fn deliver(line: &dyn Line, call: &[Bytes], failed: &OnceLock<Failed>) {
+fn deliver(target: &LentTarget, call: &[Bytes; 2], before: Option<&Receiver<()>>, failed: &OnceLock<Failed>) {
     for tries in 1..=TRIES {
-        match line.call(call).and_then(read_answer::<()>) {
+        let begun = Instant::now();
+        let answer = target.call::<()>(call);
+        target.write_len.note(call[1].len(), begun.elapsed());
+        if let (Err(Failed::Late), Some(before)) = (&answer, before) {
+            // Sent together again, they would be late again.
+            let _ = before.recv();
+        }
+        match answer {
             Ok(_) => return,
             Err(Failed::Late) if tries < TRIES && failed.get().is_none() => {}
             Err(e) => {
@@ -96,12 +108,20 @@ impl Writer {
     /// Sends what was gathered, and does not wait for the answer.
     fn send(&self, queue: &mut Queue, seal: Option<u64>) -> Result<(), Failed> {
         self.settle(queue, UNDER_WAY_MAX - 1)?;
+        let flow = Flow::current();
+        flow.wait_to_send(queue.bytes.len()).map_err(|e| self.failed.get_or_init(|| e.into()).again())?;
         let ask = Ask::Write { writer: self.number, n: queue.next, pieces: std::mem::take(&mut queue.pieces), seal };
         let bytes = self.buffers.share(std::mem::replace(&mut queue.bytes, self.buffers.take()));
         let call = [Call { alias: self.alias, ask, bytes: &[] }.to_bytes().into(), bytes];
         queue.next += 1;
-        let (line, failed) = (self.target.line.clone(), self.failed.clone());
-        let batch = std::thread::Builder::new().name("through".into()).spawn(move || deliver(&*line, &call, &failed));
+        let target = self.target.clone();
+        let failed = self.failed.clone();
+        let (running, ended) = channel();
+        let before = queue.latest.replace(ended);
+        let batch = std::thread::Builder::new().name("through".into()).spawn(move || {
+            flow.enter(|| deliver(&target, &call, before.as_ref(), &failed));
+            drop(running);
+        });
         let no_thread =
             |e| self.failed.get_or_init(|| Failed::Lost(format!("no thread could be started: {e}"))).again();
         queue.under_way.push_back(batch.map_err(no_thread)?);
@@ -117,7 +137,9 @@ impl Writer {
         }
         queue.end = offset;
         while !bytes.is_empty() {
-            let (part, rest) = bytes.split_at(bytes.len().min(BATCH_LEN - queue.bytes.len()));
+            // Batches may have become shorter than this one is already.
+            let batch_len = self.target.batch_len().max(queue.bytes.len() + 1);
+            let (part, rest) = bytes.split_at(bytes.len().min(batch_len - queue.bytes.len()));
             match queue.pieces.last_mut() {
                 Some((at, len)) if *at + *len as u64 == queue.end => *len += part.len(),
                 _ => queue.pieces.push((queue.end, part.len())),
@@ -125,7 +147,7 @@ impl Writer {
             queue.bytes.extend_from_slice(part);
             queue.end += part.len() as u64;
             bytes = rest;
-            if queue.bytes.len() == BATCH_LEN || queue.pieces.len() == PIECES_MAX {
+            if queue.bytes.len() == batch_len || queue.pieces.len() == PIECES_MAX {
                 self.send(queue, None)?;
             }
         }
@@ -187,7 +209,7 @@ impl Drop for Writer {
         }
         // The next writer asks how much has arrived.
         let _ = self.flush(None);
-        if let Err(e) = self.close() {
+        if let Err(e) = Flow::exempt(|| self.close()) {
             tracing::debug!(error = %e, "the lender will close this writer by itself");
         }
     }

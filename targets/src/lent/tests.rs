@@ -210,3 +210,36 @@ fn calls_that_make_no_sense_are_refused() {
         assert!(matches!(serve(&device, 0, &call).and_then(wire::read_answer::<()>), Err(Failed::Lost(_))));
     }
 }
+
+#[test]
+fn late_batches_are_repeated_one_after_another() {
+    let tried = Mutex::new(BTreeSet::new());
+    let stored = AtomicUsize::new(0);
+    let (device, target) = lent(move |device, i, call| {
+        if let Ask::Write { n, .. } = Call::parse(call)?.ask {
+            if tried.lock().unwrap().insert(n) {
+                return Err(Failed::Late);
+            }
+            assert_eq!(stored.load(SeqCst), n as usize);
+            return serve(device, i, call).inspect(|_| _ = stored.fetch_add(1, SeqCst));
+        }
+        serve(device, i, call)
+    });
+    let data = content(6 * BATCH_LEN);
+    put(&target, &data).unwrap();
+    assert!(get(&device.disk).unwrap() == data);
+}
+
+#[test]
+fn under_a_limit_no_call_carries_much_of_a_second() {
+    let (_, target) = lent(|device, i, call| {
+        let answer = serve(device, i, call)?;
+        assert!(call.len() < 21_000 && answer.len() < 101_000);
+        Ok(answer)
+    });
+    let rates = crate::Rates { upload: Some(200_000), download: Some(200_000) };
+    let target = Flow::new(Arc::new(crate::Bandwidth::new(move || rates))).govern(Arc::new(target));
+    let data = content(110_000);
+    put(&*target, &data).unwrap();
+    assert!(get(&*target).unwrap() == data && target.through() == Some("nas"));
+}

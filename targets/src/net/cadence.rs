@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::{PARTS_IN_FLIGHT, QUICK_PARTS_IN_FLIGHT};
+use crate::limits::{PART_LEN, PARTS_IN_FLIGHT, QUICK_PARTS_IN_FLIGHT};
 
-/// A part that takes longer shows a slow line. More parts would not fill it better, and would miss their deadlines.
+/// A part that takes longer shows a slow line. More parts would not fill it better, and a cut would lose more.
 const QUICK: Duration = Duration::from_secs(10);
 /// The longest wait between two starts. It covers a store's usual time to answer.
 const GAP_MAX: Duration = Duration::from_millis(250);
@@ -23,6 +23,14 @@ impl Cadence {
     /// Parts that may be in flight now.
     pub fn width(&self) -> usize {
         if self.took.is_some_and(|took| took < QUICK) { QUICK_PARTS_IN_FLIGHT } else { PARTS_IN_FLIGHT }
+    }
+
+    /// The same under an upload limit of so many bytes a second. One part is enough to reach a low limit.
+    pub fn width_at(&self, limit: Option<u64>) -> usize {
+        match limit {
+            Some(rate) if rate <= PART_LEN / QUICK.as_secs() => 1,
+            _ => self.width(),
+        }
     }
 
     /// The start of the next of `width` parts in flight. Their gaps together are shorter than one part's time, so they set

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::errors::Op;
+use crate::flow::{Flow, POLL};
 use crate::limits::{PATIENCE, PAUSE_MS, PAUSE_MS_MAX, PAUSE_MS_MOST, TRIES};
 
 tokio::task_local! {
@@ -73,11 +74,14 @@ impl Pauses {
         }
     }
 
-    /// Waits by blocking the thread.
+    /// Waits by blocking the thread. A stop ends the wait.
     pub fn block(&self, time: Duration) {
-        match cfg!(test) {
-            true => self.clock.skip(time),
-            false => std::thread::sleep(time),
+        if cfg!(test) {
+            return self.clock.skip(time);
+        }
+        let begun = Instant::now();
+        while begun.elapsed() < time && !Flow::current().must_stop() {
+            std::thread::sleep(POLL);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Requests over HTTP with a limit on everything: time, tries, and bytes of the answer, whatever its server says.
+//! Requests over HTTP with a limit on everything: silence, tries, and bytes of the answer, whatever its server says.
 //!
 //! All requests that are sent here may be sent twice: they put a whole thing, ask, or remove. [`meaning`] says what an answer
 //! means, for all stores alike.
@@ -17,9 +17,13 @@ use http::{HeaderMap, Method, StatusCode, header};
 use reqwest::Url;
 
 use super::patience::{Patience, Pauses};
+use super::watchdog::{LastHeard, Watchdog};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
-use crate::limits::{ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, OPEN_TIME, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
+use crate::flow::{Flow, PacedBody, Stopped};
+use crate::limits::{
+    ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, OPEN_TIME, PARTS_IN_FLIGHT, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES,
+};
 use crate::rclone::Rclone;
 use crate::said::{self, after_colon};
 use crate::xml;
@@ -109,6 +113,7 @@ pub(crate) struct Wire {
     sent: AtomicU64,
     received: AtomicU64,
     pauses: Pauses,
+    heard: LastHeard,
     secrets: Vec<String>,
     /// Time for all tries of a request that opens the target.
     open_time: Duration,
@@ -130,6 +135,14 @@ pub(crate) struct Ask {
     pub headers: HeaderMap,
     pub body: Bytes,
     pub answer_max: u64,
+}
+
+impl Ask {
+    /// A proxy or rclone may take a whole body at once, and pass it on beside others. A dead line shows sooner, in TCP.
+    fn silence(&self) -> Duration {
+        let answer_len = self.answer_max.saturating_mul(2).min(ANSWER_LEN_MAX).max(self.answer_max);
+        request_ms(answer_len.saturating_add(self.body.len() as u64 * PARTS_IN_FLIGHT as u64))
+    }
 }
 
 /// A whole answer of status 2xx.
@@ -165,6 +178,12 @@ pub(crate) enum WireError {
     Elsewhere(String),
     #[error("{0}")]
     Nonsense(String),
+}
+
+impl From<Stopped> for WireError {
+    fn from(stopped: Stopped) -> Self {
+        Self::Unreachable(stopped.to_string())
+    }
 }
 
 impl WireError {
@@ -215,7 +234,7 @@ impl WireError {
     }
 }
 
-/// Time for one request that carries this many bytes, to or fro.
+/// How long a request may seem silent while so many bytes move where this process cannot see them.
 pub(crate) fn request_ms(bytes: u64) -> Duration {
     Duration::from_millis(REQUEST_MS + bytes.saturating_mul(1000) / SLOWEST_BYTES_PER_S)
 }
@@ -252,7 +271,18 @@ impl Wire {
         let (sent, received) = (AtomicU64::new(0), AtomicU64::new(0));
         let secrets = SECRETS.iter().filter_map(|name| Some(credentials?.get(name)?.to_owned())).collect();
         let (url, pauses) = (what.to_owned(), Pauses::default());
-        Ok(Self { client, rclone: None, look, url, sent, received, pauses, secrets, open_time: OPEN_TIME })
+        Ok(Self {
+            client,
+            rclone: None,
+            look,
+            url,
+            sent,
+            received,
+            pauses,
+            heard: LastHeard::default(),
+            secrets,
+            open_time: OPEN_TIME,
+        })
     }
 
     pub fn through(self, rclone: Arc<Rclone>) -> Self {
@@ -273,7 +303,7 @@ impl Wire {
     pub async fn ask_doubting(&self, ask: &Ask, doubted: Option<StatusCode>) -> Result<HttpAnswer, WireError> {
         let all_tries = self.try_often(ask, doubted);
         if Patience::now() != Patience::Opening {
-            return all_tries.await;
+            return Flow::current().run(Box::pin(all_tries)).await?;
         }
         tokio::time::timeout(self.open_time, all_tries).await.unwrap_or(Err(WireError::TimedOut(self.open_time)))
     }
@@ -312,17 +342,10 @@ impl Wire {
     }
 
     async fn ask_once(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
-        // A dozen short reads may share the line, so their bytes count twice.
-        let answer_len = ask.answer_max.saturating_mul(2).min(ANSWER_LEN_MAX).max(ask.answer_max);
-        let limit = request_ms(ask.body.len() as u64 + answer_len);
-        let exchange = async {
-            match &self.rclone {
-                Some(rclone) => self.exchange_with_rclone(rclone, ask).await,
-                None => self.exchange(&self.client, ask).await,
-            }
+        let answer = match &self.rclone {
+            Some(rclone) => self.exchange_with_rclone(rclone, ask).await,
+            None => self.exchange(&self.client, ask).await,
         };
-        let answer = tokio::time::timeout(limit, exchange).await;
-        let answer = answer.unwrap_or(Err(WireError::TimedOut(limit)));
         if let (Err(WireError::TimedOut(_)), Some(rclone)) = (&answer, self.rclone.clone()) {
             // Without a thread, the old server is tried again.
             let _ = tokio::task::spawn_blocking(move || rclone.end()).await;
@@ -340,17 +363,20 @@ impl Wire {
         for _ in 0..=HOPS_MAX {
             let mut request = reqwest::Request::new(ask.method.clone(), url.clone());
             request.headers_mut().clone_from(&headers);
-            *request.body_mut() = Some(ask.body.clone().into());
+            let watchdog = Watchdog::new(&self.heard);
+            *request.body_mut() = Some(reqwest::Body::wrap(PacedBody::new(ask.body.clone(), &watchdog)));
             // The answer to a read may be long, but it begins soon. Other requests may take work first.
             let is_read = ask.method == Method::GET || ask.method == Method::HEAD;
-            let (sent, limit) = (client.execute(request), request_ms(0));
-            let response = match is_read {
-                true => tokio::time::timeout(limit, sent).await.map_err(|_| WireError::TimedOut(limit))?,
-                false => sent.await,
-            };
+            let silence = if is_read { request_ms(0) } else { ask.silence() };
+            let response =
+                watchdog.watch(silence, client.execute(request)).await.ok_or(WireError::TimedOut(silence))?;
             let response = response.map_err(|e| self.unreachable(&e, &url))?;
             self.sent.fetch_add(ask.body.len() as u64, Ordering::Relaxed);
-            let Some(next) = elsewhere(&response, &url) else { return self.take(ask, response).await };
+            watchdog.answered();
+            let Some(next) = elsewhere(&response, &url) else {
+                let answer = watchdog.watch(ask.silence(), self.take(ask, response, &watchdog)).await;
+                return answer.ok_or(WireError::TimedOut(ask.silence()))?;
+            };
             if !is_read {
                 return Err(WireError::Elsewhere(next.origin().ascii_serialization()));
             }
@@ -365,7 +391,7 @@ impl Wire {
     }
 
     /// Reads an answer to its end.
-    async fn take(&self, ask: &Ask, response: reqwest::Response) -> Result<HttpAnswer, WireError> {
+    async fn take(&self, ask: &Ask, response: reqwest::Response, watchdog: &Watchdog) -> Result<HttpAnswer, WireError> {
         let (status, headers) = (response.status(), response.headers().clone());
         // Only the body of an error may be cut short.
         let max = if status.is_success() { ask.answer_max } else { 4096 };
@@ -383,6 +409,7 @@ impl Wire {
                 Err(_) => return Err(WireError::Short),
             };
             self.received.fetch_add(piece.len() as u64, Ordering::Relaxed);
+            watchdog.received(piece.len());
             let room = max.saturating_sub(body.len() as u64) as usize;
             body.extend_from_slice(piece.get(..room).unwrap_or(&piece));
             if piece.len() > room {

@@ -15,6 +15,7 @@ use super::cadence::Cadence;
 use super::parts::{Note, Part, PartStore, Unfinished, Which, discard};
 use super::{Buffers, Held, Patience, runtime, wait};
 use crate::errors::{Op, TargetError};
+use crate::flow::{Direction, Flow};
 use crate::limits::{PART_LEN, PARTS_OPEN_MAX, SECTOR_LEN_MAX};
 use crate::target::Incoming;
 
@@ -147,14 +148,16 @@ impl PartWriter {
     fn send(&self, index: u64, bytes: Bytes) -> Result<(), TargetError> {
         let shared = &self.shared;
         let upload = self.upload()?;
-        let mut state = shared.wait_until(shared.lock(), |s| s.in_flight < s.cadence.width());
+        let flow = Flow::current();
+        let mut state =
+            shared.wait_until(shared.lock(), |s| s.in_flight < s.cadence.width_at(flow.rate(Direction::Up)));
         state.in_flight += 1;
         let width = state.cadence.width();
         let start = state.cadence.next_start(Instant::now(), width);
         drop(state);
         let task = shared.clone();
         let spawned = runtime().map(|runtime| {
-            runtime.spawn(async move {
+            runtime.spawn(Flow::inherit(async move {
                 tokio::time::sleep_until(start.into()).await;
                 let sent = Patience::Long.with(task.store.put_part(task.which, &upload, index, bytes)).await;
                 let mut state = task.lock();
@@ -171,7 +174,7 @@ impl PartWriter {
                 }
                 drop(state);
                 task.moved.notify_all();
-            });
+            }));
         });
         spawned.map_err(|e| {
             shared.lock().in_flight -= 1;

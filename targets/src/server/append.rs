@@ -17,7 +17,8 @@ use super::uploads::{Key, Sink, filled, too_long};
 use super::{Server, failed_thread};
 use crate::errors::TargetError;
 use crate::limits::{
-    APPEND_LEN_MAX, APPEND_PAUSE_MAX, DISK_RESERVE, PIECE_LEN, RATE_MIN, REQUEST_TIME, SYSTEM_LEN_MAX, WRITER_HOLD,
+    APPEND_LEN_MAX, APPEND_PAUSE_MAX, APPEND_RATE_MIN, DISK_RESERVE, PIECE_LEN, REQUEST_TIME, SYSTEM_LEN_MAX,
+    WRITER_HOLD,
 };
 use crate::protocol::Code;
 use crate::target::Target;
@@ -116,7 +117,7 @@ impl Server {
         let (server, spare) = (self.clone(), Vec::with_capacity(PIECE_LEN));
         let mut writing = Writing { server, sink: slot.take(), spare, running: None };
         // A client that sends a byte now and then must not hold its turn for ever.
-        let time = APPEND_PAUSE_MAX + Duration::from_secs(a.len / RATE_MIN);
+        let time = APPEND_PAUSE_MAX + Duration::from_secs(a.len / APPEND_RATE_MIN);
         let taken = tokio::time::timeout(time, self.take(&a, &mut payload, &mut writing)).await;
         let taken = taken.unwrap_or_else(|_| Err(Refusal::new(Code::BadRequest, "the body came too slowly")));
         let settled = writing.settle().await;

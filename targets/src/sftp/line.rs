@@ -11,6 +11,7 @@ use super::packet::{DENIED, NO_ROOM, NO_SUCH_FILE, SftpError};
 use super::session::Session;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
+use crate::flow::{Flow, Stopped};
 use crate::limits::{SSH_SESSIONS_MAX, SSH_WINDOW};
 use crate::net::{Patience, Pauses};
 use crate::said::{after_colon, tells_of_no_room};
@@ -69,6 +70,9 @@ impl Line {
         // A session may have died while it was idle. Then a new one is tried at once.
         let mut at_once = lock(&self.main).as_ref().is_some_and(|s| !s.is_broken());
         loop {
+            if Flow::current().must_stop() {
+                return Err(Stopped.named(op, what));
+            }
             let done = self.main().and_then(|session| {
                 work(&session).map_err(|e| {
                     if let SftpError::Line(_) | SftpError::Nonsense(_) | SftpError::TooMany = e {

@@ -1,19 +1,20 @@
 //! One SFTP session over the standard input and output of `ssh -s sftp`, shared by many threads.
 //!
 //! Sending a request never waits, so requests that do not depend on each other cost one round trip together. Callers
-//! bound what they have in flight. Answers may come in any order. Each has a length limit and a deadline. After a
+//! bound what they have in flight. Answers may come in any order. Each has a length limit and a timeout. After a
 //! failure of the line the session is of no use any more.
 
 use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Write};
 use std::process::{Child, ChildStdout};
-use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::packet::{In, Out, SftpError};
+use crate::flow::{Flow, POLL};
 use crate::limits::OPEN_TIME;
 use crate::net::request_ms;
 
@@ -24,6 +25,7 @@ const WORDS_LEN_MAX: u64 = 2000;
 const VERSION: u32 = 3;
 const INIT: u8 = 1;
 const GREETING: u8 = 2;
+pub(super) const STOPPED: SftpError = SftpError::Line(io::ErrorKind::Interrupted);
 
 /// Makes a value of an answer's kind and body.
 pub(super) type Parse<T> = fn(u8, Bytes) -> Result<T, SftpError>;
@@ -48,6 +50,8 @@ struct State {
     /// Bytes of all requests so far.
     total: u64,
     last_answer: Option<Instant>,
+    /// The last answer to a request that moved content.
+    last_progress: Option<Instant>,
     /// The longest chain of requests of which each was sent after the answer to the one before.
     round_trips: u64,
     broken: Option<SftpError>,
@@ -65,14 +69,32 @@ pub(super) struct Pending<T> {
     shared: Arc<Shared>,
     answer: Receiver<(u8, Bytes)>,
     parse: Parse<T>,
-    until: Instant,
+    sent: Instant,
+    silence: Duration,
+    flow: Flow,
     round_trip: u64,
 }
 
 impl<T> Pending<T> {
+    fn receive(&self) -> Result<(u8, Bytes), SftpError> {
+        // Only the end of the session takes back what `ssh` has buffered.
+        while !self.flow.must_stop() {
+            match self.answer.recv_timeout(POLL) {
+                Ok(answer) => return Ok(answer),
+                Err(RecvTimeoutError::Timeout) if !self.is_overdue() => {}
+                Err(_) => return Err(SftpError::Line(io::ErrorKind::TimedOut)),
+            }
+        }
+        Err(STOPPED)
+    }
+
+    fn is_overdue(&self) -> bool {
+        let progress = self.shared.state().last_progress.unwrap_or(self.sent);
+        progress.max(self.sent).elapsed() >= self.silence
+    }
+
     pub fn wait(self) -> Result<T, SftpError> {
-        let answer = self.answer.recv_timeout(self.until.saturating_duration_since(Instant::now()));
-        let (kind, body) = answer.map_err(|_| self.shared.end(SftpError::Line(io::ErrorKind::TimedOut)))?;
+        let (kind, body) = self.receive().map_err(|e| self.shared.end(e))?;
         let mut state = self.shared.state();
         state.round_trips = state.round_trips.max(self.round_trip);
         drop(state);
@@ -128,6 +150,9 @@ impl Shared {
         state.last_answer = Some(Instant::now());
         if let Some(request) = state.open.remove(&id) {
             state.load -= request.bytes;
+            if request.bytes > 0 {
+                state.last_progress = state.last_answer;
+            }
             // Nobody may be waiting for it.
             let _ = request.answer.send((packet[0], Bytes::from(packet).slice(5..)));
         }
@@ -199,7 +224,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sends a request that moves so many `bytes`. Its deadline allows for the requests before it.
+    /// Sends a request that moves so many `bytes`. Its timeout allows for the requests before it.
     pub fn send<T>(&self, packet: Out, bytes: u64, answer_max: usize, parse: Parse<T>) -> Pending<T> {
         let (tell, answer) = sync_channel(1);
         let mut state = self.shared.state();
@@ -214,8 +239,16 @@ impl Session {
         }
         // The greeting, and the first look at a file.
         let is_opening = state.round_trips <= 1 && state.load == 0;
-        let until = Instant::now() + if is_opening { OPEN_TIME } else { request_ms(state.load) };
-        Pending { shared: self.shared.clone(), answer, parse, until, round_trip: state.round_trips + 1 }
+        let silence = if is_opening { OPEN_TIME } else { request_ms(state.load) };
+        Pending {
+            shared: self.shared.clone(),
+            answer,
+            parse,
+            sent: Instant::now(),
+            silence,
+            flow: Flow::current(),
+            round_trip: state.round_trips + 1,
+        }
     }
 
     /// Ends the session. Returns the first reason that was given.

@@ -7,8 +7,9 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::packet::{Attrs, EOF, In, NO_SUCH_FILE, Out, SftpError};
-use super::session::{PACKET_LEN_MAX, Parse, Pending, Session};
-use crate::limits::NAMES_MAX;
+use super::session::{PACKET_LEN_MAX, Parse, Pending, STOPPED, Session};
+use crate::flow::Flow;
+use crate::limits::{NAMES_MAX, PROGRESS_LEN};
 use crate::net::request_ms;
 
 /// How files are opened: flags of the protocol.
@@ -76,9 +77,13 @@ impl Session {
         self.ask(about(4, handle), done)
     }
 
-    /// Sends all bytes at once.
+    /// Sends all bytes as fast as the upload limit allows, and waits for no answer.
     pub fn write(&self, handle: &[u8], offset: u64, bytes: &[u8]) -> Vec<Pending<()>> {
+        let flow = Flow::current();
         let send = |(piece, at): (&[u8], u64)| {
+            if flow.wait_to_send(piece.len()).is_err() {
+                self.end(STOPPED);
+            }
             self.send(about(6, handle).u64(at).string(piece), piece.len() as u64, STATUS_LEN_MAX, done)
         };
         bytes.chunks(PIECE_LEN).zip((offset..).step_by(PIECE_LEN)).map(send).collect()
@@ -96,7 +101,8 @@ impl Session {
 
     /// Fills `buf` from an offset.
     pub fn read(&self, handle: &[u8], offset: u64, buf: &mut [u8]) -> Result<(), SftpError> {
-        let (begun, bytes) = (Instant::now(), buf.len() as u64 + self.load());
+        let bytes = buf.len() as u64 + self.load();
+        let mut progress = Instant::now();
         let mut pieces = buf.chunks_mut(PIECE_LEN).zip((offset..).step_by(PIECE_LEN));
         let mut asked = VecDeque::new();
         loop {
@@ -108,8 +114,11 @@ impl Session {
             let fits = room.split_at_mut_checked(data.len()).filter(|_| !data.is_empty());
             let (filled, rest) = fits.ok_or(SftpError::Nonsense("more bytes than were asked for"))?;
             filled.copy_from_slice(&data);
+            if data.len() >= PROGRESS_LEN {
+                progress = Instant::now();
+            }
             if !rest.is_empty() {
-                self.in_time(begun, bytes)?;
+                self.in_time(progress, bytes)?;
                 let at = at + data.len() as u64;
                 asked.push_back((self.read_piece(handle, at, rest.len()), rest, at));
             }

@@ -1,16 +1,17 @@
 //! Chooses the target that gets the first copy of a sector.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use zoneward_consensus::chosen::Choice;
 use zoneward_consensus::model::Source;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
+use zoneward_zone::distance::Distance;
 use zoneward_zone::errors::ZoneError;
 
-/// The target for a first copy: one that the packer can write to while it packs; one at hand before another
-/// device's; a directory before one behind a network, because further copies are made from it; then the one
-/// with the most room.
+/// The target for a first copy: one that the packer can write to while it packs; the nearest, because further
+/// copies are made from it; then the one with the most room.
 pub(crate) fn first_target(zone: &Zone) -> Result<TargetId, ZoneError> {
     first_target_but(zone, &BTreeSet::new(), 0)
 }
@@ -41,13 +42,14 @@ pub(crate) fn first_target_but(
         let fits = can.ordered_write && can.max_class_log2 >= class_log2;
         known.is_some_and(|k| !k.paused) && !refused.contains(id) && fits
     });
-    let near = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.is_disk());
+    let is_disk = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.is_disk());
     usable
         .max_by_key(|(id, t)| {
             let free = t.capabilities().free_bytes;
             // A disk that does not tell its room has gone since it was opened.
-            let is_there = free.is_some() || !near(id);
-            (is_there, t.through().is_none(), near(id), free.unwrap_or(u64::MAX) >> 34, std::cmp::Reverse(**id))
+            let is_there = free.is_some() || !is_disk(id);
+            let distance = Distance::to(t.as_ref(), zone.state(), zone.node());
+            (is_there, Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(**id))
         })
         .map(|(id, _)| *id)
         .ok_or_else(|| {

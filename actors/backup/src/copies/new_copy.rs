@@ -18,21 +18,19 @@ use zoneward_sectors::stripes::Stripes;
 use zoneward_targets::{Incoming, NewCopy, Target, TargetError};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::speed_limits::Pace;
 
 use crate::copies::SAMPLES;
 
 /// A sector on its way into a target.
 pub(crate) struct TargetOut {
     incoming: RwLock<Option<Box<dyn Incoming>>>,
-    pace: Arc<Pace>,
     /// Learns what the target will have to answer, where it can.
     stripes: Option<Stripes>,
 }
 
 impl TargetOut {
-    pub fn new(incoming: Box<dyn Incoming>, pace: Arc<Pace>, stripes: Option<Stripes>) -> Arc<Self> {
-        Arc::new(Self { incoming: RwLock::new(Some(incoming)), pace, stripes })
+    pub fn new(incoming: Box<dyn Incoming>, stripes: Option<Stripes>) -> Arc<Self> {
+        Arc::new(Self { incoming: RwLock::new(Some(incoming)), stripes })
     }
 
     /// The expected stripe answers for the sector of `len` bytes; `None` if the target gives no proofs, or not all
@@ -67,7 +65,6 @@ impl TargetOut {
 
 impl SectorOut for TargetOut {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
-        self.pace.send(bytes.len());
         if let Some(s) = &self.stripes {
             s.pass(offset, bytes);
         }
@@ -110,7 +107,7 @@ pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_consensus::model::Copy) 
     let held = if t.capabilities().resume { incoming.offset() } else { 0 };
     // Of what was sent before, nothing is learned: the next reading of all of it does that.
     let stripes = (held == 0).then(|| stripes(t.as_ref(), &keys, known.id)).flatten();
-    Ok((Minted { copy: known.id, header, keys, out: TargetOut::new(incoming, zone.pace().clone(), stripes) }, held))
+    Ok((Minted { copy: known.id, header, keys, out: TargetOut::new(incoming, stripes) }, held))
 }
 
 fn stripes(target: &dyn Target, keys: &RecordKeys, copy: CopyId) -> Option<Stripes> {
@@ -171,7 +168,7 @@ pub(crate) fn mint_copy(
         // A first copy is given up with its sector when the packer stops.
         incoming.never_resumed();
     }
-    let out = TargetOut::new(incoming, zone.pace().clone(), stripes);
+    let out = TargetOut::new(incoming, stripes);
     Ok(Minted { copy, header, keys, out })
 }
 
@@ -240,7 +237,7 @@ mod tests {
     #[test]
     fn a_stretch_that_waits_for_its_turn_keeps_no_other_out() {
         let target = Ordered::default();
-        let out = TargetOut::new(Box::new(target.clone()), Arc::default(), None);
+        let out = TargetOut::new(Box::new(target.clone()), None);
         std::thread::scope(|scope| {
             let later = scope.spawn(|| out.write_at(3, b"def"));
             // The later stretch is in the target's hands before the first one sets out.

@@ -142,7 +142,7 @@ fn open_on(
     let incoming = t.open_with_epoch(alias, copy, zone.epoch())?;
     // A target that cannot resume gets the same bytes again.
     let held = if known.is_some() && t.capabilities().resume { incoming.offset() } else { 0 };
-    Ok((copy, TargetOut::new(incoming, zone.pace().clone(), None), held))
+    Ok((copy, TargetOut::new(incoming, None), held))
 }
 
 /// Sends what the target does not hold yet, in order, each piece judged before it leaves.

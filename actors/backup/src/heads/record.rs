@@ -59,7 +59,7 @@ pub(crate) fn write(
     let incoming =
         target.open_new(keys.alias(target.id()), copy, NewCopy { epoch: None, urgent: true, probe: false })?;
     incoming.never_resumed();
-    let out = TargetOut::new(incoming, zone.pace().clone(), None);
+    let out = TargetOut::new(incoming, None);
     let write = || -> Result<(), ZoneError> {
         let (packer, epoch, created_ms) = (zone.node(), keys.epoch(), now_ms());
         let facts = SectorFacts { zone: keys.zone(), sector, checkpoint, packer, epoch, system: false, created_ms };

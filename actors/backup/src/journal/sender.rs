@@ -110,7 +110,6 @@ fn send(zone: &Zone, target: &dyn Target, journal: &Spooled, known: Option<u64>)
         waiting.extend_from_slice(&bytes[from.saturating_sub(place.start) as usize..]);
         while waiting.len() >= JOURNAL_APPEND_MAX || (place.end == end && !waiting.is_empty()) {
             let piece = waiting.len().min(JOURNAL_APPEND_MAX);
-            zone.pace().send(piece);
             target.append_journal(alias, id, len, &waiting[..piece])?;
             waiting.drain(..piece);
             len += piece as u64;

@@ -116,7 +116,14 @@ impl Node {
     /// for the target elsewhere.
     pub(super) fn lend(self: &Arc<Self>, from: NodeId, id: TargetId, call: &[u8]) -> Result<Vec<u8>, Refusal> {
         let gone = || Refusal::new(Retry::Later, "the target is no longer there");
-        let (view, target) = (self.cluster.view(), self.reached().remove(&id).ok_or_else(gone)?);
+        let view = self.cluster.view();
+        let mut target = self.reached().remove(&id).ok_or_else(gone)?;
+        // The borrower keeps the limits up to here. From here to a server the bytes would go in bursts.
+        if let Some(parts) = &self.parts
+            && view.targets.get(&id).is_some_and(|t| !t.is_disk())
+        {
+            target = parts.pace.flow().govern(target);
+        }
         target.lock_for(lock_s(&view));
         let done = Call::parse(call).and_then(|call| match forbidden(&view, id, &call) {
             Some(why) => Err(Failed::Lost(why.into())),

@@ -27,6 +27,7 @@ use zoneward_sectors::stream::{Layout, Trailer};
 
 use super::patience::{Asked, Patience, Patient};
 use super::{Means, OPEN_MAX, OnTarget, Targets, chain, staged, to_io};
+use crate::distance::Distance;
 
 /// Copies that could not be read and are told of at most.
 const TOLD_MAX: usize = 100;
@@ -178,16 +179,22 @@ impl Copies {
         known.ok_or(SectorReadError::Other("the zone knows no such copy"))
     }
 
-    /// Copies of a sector that may be read, those on silent targets last.
+    /// Copies of a sector that may be read: the nearest first, those on silent targets last.
     fn in_order(&self, sector: SectorId) -> Vec<Known> {
         let mut all = self.of(sector);
         all.retain(|k| !matches!(k.state, CopyState::Open | CopyState::Abandoned));
-        // A directory is read before what lies behind a network, and both before another device's target. A copy that
-        // is known to be damaged comes last: some of it may still be read.
-        let borrowed = |t: &TargetId| self.targets.get(t).is_some_and(|t| t.through().is_some());
-        let far = |t: &TargetId| self.state.targets.get(t).is_none_or(|t| !t.is_disk());
-        all.sort_by_key(|k| (k.state != CopyState::Stored, self.is_silent(k), borrowed(&k.target), far(&k.target)));
+        // A copy that is known to be damaged comes last: some of it may still be read.
+        all.sort_by_key(|k| (k.state != CopyState::Stored, self.is_silent(k), self.distance(k)));
         all
+    }
+
+    fn distance(&self, k: &Known) -> Distance {
+        match self.targets.get(&k.target) {
+            Some(target) => Distance::to(&**target, &self.state, self.means.node),
+            // The home may have staged the copy of another device's disk.
+            None if self.state.targets.get(&k.target).is_some_and(|t| t.is_disk()) => Distance::OwnDisk,
+            None => Distance::Server,
+        }
     }
 
     fn is_silent(&self, k: &Known) -> bool {

@@ -81,7 +81,10 @@ pub fn set_limits(c: &mut Change<'_>, limits: &[Limit]) -> Applied {
     if limits.iter().any(|l| !l.window.is_valid()) {
         return Err(Refusal::Range("the window"));
     }
-    if limits.iter().any(|l| l.cpu_percent.is_some_and(|p| !(1..=100).contains(&p)) || l.upload_bytes_s == Some(0)) {
+    if limits.iter().any(|l| {
+        l.cpu_percent.is_some_and(|p| !(1..=100).contains(&p))
+            || [l.upload_bytes_s, l.download_bytes_s].contains(&Some(0))
+    }) {
         return Err(Refusal::Range("a limit"));
     }
     c.state.policy.limits = limits.to_vec();

@@ -75,6 +75,9 @@ impl Command {
             Self::Mirror { .. } | Self::MoveSources { .. } => mirrors::LEVEL,
             Self::Store { .. } => crate::bucket_store::LEVEL,
             Self::AllowPatches { .. } => crate::keyless::PATCHES_LEVEL,
+            Self::SetLimits { limits } if limits.iter().any(|limit| limit.download_bytes_s.is_some()) => {
+                crate::policy::DOWNLOAD_LIMIT_LEVEL
+            }
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

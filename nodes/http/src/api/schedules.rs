@@ -117,6 +117,10 @@ pub struct LimitView {
     #[serde(default)]
     #[schema(minimum = 1)]
     pub upload_bytes_per_second: Option<u64>,
+    /// Holds for restores too. Needs feature level 5. Left out if there is no such limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1)]
+    pub download_bytes_per_second: Option<u64>,
     /// 1 … 100, of a node's cores.
     #[serde(default)]
     #[schema(minimum = 1, maximum = 100)]
@@ -305,6 +309,7 @@ fn show_limits(req: &HttpRequest, state: &State) -> HttpResult {
     let view = |l: &Limit| LimitView {
         window: show_window(l.window),
         upload_bytes_per_second: l.upload_bytes_s,
+        download_bytes_per_second: l.download_bytes_s,
         cpu_percent: l.cpu_percent,
     };
     let view = LimitsView { limits: all.iter().map(view).collect() };
@@ -323,6 +328,7 @@ pub async fn set_limits(api: web::Data<Api>, req: HttpRequest, body: web::Json<L
     let limit = |l: LimitView| NewLimit {
         window: l.window,
         upload_bytes_s: l.upload_bytes_per_second,
+        download_bytes_s: l.download_bytes_per_second,
         cpu_percent: l.cpu_percent,
     };
     let request = SetLimits::All(body.into_inner().limits.into_iter().map(limit).collect());

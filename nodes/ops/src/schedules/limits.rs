@@ -1,4 +1,4 @@
-//! Limits on uploads and CPU use in some hours of the day. The first limit whose window holds the hour counts.
+//! Limits on uploads, downloads and CPU use in some hours of the day. The first limit whose window holds the hour counts.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use zoneward_consensus::policy::{DAY_MIN, Limit};
 use zoneward_sectors::ids::Digest;
 
 use super::window_at;
-use crate::errors::Failure;
+use crate::errors::{Failure, table};
 use crate::units::bytes;
 use crate::window::show_window;
 use crate::{Context, Outcome};
@@ -18,6 +18,7 @@ pub struct NewLimit {
     /// As in `08:00-18:00`.
     pub window: String,
     pub upload_bytes_s: Option<u64>,
+    pub download_bytes_s: Option<u64>,
     pub cpu_percent: Option<u8>,
 }
 
@@ -31,7 +32,12 @@ pub enum SetLimits {
 
 pub fn set(cx: &Context, request: &SetLimits, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
     let Outcome { value: limits, warnings } = changed(&cx.state().policy.limits, request)?;
-    cx.propose_if(seen, Command::SetLimits { limits })?;
+    let command = Command::SetLimits { limits };
+    if cx.state().feature_level() < command.level() {
+        return Err(Failure::new(table::CHANGE_REFUSED, "only a zone of feature level 5 can limit downloads")
+            .help("before that, the zone needs a higher feature level: zoneward zone upgrade"));
+    }
+    cx.propose_if(seen, command)?;
     Ok(Outcome::with_warnings((), warnings))
 }
 
@@ -45,7 +51,7 @@ fn changed(old: &[Limit], request: &SetLimits) -> Result<Outcome<Vec<Limit>>, Fa
             let limit = checked(0, new)?;
             let mut all: Vec<Limit> = old.iter().copied().filter(|l| l.window != limit.window).collect();
             let mut warnings = Vec::new();
-            if limit.upload_bytes_s.is_some() || limit.cpu_percent.is_some() {
+            if limit.upload_bytes_s.is_some() || limit.download_bytes_s.is_some() || limit.cpu_percent.is_some() {
                 all.insert(0, limit);
                 warnings = lifted(old, &limit);
             } else if all == old {
@@ -67,16 +73,24 @@ fn check_count(count: usize) -> Result<(), Failure> {
 
 /// Checks the limit at index `i` of a request.
 fn checked(i: usize, new: &NewLimit) -> Result<Limit, Failure> {
-    let NewLimit { window, upload_bytes_s, cpu_percent } = new;
+    let NewLimit { window, upload_bytes_s, download_bytes_s, cpu_percent } = new;
     let wrong = |field: &str, detail| Err(Failure::out_of_range("a limit").at(format!("/limits/{i}/{field}"), detail));
     if *upload_bytes_s == Some(0) {
         return wrong("upload_bytes_per_second", "1 or more, or null");
+    }
+    if *download_bytes_s == Some(0) {
+        return wrong("download_bytes_per_second", "1 or more, or null");
     }
     if cpu_percent.is_some_and(|p| !(1..=100).contains(&p)) {
         return wrong("cpu_percent", "1 … 100, or null");
     }
     let window = window_at(window, &format!("/limits/{i}/window"))?;
-    Ok(Limit { window, upload_bytes_s: *upload_bytes_s, cpu_percent: *cpu_percent })
+    Ok(Limit {
+        window,
+        upload_bytes_s: *upload_bytes_s,
+        download_bytes_s: *download_bytes_s,
+        cpu_percent: *cpu_percent,
+    })
 }
 
 /// Warns of the older limits that a new one lifts in its hours, since it has no value of their kind.
@@ -84,14 +98,19 @@ fn lifted(old: &[Limit], new: &Limit) -> Vec<String> {
     let counts = |minute: u16| old.iter().position(|l| l.window.holds(minute));
     let met: BTreeSet<usize> = (0..DAY_MIN).filter(|minute| new.window.holds(*minute)).filter_map(counts).collect();
     let lost = met.into_iter().filter_map(|i| old.get(i)).map(|l| Limit {
-        upload_bytes_s: l.upload_bytes_s.filter(|_| new.upload_bytes_s.is_none()),
-        cpu_percent: l.cpu_percent.filter(|_| new.cpu_percent.is_none()),
+        upload_bytes_s: if new.upload_bytes_s.is_none() { l.upload_bytes_s } else { None },
+        download_bytes_s: if new.download_bytes_s.is_none() { l.download_bytes_s } else { None },
+        cpu_percent: if new.cpu_percent.is_none() { l.cpu_percent } else { None },
         ..*l
     });
     let hours = show_window(new.window);
     let texts = lost.map(|l| text(&l)).filter(|text| !text.is_empty());
     texts
-        .map(|text| format!("in {hours} this no longer counts: {text}. Give --upload and --cpu together to have both"))
+        .map(|text| {
+            format!(
+                "in {hours} this no longer counts: {text}. Give --upload, --download and --cpu together to keep each"
+            )
+        })
         .collect()
 }
 
@@ -99,6 +118,7 @@ fn lifted(old: &[Limit], new: &Limit) -> Vec<String> {
 pub fn text(l: &Limit) -> String {
     let mut what = Vec::new();
     what.extend(l.upload_bytes_s.map(|n| format!("at most {}/s to targets", bytes(n))));
+    what.extend(l.download_bytes_s.map(|n| format!("at most {}/s from targets", bytes(n))));
     what.extend(l.cpu_percent.map(|p| format!("at most {p} % of the cores")));
     what.join(", ")
 }
@@ -110,7 +130,7 @@ mod tests {
     #[test]
     fn what_was_said_last_about_an_hour_counts() {
         let set = |old: &[Limit], window: &str, upload_bytes_s, cpu_percent| {
-            let new = NewLimit { window: window.into(), upload_bytes_s, cpu_percent };
+            let new = NewLimit { window: window.into(), upload_bytes_s, download_bytes_s: None, cpu_percent };
             changed(old, &SetLimits::One(new)).unwrap().value
         };
         let all = set(&[], "00:00-24:00", Some(5), None);

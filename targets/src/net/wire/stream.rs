@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, StatusCode};
 
-use super::{Ask, Wire, WireError, is_range, reasons, request_ms};
+use super::{Ask, Flow, Watchdog, Wire, WireError, is_range, reasons, request_ms};
 
 /// The rest of an answer. Dropping it closes the connection.
 pub(crate) struct OpenRange {
@@ -16,9 +16,9 @@ pub(crate) struct OpenRange {
     received: Bytes,
 }
 
-async fn in_time<T>(bytes: usize, work: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
-    let limit = request_ms(bytes as u64);
-    tokio::time::timeout(limit, work).await.unwrap_or(Err(WireError::TimedOut(limit)))
+async fn in_time<T>(watchdog: &Watchdog, work: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
+    let silence = request_ms(0);
+    Flow::current().run(watchdog.watch(silence, work)).await?.ok_or(WireError::TimedOut(silence))?
 }
 
 /// Some servers send a range with the status of a whole file.
@@ -34,25 +34,29 @@ impl Wire {
     /// Sends a request for a range. The answer must name exactly this range.
     pub async fn open_range(&self, ask: Ask) -> Result<OpenRange, WireError> {
         let sent = self.client.get(ask.url).headers(ask.headers.clone()).send();
-        let response = in_time(0, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
+        let watchdog = Watchdog::new(&self.heard);
+        let response =
+            in_time(&watchdog, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
         expect_range(&ask.headers, response.status(), response.headers())?;
         Ok(OpenRange { response, received: Bytes::new() })
     }
 
     /// The next `len` bytes.
     pub async fn read_on(&self, open: &mut OpenRange, len: usize) -> Result<Bytes, WireError> {
+        let watchdog = Watchdog::new(&self.heard);
         let fill = async {
             let mut piece = BytesMut::with_capacity(len);
             while piece.len() < len {
                 if open.received.is_empty() {
                     open.received = open.response.chunk().await.ok().flatten().ok_or(WireError::Short)?;
                     self.received.fetch_add(open.received.len() as u64, Ordering::Relaxed);
+                    watchdog.received(open.received.len());
                 }
                 piece.extend_from_slice(&open.received.split_to(open.received.len().min(len - piece.len())));
             }
             Ok(piece.freeze())
         };
-        in_time(len, fill).await
+        in_time(&watchdog, fill).await
     }
 }
 

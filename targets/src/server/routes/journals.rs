@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use super::{Reply, ServerData, bad, body, json, key, number, on_disk, page, ranged};
 use crate::errors::TargetError;
 use crate::journal::Pieces;
-use crate::limits::{APPEND_PAUSE_MAX, DISK_RESERVE, JOURNAL_APPEND_MAX, RATE_MIN, REQUEST_TIME};
+use crate::limits::{APPEND_PAUSE_MAX, APPEND_RATE_MIN, DISK_RESERVE, JOURNAL_APPEND_MAX, REQUEST_TIME};
 use crate::protocol::{Code, JournalPage, Role, UPLOAD_OFFSET};
 use crate::server::Server;
 use crate::server::refusal::Refusal;
@@ -30,7 +30,7 @@ pub(super) async fn append(server: ServerData, req: HttpRequest, payload: Payloa
     }
     let turn = tokio::time::timeout(REQUEST_TIME, server.appends.acquire()).await;
     let Ok(Ok(_turn)) = turn else { return Err(Refusal::new(Code::Busy, "too much is being written")) };
-    let time = APPEND_PAUSE_MAX + Duration::from_secs(JOURNAL_APPEND_MAX as u64 / RATE_MIN);
+    let time = APPEND_PAUSE_MAX + Duration::from_secs(JOURNAL_APPEND_MAX as u64 / APPEND_RATE_MIN);
     let bytes = tokio::time::timeout(time, body(payload, JOURNAL_APPEND_MAX)).await;
     let bytes = bytes.map_err(|_| bad("the body came too slowly"))??;
     let len = bytes.len() as u64;

@@ -100,10 +100,15 @@ pub async fn remove(api: &web::Data<Api>, by: Asker, name: &str, basis: Basis<'_
 }
 
 /// Sets the speed limit of some hours, or removes it. A limit on the processor in the same hours stays.
-pub async fn limit_speed(api: &web::Data<Api>, window: String, upload_bytes_s: Option<u64>) -> Result<(), Problem> {
+pub async fn limit_speed(api: &web::Data<Api>, window: String, rates: zoneward_targets::Rates) -> Result<(), Problem> {
     let state = api.now();
     let old = state.policy.limits.iter().find(|limit| parse_window(&window).is_ok_and(|new| new == limit.window));
-    let request = SetLimits::One(NewLimit { cpu_percent: old.and_then(|l| l.cpu_percent), window, upload_bytes_s });
+    let request = SetLimits::One(NewLimit {
+        cpu_percent: old.and_then(|l| l.cpu_percent),
+        window,
+        upload_bytes_s: rates.upload,
+        download_bytes_s: rates.download,
+    });
     let seen = edit_check::of_limits(&state.policy.limits);
     operate(api, Asker::Browser, move |cx| schedules::limits::set(cx, &request, Some(seen))).await.map(drop)
 }

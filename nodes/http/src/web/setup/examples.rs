@@ -363,7 +363,12 @@ pub fn examples() -> Vec<Example> {
         one("rules-good", |v| rules::page(v, &tried_rules(v), &Retry::default())),
         one("speed-good", |v| {
             let window = zoneward_ops::window::parse_window("08:00-22:00").unwrap();
-            let limit = zoneward_consensus::policy::Limit { window, upload_bytes_s: Some(625_000), cpu_percent: None };
+            let limit = zoneward_consensus::policy::Limit {
+                window,
+                upload_bytes_s: Some(625_000),
+                download_bytes_s: Some(2_500_000),
+                cpu_percent: None,
+            };
             speed::page(v, &[limit], &Retry::default())
         }),
         one("notices-empty", |v| notices::page(v, &[], None)),

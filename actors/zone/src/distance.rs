@@ -1,0 +1,66 @@
+//! How far bytes travel to a target. First copies go to the nearest target, and reads come from it.
+
+use zoneward_consensus::hosts::{host_of, is_loopback, is_site_domain, looks_public};
+use zoneward_consensus::model::{self, State};
+use zoneward_sectors::ids::NodeId;
+use zoneward_targets::Target;
+
+/// The nearest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Distance {
+    OwnDisk,
+    /// A device of the same house lends it.
+    LentDisk,
+    /// By its domain, or without one by its address.
+    HouseServer,
+    Server,
+    /// Through a device of another house, or through a device and then over a network.
+    Detour,
+}
+
+impl Distance {
+    /// The distance from the node `me` to a target that it has opened.
+    pub fn to(target: &dyn Target, state: &State, me: NodeId) -> Self {
+        let Some(known) = state.targets.get(&target.id()) else { return Self::Detour };
+        let house = state.nodes.get(&me).and_then(|node| node.domain.as_deref());
+        let Some(lender) = target.through() else { return Self::direct(known, house) };
+        let is_in_house = state.nodes.values().any(|node| node.name == lender && node.domain.as_deref() == house);
+        if known.is_disk() && is_in_house { Self::LentDisk } else { Self::Detour }
+    }
+
+    /// `house` is `None` on the zone's site.
+    fn direct(target: &model::Target, house: Option<&str>) -> Self {
+        if target.is_disk() {
+            return Self::OwnDisk;
+        }
+        let is_in_house = match (target.domain.as_deref(), house) {
+            (Some(domain), Some(house)) => domain == house,
+            (Some(domain), None) => is_site_domain(domain),
+            // A port of this machine is mostly a tunnel.
+            (None, _) => host_of(&target.url).is_some_and(|host| !looks_public(&host) && !is_loopback(&host)),
+        };
+        if is_in_house { Self::HouseServer } else { Self::Server }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_near_by_its_domain_and_else_by_its_address() {
+        for (url, domain, house, wanted) in [
+            ("file:///usb", Some("office"), None, Distance::OwnDisk),
+            ("sftp://192.168.1.9/z", None, None, Distance::HouseServer),
+            ("sftp://192.168.1.9/z", Some("office"), None, Distance::Server),
+            ("sftp://192.168.1.9/z", Some("office"), Some("office"), Distance::HouseServer),
+            ("s3://s3.amazonaws.com/b", Some("site/nas"), None, Distance::HouseServer),
+            ("s3://s3.amazonaws.com/b", None, None, Distance::Server),
+            ("rclone:drive:z", None, None, Distance::Server),
+        ] {
+            let mut target = model::Target::new(Default::default(), Default::default(), "t".into(), url.into(), 0);
+            target.domain = domain.map(str::to_owned);
+            assert_eq!(Distance::direct(&target, house), wanted, "{url} {domain:?}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! One rate limiter for all connections of a process.
+//!
+//! A piece reserves the next free stretch of time, and passes when that begins. So the connections take turns, and none
+//! is silent for so long that its server hangs up.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Unused time that may be made up for: a thread wakes late, or a request waits for its answer.
+const CATCH_UP: Duration = Duration::from_millis(250);
+const UPLOAD_PIECES_PER_S: u64 = 20;
+/// Each piece of a download is a request, which takes a round trip and may have a price.
+const DOWNLOAD_PIECES_PER_S: u64 = 2;
+const DOWNLOAD_PIECE_LEN_MIN: u64 = 32 << 10;
+
+/// Bytes a second; `None`: no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rates {
+    pub upload: Option<u64>,
+    pub download: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Up,
+    Down,
+}
+
+pub struct Bandwidth {
+    rates: Box<dyn Fn() -> Rates + Send + Sync>,
+    /// The latest slot in each direction.
+    latest: Mutex<[Option<Slot>; 2]>,
+}
+
+/// The time that one piece has reserved.
+#[derive(Clone, Copy)]
+pub(super) struct Slot {
+    pub len: usize,
+    direction: Direction,
+    rate: u64,
+    start: Instant,
+}
+
+impl Slot {
+    fn end(&self) -> Instant {
+        self.start + Duration::from_secs_f64(self.len as f64 / self.rate as f64)
+    }
+}
+
+impl Bandwidth {
+    /// `rates` is asked for each piece, and must not block.
+    pub fn new(rates: impl Fn() -> Rates + Send + Sync + 'static) -> Self {
+        Self { rates: Box::new(rates), latest: Mutex::default() }
+    }
+
+    pub(super) fn rate(&self, direction: Direction) -> Option<u64> {
+        let rates = (self.rates)();
+        let rate = match direction {
+            Direction::Up => rates.upload?,
+            Direction::Down => rates.download?,
+        };
+        Some(rate.max(1))
+    }
+
+    /// Reserves time for the first piece of `wanted` bytes. `None`: there is no limit.
+    pub(super) fn reserve(&self, direction: Direction, wanted: usize, now: Instant) -> Option<Slot> {
+        let rate = self.rate(direction)?;
+        let piece_len = match direction {
+            Direction::Up => rate.div_ceil(UPLOAD_PIECES_PER_S),
+            Direction::Down => (rate / DOWNLOAD_PIECES_PER_S).max(DOWNLOAD_PIECE_LEN_MIN),
+        };
+        let mut both = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = &mut both[direction as usize];
+        let start = match *latest {
+            Some(before) if before.rate == rate => before.end().max(now.checked_sub(CATCH_UP).unwrap_or(now)),
+            _ => now,
+        };
+        *latest = Some(Slot { len: piece_len.min(wanted as u64) as usize, direction, rate, start });
+        *latest
+    }
+
+    /// `None`: the piece may pass. A changed limit ends the wait.
+    pub(super) fn time_until(&self, slot: &Slot, now: Instant) -> Option<Duration> {
+        if slot.start <= now || self.rate(slot.direction) != Some(slot.rate) {
+            return None;
+        }
+        Some(slot.start - now)
+    }
+}
