@@ -130,7 +130,8 @@ impl Step<'_> {
     fn run(&self, zone: &mut Zone) -> Result<(), ZoneError> {
         self.metered(|pack, copy, tell| {
             let (threads, surveyed, unfinished) = (self.node.threads_now(), Surveyed::new(), Unfinished::Keep);
-            let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
+            let takes = &self.node.takes(zone.state());
+            let cx = Context { takes, threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
             run_one(zone, &self.running.work, cx).map(drop)
         })
     }

@@ -48,6 +48,7 @@ pub mod rotation;
 #[cfg_attr(not(test), allow(dead_code, clippy::unwrap_used))]
 pub mod samples;
 pub mod secrets;
+pub mod shown;
 pub mod side;
 pub mod sizes;
 pub mod stripes;

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use zoneward_consensus::model::{Checkpoint, RawSector, State};
 use zoneward_consensus::retention_rules;
 use zoneward_consensus::rotation::fixed_for_absent;
+use zoneward_consensus::shown::fixed_for_backlogs;
 use zoneward_consensus::side::held_chains;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
@@ -87,7 +88,7 @@ pub struct Outlook {
     pub over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
-    /// True if some backups stay as they are, because a target is away.
+    /// True if some backups stay as they are, because a target is away or has a backlog.
     pub spares_target: bool,
     /// The absent devices whose newest backups stay as they are, and the bytes of those sectors.
     pub held: BTreeMap<NodeId, u64>,
@@ -206,10 +207,12 @@ impl Reading {
         self.held.iter().flat_map(|(_, chain)| chain).copied().collect()
     }
 
-    /// The layers of chains that need an absent target, or that one holds. They stay as they are, so that it keeps them
-    /// whole.
+    /// The layers of chains that need an absent target, or that an absent or slow one holds. They stay as they are, so
+    /// that it keeps them whole.
     fn away(&self, runs: &Runs) -> BTreeSet<LayerId> {
-        let (far, fixed) = (self.state.only_among(&self.absent), fixed_for_absent(&self.state, &self.absent));
+        let far = self.state.only_among(&self.absent);
+        let mut fixed = fixed_for_absent(&self.state, &self.absent);
+        fixed.extend(fixed_for_backlogs(&self.state));
         let is_far = |chain: &[LayerId]| !far.is_empty() && !self.state.needed_by(chain).0.is_disjoint(&far);
         let stay = runs.chains.iter().filter(|(source, chain, _)| self.unwritable.contains(source) || is_far(chain));
         stay.map(|(_, chain, _)| chain).chain(&fixed).flatten().copied().collect()

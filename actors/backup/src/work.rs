@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tracing::debug;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::plan::Work;
+use zoneward_consensus::plan::{Takes, Work};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::Progress;
 use zoneward_targets::TargetError;
@@ -61,6 +61,8 @@ pub struct Context<'a> {
     pub tell: &'a mut dyn FnMut(Event<'_>),
     pub surveyed: Surveyed,
     pub unfinished: Unfinished,
+    /// The limits of targets with which the work was planned.
+    pub takes: &'a Takes,
     pub daemon: Option<&'a dyn Daemon>,
 }
 
@@ -129,7 +131,7 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result<Done, Zon
             }
         }
         Work::WriteSystem { checkpoint } => system::write_system(zone, checkpoint)?,
-        Work::Publish { target } => system::publish(zone, target)?,
+        Work::Publish { target } => system::publish(zone, target, cx.takes)?,
         Work::RemoveCopy { target, .. } => {
             system::demand_known_head(zone, target)?;
             let is_read = work.iter().any(|w| readers::waits_for_them(zone.state(), w))

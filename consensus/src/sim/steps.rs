@@ -279,7 +279,8 @@ impl Step<'_> {
         self.work().await;
         let state = self.voice.state();
         let head = state.head.as_ref().ok_or(Lost::Gone)?;
-        self.say(Command::PublishedPointer { target, n: head.n, hash: head.payload_hash }).await
+        let shown = state.shown_with(head, target, &Default::default());
+        self.say(Command::PublishedPointer { target, n: head.n, hash: head.payload_hash, shown }).await
     }
 
     /// Now and then, a copy turns out to be bad or does not answer. The first copy of a sector is always good, so that

@@ -200,7 +200,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             let handed = h.handovers.iter().filter_map(|o| crate::heads::Electorate::of(&o.payload));
             handed.into_iter().any(|e| e.n == *n)
         }),
-        Command::PublishedPointer { target, n, hash } => {
+        Command::PublishedPointer { target, n, hash, .. } => {
             state.targets.get(target).and_then(|t| t.pointer).is_some_and(|p| p.n == *n && p.hash == *hash)
         }
         Command::FinishCheckpoint { checkpoint } => {

@@ -337,13 +337,17 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::VouchAnew { word } => crate::heads::vouch_anew(c, word),
         Command::GiveMandate { mandate } => crate::mandate::give(c, mandate),
         Command::HandOver { n, signatures } => crate::heads::hand_over(c, *n, signatures),
-        Command::PublishedPointer { target, n, hash } => {
+        Command::PublishedPointer { target, n, hash, shown } => {
             let head = c.state.head.as_ref().ok_or(Refusal::Unknown("the head"))?;
             if *n > head.n {
                 return Err(Refusal::Range("the head's number"));
             }
             let t = c.state.targets.get_mut(target).ok_or(Refusal::Unknown("the target"))?;
             t.pointer = Some(Pointer { n: *n, hash: *hash });
+            t.shown.clone_from(shown);
+            if let Some(shown) = &mut t.shown {
+                shown.behind.retain(|id, _| c.state.sources.contains_key(id) || c.state.former.contains_key(id));
+            }
             c.rows.insert(Row::Target(*target));
             Ok(())
         }

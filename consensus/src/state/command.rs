@@ -392,6 +392,8 @@ pub enum Command {
         target: TargetId,
         n: u64,
         hash: Digest,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shown: Option<crate::shown::Shown>,
     },
     FinishCheckpoint {
         checkpoint: CheckpointId,

@@ -343,6 +343,9 @@ pub struct Target {
     /// SHA-256 of the target's `owner-key.json`.
     pub owner_key_hash: Option<Digest>,
     pub pointer: Option<Pointer>,
+    /// Written with `pointer`, and void without it: read it through [`Target::shown`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown: Option<crate::shown::Shown>,
     /// The last time that the target showed another head than the one written to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub misshown: Option<Misshown>,
@@ -376,6 +379,7 @@ impl Target {
             leaving: false,
             owner_key_hash: None,
             pointer: None,
+            shown: None,
             misshown: None,
             reached_by: BTreeSet::new(),
             credentials: None,

@@ -5,15 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 
+use self::backlog::EarlyHeads;
 use self::placed::Placed;
 use crate::hosts::{Shared, shared};
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX, PLAN_STAGE_MAX};
 use crate::model::{Checkpoint, CheckpointState, Copy, CopyState, RawSector, Standing, State, Target, TaskState};
 use crate::planted::{Bug, planted};
 
+pub use self::backlog::{BACKLOG_LEN_MIN, content_len};
 pub use self::placed::{Takes, stored_len};
 pub use crate::work::Work;
 
+mod backlog;
 mod placed;
 pub mod queue;
 mod stand_in;
@@ -42,6 +45,7 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
         packs(state, c, (PLAN_COPY_MAX / running.len()).max(1), &mut out);
     }
     // For each target: first the data, then the system data that describes it, then the head that points to that.
+    // Only a long backlog changes this order.
     let newest = newest_system(state);
     let placed = Placed::new(state, takes);
     // No head needs the sectors of an open checkpoint, which may stay open for days. Their copies come last.
@@ -51,7 +55,12 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let open: BTreeSet<SectorId> = open.flat_map(|c| state.sectors_only_of(c)).collect();
     let (early, data): (Vec<&RawSector>, Vec<&RawSector>) = data.into_iter().partition(|s| open.contains(&s.id));
     let mut busy = copies(state, data, &placed, &BTreeSet::new(), &mut out);
-    busy.extend(stand_in::copies(state, &placed, &mut out));
+    let standing_in = stand_in::copies(state, &placed, &mut out);
+    busy.extend(&standing_in);
+    let mut early_heads = EarlyHeads::of(state, &busy, &out, takes);
+    // A disk that stands in unasked is owed nothing, so its head could not say that it is behind.
+    early_heads.ahead.retain(|id| !standing_in.contains(id) || state.targets.get(id).is_some_and(Target::is_swapped));
+    busy.retain(|id| !early_heads.ahead.contains(id));
     let mut last = Vec::new();
     copies(state, early, &placed, &BTreeSet::new(), &mut last);
     stages(state, &last, &mut out);
@@ -66,8 +75,11 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let wanted = state.newest_systems();
     let systems = state.sectors.unsettled().filter(|s| wanted.contains(&s.id) || hurt(s)).collect();
     copies(state, systems, &placed, &busy, &mut out);
-    heads(state, newest, &placed, &mut out);
+    heads(state, newest, &placed, &early_heads, &mut out);
     unneeded(state, &placed, &mut shares, &mut out);
+    if early_heads.come_first {
+        out.sort_by_key(|work| content_len(state, work).is_some());
+    }
     out.append(&mut last);
     out.truncate(PLAN_MAX);
     out
@@ -164,13 +176,17 @@ fn copies(
 ) -> BTreeSet<TargetId> {
     let mut lacking = BTreeSet::new();
     wanting.retain(|s| placed.is_readable(s) || planted(Bug::HeadWaitsForAbsent));
+    let is_content = wanting.iter().any(|s| !s.system);
+    let mut planned = Vec::new();
     for s in &wanting {
-        // A copy that was begun and that no node continues. Its written bytes are still good.
-        let begun = placed.of(s).into_iter().filter(|c| c.state == CopyState::Open && c.lease.is_none());
+        let begun = placed.of(s).into_iter().filter(|c| c.state == CopyState::Open);
         let goes_on = |c: &&Copy| placed.takes(s, c.target) && placed.targets.iter().any(|t| t.id == c.target);
         for c in begun.filter(goes_on) {
             lacking.insert(c.target);
-            out.push(Work::Copy { sector: s.id, target: c.target });
+            // No node continues this copy. Its written bytes are still good.
+            if c.lease.is_none() {
+                planned.push((s.id, c.target));
+            }
         }
     }
     let candidates = &placed.targets;
@@ -204,9 +220,17 @@ fn copies(
             let Some(t) = best else { break };
             lacking.insert(t.id);
             used.push(t.id);
-            if !not.contains(&t.id) && shares.take(t.id) {
-                out.push(Work::Copy { sector: s.id, target: t.id });
+            if !not.contains(&t.id) {
+                planned.push((s.id, t.id));
             }
+        }
+    }
+    if is_content {
+        backlog::sort(state, &mut planned);
+    }
+    for (sector, target) in planned {
+        if shares.take(target) {
+            out.push(Work::Copy { sector, target });
         }
     }
     lacking
@@ -331,7 +355,7 @@ fn is_away(sector: &RawSector, placed: &Placed<'_>) -> bool {
     !placed.of(sector).iter().any(|c| c.is_stored() && is_near(c.target))
 }
 
-fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, out: &mut Vec<Work>) {
+fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, early: &EarlyHeads, out: &mut Vec<Work>) {
     let Some(newest) = newest else { return };
     if is_orphan(state) && out.iter().any(|w| matches!(w, Work::WriteSystem { .. })) {
         return;
@@ -339,7 +363,8 @@ fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, out: &m
     let current = state.head.as_ref().filter(|h| h.sector == newest.id).map(|h| h.n);
     for t in &placed.targets {
         let up_to_date = current.is_some() && t.pointer.map(|p| p.n) == current;
-        if !up_to_date && state.has_system(t.id, newest.id) {
+        let is_due = if up_to_date { early.renewed.contains(&t.id) } else { !early.barred.contains(&t.id) };
+        if is_due && state.has_system(t.id, newest.id) {
             out.push(Work::Publish { target: t.id });
         }
     }

@@ -227,10 +227,13 @@ pub fn grace_is_over(state: &State, c: &Checkpoint) -> bool {
     c.forgotten.is_some_and(|f| f.now || now.saturating_sub(f.credit_ms) >= u64::from(state.policy.grace_s) * 1000)
 }
 
-/// Forgotten checkpoints whose grace is over. One that a journal builds on stays, unless the owner asked for no grace.
+/// Forgotten checkpoints whose grace is over. One on which a journal or the head of a slow target relies stays, unless
+/// the owner asked for no grace.
 pub fn over(state: &State) -> Vec<CheckpointId> {
     let bases = state.under_journals();
-    let is_held = |c: &Checkpoint| bases.contains(&c.id) && c.forgotten.is_some_and(|mark| !mark.now);
+    let under_heads = state.under_heads();
+    let is_needed = |c: &Checkpoint| bases.contains(&c.id) || under_heads.contains(&c.seq);
+    let is_held = |c: &Checkpoint| is_needed(c) && c.forgotten.is_some_and(|mark| !mark.now);
     let gone = |c: &&Checkpoint| c.is_complete() && grace_is_over(state, c) && !is_held(c);
     state.checkpoints.values().filter(gone).map(|c| c.id).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
 
-use crate::model::{Checkpoint, Copy, CopyState, State, Target, Task};
+use crate::model::{Checkpoint, Copy, CopyState, Layer, State, Target, Task};
 use crate::planted::{Bug, planted};
 
 /// The feature level at which a disk can be marked as swapped.
@@ -114,23 +114,46 @@ impl<'a> Within<'a> {
         Self { targets, ..Self::new(state, BTreeSet::new()) }
     }
 
+    fn has(&self, sector: SectorId) -> bool {
+        let is_there = |c: &Copy| c.is_stored() && self.targets.contains(&c.target);
+        self.sectors.contains(&sector) || self.state.copies.of(sector).any(is_there)
+    }
+
     /// The sectors that a chain needs besides these.
     pub fn lacks(&self, chain: &[LayerId]) -> BTreeSet<SectorId> {
-        let is_there = |c: &Copy| c.is_stored() && self.targets.contains(&c.target);
         let mut needed = self.state.needed_by(chain).0;
-        needed.retain(|id| !self.sectors.contains(id) && !self.state.copies.of(*id).any(is_there));
+        needed.retain(|id| !self.has(*id));
         needed
     }
 
     pub fn holds(&mut self, chain: &[LayerId]) -> bool {
-        for layer in chain {
-            let is_whole = self.tried.get(layer).copied().unwrap_or_else(|| self.lacks(&[*layer]).is_empty());
-            self.tried.insert(*layer, is_whole);
+        self.first_lacking(chain).is_none()
+    }
+
+    fn first_lacking(&mut self, chain: &[LayerId]) -> Option<&'a Layer> {
+        let state = self.state;
+        for layer in chain.iter().filter_map(|id| state.layers.get(id)) {
+            let mut needed = layer.parts.iter().map(|part| part.sector).chain(layer.refs.iter().flatten().copied());
+            let is_whole = self.tried.get(&layer.id).copied().unwrap_or_else(|| needed.all(|id| self.has(id)));
+            self.tried.insert(layer.id, is_whole);
             if !is_whole {
-                return false;
+                return Some(layer);
             }
         }
-        true
+        None
+    }
+
+    /// The newest checkpoint up to a number in which a source is whole. The planner, `status` and `recover` all ask this.
+    pub fn newest(&mut self, source: SourceId, mut up_to: u64) -> Option<(&'a Checkpoint, &'a Task)> {
+        let state = self.state;
+        loop {
+            let checkpoint = state.history_from(up_to).next()?;
+            let task = checkpoint.task(source).filter(|task| !task.layers.is_empty())?;
+            let Some(layer) = self.first_lacking(&task.layers) else { return Some((checkpoint, task)) };
+            // The checkpoints since that layer was written need it too.
+            let since = state.checkpoints.get(&layer.checkpoint).map_or(checkpoint.seq, |c| c.seq);
+            up_to = since.min(checkpoint.seq).checked_sub(1)?;
+        }
     }
 
     /// The last of these checkpoints in which a source is whole.
@@ -147,6 +170,8 @@ pub struct Alone<'a> {
     pub as_of: Option<&'a Checkpoint>,
     /// The sources of the newest checkpoint of which it has no whole backup.
     pub lacks: Vec<SourceId>,
+    /// The backup that it restores of each other source.
+    pub whole: Vec<(&'a Checkpoint, &'a Task)>,
 }
 
 /// True if a target has a head of the zone, as far as is known. A recovery forgets which heads the targets show.
@@ -159,28 +184,25 @@ fn newest_tasks<'a>(complete: &[&'a Checkpoint]) -> impl Iterator<Item = &'a Tas
     complete.last().copied().into_iter().flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty())
 }
 
-/// The backups that a target restores alone. Only those count that its system data describes.
+/// The backups that a target restores alone. Only those count that its head describes.
 pub fn alone<'a>(state: &'a State, target: &Target) -> Alone<'a> {
-    let complete = state.complete();
-    let described = match state.falls_back_to(target.id) {
-        _ if !has_head(state, target) => 0,
-        Some(seq) => complete.partition_point(|c| c.seq <= seq),
-        None => complete.len(),
-    };
+    let shown = state.shown_by(target);
+    let readable = state.falls_back_to(target.id).unwrap_or(u64::MAX);
     let mut within = Within::target(state, target.id);
-    let mut out = Alone { as_of: None, lacks: Vec::new() };
-    for task in newest_tasks(&complete) {
-        match within.last(&complete[..described], task.source) {
-            Some((c, _)) => out.as_of = out.as_of.filter(|older| older.seq < c.seq).or(Some(c)),
+    let mut out = Alone { as_of: None, lacks: Vec::new(), whole: Vec::new() };
+    for task in newest_tasks(state.newest().as_slice()) {
+        match within.newest(task.source, shown.seq_of(task.source).min(readable)) {
+            Some(found) => out.whole.push(found),
             None => out.lacks.push(task.source),
         }
     }
+    out.as_of = out.whole.iter().map(|(c, _)| *c).min_by_key(|c| c.seq);
     out
 }
 
 /// The checkpoints that every rule keeps: for each target, the last whole backup of each source, while the target cannot
-/// get the newest one. That is so if the target is behind, or if only targets that are behind have the rest. A target
-/// that is merely full holds nothing, or forgetting could never free it.
+/// get the newest one. That is so if the target is behind, or if only targets that are behind have the rest. The
+/// checkpoint of an older head stays too. A target that is merely full holds nothing, or forgetting could never free it.
 pub fn held(state: &State) -> BTreeSet<CheckpointId> {
     let mut kept = state.complete();
     kept.retain(|c| c.forgotten.is_none());
@@ -189,10 +211,15 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
     let mut out = BTreeSet::new();
     for target in state.targets.values().filter(|t| !t.leaving && has_head(state, t) && state.targets.len() > 1) {
         let mut within = Within::target(state, target.id);
+        let shown = state.shown_by(target);
+        let lags = !current.contains(&target.id) || shown.is_catching_up();
+        if lags && !current.is_empty() && !planted(Bug::DiskHoldIgnored) {
+            out.extend(alone(state, target).whole.iter().map(|(c, _)| c.id));
+        }
         let is_meant = |t: &&Task| state.source_ever(t.source).is_none_or(|s| state.is_chosen(&s.targets, target.id));
         for task in newest_tasks(&kept).filter(is_meant) {
             let is_elsewhere = || !state.targets_with(&within.lacks(&task.layers)).is_empty();
-            let is_behind = !current.contains(&target.id) || !at_hand.holds(&task.layers);
+            let is_behind = lags || !at_hand.holds(&task.layers);
             if is_behind && is_elsewhere() && !planted(Bug::DiskHoldIgnored) {
                 out.extend(within.last(&kept, task.source).map(|(c, _)| c.id));
             }

@@ -51,7 +51,7 @@ impl State {
     }
 
     /// Sealed system sectors, the newest first.
-    fn systems(&self) -> Vec<&RawSector> {
+    pub(crate) fn systems(&self) -> Vec<&RawSector> {
         let mut systems: Vec<_> = self.sectors.unsettled().filter(|s| s.system && s.is_sealed()).collect();
         systems.sort_by_key(|s| (self.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq), s.created_ms));
         systems.reverse();

@@ -5,7 +5,7 @@
 //! majority of both signs, and each head is signed by a majority of its voters. Whoever has the owner's key can follow that.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,8 +15,8 @@ use zoneward_consensus::limits::{HANDOVERS_MAX, NODES_MAX};
 use zoneward_consensus::mandate::{Mandate, OF_A_NODE_MAX};
 use zoneward_consensus::quorum;
 use zoneward_sectors::cert::NodeCertificate;
-use zoneward_sectors::crypto::verify_ed25519;
-use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, TargetId, ZoneId};
+use zoneward_sectors::crypto::{sha256, verify_ed25519};
+use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, SourceId, TargetId, ZoneAlias, ZoneId};
 
 /// Signatures that are looked at: a zone has seven nodes at most.
 const SIGNATURES_MAX: usize = 16;
@@ -33,6 +33,38 @@ pub struct Pointer {
     /// Only without `vouched`. The state that the head names may be older than these.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mandates: Vec<Mandate>,
+    /// Only on a target with a backlog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<SignedBehind>,
+}
+
+/// The sources for which one target is behind its head.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Behind {
+    pub alias: ZoneAlias,
+    /// For each, the number of the newest checkpoint that has it whole there, or 0.
+    pub sources: BTreeMap<SourceId, u64>,
+}
+
+/// The exact text of a [`Behind`], signed by the node that published the head there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SignedBehind {
+    pub text: String,
+    pub by: HeadSignature,
+}
+
+impl SignedBehind {
+    /// The signed bytes. They hold for one head only.
+    pub fn message(payload: &str, text: &str) -> Vec<u8> {
+        [b"zoneward/1 behind".as_slice(), &sha256(&[payload.as_bytes()]).0, text.as_bytes()].concat()
+    }
+
+    fn verified(&self, payload: &str, owner_sign_public: &[u8; 32]) -> Option<Behind> {
+        signer_of(&Self::message(payload, &self.text), &self.by, owner_sign_public)?;
+        serde_json::from_str(&self.text).ok()
+    }
 }
 
 /// From the owner's word to the voters of a head.
@@ -106,6 +138,8 @@ pub struct SignedHead {
     pub payload: HeadPayload,
     /// How voters handed over until it was made, if the owner's word reaches it.
     pub standing: Option<Standing>,
+    /// Without a right signature there is none, so that missing sectors count as damage.
+    pub behind: Option<Behind>,
 }
 
 /// How the owner's word reaches a head.
@@ -206,7 +240,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
         Err(_) => {
             let old: Pointer1 = serde_json::from_slice(bytes).ok().filter(|p: &Pointer1| p.format == 1)?;
             let signatures = vec![HeadSignature { certificate: old.certificate, signature: old.signature }];
-            Pointer { format: 2, payload: old.payload, signatures, vouched: None, mandates: Vec::new() }
+            Pointer { format: 2, payload: old.payload, signatures, vouched: None, mandates: Vec::new(), behind: None }
         }
     };
     let signed = signed_by(Assent::Full, &pointer.payload, &pointer.signatures, owner_sign_public);
@@ -221,7 +255,8 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
     let seconds = signed_by(Assent::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
     let seconds = seconds.iter().map(|c| c.node).collect();
     let mandates = pointer.mandates.into_iter().take(NODES_MAX * OF_A_NODE_MAX).collect();
-    Some(SignedHead { certificate, signers, seconds, mandates, text: pointer.payload, payload, standing })
+    let behind = pointer.behind.and_then(|signed| signed.verified(&pointer.payload, owner_sign_public));
+    Some(SignedHead { certificate, signers, seconds, mandates, text: pointer.payload, payload, standing, behind })
 }
 
 /// The certified nodes whose signature of a head is right.
@@ -232,13 +267,14 @@ fn signed_by(
     owner_sign_public: &[u8; 32],
 ) -> Vec<NodeCertificate> {
     let message = how.message(payload);
-    let right = |s: &HeadSignature| {
-        let certificate = NodeCertificate::parse(&STANDARD.decode(&s.certificate).ok()?).ok()?;
-        certificate.verify(owner_sign_public).ok()?;
-        let signature = STANDARD.decode(&s.signature).ok()?;
-        verify_ed25519(&certificate.public_key, &message, &signature).then_some(certificate)
-    };
-    signatures.iter().take(SIGNATURES_MAX).filter_map(right).collect()
+    signatures.iter().take(SIGNATURES_MAX).filter_map(|s| signer_of(&message, s, owner_sign_public)).collect()
+}
+
+fn signer_of(message: &[u8], signed: &HeadSignature, owner_sign_public: &[u8; 32]) -> Option<NodeCertificate> {
+    let certificate = NodeCertificate::parse(&STANDARD.decode(&signed.certificate).ok()?).ok()?;
+    certificate.verify(owner_sign_public).ok()?;
+    let signature = STANDARD.decode(&signed.signature).ok()?;
+    verify_ed25519(&certificate.public_key, message, &signature).then_some(certificate)
 }
 
 /// Follows the voters from the owner's word to a head.

@@ -10,6 +10,8 @@ use zoneward_consensus::heads::{
 };
 use zoneward_consensus::limits::HANDOVERS_MAX;
 use zoneward_consensus::model::{Head, State};
+use zoneward_consensus::plan::Takes;
+use zoneward_consensus::shown::Shown;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::fsx;
@@ -29,7 +31,7 @@ use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::base::{self, IndexBase, SystemIndex};
 use crate::heads::freshness::{older_home, read_head, unknown_head};
-use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
+use crate::heads::headchain::{Behind, Chain, HeadCopy, HeadPayload, Pointer, SignedBehind};
 use crate::heads::settings;
 use crate::heads::system_tar::{StateMember, TarStream};
 
@@ -160,15 +162,15 @@ fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> 
 }
 
 /// A state that came from a target does not list the system sector that held it. A head for the newest one that it lists would
-/// hide the last backup, or the last settings. So this writes the system data anew. False if there was no need.
-fn catch_up(zone: &mut Zone) -> Result<bool, ZoneError> {
+/// hide the last backup, or the last settings. So this writes the system data anew.
+fn catch_up(zone: &mut Zone) -> Result<(), ZoneError> {
     let state = zone.state();
     let is_written = |newest: &CheckpointId| {
         newest_system_ids(state).is_some_and(|(sector, _, of)| of == *newest && settings::are_in(zone, sector))
     };
     let newest = state.newest().map(|c| c.id);
-    let Some(newest) = newest.filter(|id| is_taken_over(state) && !is_written(id)) else { return Ok(false) };
-    write_system(zone, newest).map(|()| true)
+    let Some(newest) = newest.filter(|id| is_taken_over(state) && !is_written(id)) else { return Ok(()) };
+    write_system(zone, newest)
 }
 
 /// Whether a state came from a target, and has had no head of its own since.
@@ -177,15 +179,15 @@ pub(crate) fn is_taken_over(state: &State) -> bool {
 }
 
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
-pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
-    let is_new = catch_up(zone)?;
+pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &Takes) -> Result<(), ZoneError> {
+    catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
         newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
     let base = zone.state().sectors.get(&sector).and_then(|system| system.base);
     if let Some(base) = base {
         base::probe(zone, base, target)?;
     }
-    if (is_new || base.is_some()) && !zone.state().has_system(target, sector) {
+    if !zone.state().has_system(target, sector) {
         // The copy is planned next, and then the head again.
         return Ok(());
     }
@@ -195,7 +197,11 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
         zone.propose(next_head(zone.state(), (sector, raw_id, checkpoint), voters, left)?)?;
     }
     let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head is missing" })?;
-    let pointer = signed(zone, &head)?;
+    let record = zone.state().shown_with(&head, target, takes);
+    let mut pointer = signed(zone, &head)?;
+    if let Some(record) = &record {
+        pointer.behind = signed_behind(zone, &head, target, record)?;
+    }
     let bytes = serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
     let alias = zone.keys().alias(target);
     let t = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
@@ -211,8 +217,27 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
     fsx::point("publish:before");
     t.put_object(alias, ObjectName::Pointer, &bytes)?;
     fsx::point("publish:after");
-    zone.propose(Command::PublishedPointer { target, n: head.n, hash: sha256(&[&bytes]) })?;
+    zone.propose(Command::PublishedPointer { target, n: head.n, hash: sha256(&[&bytes]), shown: record })?;
     Ok(())
+}
+
+/// Tells a recovery for which sources it may take an older backup from this target.
+fn signed_behind(zone: &Zone, head: &Head, target: TargetId, shown: &Shown) -> Result<Option<SignedBehind>, ZoneError> {
+    let mut sources = shown.behind.clone();
+    if shown.is_full {
+        // Such a source will not become whole, so a recovery should bring those of its files that are there.
+        sources.retain(|_, seq| *seq > 0);
+    }
+    if sources.is_empty() {
+        return Ok(None);
+    }
+    let text = serde_json::to_string(&Behind { alias: zone.keys().alias(target), sources });
+    let text = text.map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    let by = HeadSignature {
+        certificate: STANDARD.encode(zone.identity().certificate().to_bytes()),
+        signature: STANDARD.encode(zone.signer().sign(&SignedBehind::message(&head.payload, &text))),
+    };
+    Ok(Some(SignedBehind { text, by }))
 }
 
 /// Publishes a head after the owner began a generation, where no daemon does. Only targets that hold the newest system
@@ -225,7 +250,7 @@ pub fn publish_all(zone: &mut Zone) -> Vec<String> {
     let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
     let mut behind = Vec::new();
     for t in zone.state().targets.values().cloned().collect::<Vec<_>>() {
-        let done = (zone.state().has_system(t.id, sector) && !t.paused).then(|| publish(zone, t.id));
+        let done = (zone.state().has_system(t.id, sector) && !t.paused).then(|| publish(zone, t.id, &Takes::default()));
         if !matches!(done, Some(Ok(()))) || !zone.state().has_system(t.id, sector) {
             behind.push(t.name);
         }
@@ -334,6 +359,7 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
         signatures: signatures.iter().chain(&seconds).filter_map(named).collect(),
         mandates: if vouched.is_none() { state.mandates().to_vec() } else { Vec::new() },
         vouched,
+        behind: None,
     })
 }
 

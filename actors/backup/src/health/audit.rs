@@ -187,7 +187,7 @@ pub(super) fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     let shown = zone.state().targets.get(&id).and_then(|t| t.pointer);
     let gone = target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX).is_err_and(|e| e.is_not_found());
     // Publishing puts the owner's key back too.
-    if gone && shown.is_some() { crate::heads::system::publish(zone, id) } else { Ok(()) }
+    if gone && shown.is_some() { crate::heads::system::publish(zone, id, &Default::default()) } else { Ok(()) }
 }
 
 /// The audits of one batch.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use zoneward_consensus::model::{CheckpointState, State};
+use zoneward_consensus::shown::Shown;
 use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::limits::HEADER_LEN;
@@ -126,9 +127,12 @@ pub fn tidy(zone: &Zone, spool: Option<&Spool>, after_backup: bool) -> Left {
             tracing::warn!(journal = %journal.id, "a damaged journal is deleted: its last moments are a gap");
         }
         for copy in journal.copies.iter().filter(|copy| !stays && (!is_anothers || damaged.contains(&copy.place))) {
-            // After a fire, a target with an older head needs its journals.
-            let is_current =
-                |t: &&zoneward_consensus::model::Target| t.pointer.map(|p| p.n) == state.head.as_ref().map(|h| h.n);
+            // After a fire, a target needs its journals if its head is older, or is ahead of their folds.
+            let lags =
+                |shown: &Shown| !shown.is_full && moments().any(|(source, _)| shown.behind.contains_key(&source));
+            let is_current = |t: &&zoneward_consensus::model::Target| {
+                t.pointer.map(|p| p.n) == state.head.as_ref().map(|h| h.n) && !t.shown().is_some_and(lags)
+            };
             let removed = match state.targets.get(&copy.place).filter(is_current).zip(zone.target(copy.place)) {
                 Some((known, target)) => target.remove_journal(known.alias, journal.id).map_err(ZoneError::from),
                 None if copy.place == HOME => spool

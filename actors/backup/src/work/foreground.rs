@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CopyState, RawSector, Standing, State, TaskState};
-use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
+use zoneward_consensus::plan::{BACKLOG_LEN_MIN, Takes, Work, content_len, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
@@ -39,7 +39,7 @@ pub struct Settled {
     pub failed: Vec<String>,
 }
 
-/// The most rounds of planning. Each round does all work that the one before planned.
+/// The most rounds of planning in a row that copy no further sector of content.
 const ROUNDS_MAX: usize = 64;
 
 /// Time that the leftovers of one target may take; the rest is left to the next run.
@@ -100,9 +100,22 @@ pub(super) fn run(
     pack: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Option<Done>, ZoneError> {
+    run_within(zone, work, &Takes::default(), surveyed, threads, pack, tell)
+}
+
+/// Like [`run`], where some targets do not take everything.
+fn run_within(
+    zone: &mut Zone,
+    work: &[Work],
+    takes: &Takes,
+    surveyed: Surveyed,
+    threads: usize,
+    pack: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<Option<Done>, ZoneError> {
     let copy = &CopyProgress { stop: pack.stop.clone(), ..CopyProgress::default() };
     // Nobody would continue a copy: the next run begins by deleting unfinished files.
-    let cx = Context { threads, pack, copy, tell, surveyed, unfinished: Unfinished::Delete, daemon: None };
+    let cx = Context { takes, threads, pack, copy, tell, surveyed, unfinished: Unfinished::Delete, daemon: None };
     let member = zone.state().nodes.get(&zone.node()).filter(|n| n.standing == Standing::Member);
     match member.map(|n| n.incarnation).filter(|_| (1..=limits::CLAIM_MAX).contains(&work.len())) {
         Some(incarnation) => under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx)),
@@ -233,14 +246,19 @@ pub(super) fn settle_with(
     // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let mut room = Room::of(zone);
-    for _ in 0..ROUNDS_MAX {
+    let mut copied = BTreeSet::new();
+    let mut rounds = 0;
+    while rounds < ROUNDS_MAX {
+        rounds += 1;
         let mut work = plan_without(zone, &away, &room.takes());
         if room.is_news(&work) {
             work = plan_without(zone, &away, &room.takes());
         }
         let is_read = readers::any(&zone.home);
         work.retain(|w| !(given_up.contains(w) || (is_read && readers::waits_for_them(zone.state(), w))));
+        let takes = room.takes();
         let mut did = false;
+        let mut round_len = 0;
         for batch in batches(work) {
             let Some(&w) = batch.first() else { continue };
             if progress.stop.load(Ordering::Relaxed) {
@@ -252,11 +270,20 @@ pub(super) fn settle_with(
             if is_put_off(zone, &w) {
                 continue;
             }
+            let len = content_len(zone.state(), &w);
+            round_len += len.unwrap_or(0);
+            if did && len.is_some() && round_len >= BACKLOG_LEN_MIN {
+                // A head may be due by now, and must not wait for a long copy.
+                break;
+            }
             let freed = batch.iter().find_map(|w| room.frees(zone.state(), w));
-            match take_up(zone, &batch, threads, progress, &mut settled) {
+            match take_up(zone, &batch, &takes, threads, progress, &mut settled) {
                 Ok(true) => {
                     did = true;
                     room.freed(freed);
+                    if len.is_some() && copied.insert(w) {
+                        rounds = 0;
+                    }
                 }
                 Ok(false) => given_up.extend(batch),
                 // No copy can be read: no fault of the target that was to get one more.
@@ -378,6 +405,7 @@ fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Wo
 fn take_up(
     zone: &mut Zone,
     work: &[Work],
+    takes: &Takes,
     threads: usize,
     progress: &Arc<Progress>,
     settled: &mut Settled,
@@ -385,7 +413,7 @@ fn take_up(
     match work.first() {
         Some(&Work::FinishCheckpoint { checkpoint }) => zone.propose(Command::FinishCheckpoint { checkpoint })?,
         Some(w @ (Work::Copy { .. } | Work::WriteSystem { .. } | Work::Publish { .. } | Work::RemoveCopy { .. })) => {
-            let Some(done) = run(zone, work, Surveyed::new(), threads, progress, &mut |_| {})? else {
+            let Some(done) = run_within(zone, work, takes, Surveyed::new(), threads, progress, &mut |_| {})? else {
                 return Ok(false);
             };
             settled.copied_bytes += done.copied_bytes;

@@ -203,7 +203,7 @@ impl<'a> House<'a> {
                     self.say(&[s::head(n, sector.0[15], checkpoint.0[15])]);
                 }
                 self.shelf(target).head = Some(n);
-                self.say(&[Command::PublishedPointer { target, n, hash: s::digest(n as u8) }]);
+                self.say(&[Command::PublishedPointer { target, n, hash: s::digest(n as u8), shown: None }]);
             }
             Work::RemoveCopy { target, copy } if self.answers(target) => {
                 self.shelf(target).files.remove(&copy);

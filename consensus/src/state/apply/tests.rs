@@ -106,7 +106,7 @@ fn refusals_say_why_and_change_nothing() {
         (&end, s::head(2, 20, 2), Differs("the system sector's checkpoint")),
         (
             &end,
-            Command::PublishedPointer { target: s::target(1), n: 2, hash: Default::default() },
+            Command::PublishedPointer { target: s::target(1), n: 2, hash: Default::default(), shown: None },
             Range("the head's number"),
         ),
     ];

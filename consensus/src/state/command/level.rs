@@ -34,6 +34,7 @@ impl Command {
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => crate::time::LEVEL,
             Self::OpenSector { form: Some(_), .. } => crate::system_data::LEVEL,
+            Self::PublishedPointer { shown: Some(_), .. } => crate::shown::LEVEL,
             Self::SetSwap { .. } => crate::rotation::LEVEL,
             Self::MapBucket { .. } => crate::names::BUCKET_LEVEL,
             Self::CountAudits { .. } => crate::audits::LEVEL,

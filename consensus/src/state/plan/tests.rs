@@ -33,7 +33,7 @@ fn obey(state: &mut State, work: Work, fresh: &mut u8, dead: &[TargetId]) {
                 all_done(state, &[s::head(next, newest.0.0[15], newest.1.0[15])]);
             }
             let n = state.head.as_ref().map_or(0, |h| h.n);
-            all_done(state, &[Command::PublishedPointer { target, n, hash: Default::default() }]);
+            all_done(state, &[Command::PublishedPointer { target, n, hash: Default::default(), shown: None }]);
         }
         Work::FinishCheckpoint { checkpoint } => all_done(state, &[Command::FinishCheckpoint { checkpoint }]),
     }

@@ -119,7 +119,7 @@ fn after_losing(lost: &[u8]) -> State {
     let mut state = aged();
     back_up(&mut state, 33);
     back_up(&mut state, 34);
-    let shown = Command::PublishedPointer { target: s::target(1), n: 1, hash: Default::default() };
+    let shown = Command::PublishedPointer { target: s::target(1), n: 1, hash: Default::default(), shown: None };
     all_done(&mut state, &[s::head(1, 134, 34), shown]);
     for n in lost {
         all_done(&mut state, &[Command::MarkCopy { copy: s::copy(*n), state: CopyState::Lost }]);

@@ -55,7 +55,7 @@ fn chain(generation: u32, handovers: &[(u64, &[u8], &[u8])]) -> Chain {
 }
 
 fn pointer(head: (String, Vec<HeadSignature>), vouched: Option<Chain>) -> Pointer {
-    Pointer { format: 2, payload: head.0, signatures: head.1, vouched, mandates: Vec::new() }
+    Pointer { format: 2, payload: head.0, signatures: head.1, vouched, mandates: Vec::new(), behind: None }
 }
 
 fn read(p: &Pointer) -> Option<SignedHead> {

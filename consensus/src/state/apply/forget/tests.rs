@@ -35,7 +35,7 @@ fn publish(n: u8) -> Vec<Command> {
         s::open_copy(20 + n, 20 + n, 1),
         s::seal(20 + n, 20 + n, &[]),
         s::head(u64::from(n), 20 + n, n),
-        Command::PublishedPointer { target: s::target(1), n: u64::from(n), hash: Default::default() },
+        Command::PublishedPointer { target: s::target(1), n: u64::from(n), hash: Default::default(), shown: None },
         Command::FinishCheckpoint { checkpoint: s::checkpoint(n) },
     ]
 }

@@ -1,0 +1,175 @@
+//! The backups that a recovery from one target finds (decision 0421).
+//!
+//! A recovery knows only the backups that the target's head describes, and restores only those whose sectors have
+//! arrived. A target with a backlog may lag in both ways. From [`LEVEL`] on, the publisher of a head records both facts
+//! as a [`Shown`]. Below it, the head's checkpoint is inferred from the target's copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
+
+use crate::model::{Checkpoint, Copy, CopyState, Head, State, Target, Task};
+use crate::plan::{Takes, stored_len};
+use crate::rotation::Within;
+
+pub const LEVEL: u32 = 5;
+
+/// The backups that a target restored when its head was written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Shown {
+    /// The number of the head's checkpoint.
+    pub seq: u64,
+    /// The sources for which the target awaits sectors, each with the newest checkpoint that has it whole there, or 0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub behind: BTreeMap<SourceId, u64>,
+    /// The target has no room for its backlog. Nothing is kept for its sake, or forgetting could never free it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_full: bool,
+}
+
+impl Shown {
+    /// The record for a head of this checkpoint, if the target got it now.
+    pub fn of(state: &State, target: TargetId, checkpoint: &Checkpoint, takes: &Takes) -> Self {
+        let mut within = Within::target(state, target);
+        let mut shown = Self { seq: checkpoint.seq, ..Self::default() };
+        for task in &checkpoint.tasks {
+            let mut awaited = within.lacks(&with_folds(state, checkpoint, task));
+            awaited.retain(|sector| awaits(state, target, *sector));
+            if awaited.is_empty() {
+                continue;
+            }
+            let has_room = awaited.iter().all(|sector| takes.fits(target, stored_len(state, *sector)));
+            shown.is_full |= !has_room;
+            let whole = within.newest(task.source, checkpoint.seq).map_or(0, |(c, _)| c.seq);
+            shown.behind.insert(task.source, whole);
+        }
+        shown
+    }
+
+    /// The number of the checkpoint from which a recovery takes a source, or 0.
+    pub fn seq_of(&self, source: SourceId) -> u64 {
+        self.behind.get(&source).copied().unwrap_or(self.seq)
+    }
+
+    /// True if the target works off a backlog.
+    pub fn is_catching_up(&self) -> bool {
+        !self.behind.is_empty() && !self.is_full
+    }
+}
+
+/// A task's chain, and the folded moments that a recovery lays over it.
+pub(crate) fn with_folds(state: &State, checkpoint: &Checkpoint, task: &Task) -> Vec<LayerId> {
+    let mut layers = task.layers.clone();
+    let Some(base) = &task.base else { return layers };
+    let base_in = |c: &Checkpoint| Some(c.task(task.source)?.base.as_ref()?.id);
+    for c in state.history_from(checkpoint.seq).take_while(|c| base_in(c) == Some(base.id)) {
+        layers.extend(c.folds.iter().filter(|fold| fold.source == task.source).flat_map(|fold| &fold.layers));
+    }
+    layers
+}
+
+/// True if a target is still to get a sector that it lacks. A copy that it has lost is damage, and no backlog.
+fn awaits(state: &State, target: TargetId, sector: SectorId) -> bool {
+    let Some(record) = state.sectors.get(&sector) else { return false };
+    let stored = Vec::from_iter(state.copies.of(sector).filter(|c| c.is_stored()));
+    if stored.is_empty() || !state.stays_on(sector, target) || state.has_lost(target, sector) {
+        return false;
+    }
+    let mut staying = stored.iter().filter(|c| state.stays(c)).map(|c| c.target);
+    let is_short = state.count_places(staying.clone()) < usize::from(record.copies_wanted);
+    let is_swapped = |id| state.targets.get(&id).is_some_and(Target::is_swapped);
+    let stands_in = is_swapped(target) && staying.clone().any(is_swapped);
+    stands_in || (is_short && staying.all(|other| state.is_further_place(target, other)))
+}
+
+impl Target {
+    /// The record of the head that the target shows now.
+    pub fn shown(&self) -> Option<&Shown> {
+        self.pointer.and(self.shown.as_ref())
+    }
+}
+
+impl State {
+    /// The complete checkpoints up to this number, the newest first.
+    pub fn history_from(&self, seq: u64) -> impl Iterator<Item = &Checkpoint> {
+        self.checkpoints.before(seq.saturating_add(1), CheckpointId::default())
+    }
+
+    /// True if a target's copy of a sector is known to be damaged or gone.
+    pub fn has_lost(&self, target: TargetId, sector: SectorId) -> bool {
+        self.copies.of(sector).any(|c| c.target == target && matches!(c.state, CopyState::Damaged | CopyState::Lost))
+    }
+
+    /// The targets that work off a backlog, with their records.
+    pub(crate) fn catching_up(&self) -> impl Iterator<Item = (&Target, &Shown)> {
+        let recorded = self.targets.values().filter_map(|t| Some((t, t.shown()?)));
+        recorded.filter(|(t, shown)| !t.leaving && shown.is_catching_up())
+    }
+
+    /// The numbers of the older checkpoints on which their heads rely.
+    pub(crate) fn under_heads(&self) -> BTreeSet<u64> {
+        self.catching_up().flat_map(|(_, shown)| shown.behind.values().copied()).collect()
+    }
+
+    /// The record for a target that gets this head now. `None` below [`LEVEL`].
+    pub fn shown_with(&self, head: &Head, target: TargetId, takes: &Takes) -> Option<Shown> {
+        if self.feature_level() < LEVEL {
+            return None;
+        }
+        Some(Shown::of(self, target, self.checkpoints.get(&head.checkpoint)?, takes))
+    }
+
+    /// A target's record, or one that is inferred. It is empty if the target has no head.
+    pub fn shown_by(&self, target: &Target) -> Shown {
+        target.shown().cloned().unwrap_or_else(|| Shown { seq: self.inferred_seq(target), ..Shown::default() })
+    }
+
+    fn inferred_seq(&self, target: &Target) -> u64 {
+        let Some(head) = &self.head else { return 0 };
+        let head_seq = self.checkpoints.get(&head.checkpoint).map(|c| c.seq);
+        // A recovery forgets which heads the targets show, and its state lacks the system sector that it came from.
+        let was_recovered = self.zone.as_ref().is_some_and(|z| z.generation > 0);
+        match (target.pointer, head_seq) {
+            (Some(pointer), Some(seq)) if pointer.n == head.n => seq,
+            (Some(pointer), _) => self.older_seq(target.id, head.n.saturating_sub(pointer.n)),
+            (None, _) if !was_recovered => 0,
+            (None, Some(seq)) if !self.sectors.contains_key(&head.sector) && target.added_ms <= head.time_ms => seq,
+            (None, _) => self.older_seq(target.id, 1),
+        }
+    }
+
+    /// The checkpoint of the head on a target that has missed so many later heads.
+    fn older_seq(&self, target: TargetId, missed: u64) -> u64 {
+        let newest = self.head.as_ref().map(|head| head.sector);
+        let systems = self.systems().into_iter().skip_while(|s| Some(s.id) != newest);
+        let listed = systems.skip(missed.min(2) as usize).find(|s| self.is_stored_on(s.id, target));
+        let listed = listed.and_then(|s| self.checkpoints.get(&s.checkpoint)).map_or(0, |c| c.seq);
+        // Replaced system data waits on the target until that shows the head of the checkpoint that released it. So its head
+        // is older than the first release, and came with the last of these files that was begun before.
+        let is_waiting = |c: &&Copy| c.target == target && c.unneeded.is_some() && c.stored_ms > 0;
+        let waiting = self.copies.unsettled().filter(is_waiting);
+        let Some(released) = waiting.clone().filter_map(|c| c.unneeded).min() else { return listed };
+        let releasing = self.checkpoints.after(released, CheckpointId::default()).next();
+        let released_ms = releasing.and_then(|c| c.finished_ms).unwrap_or(u64::MAX);
+        let sent_ms = waiting.map(|c| c.opened_ms).filter(|ms| *ms < released_ms).max();
+        let described = self.history_from(released.saturating_sub(1)).find(|c| c.finished_ms <= sent_ms);
+        described.map_or(0, |c| c.seq).max(listed)
+    }
+}
+
+/// The chains that a prune leaves as they are while a target catches up. Its next head would wait for all moved content.
+pub fn fixed_for_backlogs(state: &State) -> Vec<Vec<LayerId>> {
+    let Some(newest) = state.newest() else { return Vec::new() };
+    let mut chains = Vec::new();
+    for (target, _) in state.catching_up().filter(|(target, _)| !target.paused) {
+        let mut within = Within::target(state, target.id);
+        let whole = newest.tasks.iter().filter_map(|task| within.newest(task.source, newest.seq));
+        chains.extend(whole.map(|(_, task)| task.layers.clone()));
+    }
+    chains
+}
+
+#[cfg(test)]
+mod tests;
