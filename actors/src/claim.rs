@@ -11,7 +11,7 @@ use zoneward_backup::work::{Context, Daemon, run_one, under_lease};
 use zoneward_consensus::choose::{Kind, Me, choose_of};
 use zoneward_consensus::gate::writes_to_paused_target;
 use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_consensus::plan::{Work, queue};
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::Progress;
@@ -24,6 +24,8 @@ use crate::roles::uploader;
 
 /// How often figures are taken from a step under way, ms.
 pub const METER_MS: u64 = 100;
+/// The bytes that wait behind a copy are counted so often.
+const QUEUE_EVERY: Duration = Duration::from_secs(5);
 
 /// This node's next work of a kind, as far as it `fits`. `busy` are the targets of the steps that the role runs already.
 pub fn choose(
@@ -145,7 +147,12 @@ impl Step<'_> {
             // Dropped on a panic too, or the scope would wait for ever.
             let _end = end;
             scope.spawn(|| {
+                let mut counted = None;
                 while ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout()) {
+                    if counted.is_none_or(|at: std::time::Instant| at.elapsed() > QUEUE_EVERY) {
+                        self.count_queue();
+                        counted = Some(std::time::Instant::now());
+                    }
                     self.count(pack, copy);
                 }
             });
@@ -153,11 +160,20 @@ impl Step<'_> {
         })
     }
 
+    fn count_queue(&self) {
+        let [Work::Copy { sector, target }] = self.running.work[..] else { return };
+        let state = self.node.view();
+        let sealed = queue::bytes(&state, &self.node.takes(&state), |other| other != sector).remove(&target);
+        self.running.waiting.store(sealed.unwrap_or(0).saturating_add(queue::unpacked_bytes(&state, target)), Relaxed);
+    }
+
     fn count(&self, pack: &Progress, copy: &CopyProgress) {
         let total = copy.total.load(Relaxed);
         if total > 0 {
             self.running.total.store(total, Relaxed);
-            self.running.done.store(copy.done.load(Relaxed), Relaxed);
+            let done = copy.done.load(Relaxed);
+            self.running.skipped.store(copy.all.skipped.load(Relaxed), Relaxed);
+            self.running.done.store(done, Relaxed);
         } else {
             // Staging counts on the board itself.
             self.running.done.fetch_max(pack.read.load(Relaxed), Relaxed);

@@ -115,6 +115,13 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
     let _shown = {
         let (progress, packing) = (progress.clone(), packing.clone());
         Display::start(g, meter.clone(), move |m| {
+            let to_copy = progress.copies.total.load(Ordering::Relaxed);
+            if to_copy > 0 {
+                let total = to_copy.saturating_sub(progress.copies.skipped.load(Ordering::Relaxed));
+                m.total.store(total, Ordering::Relaxed);
+                m.done.store(progress.copies.sent.load(Ordering::Relaxed).min(total), Ordering::Relaxed);
+                return;
+            }
             m.done.store(progress.read.load(Ordering::Relaxed), Ordering::Relaxed);
             if packing.load(Ordering::Relaxed) {
                 m.file(&progress.current.ask());
@@ -123,6 +130,9 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
     };
     work(&progress, &mut |event| {
         meter.total.fetch_add(event.bytes_found(), Ordering::Relaxed);
+        if let Event::PartStored { rest_bytes } = event {
+            meter.total.store(meter.total.load(Ordering::Relaxed).saturating_sub(rest_bytes), Ordering::Relaxed);
+        }
         // This process knows the file that is being packed, and shows its full path in place of a label.
         let source = if let Event::Packing { path, .. } = &event { Some(path.display().to_string()) } else { None };
         packing.store(source.is_some(), Ordering::Relaxed);

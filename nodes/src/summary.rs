@@ -81,6 +81,17 @@ impl Summary {
             retention: r.retention,
             ..Self::default()
         }
+        .with_parts(&r.parts)
+    }
+
+    /// Counts the changes of the parts that came before the last checkpoint of their source.
+    pub fn with_parts(mut self, parts: &[(SourceId, TaskStats)]) -> Self {
+        for (source, part) in parts {
+            if let Some(whole) = self.sources.iter_mut().find(|s| s.id == *source) {
+                whole.stats.add_changes(part);
+            }
+        }
+        self
     }
 
     /// Summarises a synthetic checkpoint that this process made.

@@ -260,6 +260,17 @@ pub struct Progress {
     pub current: Current,
     /// Set it to stop at the next piece.
     pub stop: Arc<AtomicBool>,
+    pub copies: Arc<CopyBytes>,
+}
+
+/// Live figures of all further copies that follow a pack.
+#[derive(Debug, Default)]
+pub struct CopyBytes {
+    pub sent: AtomicU64,
+    /// Bytes that the targets had already, from copies that were cut.
+    pub skipped: AtomicU64,
+    /// These two, and all that still waits.
+    pub total: AtomicU64,
 }
 
 /// The result of packing one task.

@@ -150,7 +150,7 @@ fn back_up(zone: &mut Zone, number: usize) -> Done {
         copy: &Default::default(),
         tell: &mut |_| {},
         surveyed: Default::default(),
-        unfinished: Unfinished::Delete,
+        unfinished: Unfinished::KeepIfCut,
         daemon: None,
     };
     let done = under_lease(zone, me.incarnation, &work, |zone, _| {

@@ -66,6 +66,10 @@ pub enum Event<'a> {
         bytes: u64,
     },
     Finishing,
+    /// The next scan finds the rest again.
+    PartStored {
+        rest_bytes: u64,
+    },
     /// Other work than packing, in words.
     Doing(String),
 }
@@ -78,7 +82,7 @@ impl Event<'_> {
     pub fn label(&self) -> Option<String> {
         match self {
             Self::Scanning(path) => Some(format!("scanning {}", path.display())),
-            Self::Scanned(..) => None,
+            Self::Scanned(..) | Self::PartStored { .. } => None,
             Self::Packing { path, .. } => Some(format!("packing {}", path.display())),
             Self::Finishing => Some(Self::FINISHING.into()),
             Self::Doing(label) => Some(label.clone()),

@@ -23,7 +23,10 @@ pub struct StepReport {
     /// Zero: not known yet.
     pub total_bytes: u64,
     pub bytes_per_second: u64,
-    /// At this speed; none while nothing moves or the total is unknown.
+    /// Bytes that wait behind a copy for the same target. An older node reports none.
+    #[serde(default)]
+    pub waiting_bytes: u64,
+    /// For the step and those bytes, at this speed; none while nothing moves or the total is unknown.
     pub seconds_left: Option<u64>,
     pub running_seconds: u64,
     /// Seconds since the last byte moved.
@@ -53,6 +56,9 @@ pub struct Running {
     pub label: Mutex<String>,
     pub done: AtomicU64,
     pub total: AtomicU64,
+    /// The bytes of `done` that an earlier step has sent. They say nothing of the speed.
+    pub skipped: AtomicU64,
+    pub waiting: AtomicU64,
     /// Bytes that the step holds in the spool.
     pub spooled: AtomicU64,
     /// Set it to stop the step.
@@ -84,6 +90,8 @@ impl Running {
             label: Mutex::default(),
             done: AtomicU64::new(0),
             total: AtomicU64::new(0),
+            skipped: AtomicU64::new(0),
+            waiting: AtomicU64::new(0),
             spooled: AtomicU64::new(0),
             stop: Arc::default(),
             speed: Mutex::new(Speed { begun: now, seen: (now, 0), moved: now, per_second: 0.0 }),
@@ -118,7 +126,7 @@ impl Running {
     }
 
     fn tick(&self, now: Instant) {
-        let done = self.done.load(Ordering::Relaxed);
+        let done = self.done.load(Ordering::Relaxed).saturating_sub(self.skipped.load(Ordering::Relaxed));
         let mut s = self.speed();
         let dt = now.duration_since(s.seen.0).as_secs_f64();
         if dt < 0.05 {
@@ -140,7 +148,8 @@ impl Running {
         let (done, total) = (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed));
         let s = self.speed();
         let still = now.duration_since(s.moved).as_secs();
-        let left = total.saturating_sub(done);
+        let waiting_bytes = self.waiting.load(Ordering::Relaxed);
+        let left = total.saturating_sub(done).saturating_add(waiting_bytes);
         let known = total > 0 && s.per_second >= 1.0 && still < STALLED_S;
         StepReport {
             epoch: self.epoch,
@@ -149,6 +158,7 @@ impl Running {
             label: self.label.lock().clone(),
             done_bytes: done,
             total_bytes: total,
+            waiting_bytes,
             bytes_per_second: s.per_second as u64,
             seconds_left: known.then(|| (left as f64 / s.per_second).ceil() as u64),
             running_seconds: now.duration_since(s.begun).as_secs(),
@@ -210,6 +220,18 @@ impl Drop for Shown {
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[test]
+    fn the_time_left_of_a_resumed_copy_counts_all_that_waits_at_its_own_speed() {
+        let step = Running::new(1, "upload", Vec::new());
+        let later = step.speed().begun + std::time::Duration::from_secs(10);
+        step.total.store(1000, Ordering::Relaxed);
+        step.skipped.store(800, Ordering::Relaxed);
+        step.done.store(900, Ordering::Relaxed);
+        step.waiting.store(5000, Ordering::Relaxed);
+        step.tick(later);
+        assert_eq!(step.report(later).seconds_left, Some(510));
+    }
 
     #[test]
     fn a_steady_step_says_when_it_ends_and_a_stalled_one_does_not() {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, SourceId};
 
-use crate::model::{Checkpoint, Source, State, TaskState, TaskStats};
+use crate::model::{Checkpoint, Source, State, Task, TaskState, TaskStats};
 use crate::turns::{self, Seen};
 
 /// The feature level of a part.
@@ -30,6 +30,15 @@ pub struct Rest {
 impl TaskStats {
     pub fn is_part(&self) -> bool {
         self.rest.is_some()
+    }
+
+    /// Adds the changes of an earlier part, for the summary of the whole backup.
+    pub fn add_changes(&mut self, part: &Self) {
+        self.new_files += part.new_files;
+        self.changed_files += part.changed_files;
+        self.removed += part.removed;
+        self.new_bytes += part.new_bytes;
+        self.hooks_failed += part.hooks_failed;
     }
 
     /// False if the reading ended early: as a part, or because the source's computer fell asleep.
@@ -84,13 +93,20 @@ pub fn kept(state: &State) -> BTreeSet<CheckpointId> {
     let mut kept = BTreeSet::new();
     for source in state.sources.keys() {
         let mut is_before_part = false;
+        let mut whole_after: Option<&Task> = None;
         for (c, task) in state.readings_back(*source) {
+            if (task.stats.is_part() || uncopied.is_empty())
+                && let Some(whole) = whole_after.take()
+                && state.needed_by(&whole.layers).0.is_disjoint(&uncopied)
+            {
+                break;
+            }
             if task.stats.is_part() || (is_before_part && task.state == TaskState::Done) {
                 kept.insert(c.id);
             }
             is_before_part = task.stats.is_part();
-            if !is_before_part && (uncopied.is_empty() || state.needed_by(&task.layers).0.is_disjoint(&uncopied)) {
-                break;
+            if !is_before_part {
+                whole_after = Some(task);
             }
         }
     }

@@ -131,10 +131,13 @@ fn trouble_line(out: &mut Vec<String>, trouble: &Trouble, me: &str, lang: Lang) 
 /// One running step as a line.
 pub(crate) fn step_line(s: &StepReport, node: &str) -> String {
     let percent = (s.done_bytes.min(s.total_bytes) * 100).checked_div(s.total_bytes);
-    let part = match percent {
+    let mut part = match percent {
         Some(percent) => format!("{percent:>3} %  {}/{}", bytes(s.done_bytes), bytes(s.total_bytes)),
         None => bytes(s.done_bytes),
     };
+    if s.waiting_bytes > 0 {
+        part = format!("{part}  {}", local(&format!("then {} more", bytes(s.waiting_bytes))));
+    }
     let pace = match s.seconds_left {
         _ if s.still_seconds > STALLED_S => format!("no byte moved for {}", duration(s.still_seconds as f64)),
         Some(left) => format!("{}/s  {} left", bytes(s.bytes_per_second), duration(left as f64)),

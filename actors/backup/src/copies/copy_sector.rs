@@ -10,9 +10,11 @@ use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
+use zoneward_sectors::pack::CopyBytes;
 use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::{SectorOut, first_piece, last_piece};
 use zoneward_sectors::stream::{Layout, Leaf, Piece, stored_id};
+use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Opener;
 use zoneward_zone::errors::ZoneError;
@@ -27,6 +29,19 @@ pub struct CopyProgress {
     pub done: AtomicU64,
     pub total: AtomicU64,
     pub stop: Arc<AtomicBool>,
+    pub all: Arc<CopyBytes>,
+}
+
+impl CopyProgress {
+    pub(super) fn begin_at(&self, offset: u64) {
+        self.all.skipped.fetch_add(offset, Ordering::Relaxed);
+        self.done.store(offset, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_sent(&self, len: usize) {
+        self.all.sent.fetch_add(len as u64, Ordering::Relaxed);
+        self.done.fetch_add(len as u64, Ordering::Relaxed);
+    }
 }
 
 /// The fate of a copy whose sending fails.
@@ -34,12 +49,17 @@ pub struct CopyProgress {
 pub enum Unfinished {
     /// It stays as far as it is, and the next holder of the work sends the rest.
     Keep,
-    Delete,
+    /// The same after a stop or a lost connection. After any other failure it is deleted, because nobody tries again soon.
+    KeepIfCut,
 }
 
 impl Unfinished {
-    pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut) -> Result<(), ZoneError> {
-        if self == Self::Delete {
+    pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut, e: &ZoneError) -> Result<(), ZoneError> {
+        let is_away = matches!(
+            crate::copies::target_capacity::target_error(e),
+            Some(TargetError::Unreachable { .. } | TargetError::Throttled { .. } | TargetError::Unplugged { .. })
+        );
+        if self == Self::KeepIfCut && !is_away && !matches!(e, ZoneError::Interrupted) {
             out.abandon();
             zone.propose(Command::AbandonCopy { copy })?;
         }
@@ -118,7 +138,7 @@ fn copy_from(
     let (sent, pieces) = match send(&reader, &leaves, &minted, held, hashed, threads, progress) {
         Ok(sent) => sent,
         Err(e) => {
-            unfinished.apply(zone, minted.copy, &minted.out)?;
+            unfinished.apply(zone, minted.copy, &minted.out, &e)?;
             return Err(e);
         }
     };
@@ -195,7 +215,7 @@ fn send(
     let first = (0..layout.segments()).find(|i| Layout::segment_at(i + 1).min(layout.leaves_at()) > held);
     let first = first.unwrap_or(layout.segments());
     let from = if held < Layout::segment_at(0) { 0 } else { Layout::segment_at(first).min(layout.leaves_at()) };
-    progress.done.store(from, Ordering::Relaxed);
+    progress.begin_at(from);
     if from == 0 {
         minted.out.write_at(0, minted.header.bytes()).map_err(write_error)?;
     }
@@ -225,7 +245,7 @@ fn send(
                 }
                 fsx::point("copy-segment:before");
                 minted.out.write_at(Layout::segment_at(i), &buf).map_err(write_error)?;
-                progress.done.fetch_add(buf.len() as u64, Ordering::Relaxed);
+                progress.count_sent(buf.len());
                 Ok(())
             };
             if !turn.take(i, write) {

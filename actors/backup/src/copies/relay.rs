@@ -91,7 +91,7 @@ fn relay_from(
     let sent = match send(&sealed, &out, held, progress) {
         Ok(sent) => sent,
         Err(e) => {
-            unfinished.apply(zone, copy, &out)?;
+            unfinished.apply(zone, copy, &out, &e)?;
             return Err(e);
         }
     };
@@ -151,7 +151,7 @@ fn send(sealed: &Sealed, out: &TargetOut, held: u64, progress: &CopyProgress) ->
     // Whole pieces only: a part of one is sent again.
     let first = (0..layout.pieces()).find(|k| layout.piece(*k).end > held).unwrap_or(layout.pieces());
     let from = layout.piece(first).start;
-    progress.done.store(from, Ordering::Relaxed);
+    progress.begin_at(from);
     let mut buf = Vec::new();
     let _ahead = sealed.announce(first..layout.pieces());
     for k in first..layout.pieces() {
@@ -162,7 +162,7 @@ fn send(sealed: &Sealed, out: &TargetOut, held: u64, progress: &CopyProgress) ->
         fsx::point("relay-piece:before");
         let written = out.write_at(layout.piece(k).start, &buf);
         written.map_err(|e| ZoneError::Write(e.into()))?;
-        progress.done.fetch_add(buf.len() as u64, Ordering::Relaxed);
+        progress.count_sent(buf.len());
     }
     Ok(layout.file_len() - from)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState, TaskStats};
 use zoneward_consensus::owner::OwnerWord;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{self, Fit};
@@ -17,7 +17,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::dropped;
 use zoneward_zone::{Zone, at_once};
 
-use super::foreground::{self, Leftovers, Settled};
+use super::foreground::{self, Copies, Leftovers, Settled};
 use super::until_it_fits;
 use crate::heads::adoption;
 use crate::heads::freshness::Heads;
@@ -51,6 +51,8 @@ pub struct BackupReport {
     pub seq: u64,
     pub resumed: bool,
     pub sources: Vec<SourceReport>,
+    /// The figures of the parts that this run has stored before.
+    pub parts: Vec<(SourceId, TaskStats)>,
     /// Sources that were not backed up, and why: they keep what the last checkpoint holds of them.
     pub refused: Vec<ZoneError>,
     pub sectors: u64,
@@ -60,7 +62,24 @@ pub struct BackupReport {
     pub retention: retention::Applied,
 }
 
-/// Runs a backup, or continues the same one if it was cut.
+impl BackupReport {
+    /// Adds the next checkpoint of the same run.
+    fn add(&mut self, next: Self) {
+        let is_read_again = |old: &mut SourceReport| next.sources.iter().any(|new| new.source == old.source);
+        self.parts.extend(self.sources.extract_if(.., is_read_again).map(|old| (old.source, old.stats())));
+        self.checkpoint = next.checkpoint;
+        self.seq = next.seq;
+        self.resumed |= next.resumed;
+        self.sources.extend(next.sources);
+        self.refused.extend(next.refused);
+        self.sectors += next.sectors;
+        self.stored_bytes += next.stored_bytes;
+        self.retention.forgotten += next.retention.forgotten;
+        self.settled.add(next.settled);
+    }
+}
+
+/// Runs a backup, or continues the same one if it was cut. A long one takes several checkpoints.
 pub fn backup(
     zone: &mut Zone,
     request: &BackupRequest,
@@ -73,12 +92,50 @@ pub fn backup(
             .into_iter()
             .for_each(|e| dropped::<(), _>("clean up", Err(e)));
     }
-    until_it_fits(|| backup_once(zone, request, progress, tell))
+    let mut report = BackupReport::default();
+    if let Some(sources) = cut_part(zone, request) {
+        let cut = BackupRequest { sources, ..*request };
+        match until_it_fits(|| backup_once(zone, &cut, Copies::OfSystemData, progress, tell)) {
+            // The backup of all sources meets the same trouble, and reports it.
+            Err(e) if e.is_about_the_source() => {}
+            made => report.add(BackupReport { refused: Vec::new(), ..made? }),
+        }
+    }
+    let mut made = until_it_fits(|| backup_once(zone, request, Copies::All, progress, tell))?;
+    loop {
+        let sources = Vec::from_iter(made.sources.iter().filter(|r| r.rest.is_some()).map(|r| r.source));
+        report.add(made);
+        if sources.is_empty() {
+            return Ok(report);
+        }
+        fsx::point("next-part:before");
+        let next = BackupRequest { sources, kind: CheckpointKind::Incremental, allow_empty: false, ..*request };
+        made = match until_it_fits(|| backup_once(zone, &next, Copies::All, progress, tell)) {
+            Err(e) if e.is_about_the_source() => {
+                report.refused.push(e);
+                report.settled.add(foreground::settle(zone, request.threads, progress)?);
+                return Ok(report);
+            }
+            made => made?,
+        };
+    }
+}
+
+/// The sources of a later part that was cut, if the request has them among others. It would give that part up.
+fn cut_part(zone: &Zone, request: &BackupRequest) -> Option<Vec<SourceId>> {
+    if request.dry_run || request.kind != CheckpointKind::Incremental || zone.is_aside() {
+        return None;
+    }
+    let state = zone.state();
+    let is_meant = |id: &SourceId| request.sources.contains(id) && state.rest_of(*id).is_some();
+    let mut cut = state.running_on(zone.node()).map(|c| Vec::from_iter(c.reads()));
+    cut.find(|sources| (1..request.sources.len()).contains(&sources.len()) && sources.iter().all(is_meant))
 }
 
 fn backup_once(
     zone: &mut Zone,
     request: &BackupRequest,
+    mut copies: Copies,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<BackupReport, ZoneError> {
@@ -125,7 +182,11 @@ fn backup_once(
     fsx::point("store-checkpoint:before");
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-checkpoint:after");
-    let mut settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
+    for rest in sources.iter().filter_map(|r| r.rest) {
+        copies = Copies::OfSystemData;
+        tell(Event::PartStored { rest_bytes: rest.bytes });
+    }
+    let mut settled = foreground::settle_with(zone, misshown, copies, request.threads, progress)?;
     settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
     if !zone.is_aside() && zone.state().waiting_journals().next().is_some() {
         survey::record_all(zone)?;
@@ -133,7 +194,18 @@ fn backup_once(
     let retention = zone.chore(retention::apply)?;
     cache::trim(zone, Trim::IfDue);
     let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
-    Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })
+    Ok(BackupReport {
+        checkpoint,
+        seq,
+        resumed,
+        sources,
+        parts: Vec::new(),
+        refused,
+        sectors,
+        stored_bytes,
+        settled,
+        retention,
+    })
 }
 
 /// Asks the targets what the first write needs to know. They remember the answers, and ask again after a failure.

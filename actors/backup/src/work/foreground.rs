@@ -39,6 +39,16 @@ pub struct Settled {
     pub failed: Vec<String>,
 }
 
+impl Settled {
+    pub(super) fn add(&mut self, later: Self) {
+        self.copies_made += later.copies_made;
+        self.copied_bytes += later.copied_bytes;
+        self.heads_published += later.heads_published;
+        self.failed.retain(|text| !later.failed.contains(text));
+        self.failed.extend(later.failed);
+    }
+}
+
 /// The most rounds of planning in a row that copy no further sector of content.
 const ROUNDS_MAX: usize = 64;
 
@@ -64,7 +74,8 @@ impl Leftovers {
     }
 
     pub fn tidy(self, zone: &mut Zone) -> Result<(), ZoneError> {
-        for (target, alias, copies) in self.0 {
+        for (target, alias, mut copies) in self.0 {
+            copies.retain(|copy| !can_go_on(zone, *copy));
             // A target that invents leftovers must not hold up this run.
             let begun = Instant::now();
             for copy in copies.into_iter().take_while(|_| begun.elapsed() <= TIDY_TIME) {
@@ -75,6 +86,21 @@ impl Leftovers {
         give_up_cut_work(zone, |_| true)?;
         remove_given_up(zone)
     }
+}
+
+/// True for a further copy of content that was cut. Its sector is sealed, so its key meets the same bytes again. A first
+/// copy is given up with its sector.
+fn can_go_on(zone: &Zone, copy: CopyId) -> bool {
+    let state = zone.state();
+    let Some(copy) = state.copies.get(&copy) else { return false };
+    // Other nodes get no lease, and a server takes the rest only under a newer one.
+    let is_member = state.nodes.get(&zone.node()).is_some_and(|node| node.standing == Standing::Member);
+    copy.state == CopyState::Open
+        && is_member
+        && !zone.is_aside()
+        && state.stays(copy)
+        && state.usable_targets().any(|target| target.id == copy.target)
+        && state.sectors.get(&copy.sector).is_some_and(|sector| sector.is_sealed() && !sector.system)
 }
 
 fn remove_given_up(zone: &mut Zone) -> Result<(), ZoneError> {
@@ -113,9 +139,8 @@ fn run_within(
     pack: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Option<Done>, ZoneError> {
-    let copy = &CopyProgress { stop: pack.stop.clone(), ..CopyProgress::default() };
-    // Nobody would continue a copy: the next run begins by deleting unfinished files.
-    let cx = Context { takes, threads, pack, copy, tell, surveyed, unfinished: Unfinished::Delete, daemon: None };
+    let copy = &CopyProgress { stop: pack.stop.clone(), all: pack.copies.clone(), ..CopyProgress::default() };
+    let cx = Context { takes, threads, pack, copy, tell, surveyed, unfinished: Unfinished::KeepIfCut, daemon: None };
     let member = zone.state().nodes.get(&zone.node()).filter(|n| n.standing == Standing::Member);
     match member.map(|n| n.incarnation).filter(|_| (1..=limits::CLAIM_MAX).contains(&work.len())) {
         Some(incarnation) => under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx)),
@@ -183,7 +208,9 @@ fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result
         zone.propose(Command::AbandonSector { sector })?;
     }
     for copy in copies {
-        zone.propose(Command::AbandonCopy { copy })?;
+        if !can_go_on(zone, copy) {
+            zone.propose(Command::AbandonCopy { copy })?;
+        }
     }
     Ok(())
 }
@@ -191,7 +218,7 @@ fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result
 /// Does all the planner asks for until it asks for nothing that can be done now.
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
     let misshown = Heads::read(zone).look_behind(zone)?;
-    let settled = settle_with(zone, misshown, threads, progress)?;
+    let settled = settle_with(zone, misshown, Copies::All, threads, progress)?;
     cache::trim(zone, Trim::Now);
     Ok(settled)
 }
@@ -233,10 +260,36 @@ pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
     Ok(())
 }
 
+/// The further copies that a run makes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Copies {
+    All,
+    /// Between the parts of a long backup. A slow target must not hold up the first copy of the rest.
+    OfSystemData,
+}
+
+impl Copies {
+    fn leave_out(self, state: &State, work: &Work) -> bool {
+        let Work::Copy { sector, .. } = work else { return false };
+        self == Self::OfSystemData && state.sectors.get(sector).is_some_and(|sector| !sector.system)
+    }
+}
+
+/// Tells the display of progress how much waits for the targets that are here.
+fn count_waiting(state: &State, takes: &Takes, away: &BTreeSet<TargetId>, progress: &Progress) {
+    let mut waiting = zoneward_consensus::plan::queue::bytes(state, takes, |_| true);
+    waiting.retain(|target, _| !away.contains(target));
+    if !waiting.is_empty() {
+        let done = progress.copies.sent.load(Ordering::Relaxed) + progress.copies.skipped.load(Ordering::Relaxed);
+        progress.copies.total.store(done + waiting.values().sum::<u64>(), Ordering::Relaxed);
+    }
+}
+
 /// Like [`settle`], in a run that has read the targets' heads already.
 pub(super) fn settle_with(
     zone: &mut Zone,
     misshown: Vec<Misshown>,
+    copies: Copies,
     threads: usize,
     progress: &Arc<Progress>,
 ) -> Result<Settled, ZoneError> {
@@ -253,6 +306,10 @@ pub(super) fn settle_with(
         let mut work = plan_without(zone, &away, &room.takes());
         if room.is_news(&work) {
             work = plan_without(zone, &away, &room.takes());
+        }
+        work.retain(|w| !copies.leave_out(zone.state(), w));
+        if copies == Copies::All {
+            count_waiting(zone.state(), &room.takes(), &away, progress);
         }
         let is_read = readers::any(&zone.home);
         work.retain(|w| !(given_up.contains(w) || (is_read && readers::waits_for_them(zone.state(), w))));
@@ -398,6 +455,9 @@ fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Wo
     }
     let mut view = if zone.is_aside() { super::side_backup::own_part(zone.state()) } else { zone.state().clone() };
     view.targets.values_mut().filter(|t| away.contains(&t.id)).for_each(|t| t.paused = true);
+    for cut in zone.state().copies.unsettled().filter(|c| c.state == CopyState::Open && away.contains(&c.target)) {
+        view.copies.remove(&cut.id);
+    }
     plan_for(&view, takes)
 }
 

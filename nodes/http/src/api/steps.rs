@@ -28,6 +28,8 @@ pub struct StepView {
     /// Zero: not known yet.
     pub total_bytes: u64,
     pub bytes_per_second: u64,
+    /// Bytes that wait behind a copy for the same target. `seconds_left` counts them.
+    pub waiting_bytes: u64,
     pub seconds_left: Option<u64>,
     pub running_seconds: u64,
     /// Seconds since the last byte moved.
@@ -56,6 +58,7 @@ impl StepView {
             done_bytes: s.done_bytes,
             total_bytes: s.total_bytes,
             bytes_per_second: s.bytes_per_second,
+            waiting_bytes: s.waiting_bytes,
             seconds_left: s.seconds_left,
             running_seconds: s.running_seconds,
             still_seconds: s.still_seconds,

@@ -149,5 +149,11 @@ pub fn step(v: &Visit, s: &StepView) -> Markup {
     let total = (s.total_bytes > 0).then_some(s.total_bytes);
     let progress =
         Progress { done: s.done_bytes, total, bytes_per_second: s.bytes_per_second, seconds_left: s.seconds_left };
-    running(v, &format!("step-{}", s.id), label, &progress, html! {})
+    let behind = html! {
+        @if s.waiting_bytes > 0 {
+            @let len = zoneward_ops::units::bytes(s.waiting_bytes);
+            p.hush { (say!(v, "Then {len} more for this target. The time left includes it.", "此备份目标之后还有 {len}，已计入剩余时间。", len = len)) }
+        }
+    };
+    running(v, &format!("step-{}", s.id), label, &progress, behind)
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, Task, TaskState};
 use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::run::{Finished, begins_after, given_up, stuck};
+use super::run::{Finished, StoredParts, begins_after, given_up, stuck};
 use super::watch::{BackupWatch, PATIENCE};
 use super::{Waiting, all_accepted, removed, seen};
 use crate::Context;
@@ -43,10 +43,12 @@ pub fn follow(
 ) -> Result<Finished, Failure> {
     let (started, mut told) = (Instant::now(), BTreeSet::new());
     let mut status = watch.look_well(cx)?;
+    let mut parts = StoredParts::default();
     loop {
         begin_free(cx, &status, request, &mut begun)?;
         status = watch.look(cx)?;
         let state = &*cx.state();
+        follow_parts(state, &mut begun, &mut parts);
         let sources: Vec<&Source> = request.sources.iter().filter_map(|id| state.sources.get(id)).collect();
         if sources.is_empty() {
             return Err(removed());
@@ -84,14 +86,34 @@ pub fn follow(
         let Some(first) = awaited.first() else {
             return match finished.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
                 Some(w) => Err(crate::errors::convert::in_maintenance(w.how.text(&w.name))),
-                None => Ok(finished),
+                None => Ok(Finished { parts, ..finished }),
             };
         };
         let ids: Vec<CheckpointId> = awaited.iter().map(|c| c.id).collect();
         match watch.progress(state, &status, &ids) {
             (left, still) if still > PATIENCE && begun.is_empty() => return Err(stuck(first.seq, &left)),
-            (waits, still) if still > PATIENCE => return Ok(Finished { waits, ..finished }),
+            (waits, still) if still > PATIENCE => return Ok(Finished { waits, parts, ..finished }),
             _ => watch.pause_beside(cx, &ids)?,
+        }
+    }
+}
+
+/// The source's task, if this checkpoint has stored a part of it.
+pub(super) fn part_in(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<&Task> {
+    let task = state.checkpoints.get(&checkpoint)?.content_of(source)?;
+    (task.state == TaskState::Done && task.stats.is_part()).then_some(task)
+}
+
+/// Moves on from each stored part to the checkpoint that the leader has begun after it.
+fn follow_parts(state: &State, begun: &mut Begun, parts: &mut StoredParts) {
+    for (source, id) in begun {
+        while let Some(part) = part_in(state, *id, *source) {
+            let later = state.history().rev().take_while(|c| c.id != *id);
+            let stored = later.filter(|c| c.reads().any(|read| read == *source)).last();
+            let Some(next) = stored.or_else(|| state.reading(*source)) else { break };
+            parts.checkpoints.push(*id);
+            parts.figures.push((*source, part.stats.clone()));
+            *id = next.id;
         }
     }
 }
@@ -123,6 +145,16 @@ fn stands<'a>(state: &'a State, source: &Source, begun: &Begun, seen: Seen<'_>) 
     if !c.reads().any(|s| s == source.id) {
         // It was put off. If its device is back by now, the leader begins it.
         return Ok(absent.unwrap_or(Stands::Waits(source.nodes.first().copied(), How::Off)));
+    }
+    if part_in(state, c.id, source.id).is_some() {
+        return match (absent, state.obstacle(source.id)) {
+            (Some(waits), _) => Ok(waits),
+            _ if !state.awaits_part(source) => Err(given_up()),
+            _ if state.awaits_target(source) => Ok(Stands::Waits(source.nodes.first().copied(), How::NoTarget)),
+            (_, Some(Obstacle::Running(other))) => Ok(Stands::Behind(other)),
+            (_, Some(Obstacle::Maintenance(node))) => Ok(Stands::Waits(Some(node), How::RollingBack)),
+            (_, None) => Ok(Stands::Free),
+        };
     }
     if !c.is_running() {
         return if c.is_complete() { Ok(Stands::Took(c.id)) } else { Err(given_up()) };

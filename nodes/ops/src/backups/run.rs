@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_backup::work::foreground::{lost_sectors, needed_targets};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState, TaskStats};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::in_turns::{self, InTurns};
@@ -20,12 +20,24 @@ use crate::{Context, Outcome};
 pub struct Finished {
     /// The checkpoint that read each source, or says why not.
     pub took: BTreeMap<SourceId, CheckpointId>,
+    pub parts: StoredParts,
     /// The remaining work, in words.
     pub waits: Vec<String>,
     pub waiting: Vec<Waiting>,
 }
 
+/// The parts of long backups that were stored on the way.
+#[derive(Debug, Default)]
+pub struct StoredParts {
+    pub checkpoints: Vec<CheckpointId>,
+    pub figures: Vec<(SourceId, TaskStats)>,
+}
+
 impl Finished {
+    fn has_part(&self, state: &State) -> bool {
+        self.took.iter().any(|(source, id)| parallel::part_in(state, *id, *source).is_some())
+    }
+
     /// The checkpoints, oldest first.
     pub fn checkpoints(&self, state: &State) -> Vec<CheckpointId> {
         let mut all: Vec<&Checkpoint> = self.took.values().filter_map(|id| state.checkpoints.get(id)).collect();
@@ -47,6 +59,9 @@ pub fn run(
         None => InTurns::Switched(Begun::new()),
     };
     let mut finished = match in_turns {
+        InTurns::Ended(finished) if finished.has_part(&cx.state()) => {
+            parallel::follow(cx, &mut watch, request, named, finished.took)?
+        }
         InTurns::Ended(finished) => finished,
         InTurns::Switched(begun) => parallel::follow(cx, &mut watch, request, named, begun)?,
     };

@@ -14,7 +14,7 @@ use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{
     Checkpoint, CheckpointState, Copy, Lease, Node, Source, Standing, State, Task, TaskState,
 };
-use zoneward_consensus::plan::{Work, plan};
+use zoneward_consensus::plan::{Takes, Work, plan, queue};
 use zoneward_consensus::turns::{Fit, OFF_MS, outlasts_silence, patience_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_zone::clock::now_ms;
@@ -73,6 +73,9 @@ pub struct BackupWatch {
     /// The checkpoints that were last waited for.
     watched: Vec<CheckpointId>,
     outages: Outages,
+    /// The most bytes that have waited for further copies, and those of them that are sent.
+    to_copy: u64,
+    copied: u64,
     /// The revision at the first look. A later pause holds for this work too.
     first_revision: Option<u64>,
     /// When the daemons were last told that a person waits.
@@ -90,6 +93,8 @@ impl BackupWatch {
             absence: Absence::default(),
             watched: Vec::new(),
             outages: Outages::default(),
+            to_copy: 0,
+            copied: 0,
             first_revision: None,
             asked: None,
         }
@@ -231,6 +236,9 @@ impl BackupWatch {
         self.watched = checkpoints.to_vec();
         checkpoints.iter().rev().for_each(|id| self.show(state, *id, status));
         let scope = Scope::of(state, checkpoints);
+        if checkpoints.iter().all(|id| state.checkpoints.get(id).is_some_and(Checkpoint::is_complete)) {
+            self.show_copies(&scope, status);
+        }
         let lacking = scope.lacking();
         let mut left: Vec<String> = checkpoints.iter().flat_map(|id| left(state, *id, status)).collect();
         left.dedup();
@@ -280,6 +288,26 @@ impl BackupWatch {
             self.observer.label(step.label.clone());
         } else if state.checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete()) {
             self.observer.label(Event::FINISHING.into());
+        }
+    }
+
+    /// Shows the further copies for all targets as one piece of work.
+    fn show_copies(&mut self, scope: &Scope<'_>, status: &Status) {
+        let mut waiting = queue::bytes(scope.state, &Takes::default(), |sector| scope.has_sector(sector));
+        waiting.retain(|target, _| reaching(*target, status).next().is_some());
+        let mut left: u64 = waiting.values().sum();
+        for step in status.reports.values().flat_map(|r| &r.steps) {
+            if let [work @ Work::Copy { sector, target }] = &step.work[..]
+                && scope.has(work)
+                && scope.state.copies.of(*sector).any(|copy| copy.target == *target && !copy.is_stored())
+            {
+                left = left.saturating_sub(step.done_bytes);
+            }
+        }
+        self.to_copy = self.to_copy.max(left);
+        self.copied = self.copied.max(self.to_copy - left);
+        if self.to_copy > 0 {
+            self.observer.bytes(self.copied, self.copied + left);
         }
     }
 

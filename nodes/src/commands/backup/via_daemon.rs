@@ -37,8 +37,11 @@ pub fn backup(
     let finished = operate(g, zone, |cx| backups::run(cx, watch(g)?, request, named))?;
     let state = zone.state();
     let checkpoints = finished.checkpoints(state);
-    let Finished { took, waits, waiting } = finished;
-    let mut summary = Summary::of_state(state, &checkpoints, &|source, c| took.get(&source) == Some(&c), waits);
+    let Finished { took, parts, waits, waiting } = finished;
+    let mut made = Vec::from_iter(parts.checkpoints.into_iter().filter(|id| !checkpoints.contains(id)));
+    made.extend(&checkpoints);
+    let mut summary =
+        Summary::of_state(state, &made, &|source, c| took.get(&source) == Some(&c), waits).with_parts(&parts.figures);
     summary.refused.extend(missing);
     summary.waiting = waiting;
     summary.unfinished = request.sources.iter().find_map(|source| state.reading(*source)).map(|c| c.seq);
