@@ -11,7 +11,7 @@ mod alarms;
 mod asker;
 mod backups;
 mod browsers;
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod connection;
 mod difference;
 mod document;

@@ -10,7 +10,7 @@ use zoneward_consensus::model::Scope;
 
 use super::{
     PROBLEM, Problem, ProblemBody, activity, alarms, backups, browsers, files, jobs, keep, levels, live, metrics,
-    nodes, reads, recovery, restores, schedules, sources, steps, store, stream, targets, troubles,
+    nodes, pause, reads, recovery, restores, schedules, sources, steps, store, stream, targets, troubles,
 };
 
 /// Registers handlers and describes them.
