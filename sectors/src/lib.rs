@@ -35,6 +35,7 @@ pub mod limits;
 pub mod owner;
 pub mod pack;
 pub mod pax;
+pub mod priority;
 pub mod restore;
 pub mod room;
 pub mod salvage;
@@ -47,5 +48,5 @@ pub mod walk;
 pub mod zonekeys;
 
 pub use zoneward_base::{
-    base32, beneath, cert, child, crypto, fsx, ids, kernel, parity, planted, repeats, shown, text,
+    base32, beneath, cert, child, crypto, fsx, ids, kernel, medium, page_cache, parity, planted, repeats, shown, text,
 };

@@ -23,6 +23,7 @@ mod links;
 mod moving;
 mod outlet;
 mod patch;
+mod prefetch;
 mod spans;
 mod stream;
 mod tracking;
@@ -55,6 +56,7 @@ use crate::header::Header;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::index::ChunkIndex;
 use crate::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX, EXTENTS_LEN_MAX, FRAMES_MAX};
+use crate::priority::worker;
 use crate::restore::{NoCopy, OpenSectors};
 use crate::sector_writer::{Finished, SectorFacts, SectorOut, SectorWriteError, Spare};
 use crate::stream::RecordKeys;
@@ -493,13 +495,13 @@ impl<'a, S: Sectors> Packer<'a, S> {
                 let (work_rx, seal_rx, done_tx) = (work_rx.clone(), seal_rx.clone(), done_tx.clone());
                 std::thread::Builder::new()
                     .name(format!("pack-{i}"))
-                    .spawn_scoped(scope, move || work::run(shared, task, &work_rx, &seal_rx, done_tx))
+                    .spawn_scoped(scope, worker(move || work::run(shared, task, &work_rx, &seal_rx, done_tx)))
                     .map_err(|_| PackError::Threads)?;
             }
             drop((work_rx, seal_rx, done_tx));
             let feed_done = std::thread::Builder::new()
                 .name("feed".into())
-                .spawn_scoped(scope, move || feed(shared, outlet::Outlet::new(shared, &permit_rx, &work_tx)))
+                .spawn_scoped(scope, worker(move || feed(shared, outlet::Outlet::new(shared, &permit_rx, &work_tx))))
                 .map_err(|_| PackError::Threads)?;
             let placed = self.place.run(shared, &done_rx, &permit_tx);
             // Whatever happened, the other threads end once their queues are gone.

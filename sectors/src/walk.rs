@@ -208,7 +208,8 @@ impl Walk {
             for i in 0..options.threads {
                 let pool = pool.clone();
                 let t = std::thread::Builder::new().name(format!("scan-{i}"));
-                threads.push(t.spawn(move || pool.work()).map_err(fail("start a thread for"))?);
+                threads
+                    .push(t.spawn(crate::priority::worker(move || pool.work())).map_err(fail("start a thread for"))?);
             }
         }
         let first = Some((meta, dev, data));

@@ -15,6 +15,8 @@ pub mod fsx;
 pub mod ids;
 pub mod kernel;
 pub mod limits;
+pub mod medium;
+pub mod page_cache;
 pub mod parity;
 pub mod planted;
 pub mod repeats;

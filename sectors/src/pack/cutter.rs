@@ -15,6 +15,7 @@ use crate::catalog::{DATA_EXTENT_LEN, hole_len};
 use crate::fsx;
 use crate::leaves::ChunkHash;
 use crate::limits::CHUNK_MAX;
+use crate::page_cache::DropBehind;
 use crate::pax::{self, SparseMap};
 
 /// Bytes read of a large file at a time. They are still in the processor's cache when they are cut.
@@ -44,6 +45,7 @@ pub(super) struct Cut {
 /// The file that is read.
 pub(super) struct Input<'a> {
     pub file: &'a File,
+    pub behind: DropBehind,
     /// The file was shorter than it said: the rest is zeros.
     pub short: bool,
     /// Reading failed: the rest is zeros, and the entry will not count.
@@ -53,9 +55,10 @@ pub(super) struct Input<'a> {
 impl Input<'_> {
     /// Fills `room`: from the file, or with zeros once the file has failed or ended.
     fn read(&mut self, room: &mut [u8], at: u64, shared: &Shared<'_>) {
+        let file = self.file;
         let got = match &self.error {
             Some(_) => 0,
-            None => fsx::read_full_at(self.file, room, at).unwrap_or_else(|e| {
+            None => self.behind.read(file, at, room.len(), || fsx::read_full_at(file, room, at)).unwrap_or_else(|e| {
                 self.error = Some(e);
                 0
             }),

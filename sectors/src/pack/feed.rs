@@ -8,6 +8,7 @@ use super::budget::Budget;
 use super::cutter::{Cutter, Input};
 use super::outlet::{Behind, Outlet};
 use super::patch::Patcher;
+use super::prefetch::{DiskFetcher, Prefetching};
 use super::spans::{Span, Spans, split};
 use super::stream::Origin;
 use super::tracking::{Hashing, Tracking, is_written_in_place};
@@ -21,6 +22,7 @@ use crate::diff::{Body, Change, Fetched, Made};
 use crate::entry::Kind;
 use crate::form::{Form, judged_name};
 use crate::limits::SMALL_FILE_MAX;
+use crate::page_cache::DropBehind;
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
 
@@ -49,7 +51,7 @@ where
     I: Iterator<Item = Result<Change, CatalogError>>,
 {
     let mut feed = Feed { shared, task, out, batch: Vec::new(), batch_bytes: 0, whole: Vec::new() };
-    for change in changes {
+    for change in Prefetching::new(changes, DiskFetcher::new(&shared.progress.stop, task.clones)) {
         if feed.out.is_stopped() {
             return Err(PackError::Interrupted);
         }
@@ -165,7 +167,7 @@ impl Feed<'_> {
         self.whole.retain(|database| *database != seen.path);
         let mut form = Form::Unknown;
         let opened = seen.open().and_then(|f| {
-            let (mut meta, marked) = self.shared.fresh.meta_of(&f, seen.file_key().0, seen.had_base)?;
+            let (mut meta, marked) = self.shared.fresh.meta_of_seen(&f, seen)?;
             if !seen.is_still(&meta) {
                 return Err(io::Error::other("another file took its place while it was scanned"));
             }
@@ -231,7 +233,8 @@ impl Feed<'_> {
             None => Mode::Extents,
         };
         let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored, tracking, form });
-        let input = Input { file: &file, short: false, error: None };
+        let input =
+            Input { file: &file, behind: DropBehind::after_prefetch(seen.prefetched), short: false, error: None };
         let mut cutter = Cutter { shared, out: &mut self.out, input, large, mode, sparse, budget, sent: 0 };
         let mut unfound = None;
         let later =
@@ -241,6 +244,7 @@ impl Feed<'_> {
             Some(patcher) => cutter.patch(spans, patcher)?,
             None => cutter.run(spans)?,
         };
+        cutter.input.behind.finish(&file);
         let (short, error) = (cutter.input.short, cutter.input.error.take().or(unfound));
         let now = attrs::meta_of(&file);
         let same = |n: &crate::entry::Meta| (n.size, n.mtime, n.ctime) == (meta.size, meta.mtime, meta.ctime);

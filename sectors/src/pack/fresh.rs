@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use crate::attrs;
 use crate::entry::{Meta, Stamp};
 use crate::fsx::{Call, gate};
+use crate::medium::is_block_device;
+use crate::walk::Seen;
 
 /// Files that are written out one by one, for each source: a few milliseconds each, on several threads.
 const SINGLE_MAX: u32 = 64;
@@ -43,9 +45,22 @@ impl Fresh {
         Self { since, still, single, marked, whole: AtomicU64::new(0), busy: AtomicBool::new(false) }
     }
 
+    /// Like [`Self::meta_of`], but spares the disk a flush for a file that is known to be written out.
+    pub fn meta_of_seen(&self, file: &File, seen: &Seen) -> io::Result<(Meta, bool)> {
+        let dev = seen.file_key().0;
+        // btrfs fetches checksums too, so its count proves nothing.
+        if seen.prefetched > 0 && is_block_device(dev) {
+            let now = attrs::meta_of(file)?;
+            if is_written_out(&seen.meta, seen.prefetched, &now) {
+                return Ok((now, false));
+            }
+        }
+        self.meta_of(file, dev, seen.had_base)
+    }
+
     /// Metadata of a file that is about to be read, and whether writes to it may not be seen by the next scan. `dev` is the
     /// device that it lies on; `known` is one that was stored before.
-    pub fn meta_of(&self, file: &File, dev: u64, known: bool) -> io::Result<(Meta, bool)> {
+    fn meta_of(&self, file: &File, dev: u64, known: bool) -> io::Result<(Meta, bool)> {
         // This is asked first: what was written out before its times are read has true ones.
         let whole = self.whole.load(Ordering::SeqCst) == dev;
         let meta = attrs::meta_of(file)?;
@@ -78,6 +93,12 @@ impl Fresh {
         self.busy.store(false, Ordering::SeqCst);
         done
     }
+}
+
+/// A file of which a prefetch had to fetch every page had no dirty one. A write since then has moved its time.
+fn is_written_out(scanned: &Meta, prefetched: u64, now: &Meta) -> bool {
+    (scanned.ino, scanned.size, scanned.ctime) == (now.ino, now.size, now.ctime)
+        && prefetched == now.size.next_multiple_of(rustix::param::page_size() as u64)
 }
 
 /// Syncs a file's data. A failure hits the writing program too, and the file is read anyway.
@@ -141,6 +162,15 @@ mod tests {
         assert!(!marked(&Fresh::new(now, false)).contains(&true), "they are older");
         let still = Fresh::new(ages, true);
         assert!(!marked(&still).contains(&true) && still.single.load(Ordering::SeqCst) == 0);
+    }
+
+    #[test]
+    fn only_a_file_that_was_fetched_whole_and_has_not_changed_since_needs_no_flush() {
+        let page = rustix::param::page_size() as u64;
+        let scanned = Meta { size: page + 1, ..attrs::meta_of(tempfile::tempfile().unwrap()).unwrap() };
+        assert_eq!([1, 2, 3].map(|pages| is_written_out(&scanned, pages * page, &scanned)), [false, true, false]);
+        assert!(!is_written_out(&scanned, 2 * page, &Meta { ctime: Stamp { secs: 1, nanos: 0 }, ..scanned }));
+        assert!(!is_written_out(&scanned, 2 * page, &Meta { ino: scanned.ino + 1, ..scanned }));
     }
 
     #[test]

@@ -24,6 +24,7 @@ use crate::frames::FrameWriter;
 use crate::fsx;
 use crate::leaves::ChunkHash;
 use crate::limits::{PATH_LEN_MAX, WHOLE_PATH_LEN_MAX};
+use crate::page_cache::DropBehind;
 use crate::pax;
 use crate::sector_writer::SealJob;
 use crate::walk::{Fallback, Seen};
@@ -359,7 +360,7 @@ impl Worker<'_> {
     fn small_once(&self, tar: &mut Vec<u8>, seen: &Seen, left: u32) -> io::Result<(Entry, bool)> {
         let start = tar.len();
         let file = seen.open()?;
-        let (meta, marked) = self.shared.fresh.meta_of(&file, seen.file_key().0, seen.had_base)?;
+        let (meta, marked) = self.shared.fresh.meta_of_seen(&file, seen)?;
         if !seen.is_still(&meta) {
             return Err(io::Error::other("another file took its place while it was scanned"));
         }
@@ -382,7 +383,7 @@ impl Worker<'_> {
         let size = meta.size as usize;
         tar.extend_from_slice(&untold);
         tar.resize(body + size, 0);
-        let got = if told == 0 { size } else { fsx::read_full_at(from, &mut tar[body..], 0)? };
+        let got = if told == 0 { size } else { read_small(from, seen, &mut tar[body..])? };
         self.shared.progress.read.fetch_add(meta.size, Ordering::Relaxed);
         let after = attrs::meta_of(&file)?;
         let same = (after.size, after.mtime, after.ctime) == (told, meta.mtime, meta.ctime);
@@ -452,6 +453,14 @@ impl Worker<'_> {
 
 fn failed(seen: &Seen, error: io::Error) -> News {
     News::Failed { path: seen.path.clone(), error, fallback: seen.fallback() }
+}
+
+/// Reads a whole file, and leaves the page cache as it was.
+fn read_small(file: &File, seen: &Seen, room: &mut [u8]) -> io::Result<usize> {
+    let mut behind = DropBehind::after_prefetch(seen.prefetched);
+    let got = behind.read(file, 0, room.len(), || fsx::read_full_at(file, room, 0));
+    behind.finish(file);
+    got
 }
 
 /// Whether a file begins with this.

@@ -19,6 +19,7 @@ use crate::entry::{Entry, Kind, Meta};
 use crate::extents::Extents;
 use crate::fsx::{Call, gate};
 use crate::kernel::{hold_unmounted, status};
+use crate::medium::Medium;
 
 /// The role of a file in an SQLite database that may be in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +44,8 @@ pub struct Seen {
     /// The content in the last backup, if the file was and is large enough for block hashes.
     pub former: Option<Box<Former>>,
     pub in_use: Option<InUse>,
+    /// Bytes of it that a prefetch has brought into the page cache.
+    pub(crate) prefetched: u64,
     dev: u64,
     place: Place,
     /// The bytes at the start of `path` that are not on the disk.
@@ -148,7 +151,19 @@ impl Seen {
     }
 
     fn at(place: Place, path: Vec<u8>, meta: Meta, dev: u64, data: u64) -> Self {
-        Self { path, meta, data, had_base: false, line: None, former: None, in_use: None, dev, place, added: 0 }
+        Self {
+            path,
+            meta,
+            data,
+            had_base: false,
+            line: None,
+            former: None,
+            in_use: None,
+            prefetched: 0,
+            dev,
+            place,
+            added: 0,
+        }
     }
 
     pub fn remote_path(&self) -> Option<&[u8]> {
@@ -197,6 +212,16 @@ impl Seen {
                 fd => return Ok(Opened::new(File::from(fd?), self.file_key())),
             }
         }
+    }
+
+    /// Like [`Self::open`], without waiting for another program's lease.
+    pub(crate) fn open_at_once(&self) -> io::Result<Opened> {
+        Ok(Opened::new(self.with_dir(open_now)?.into(), self.file_key()))
+    }
+
+    /// The storage below the entry's directory.
+    pub(crate) fn medium(&self) -> io::Result<Medium> {
+        self.with_dir(|dir, _| Ok(Medium::of(dir)))
     }
 
     /// Opens a directory for reading. A mount point is left alone, because the scan may have no need to enter it.

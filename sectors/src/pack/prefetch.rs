@@ -1,0 +1,257 @@
+//! Files are packed in the order of their names, but lie on a disk in the order in which they came. On a spinning disk
+//! that would cost a seek for each file.
+//!
+//! So changes are taken in windows, and each window's files are prefetched into the page cache in the order of their
+//! inodes, while the window before it is packed. The changes come out as they went in. A prefetch that fails is ignored:
+//! the packer opens and reads each file itself, and reports what is wrong.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::iter::Fuse;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::catalog::CatalogError;
+use crate::diff::Change;
+use crate::entry::Kind;
+use crate::limits::SMALL_FILE_MAX;
+use crate::medium::Medium;
+use crate::page_cache;
+use crate::walk::Seen;
+
+/// The weight of a window: bytes of its files, and [`ENTRY_WEIGHT`] for each entry.
+const WINDOW_WEIGHT: u64 = 64 << 20;
+/// Bounds a window to 8,192 entries.
+const ENTRY_WEIGHT: u64 = 8 << 10;
+/// Beside the reading of a longer file, its seek hardly counts. Bytes.
+const FILE_MAX: u64 = 8 << 20;
+/// After so many cached files in a row, only one of so many is tried, until one is not cached.
+const CACHED_RUN: u64 = 16;
+
+type Item = Result<Change, CatalogError>;
+
+pub(super) trait Fetcher {
+    /// Whether the file gains by a prefetch.
+    fn wants(&mut self, seen: &Seen) -> bool;
+    fn fetch(&mut self, seen: &mut Seen);
+}
+
+#[derive(Default)]
+struct Window {
+    changes: VecDeque<Item>,
+    /// Device and inode, and the index in `changes`, of the files that are not prefetched yet. The last one is next.
+    due: Vec<((u64, u64), usize)>,
+    /// Nothing behind it may be taken before it is packed.
+    is_barrier: bool,
+}
+
+pub(super) struct Prefetching<I, F> {
+    changes: Fuse<I>,
+    fetcher: F,
+    current: VecDeque<Item>,
+    next: Window,
+}
+
+/// `None` for an error, and for content that a program or a server is waiting to hand over.
+fn weight(item: &Item) -> Option<u64> {
+    match item.as_ref().ok()? {
+        change @ Change::Put(seen) => Some(seen.meta.size.saturating_add(ENTRY_WEIGHT * change.weight() as u64)),
+        Change::Keep(entry) => Some(ENTRY_WEIGHT * (1 + entry.extents.len() as u64 / 4)),
+        Change::Link { .. } | Change::Gone(_) => Some(ENTRY_WEIGHT),
+        Change::Made(_) | Change::Disk(_) | Change::Fetched(_) => None,
+    }
+}
+
+impl<I: Iterator<Item = Item>, F: Fetcher> Prefetching<I, F> {
+    pub fn new(changes: I, fetcher: F) -> Self {
+        Self { changes: changes.fuse(), fetcher, current: VecDeque::new(), next: Window::default() }
+    }
+
+    fn wanted_key(&mut self, item: &Item) -> Option<(u64, u64)> {
+        match item {
+            Ok(Change::Put(seen)) if seen.meta.kind == Kind::File && self.fetcher.wants(seen) => Some(seen.file_key()),
+            _ => None,
+        }
+    }
+
+    /// Takes the window that begins with `first`.
+    fn gather(&mut self, first: Item) -> Window {
+        let mut window = Window::default();
+        let mut total = 0;
+        let mut upcoming = Some(first);
+        while let Some(item) = upcoming.take() {
+            if let Some(key) = self.wanted_key(&item) {
+                window.due.push((key, window.changes.len()));
+            }
+            match weight(&item) {
+                Some(weight) if weight < WINDOW_WEIGHT => total += weight,
+                _ => window.is_barrier = true,
+            }
+            window.changes.push_back(item);
+            if total < WINDOW_WEIGHT && !window.is_barrier {
+                upcoming = self.changes.next();
+            }
+        }
+        window.due.sort_unstable_by_key(|file| Reverse(*file));
+        window
+    }
+
+    /// Prefetches so many files of the next window.
+    fn fetch(&mut self, count: usize) {
+        for _ in 0..count {
+            if let Some((_, index)) = self.next.due.pop()
+                && let Some(Ok(Change::Put(seen))) = self.next.changes.get_mut(index)
+            {
+                self.fetcher.fetch(seen);
+            }
+        }
+    }
+}
+
+impl<I: Iterator<Item = Item>, F: Fetcher> Iterator for Prefetching<I, F> {
+    type Item = Item;
+
+    fn next(&mut self) -> Option<Item> {
+        if self.current.is_empty() {
+            if self.next.changes.is_empty() {
+                let first = self.changes.next()?;
+                if self.wanted_key(&first).is_none() {
+                    return Some(first);
+                }
+                self.next = self.gather(first);
+                self.fetch(self.next.due.len());
+            }
+            let window = std::mem::take(&mut self.next);
+            self.current = window.changes;
+            if !window.is_barrier
+                && let Some(first) = self.changes.next()
+            {
+                self.next = self.gather(first);
+            }
+        }
+        // The next window is complete with the last change of this one.
+        self.fetch(self.next.due.len().div_ceil(self.current.len()));
+        self.current.pop_front()
+    }
+}
+
+/// Prefetches from this machine's disks.
+pub(super) struct DiskFetcher<'a> {
+    stop: &'a AtomicBool,
+    /// Files are read through clones, which share no cached pages with them.
+    clones: bool,
+    /// The last device that was asked about.
+    medium: Option<(u64, Medium)>,
+    counts_fetches: bool,
+    /// Files since the last one that was not cached.
+    cached: u64,
+    scratch: Vec<u8>,
+}
+
+impl<'a> DiskFetcher<'a> {
+    pub fn new(stop: &'a AtomicBool, clones: bool) -> Self {
+        let counts_fetches = page_cache::counts_fetches();
+        Self { stop, clones, medium: None, counts_fetches, cached: 0, scratch: Vec::new() }
+    }
+
+    fn medium(&mut self, seen: &Seen) -> Medium {
+        let dev = seen.file_key().0;
+        if let Some((known, medium)) = self.medium
+            && known == dev
+        {
+            return medium;
+        }
+        let Ok(medium) = seen.medium() else { return Medium::Quick };
+        self.medium = Some((dev, medium));
+        medium
+    }
+}
+
+impl Fetcher for DiskFetcher<'_> {
+    fn wants(&mut self, seen: &Seen) -> bool {
+        if self.clones || seen.in_use.is_some() || seen.data == 0 {
+            return false;
+        }
+        match self.medium(seen) {
+            Medium::Quick => false,
+            // On flash, the kernel's own read-ahead is quicker for a large file.
+            Medium::Unsure | Medium::Zfs => seen.meta.size < SMALL_FILE_MAX,
+            Medium::Spinning => seen.meta.size <= FILE_MAX,
+        }
+    }
+
+    fn fetch(&mut self, seen: &mut Seen) {
+        self.cached += 1;
+        let is_skipped = self.cached > CACHED_RUN && !self.cached.is_multiple_of(CACHED_RUN);
+        if is_skipped || self.stop.load(Ordering::Relaxed) {
+            return;
+        }
+        let Ok(file) = seen.open_at_once() else { return };
+        if self.medium(seen) == Medium::Zfs {
+            // Older versions of ZFS ignore advice.
+            self.scratch.resize(SMALL_FILE_MAX as usize, 0);
+            let _ = file.read_at(&mut self.scratch, 0);
+            self.cached = 0;
+            return;
+        }
+        seen.prefetched = page_cache::fetched_by(|| page_cache::prefetch(&file, 0..seen.meta.size)).1;
+        if seen.prefetched > 0 || !self.counts_fetches {
+            self.cached = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::entry::Meta;
+
+    /// Notes the inodes that are fetched.
+    impl Fetcher for &mut Vec<u64> {
+        fn wants(&mut self, seen: &Seen) -> bool {
+            seen.meta.size <= FILE_MAX
+        }
+
+        fn fetch(&mut self, seen: &mut Seen) {
+            self.push(seen.meta.ino);
+            seen.prefetched = 1;
+        }
+    }
+
+    fn file(ino: u64, size: u64) -> Change {
+        let any = crate::attrs::meta_of(std::fs::File::open("/").unwrap()).unwrap();
+        Change::Put(Seen::remote(Vec::new(), Vec::new(), Meta { kind: Kind::File, ino, size, ..any }))
+    }
+
+    #[test]
+    fn each_window_is_fetched_by_inode_before_its_turn_and_the_order_of_changes_stays() {
+        let inodes = Vec::from_iter((0..200).map(|i| i * 77 % 200));
+        let mut fetched: Vec<u64> = Vec::new();
+        let mut passed = Vec::new();
+        for change in Prefetching::new(inodes.iter().map(|ino| Ok(file(*ino, WINDOW_WEIGHT / 64))), &mut fetched) {
+            let Ok(Change::Put(seen)) = change else { panic!("another change") };
+            assert_eq!(seen.prefetched, 1);
+            passed.push(seen.meta.ino);
+        }
+        assert_eq!(passed, inodes);
+        passed.chunks_mut(64).for_each(<[u64]>::sort_unstable);
+        assert_eq!(fetched, passed);
+    }
+
+    #[test]
+    fn at_most_two_windows_are_taken_ahead_and_nothing_behind_a_huge_file_or_an_error() {
+        let taken_for_the_first = |item: fn(u64) -> Item| {
+            let taken = Cell::new(0);
+            let changes = (0..100_000).map(item).inspect(|_| taken.set(taken.get() + 1));
+            Prefetching::new(changes, &mut Vec::<u64>::new()).next();
+            taken.get()
+        };
+        assert_eq!(taken_for_the_first(|i| Ok(file(i, 0))), 2 * WINDOW_WEIGHT / ENTRY_WEIGHT);
+        assert_eq!(taken_for_the_first(|i| Ok(file(i, FILE_MAX + 1))), 1, "it gains nothing");
+        assert_eq!(taken_for_the_first(|i| Ok(file(i, if i == 4 { u64::MAX } else { 1 }))), 5);
+        let fails = |i| if i == 4 { Err(CatalogError::Io(std::io::ErrorKind::Other.into())) } else { Ok(file(i, 1)) };
+        assert_eq!(taken_for_the_first(fails), 5);
+    }
+}
