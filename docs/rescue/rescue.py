@@ -1785,7 +1785,7 @@ class Voice:
         self.caches, self.one = source.get("exclude_caches") is True, source.get("one_file_system") is True
         excludes = source.get("excludes") or []
         cut = any("\u2026" in text and len(text.encode()) > 1000 for text in unread(task))
-        self.blind = cut or stats.get("unread", 0) > len(task.get("warnings") or []) or (
+        self.blind = cut or "rest" in stats or stats.get("unread", 0) > len(task.get("warnings") or []) or (
             stats.get("excluded", 0) > 0 and not (excludes or self.caches or self.one) and path != b"/")
         try:
             self.patterns = [pattern(text) for text in excludes]
@@ -2419,6 +2419,10 @@ def choose_sources(args, state, timeline, layers, sectors, tell):
             if not wanted and not any(is_in(own, path) or is_in(path, own) for path in paths):
                 continue
             known += [shown(name)] * wanted
+            rest = (task.get("stats") or {}).get("rest")
+            if wanted and rest:
+                tell.warn("this backup holds only a part of %s: it lacks %d of its files, with %d bytes"
+                          % (shown(name), need(rest, "files", int), need(rest, "bytes", int)))
             chain = chain_of(task, layers)
             voice = Voice(source, name, task, chain, sectors, tell, *timeline.view(task["source"], chain, layers))
             voices.append(voice)

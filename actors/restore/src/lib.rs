@@ -42,6 +42,7 @@ use std::path::{Path, PathBuf};
 use zoneward_backup::ruin::RuinedFile;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
+use zoneward_consensus::parts::Rest;
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
@@ -139,6 +140,21 @@ impl Held {
 /// The sources a checkpoint holds, most important first.
 pub fn sources_of(zone: &Zone, checkpoint: CheckpointId) -> Vec<Held> {
     held_by(zone.state(), zone.node(), checkpoint)
+}
+
+/// The sources of which a checkpoint holds only a part, as far as they meet these names. No name means all.
+pub fn parts_among(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Vec<(Held, Rest)> {
+    let Some(c) = zone.state().checkpoints.get(&checkpoint) else { return Vec::new() };
+    let mut parts = Vec::new();
+    for held in sources_of(zone, checkpoint) {
+        let meets = |name: &Vec<u8>| name == b"/" || is_within(name, &held.name) || is_within(&held.name, name);
+        if let Some(rest) = c.rest_of(held.source)
+            && (names.is_empty() || names.iter().any(meets))
+        {
+            parts.push((held, rest));
+        }
+    }
+    parts
 }
 
 /// The same, of a state, with the names that device `me` shows.

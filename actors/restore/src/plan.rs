@@ -60,6 +60,13 @@ impl Plan {
         let layouts = layouts(zone, catalogs, request, &everywhere);
         let ways = Arc::new(LinkPolicy::new(Claims::new(zone, opener, request.checkpoint, layouts)));
         let mut near = asked_for(request, everywhere);
+        if request.options.delete {
+            for (part, _) in super::parts_among(zone, request.checkpoint, request.within) {
+                if near.iter().any(|asked| asked.held.source == part.source) {
+                    return Err(ZoneError::OnlyPart(show_path(&part.name)));
+                }
+            }
+        }
         let (mut placed, mut unknown, mut stay, mut unread) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (SourcePlace { held, at, .. }, e) in take_unreadable(zone, catalogs, &mut near)? {
             unknown.extend(at);

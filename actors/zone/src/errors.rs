@@ -100,6 +100,8 @@ pub enum ZoneError {
     Hook { path: PathBuf, what: &'static str, why: String },
     #[error("{path}")]
     Workload { path: PathBuf, source: WorkloadError },
+    #[error("this backup holds only a part of {0}, so it cannot tell which files to delete")]
+    OnlyPart(String),
     #[error("nothing is restored to {to}")]
     Destination {
         to: PathBuf,

@@ -7,6 +7,7 @@ mod selection;
 
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::parts::Rest;
 use zoneward_restore::history::{History, Order};
 use zoneward_restore::{
     Foresight, Foretold, Held, Options, RestoreRequest, Stage, destination, foresee_checkpoint, in_place,
@@ -26,6 +27,7 @@ use crate::Voice;
 use crate::errors::{Failure, exit, table};
 use crate::sources::devices::listed;
 use crate::stored_names::{absolute, name, one_name};
+use crate::units::{bytes, plural, show_path};
 use crate::words::next;
 
 /// A restore that was checked, and can be run or foreseen.
@@ -62,6 +64,7 @@ impl Plan {
         voice: &dyn Voice,
     ) -> Result<Self, Failure> {
         let mut plan = Self { checkpoint, selection, to: None, base: None, options, buckets: Vec::new() };
+        plan.warn_of_parts(zone, voice);
         if let Place::Instead { of, .. } = place {
             plan.base = Some(base(zone, checkpoint, of)?);
         }
@@ -75,6 +78,12 @@ impl Plan {
             check_devices(voice, zone, checkpoint, &plan.selection)?;
         }
         Ok(plan)
+    }
+
+    pub(crate) fn warn_of_parts(&self, zone: &Zone, voice: &dyn Voice) {
+        for (held, rest) in zoneward_restore::parts_among(zone, self.checkpoint, self.selection.paths()) {
+            voice.warn(&only_part(&show_path(&held.name), rest));
+        }
     }
 
     /// `None`: in place.
@@ -140,6 +149,12 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// The warning for a source of which a backup is only a part.
+pub fn only_part(name: &str, rest: Rest) -> String {
+    let files = plural(rest.files, "file", "files");
+    format!("this backup holds only a part of {name}: it lacks {files} with {}", bytes(rest.bytes))
 }
 
 /// The exit code of a restore that ran to its end.

@@ -63,7 +63,7 @@ fn task_json(zone: &Zone, t: &Task) -> serde_json::Value {
     serde_json::json!({
         "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
         "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
-        "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name,
+        "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name, "rest": t.stats.rest,
     })
 }
 
@@ -72,7 +72,7 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
         "id": c.id, "seq": c.seq, "kind": zone.state().kind_made(c), "state": c.state, "started": utc_time(c.started_ms),
         "taken": c.taken_ms.map(utc_time), "finished": c.finished_ms.map(utc_time), "published": c.state == CheckpointState::Published,
         "tags": c.tags, "forgotten": c.forgotten.map(|f| utc_time(f.at_ms)),
-        "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0),
+        "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0 && !t.stats.is_part()),
     });
     all["sources"] = c.tasks.iter().map(|t| task_json(zone, t)).collect();
     all
@@ -100,7 +100,11 @@ fn task_line(zone: &Zone, c: &Checkpoint, t: &Task) -> String {
         String::new()
     };
     let name = show_path(&zone.state().name_on(zone.node(), s));
-    format!("         {:>10}  {name}{as_of}\n", bytes(t.stats.bytes))
+    let part = match &t.stats.rest {
+        Some(rest) => format!("  {}", listed(&format!("part {}, without {}", rest.number, bytes(rest.bytes)))),
+        None => String::new(),
+    };
+    format!("         {:>10}  {name}{as_of}{part}\n", bytes(t.stats.bytes))
 }
 
 /// True if a source's content is older than its checkpoint's date. That date moves up when a checkpoint is overtaken.

@@ -227,6 +227,10 @@ fn look(
     if !closed(zone, &c.held.layers).is_empty() {
         return Ok(Err("it is write-only, and only the owner's key reads it: add --with-owner-key".into()));
     }
+    let is_part = |c: &Candidate<'_>| task_of(zone.state(), checkpoint, c.source.id).is_some_and(|t| t.stats.is_part());
+    if is_part(c) || inner.iter().any(|c| is_part(c)) {
+        return Ok(Err("the backup holds only a part of it".into()));
+    }
     let Some(mut root) = root_of(c)? else {
         return Ok(Err("the backup holds nothing of it".into()));
     };

@@ -61,7 +61,7 @@ impl Unread {
     fn new(task: &Task) -> Self {
         let (count, mut told) = (task.stats.unread, HashMap::new());
         // They come before all other warnings. A path may hold what ends it.
-        let mut many = count > task.warnings.len() as u64;
+        let mut many = count > task.warnings.len() as u64 || task.stats.is_part();
         for text in task.warnings.iter().take(usize::try_from(count).unwrap_or(usize::MAX)) {
             many |= is_cut(text);
             for (path, why) in text.match_indices(": ").map(|(end, _)| text.split_at(end)) {

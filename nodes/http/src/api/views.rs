@@ -121,6 +121,9 @@ pub struct TaskView {
     pub unread: u64,
     /// Files that changed while they were read.
     pub unsteady: u64,
+    /// Above zero if this is a part of a long backup: the new files that it lacks, and their bytes.
+    pub rest_files: u64,
+    pub rest_bytes: u64,
     /// What was found wrong, in words; with a single checkpoint only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
@@ -186,6 +189,8 @@ impl CheckpointView {
             new_bytes: t.stats.new_bytes,
             unread: t.stats.unread,
             unsteady: t.stats.unsteady,
+            rest_files: t.stats.rest.as_ref().map_or(0, |rest| rest.files),
+            rest_bytes: t.stats.rest.as_ref().map_or(0, |rest| rest.bytes),
             warnings: warnings.then(|| t.warnings.iter().map(|w| api.outside(w)).collect()),
         };
         let refused = |waits: bool| {

@@ -136,6 +136,13 @@ pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
     running(v, &format!("restore-{}", r.id), label, &progress, details(v, &format!("restores/{}", r.id)))
 }
 
+/// Says that a backup is a part of a long one.
+pub fn only_part(v: &Visit, source: &str, files: u64) -> Markup {
+    let n = v.many(files, "file", "files", "个文件");
+    let text = say!(v, "is only partly in this backup, which lacks {n}.", "在此备份中只有一部分，还缺 {n}。", n = n);
+    callout(Tone::Warn, html! { p { strong { (name(source)) } " " (text) } })
+}
+
 /// A step outside a backup.
 pub fn step(v: &Visit, s: &StepView) -> Markup {
     let doing = match s.kind.as_str() {

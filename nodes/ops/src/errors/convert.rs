@@ -145,6 +145,8 @@ impl From<&ZoneError> for Failure {
 | ZoneError::ChosenAway { .. }
             | ZoneError::NoBase { .. }
             | ZoneError::SourceSilent { .. } => of_source(e),
+            ZoneError::OnlyPart(_) => Failure::new(table::ONLY_PART, text)
+                .help("restore without --delete, or choose a whole backup: zoneward checkpoints"),
             ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
             ZoneError::Sealed(_) => Failure::new(table::SEALED_ELSEWHERE, text).help(
                 "no backup runs until this is mended. This user must be able to open /dev/tpmrm0. If the board or its \

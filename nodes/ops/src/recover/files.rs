@@ -86,6 +86,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     let course = Course::of(zone, &plan, &to_undo);
     to_undo.retain(|source| is_all && request.to.is_none() && ruin::wants_undo(person, &own, source));
     let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan, course)?));
+    plan.warn_of_parts(zone, person);
     // A recovery writes nothing to a target.
     crate::check::tell_mended(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {

@@ -30,7 +30,8 @@ pub(super) fn list(out: Out, seen: Seen, checkpoint: &str) -> Result<i32, Failur
     });
     let seconds = speed.map(|speed| to_fetch as f64 / speed);
 
-    let source = |t: &Task| json!({"name": name(t), "files": t.stats.files, "bytes": t.stats.bytes});
+    let source =
+        |t: &Task| json!({"name": name(t), "files": t.stats.files, "bytes": t.stats.bytes, "rest": t.stats.rest});
     out.json(&json!({
         "type": "summary", "schema": "zoneward.recover/1", "list": true, "devices": devices, "checkpoint": checkpoint.seq,
         "content": utc_time(checkpoint.content_ms()), "sources": checkpoint.tasks.iter().map(source).collect::<Vec<_>>(),
@@ -40,6 +41,9 @@ pub(super) fn list(out: Out, seen: Seen, checkpoint: &str) -> Result<i32, Failur
     out.say(format!("backup {} of {} holds:", checkpoint.seq, local_time(checkpoint.content_ms())));
     for t in &checkpoint.tasks {
         out.say(format!("  {}, {} in {}", plural(t.stats.files, "file", "files"), bytes(t.stats.bytes), name(t)));
+        if let Some(rest) = &t.stats.rest {
+            out.warn(zoneward_ops::restore::only_part(&name(t), **rest));
+        }
     }
     if let Some((speed, seconds)) = speed.zip(seconds) {
         let (amount, time, speed) = (bytes(to_fetch), duration(seconds), bytes(speed as u64));

@@ -104,6 +104,9 @@ fn left_out(v: &Visit, b: &Backup) -> Markup {
     html! {
         @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Earlier backups are untouched.", "未能备份，以前的备份不受影响。"))) }
         @for r in &c.waiting { (source(r, Tone::Plain, say!(v, "follows in a backup of its own.", "将另行备份。"))) }
+        @for t in c.sources.iter().filter(|t| t.rest_files > 0) {
+            (crate::web::work::only_part(v, t.name.as_ref().unwrap_or(&t.source), t.rest_files))
+        }
         @if unread > 0 || !warnings.is_empty() {
             (callout(if unread > 0 { Tone::Warn } else { Tone::Plain }, html! {
                 @if unread > 0 {

@@ -127,6 +127,7 @@ fn one(outcome: Option<Outcome>) -> Backup {
         removed: 4,
         new_bytes: 690 << 20,
         unread: is_partial.into(),
+        rest_files: if is_partial { 1_200 } else { 0 },
         warnings: is_partial.then(|| vec!["/srv/photos/2026/IMG_0412.jpg: Permission denied (os error 13)".into()]),
         ..TaskView::default()
     };

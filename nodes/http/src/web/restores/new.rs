@@ -175,6 +175,7 @@ fn sentence(v: &Visit, text: &str) -> Markup {
 fn warnings(v: &Visit, p: &PreviewView) -> Markup {
     html! {
         (crate::web::alarm::notices(v, &p.alarms))
+        @for (source, files) in &p.parts { (crate::web::work::only_part(v, source, *files)) }
         @if let Some(free) = p.free_bytes.filter(|free| *free < p.bytes && v.is_owner()) {
             (callout(Tone::Warn, html! { p {
                 (say!(v, "The disk of ", "")) (name(parted(&p.to).0))

@@ -61,6 +61,9 @@ pub struct PreviewView {
     pub free_bytes: Option<u64>,
     /// Sources among the paths whose content only the owner's key opens.
     pub owner_only: Vec<String>,
+    /// Sources among the paths of which the backup is only a part, with the files that it lacks.
+    #[serde(skip)]
+    pub parts: Vec<(String, u64)>,
     /// The device on which the console can put the files back.
     #[serde(skip)]
     pub put_back_on: Option<String>,
@@ -131,6 +134,9 @@ fn count(then: &View, history: &History, names: Vec<Vec<u8>>) -> Result<Result<P
     }
     let owner_only = Shut::of(zone).among(on, |source| names.iter().any(|name| name == b"/" || meet(name, source)));
     let mut view = PreviewView { owner_only, taken: taken(then), ..PreviewView::default() };
+    for (held, rest) in zoneward_restore::parts_among(zone, on, &names) {
+        view.parts.push((show_path(&held.name), rest.files));
+    }
     let mut holders = HashSet::new();
     for item in history.list_open(on, &names) {
         let Item { name, meta, holder, .. } = item?;
