@@ -246,6 +246,7 @@ impl Node {
 
     pub(crate) fn note_request(&self, request: WorkRequest) {
         self.gate_facts.note(request, steady_ms());
+        self.cluster.rouse();
     }
 }
 

@@ -6,6 +6,7 @@ use zoneward_backup::heads::settings;
 use zoneward_backup::repack::readers;
 use zoneward_backup::work::under_lease;
 use zoneward_consensus::choose::Kind;
+use zoneward_consensus::gate::Cost;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::TargetId;
@@ -31,7 +32,8 @@ fn choose(state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
 fn target_for_settings(state: &State, node: &Node) -> Option<TargetId> {
     let is_due = node.records.is_save_due(node.awake.day()) && !node.hears_of_fork();
     let works = || state.nodes.get(&node.id()).is_some_and(|own| own.standing == Standing::Member);
-    state.usable_targets().map(|t| t.id).find(|id| is_due && works() && node.reaches(*id))
+    let passes = |is_disk: bool| node.hold(Cost { uses_line: !is_disk, is_heavy: false }).is_none();
+    state.usable_targets().find(|t| is_due && works() && node.reaches(t.id) && passes(t.is_disk())).map(|t| t.id)
 }
 
 /// The lease of that target's head keeps other nodes from doing the same. `status` tells of settings that stay unsaved.

@@ -289,3 +289,21 @@ def test_a_removed_source_has_no_link_in_its_old_backup(zone: Zone, browser: Bro
     nas.run("source", "remove", emptied.parent)
     browser.see_no("papers", "#left-out a")
     browser.see("papers", "#left-out")
+
+
+def test_one_button_pauses_a_backup(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.run("source", "add", zone.write("films/a.mkv", 16 << 20).parent)
+    nas.run("schedule", "limit", "--window", "00:00-24:00", "--upload", "100KiB")
+    nas.sign_in(browser)
+    browser.press("Back up now", "#heading")
+    browser.press("Pause transfers for 3 hours", "#running")
+    browser.see("go on by themselves", "#running")
+    browser.see("Waiting to back up", "#running")
+    assert list(looks.faults(browser, short=True)) == []
+    nas.run("schedule", "limit", "--clear")
+    browser.press("Activity")
+    browser.see("A backup is waiting", "h1")
+    browser.press("Resume now", "#now")
+    browser.see("Done", "#past")
+    browser.see("Pause transfers for 3 hours", "#now")

@@ -22,6 +22,7 @@ mod failing_disks;
 mod fire;
 mod friends;
 mod full_home;
+mod gate;
 mod heads;
 mod houses;
 mod interruptions;

@@ -136,7 +136,12 @@ fn is_read(node: &Arc<Node>) -> bool {
 
 /// A failure must not hold up the audits, which may mend its cause.
 fn measure(node: &Arc<Node>) -> bool {
-    let measured = node.zone(None).and_then(|zone| DeadData::measure(&zone));
+    let measured = node.gated(|stop| {
+        let zone = node.zone(None)?;
+        zone.stop_transfers_on(stop.clone());
+        DeadData::measure(&zone)
+    });
+    let Ok(measured) = measured else { return false };
     let measured = measured.inspect_err(|e| failure_log::failed("measure the dead data", e));
     measured.map(|new| node.memory.pruning(|p| p.measured = Some(new))).is_ok()
 }

@@ -57,7 +57,11 @@ fn send(node: &Arc<Node>, sender: &mut Sender, id: TargetId) -> Result<Journals,
     }
     // Journals are small, and a laptop on battery is where they matter.
     let cost = Cost { uses_line: !known.is_disk() || target.through().is_some(), is_heavy: false };
-    let Ok(sent) = node.unless(|| node.hold(cost).is_some(), |_| sender.send(&zone, &**target)) else {
+    let send = |stop: &Arc<_>| {
+        zone.stop_transfers_on(Arc::clone(stop));
+        sender.send(&zone, &**target)
+    };
+    let Ok(sent) = node.unless(|| node.hold(cost).is_some(), send) else {
         return Err(match node.hold(cost) {
             Some(Hold::Metered) => format!("the line to target {name} is metered"),
             _ => "transfers are paused".into(),

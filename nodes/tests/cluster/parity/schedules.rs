@@ -146,3 +146,13 @@ fn limits_are_set_and_refused_alike() {
         }
     }
 }
+
+#[test]
+fn a_pause_is_set_ended_and_refused_alike() {
+    let p = Parity::new(|side| json!(side.state().policy.pause.map(|pause| pause.seconds)));
+    assert_eq!(p.accepts("resume", ("DELETE /pause", Value::Null)), Value::Null);
+    assert_eq!(p.accepts("pause", ("POST /pause", json!({}))), 3 * 3600);
+    assert_eq!(p.accepts("pause 1d", ("POST /pause", json!({"seconds": 86_400}))), 86_400);
+    p.refuses("pause 25h", (4, 1201), ("POST /pause", json!({"seconds": 90_000})), (422, 3010, "/seconds"));
+    assert_eq!(p.accepts("resume", ("DELETE /pause", Value::Null)), 0);
+}
