@@ -19,6 +19,7 @@ mod pieces;
 mod removed;
 mod replaced;
 mod room;
+mod spindle;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unmake;
@@ -421,19 +422,25 @@ impl Target for DirectoryTarget {
 
     fn remove_all(&self, alias: ZoneAlias, copies: &[CopyId]) -> Result<(), TargetError> {
         self.shared.check(Op::Remove)?;
+        let failed = |copy, e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e);
+        let mut changed = Vec::new();
         for neighbours in copies.chunk_by(|a, b| shard(*a) == shard(*b)) {
             let Some(dir) = self.shared.find_shard(Op::Remove, alias, neighbours[0])? else { continue };
-            let failed = |copy, e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e);
             for copy in neighbours {
                 // Some file systems need room to remove something.
                 self.urgently(|| dir.remove(&sector_file(*copy))).map_err(|e| failed(*copy, e))?;
             }
-            self.urgently(|| dir.sync()).map_err(|e| failed(neighbours[0], e))?;
-            for copy in neighbours {
-                self.shared.tidy_parity(alias, *copy);
-            }
-            self.shared.keep_reserve();
+            changed.push(neighbours[0]);
         }
+        // After all removals, so that the file system commits its journal once.
+        for copy in changed {
+            let Some(dir) = self.shared.find_shard(Op::Remove, alias, copy)? else { continue };
+            self.urgently(|| dir.sync()).map_err(|e| failed(copy, e))?;
+        }
+        for copy in copies {
+            self.shared.tidy_parity(alias, *copy);
+        }
+        self.shared.keep_reserve();
         Ok(())
     }
 

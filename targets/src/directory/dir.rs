@@ -259,9 +259,3 @@ impl Dir {
         Ok((vfs.f_bavail.saturating_mul(vfs.f_frsize), kind == MSDOS_SUPER_MAGIC))
     }
 }
-
-/// Lets the disk begin with a stretch of a file. Otherwise it idles until gigabytes wait for it, and the sync waits for them all.
-pub(super) fn write_out(file: &File, from: u64, len: u64) {
-    // This advice starts the writing of changed pages, and does not wait. The sync reports failures.
-    let _ = rustix::fs::fadvise(file, from, std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
-}

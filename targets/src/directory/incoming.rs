@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::io::Errno;
 use zoneward_base::ids::{CopyId, ZoneAlias};
-use zoneward_base::{fsx, planted};
+use zoneward_base::{fsx, page_cache, planted};
 
-use super::dir::{Dir, Taken, file_stat, write_out};
+use super::dir::{Dir, Taken, file_stat};
 use super::parity::NewParity;
+use super::spindle::{SHORT_LEN, Spindle};
 use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
@@ -20,6 +21,8 @@ use crate::target::Incoming;
 
 /// Bytes that are handed to the disk together while a sector grows.
 const WRITE_OUT_LEN: u64 = 16 << 20;
+/// So far behind, the disk has written them, and they can leave the page cache.
+const EVICT_BEHIND: u64 = 4 * WRITE_OUT_LEN;
 /// Of a sector's header, which ends in zeros. All later bytes are encrypted.
 const HEADER_LEN: u64 = 4096;
 /// The smallest part of a file that a disk loses.
@@ -42,6 +45,7 @@ pub(super) struct DirectoryIncoming {
     writing: Mutex<u64>,
     /// `None` if there is to be none, or it has failed. The sector never waits for it.
     parity: Mutex<Option<NewParity>>,
+    spindle: Option<Arc<Spindle>>,
 }
 
 /// The directories from a sealed sector up to the target's root.
@@ -88,7 +92,8 @@ impl DirectoryIncoming {
         }
         let (shared, failed, writing) = (shared.clone(), AtomicBool::new(false), Mutex::new(offset));
         let parity = Mutex::new(NewParity::begin(&shared, alias, copy));
-        let new = Self { shared, alias, copy, incoming, name, file, offset, failed, urgent, writing, parity };
+        let spindle = Spindle::below(&file);
+        let new = Self { shared, alias, copy, incoming, name, file, offset, failed, urgent, writing, parity, spindle };
         // Where it could not be sealed it is not begun: another target may take it.
         new.chain(Op::Open)?;
         Ok(new)
@@ -114,6 +119,13 @@ impl DirectoryIncoming {
             }
             None => self.io(Op::Write)(e),
         }
+    }
+
+    /// Lets the disk begin with a stretch. Otherwise it idles until gigabytes wait for it, and the sync waits for them all.
+    fn write_out(&self, from: u64) {
+        let _turn = self.spindle.as_deref().map(Spindle::turn);
+        page_cache::evict(&self.file, from..from + WRITE_OUT_LEN);
+        page_cache::evict(&self.file, 0..from.saturating_sub(EVICT_BEHIND));
     }
 
     fn add_to_parity(&self, bytes: &[u8], offset: u64) {
@@ -183,6 +195,9 @@ impl DirectoryIncoming {
             return Err(self.io(Op::Seal)(io::Error::other("a loss of power has left a gap in it")));
         }
         fsx::point("target-seal:before");
+        // Written before the sector's sync, so that one commit of the file system's journal serves both.
+        let mut parity = self.parity.lock().unwrap_or_else(PoisonError::into_inner).take();
+        parity.take_if(|parity| !parity.complete_or_tell(&self.file, len));
         if !(planted::is("HeadBeforeSector") && self.urgent)
             && let Err(e) = fsx::sync(&self.file)
         {
@@ -191,8 +206,12 @@ impl DirectoryIncoming {
             let _ = self.remove().and_then(|()| self.incoming.sync());
             return Err(self.io(Op::Seal)(e));
         }
-        if let Some(parity) = self.parity.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            parity.finish_or_tell(&self.file, len);
+        if let Some(parity) = parity {
+            parity.place_or_tell();
+        }
+        // A short one, such as system data, is often read again at once.
+        if len > SHORT_LEN {
+            page_cache::evict_from(&self.file, 0);
         }
         fsx::point("target-seal:synced");
         match self.incoming.rename_new(&self.name, &chain.shard, &sector_file(self.copy)) {
@@ -225,7 +244,7 @@ impl Incoming for DirectoryIncoming {
         if end >= from + WRITE_OUT_LEN * 3 / 2 {
             *handed += WRITE_OUT_LEN;
             drop(handed);
-            write_out(&self.file, from, WRITE_OUT_LEN);
+            self.write_out(from);
         }
         Ok(())
     }

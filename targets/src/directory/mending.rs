@@ -3,15 +3,18 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tracing::warn;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
+use zoneward_base::page_cache;
 use zoneward_base::parity::Harm;
 
 use super::dir::{Dir, Found};
 use super::parity::{Draft, Parity};
+use super::spindle::{SHORT_LEN, SectorPrefetch, Spindle};
 use super::{DirectoryTarget, OpenDirectory, Subject, marker, sector_file};
 use crate::errors::{Op, TargetError};
 use crate::target::{Mended, SectorReader, in_range};
@@ -89,6 +92,18 @@ pub(super) struct DirectoryReader {
     url: String,
     alias: ZoneAlias,
     copy: CopyId,
+    prefetch: Option<SectorPrefetch>,
+    /// Bytes that its reads have brought into the page cache.
+    fetched: AtomicU64,
+}
+
+impl Drop for DirectoryReader {
+    /// A copy or an audit reads a sector through once. It should not push other programs' files out of memory.
+    fn drop(&mut self) {
+        if self.len > SHORT_LEN && *self.fetched.get_mut() > self.len / 4 * 3 {
+            page_cache::evict_from(&self.file, 0);
+        }
+    }
 }
 
 impl DirectoryReader {
@@ -105,8 +120,17 @@ impl DirectoryReader {
             Found::Nothing => return Err(TargetError::NotFound { op, what }),
             Found::Foreign(reason) => return Err(TargetError::Foreign { op, what, reason }),
         };
-        let mut reader =
-            Self { file, parity: shared.open_parity(alias, copy), len, url: shared.url.clone(), alias, copy };
+        let prefetch = Spindle::below(&file).map(SectorPrefetch::on);
+        let mut reader = Self {
+            file,
+            parity: shared.open_parity(alias, copy),
+            len,
+            url: shared.url.clone(),
+            alias,
+            copy,
+            prefetch,
+            fetched: AtomicU64::new(0),
+        };
         if let Some(written) = reader.parity.as_ref().map(|parity| parity.layout.len).filter(|written| *written != len)
         {
             // The parity's length counts if the last block that it speaks of is there, or can be rebuilt.
@@ -121,6 +145,17 @@ impl DirectoryReader {
     }
 
     pub fn read(&self, buf: &mut [u8], offset: u64) -> io::Result<Harm> {
+        let (harm, fetched) = page_cache::fetched_by(|| {
+            if let Some(prefetch) = &self.prefetch {
+                prefetch.before(offset..offset + buf.len() as u64, &self.file, self.len, self.parity.as_ref());
+            }
+            self.read_mending(buf, offset)
+        });
+        self.fetched.fetch_add(fetched, Ordering::Relaxed);
+        harm
+    }
+
+    fn read_mending(&self, buf: &mut [u8], offset: u64) -> io::Result<Harm> {
         let sector = |buf: &mut [u8], at| fsx::read_exact_at(&self.file, buf, at);
         let Some(Parity { file, layout, .. }) = &self.parity else {
             return sector(buf, offset).map(|()| Harm::default());

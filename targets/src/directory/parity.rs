@@ -10,9 +10,10 @@ use std::sync::Arc;
 use tracing::warn;
 use zoneward_base::fsx::{self, Locked};
 use zoneward_base::ids::{CopyId, ZoneAlias};
+use zoneward_base::page_cache;
 use zoneward_base::parity::{Builder, Layout, crc, crc_of_both};
 
-use super::dir::{Dir, Found, Taken, write_out};
+use super::dir::{Dir, Found, Taken};
 use super::mending::DirectoryReader;
 use super::{
     DirectoryTarget, INCOMING, OpenDirectory, PARITY, REMOVED, SECTORS, ZONES, exact, marker, sector_file, shard,
@@ -107,7 +108,7 @@ impl NewParity {
             let file = &draft.insert(open).file;
             fsx::write_all_at(file, bytes, at)?;
             if bytes.len() >= WRITE_OUT_MIN {
-                write_out(file, at, bytes.len() as u64);
+                page_cache::evict(file, at..at + bytes.len() as u64);
             }
             Ok(())
         })
@@ -119,18 +120,33 @@ impl NewParity {
         self.with_draft(|builder, write| builder.add(bytes, offset, write)).inspect_err(|e| tell(copy, e)).is_ok()
     }
 
-    fn finish(mut self, len: u64, sector: zoneward_base::parity::ReadAt<'_>) -> io::Result<()> {
+    /// Writes the rest, and hands it to the disk.
+    fn complete(&mut self, len: u64, sector: zoneward_base::parity::ReadAt<'_>) -> io::Result<()> {
         let copy = self.copy;
         self.with_draft(|builder, write| std::mem::take(builder).finish(copy, len, sector, write))?;
+        if let Some(draft) = &self.draft {
+            page_cache::evict_from(&draft.file, 0);
+        }
+        Ok(())
+    }
+
+    fn place(self) -> io::Result<()> {
         let draft = self.draft.as_ref().ok_or(io::ErrorKind::NotFound)?;
         fsx::sync(&draft.file)?;
-        draft.place(&draft.dir, &parity_file(copy))?;
+        page_cache::evict_from(&draft.file, WRITE_OUT_MIN as u64);
+        draft.place(&draft.dir, &parity_file(self.copy))?;
         marker::keep_spare(&self.shared.root, self.shared.id)
     }
 
-    pub fn finish_or_tell(self, sector: &File, len: u64) {
+    /// `false`: it is given up.
+    pub fn complete_or_tell(&mut self, sector: &File, len: u64) -> bool {
         let copy = self.copy;
-        self.finish(len, &|buf, at| fsx::read_exact_at(sector, buf, at)).unwrap_or_else(|e| tell(copy, &e));
+        self.complete(len, &|buf, at| fsx::read_exact_at(sector, buf, at)).inspect_err(|e| tell(copy, e)).is_ok()
+    }
+
+    pub fn place_or_tell(self) {
+        let copy = self.copy;
+        self.place().unwrap_or_else(|e| tell(copy, &e));
     }
 }
 
@@ -262,6 +278,7 @@ impl DirectoryTarget {
         if all != verified {
             return Err(io::Error::other("the disk gave other bytes than those that were verified"));
         }
-        new.finish(reader.len, &|buf, at| reader.read(buf, at).map(drop))
+        new.complete(reader.len, &|buf, at| reader.read(buf, at).map(drop))?;
+        new.place()
     }
 }

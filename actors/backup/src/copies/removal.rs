@@ -21,6 +21,9 @@ pub(crate) fn remove(zone: &mut Zone, id: TargetId, copies: &[CopyId], stop: &At
     Ok(())
 }
 
+/// Files of a disk that are deleted between two looks at the stop flag.
+const DELETED_TOGETHER: usize = 64;
+
 fn delete_files(
     zone: &Zone,
     id: TargetId,
@@ -30,9 +33,9 @@ fn delete_files(
 ) -> Result<(), ZoneError> {
     let target = zone.target(id).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     let alias = zone.keys().alias(id);
-    // Only files of one folder gain by going together. Others go one by one, so that a stop need not wait.
+    // Only the files of a disk gain by going together: they share a sync. Others go one by one, so that a stop need not wait.
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());
-    for neighbours in copies.chunk_by(|a, b| is_disk && a.0[0] == b.0[0]) {
+    for neighbours in copies.chunks(if is_disk { DELETED_TOGETHER } else { 1 }) {
         if stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
         }

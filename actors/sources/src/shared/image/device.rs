@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use serde_json::Value;
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::Blocks;
+use zoneward_sectors::page_cache::DropBehind;
 use zoneward_zone::errors::WorkloadError;
 use zoneward_zone::log::dropped;
 
@@ -127,7 +128,10 @@ impl Device {
     /// The length and the content of the disk. QEMU reads any format but `raw`, and serves it on `socket`.
     pub fn blocks(&mut self, format: &str, socket: &Path, patience: &Patience) -> Result<(u64, Box<dyn Blocks>)> {
         if format == "raw" {
-            return Ok((self.len, Box::new(Raw { file: self.file.try_clone()?, data: 0..0 })));
+            return Ok((
+                self.len,
+                Box::new(Raw { file: self.file.try_clone()?, data: 0..0, behind: DropBehind::default() }),
+            ));
         }
         for path in self.other_files(format, patience)? {
             self.of_users().try_for_each(|file| on_behalf::require(&file.path, file.opened.uid(), &path, patience))?;
@@ -230,11 +234,12 @@ struct Raw {
     file: File,
     /// The last run of data that was found. Looking for its end again would take long.
     data: std::ops::Range<u64>,
+    behind: DropBehind,
 }
 
 impl Blocks for Raw {
     fn read_at(&mut self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        fsx::read_exact_at(&self.file, buf, at).map_err(|e| {
+        self.behind.read(&self.file, at, buf.len(), || fsx::read_exact_at(&self.file, buf, at)).map_err(|e| {
             // Linux reads ahead in large pages, and one bad sector fails all of such a page. From now on it reads small ones.
             for advice in [Advice::Random, Advice::DontNeed] {
                 dropped("read a disk in small pages", fadvise(&self.file, 0, None, advice));
