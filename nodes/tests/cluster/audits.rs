@@ -204,3 +204,51 @@ fn sectors_lost_on_all_targets_during_an_upload_are_stored_again() {
     drop(server);
     b.restores("from-disk", &[]);
 }
+
+#[test]
+fn a_copy_beyond_the_budget_is_read_over_two_months_and_repairs_and_restores_do_not_wait() {
+    let b = Bench::new();
+    b.write("src/much", noise(9, 50 << 20));
+    let (_server, url, _) = target_server(&b);
+    b.expect(0, &["init", "--target", "disk"]);
+    b.expect(0, &["target", "add", &url, "--credentials-file", "credentials", "--name", "server"]);
+    b.expect(0, &["backup", "src", "--copies", "2"]);
+    b.expect(0, &["schedule", "conditions", "--battery", "run", "--metered", "run"]);
+    b.says(0, &["target", "ls"], "audits read 0 B in the last 31 days, of a budget of 1.00 GiB");
+    b.expect(0, &["target", "set", "server", "--audit-budget", "64MiB"]);
+    let one_of =
+        |all: &Value, key: &str| all.as_array().unwrap().iter().find(|it| it[key] == "server").unwrap().clone();
+    let copy = || one_of(&b.data_sectors()[0]["copies"], "target");
+    let spent_mib =
+        || one_of(&b.json(&["target", "ls"])["targets"], "name")["audits"]["month_bytes"].as_u64().unwrap() >> 20;
+    let file = file_of(&b.path("disk"), &b.data_sectors()[0], "first");
+    fs::remove_file(file).unwrap();
+
+    let Some(up) = crate::continuous::daemon_ahead(&b, "+32d") else { return };
+    until("a piece is read", || copy()["audited"].is_string().then_some(()));
+    until("the disk's copy is missed", || (count(&b, "first", "lost") == 1).then_some(()));
+    until("it is made from the server's", || (count(&b, "first", "stored") == 1).then_some(()));
+    fs::rename(b.path("disk"), b.path("drawer")).unwrap();
+    b.restores("out", &[]);
+    assert!(copy()["read"].is_null() && (27..32).contains(&spent_mib()), "{} MiB: {}", spent_mib(), copy());
+    drop(up);
+
+    let _up = crate::continuous::daemon_ahead(&b, "+64d");
+    until("the rest is read", || copy()["read"].is_string().then_some(()));
+    assert!((23..27).contains(&spent_mib()), "{} MiB", spent_mib());
+}
+
+#[test]
+fn looks_at_a_disk_leave_no_time_of_access_to_be_written() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "disk"]);
+    let looked_at = [b.path("disk/zoneward-target.json"), b.path("disk/zones")];
+    for path in &looked_at {
+        fs::File::open(path).unwrap().set_times(fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH)).unwrap();
+    }
+    let disk = zoneward_targets::DirectoryTarget::open(&b.path("disk"), None).unwrap();
+    zoneward_targets::Target::list_zones(&disk).unwrap();
+    for path in &looked_at {
+        assert_eq!(fs::metadata(path).unwrap().accessed().unwrap(), std::time::UNIX_EPOCH, "{path:?}");
+    }
+}

@@ -66,7 +66,7 @@ fn stop(mut daemon: Running) {
 }
 
 /// A daemon whose clock differs by so many seconds.
-fn daemon_ahead(b: &Bench, seconds: &str) -> Option<Running> {
+pub(crate) fn daemon_ahead(b: &Bench, seconds: &str) -> Option<Running> {
     let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
     if !Path::new(&library).exists() {
         zoneward_support::skip("libfaketime is not installed");
