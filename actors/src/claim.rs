@@ -15,6 +15,7 @@ use zoneward_consensus::plan::{Work, queue};
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::Progress;
+use zoneward_sectors::priority::WorkerPriority;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::{Authority, Zone};
 
@@ -138,8 +139,9 @@ impl Step<'_> {
         })
     }
 
-    /// Runs work, while a second thread carries its figures to the board.
+    /// Runs work with workers of low priority, while a second thread carries its figures to the board.
     pub fn metered<T>(&self, work: impl FnOnce(&Arc<Progress>, &CopyProgress, &mut dyn FnMut(Event<'_>)) -> T) -> T {
+        WorkerPriority::Low.choose();
         let pack = &Arc::new(Progress { stop: self.running.stop.clone(), ..Progress::default() });
         let copy = &CopyProgress { stop: self.running.stop.clone(), ..CopyProgress::default() };
         let (end, ended) = crossbeam_channel::bounded::<()>(0);

@@ -11,6 +11,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::CopyBytes;
+use zoneward_sectors::priority::worker;
 use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::{SectorOut, first_piece, last_piece};
 use zoneward_sectors::stream::{Layout, Leaf, Piece, stored_id};
@@ -254,10 +255,9 @@ fn send(
         }
     };
     std::thread::scope(|scope| {
-        for _ in 1..threads.max(1) {
-            scope.spawn(work);
+        for _ in 0..threads.max(1) {
+            scope.spawn(worker(work));
         }
-        work();
     });
     if let Some(e) = turn.failed.into_inner() {
         return Err(e);
