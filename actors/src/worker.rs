@@ -139,7 +139,9 @@ impl Worker {
     }
 
     fn ended(&mut self, target: Option<TargetId>, outcome: Outcome, ctx: &mut Context<Self>) {
-        self.running.retain(|other| *other != target);
+        if let Some(at) = self.running.iter().position(|other| *other == target) {
+            self.running.swap_remove(at);
+        }
         for waiting in self.ending.extract_if(.., |_| self.running.is_empty()) {
             // This fails only if the caller no longer waits.
             let _ = waiting.send(());

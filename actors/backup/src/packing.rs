@@ -189,9 +189,9 @@ fn pack_all(
         .map(|p| p.source.id)
         .collect();
     // One group after another: the content of one sector has the same number of copies and expires together.
-    let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<Planned>> = BTreeMap::new();
+    let mut groups: BTreeMap<(std::cmp::Reverse<Group>, u32), Vec<Planned>> = BTreeMap::new();
     for p in planned {
-        groups.entry(std::cmp::Reverse(p.group.clone())).or_default().push(p);
+        groups.entry((std::cmp::Reverse(p.group.clone()), size_class(zone, &p))).or_default().push(p);
     }
     let (mut packed, mut refusals) = (Packed::default(), Vec::new());
     for group in groups.into_values() {
@@ -244,6 +244,16 @@ fn pack_all(
         finish_task(zone, checkpoint, r)?;
     }
     Ok(packed)
+}
+
+/// Sources of very different size share no sector, or tonight's letters would reach a slow target only with the films.
+/// The classes begin at 8 MiB, 128 MiB, 2 GiB and so on.
+fn size_class(zone: &Zone, planned: &Planned) -> u32 {
+    let state = zone.state();
+    if state.feature_level() < zoneward_consensus::shown::LEVEL || state.targets.len() < 2 || planned.group.copies < 2 {
+        return 0;
+    }
+    (estimate(&planned.survey) / (512 << 10)).max(1).ilog(16)
 }
 
 /// Raises the copies of the sectors that a source relies on to the number that it asks for now. These are

@@ -10,6 +10,7 @@
 
 mod adopt;
 mod alone;
+mod behind;
 mod belief;
 mod found;
 mod kept;
@@ -27,6 +28,7 @@ use zoneward_targets::TargetError;
 use zoneward_zone::errors::ZoneError;
 
 pub use alone::{History, Obstacle, WentOn, go_on_alone};
+pub use behind::Fallback;
 pub use found::{Doubt, Found, Note};
 pub use kept::{KeptBackup, KeptBackups, kept_backups};
 pub use new_home::{Pending, finish, note_restored, pending, take_over};

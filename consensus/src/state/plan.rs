@@ -12,7 +12,7 @@ use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX, PLAN_STAGE_MAX};
 use crate::model::{Checkpoint, CheckpointState, Copy, CopyState, RawSector, Standing, State, Target, TaskState};
 use crate::planted::{Bug, planted};
 
-pub use self::backlog::{BACKLOG_LEN_MIN, content_len};
+pub use self::backlog::{BACKLOG_LEN_MIN, LANES_MAX, content_len, may_overtake};
 pub use self::placed::{Takes, stored_len};
 pub use crate::work::Work;
 

@@ -179,9 +179,11 @@ pub fn look(home: &Path, search: &Search<'_>, is_list: bool, person: &dyn Person
     if !search.no_side {
         found.adopt_side_backups(&chosen.keys)?;
     }
+    found.fall_back();
     person.hear_of_state(&found, &chosen.keys.public().fingerprint());
     judge::judge(person, search, is_list, known, &found)?;
     if let Some(checkpoint) = search.gaps_of.and_then(|text| found.state.find_checkpoint(text).ok()) {
+        judge::tell_fallbacks(person, &found.state, &found.fallbacks);
         judge::tell_gap(person, &found.state, checkpoint, &found.at_hand);
         for name in ruin::foretell(person, &found.state, checkpoint) {
             person.warn(&format!("or keep all later work, and type after the recovery: zoneward undo {name}"));

@@ -53,7 +53,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
     if seen.spares_target {
-        out.say("some backups stay as they are, because a target that has them is away");
+        out.say("some backups stay as they are, because a target that has them is away or still catching up");
     }
     for (device, len) in &seen.held {
         let (device, len) = (zone.state().label(*device), bytes(*len));

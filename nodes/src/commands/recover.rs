@@ -19,6 +19,7 @@ use zoneward_ops::recover::notes::{WAS_IT_YOU, note, side_note};
 use zoneward_ops::recover::rest::Heir;
 use zoneward_ops::recover::{self, Files, Person, Recover, Search};
 use zoneward_ops::restore::Plan;
+use zoneward_ops::targets::alone::RestorableView;
 use zoneward_ops::units::{bytes, local_time, plural, utc_time};
 use zoneward_restore::Options;
 use zoneward_restore::moment::View;
@@ -216,6 +217,7 @@ fn tell_found(out: Out, found: &Found, owner: &Digest) {
         "type": "state", "schema": "zoneward.recover/1", "zone": state.zone.as_ref().map(|z| z.id), "name": name,
         "head": found.head.as_ref().map(|h| h.n), "written": utc_time(found.time_ms), "checkpoint": newest.map(|c| c.seq),
         "notes": notes, "owner_fingerprint": owner,
+        "behind": Vec::from_iter(found.fallbacks.iter().map(|fallback| RestorableView::of_fallback(state, fallback))),
     }));
     out.say(format!("zone {name}: its state as of {}", local_time(found.time_ms)));
     out.say(format!("owner key fingerprint, as on the recovery kit: {}", grouped(owner)));

@@ -226,7 +226,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     out.extend(alone::older_keys(zone));
     if state.targets.len() > 1 {
         let absent = zone.absent();
-        out.extend(state.targets.values().filter_map(|t| alone::line(state, t, absent.contains(&t.id))));
+        out.extend(state.targets.values().flat_map(|t| alone::lines(state, t, absent.contains(&t.id))));
     }
     let write_only = state.sources.values().filter(|s| s.write_only).count() as u64;
     let keyless = state.keyless().len() as u64;
@@ -309,6 +309,11 @@ fn json(
     });
     let (copies, stored_bytes) = stored(state);
     let z = state.zone.as_ref();
+    let mut restores = Vec::new();
+    for target in state.targets.values() {
+        let sources = alone::RestorableView::all(state, &zoneward_consensus::rotation::alone(state, target));
+        restores.push(serde_json::json!({"target": target.name, "sources": sources}));
+    }
     let database = |s: &Source| serde_json::json!({"source": show_path(&s.path), "drill": DrillView::of(state, s)});
     serde_json::json!({
         "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": zoneward_ops::units::shown(zone.home.dir()),
@@ -320,7 +325,7 @@ fn json(
         "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": ([concerns(troubles), words::holds::changes_under_ruin(state)].concat()),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
-        "home_cache": CacheUsage::of(&zone.home),
+        "restores": restores, "home_cache": CacheUsage::of(&zone.home),
         "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),
         "databases": state.sources.values().filter(|s| s.is_database()).map(database).collect::<Vec<_>>(),
         "machines": state.sources.values().filter(|s| s.has_images() && s.takes_drills()).map(database).collect::<Vec<_>>(),

@@ -15,6 +15,8 @@ use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 
+use super::behind::{Fallback, Promises};
+
 /// Something that a person should know of what was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
@@ -72,6 +74,9 @@ pub struct Found {
     pub side_backups: Vec<SideBackup>,
     /// The targets that could be asked.
     pub at_hand: BTreeSet<TargetId>,
+    /// The sources that [`Self::fall_back`] has taken from older backups, or left out.
+    pub fallbacks: Vec<Fallback>,
+    pub(super) behind: Promises,
     pub(super) devices: DeviceRecords,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,

@@ -131,6 +131,8 @@ impl KeptBackup {
             notices: None,
             lone_signer: None,
             side_backups: Vec::new(),
+            fallbacks: Vec::new(),
+            behind: Default::default(),
             at_hand: BTreeSet::from([target.id()]),
             devices: system.devices,
             head_text: None,

@@ -29,7 +29,7 @@ use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::{TargetAccess, clear_unfinished};
 use zoneward_zone::seal_credentials;
 
-use super::{Doubt, Found, RecoverError, not_back};
+use super::{Doubt, Fallback, Found, RecoverError, not_back};
 
 /// A home's record of an unfinished recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +45,8 @@ pub struct Pending {
     /// The sources that the recovery has restored to some place, each with the number of that backup.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restored: BTreeMap<SourceId, u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fallbacks: Vec<Fallback>,
 }
 
 /// Whether a home was brought back and its owner has not said yet that its files are.
@@ -146,7 +148,14 @@ pub fn take_over(
         drop(store);
     }
     alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
-    let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt, restored: BTreeMap::new() };
+    let note = Pending {
+        format: 1,
+        checkpoint: newest,
+        begun_ms: now_ms(),
+        doubt,
+        restored: BTreeMap::new(),
+        fallbacks: found.fallbacks,
+    };
     HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;
     fsx::point("recover:before");
     let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(dir));

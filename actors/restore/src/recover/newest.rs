@@ -14,6 +14,7 @@ use zoneward_zone::log::chain;
 use zoneward_zone::open_target;
 
 use super::adopt::adopt;
+use super::behind::Promises;
 use super::belief::Backing;
 use super::system::{Open, Opened, System, WASTE_MAX, keys_of, read_system, search, search_beside};
 use super::{Found, Note, RecoverError};
@@ -34,6 +35,7 @@ pub fn find(
     opened.insert(target.id(), Open::new(target.describe(), alias, target.clone()));
     let mut best = on_first(&opened, &opened[&target.id()], owner, &mut notes)?;
     let mut tried = BTreeSet::from([target.id()]);
+    let mut statements = Vec::from_iter(best.1.iter().map(|h| (target.id(), h.payload.raw_id, h.behind.clone())));
     for _ in 0..ROUNDS_MAX {
         if only_here {
             break;
@@ -45,7 +47,11 @@ pub fn find(
             match open_target(t, &keys, None) {
                 Ok(target) => {
                     let open = Open::new(t.name.clone(), keys.alias(t.id), target);
-                    match head_on(open.target.as_ref(), open.alias, owner) {
+                    let shown = head_on(open.target.as_ref(), open.alias, owner);
+                    if let Ok(Some(h)) = &shown {
+                        statements.push((t.id, h.payload.raw_id, h.behind.clone()));
+                    }
+                    match shown {
                         Ok(Some(h)) if newest.as_ref().is_none_or(|(_, n)| is_better(&h, n)) => {
                             newest = Some((t.id, h));
                         }
@@ -117,6 +123,13 @@ pub fn find(
     if let Some((zone, head)) = system.state.zone.as_mut().zip(head.as_ref().and_then(|h| h.standing.as_ref())) {
         zone.generation = zone.generation.max(head.generation);
     }
+    let mut behind = Promises::new();
+    for (id, raw_id, said) in statements {
+        let Some(said) = said else { continue };
+        if said.alias == opened[&id].alias && head.as_ref().is_some_and(|h| h.payload.raw_id == raw_id) {
+            behind.insert(id, said.sources);
+        }
+    }
     let targets: Targets = opened.into_iter().map(|(id, o)| (id, o.target)).collect();
     let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
     Ok(Found {
@@ -127,6 +140,8 @@ pub fn find(
         lone_signer,
         exported_user,
         side_backups: Vec::new(),
+        fallbacks: Vec::new(),
+        behind,
         at_hand: targets.keys().copied().collect(),
         targets,
         head_text,

@@ -19,6 +19,10 @@ pub const BACKLOG_LEN_MIN: u64 = 256 << 10;
 const BACKLOG_COPIES_MIN: usize = 8;
 /// A source that lacks so many times fewer bytes goes ahead of a more important one, which it hardly delays.
 const OVERTAKE_FACTOR: u64 = 16;
+/// The copies that one node sends to one target at once. The last lane is for system data.
+pub const LANES_MAX: usize = 4;
+/// A sector gets a lane of its own if each running one is so many times longer.
+const LANE_FACTOR: u64 = 4;
 /// The checkpoints that are searched for a backup whose copying has begun.
 const BEGUN_SEARCH_MAX: usize = 256;
 
@@ -127,7 +131,7 @@ pub(super) struct EarlyHeads {
     pub ahead: BTreeSet<TargetId>,
     /// The targets that must not show it yet, even if they have it.
     pub barred: BTreeSet<TargetId>,
-    /// The targets that show the newest head, and have caught up with a source since.
+    /// The targets that show the newest head, and have caught up with a source since, or turned out to be full.
     pub renewed: BTreeSet<TargetId>,
     /// System data and heads go before the copies of content.
     pub come_first: bool,
@@ -155,7 +159,7 @@ impl EarlyHeads {
             let is_outdated = state.checkpoints.after(described.seq, described.id).any(Checkpoint::is_prune);
             if head.zip(target.pointer).is_some_and(|(head, pointer)| head.n == pointer.n) {
                 let is_worthwhile = !is_outdated && (has_backlog || !busy.contains(&target.id));
-                if is_worthwhile && has_caught_up(state, target, described, takes) {
+                if is_worthwhile && is_stale(state, target, described, takes) {
                     out.renewed.insert(target.id);
                 }
             } else if is_outdated && system.is_some_and(|system| super::is_shown(state, system)) {
@@ -194,8 +198,21 @@ pub fn content_len(state: &State, work: &Work) -> Option<u64> {
     }
 }
 
-fn has_caught_up(state: &State, target: &Target, checkpoint: &Checkpoint, takes: &Takes) -> bool {
+/// True if a copy may begin beside those that run to its target. Stopping them instead would waste the parts in flight.
+pub fn may_overtake(state: &State, work: &Work, running: &[Work]) -> bool {
+    let mut lengths = running.iter().map(|other| content_len(state, other));
+    match content_len(state, work) {
+        None => lengths.all(|other| other.is_some()),
+        Some(len) => {
+            let least = len.saturating_mul(LANE_FACTOR).max(BACKLOG_LEN_MIN);
+            running.len() < LANES_MAX - 1 && lengths.all(|other| other >= Some(least))
+        }
+    }
+}
+
+fn is_stale(state: &State, target: &Target, checkpoint: &Checkpoint, takes: &Takes) -> bool {
     let Some(present) = target.shown().filter(|shown| !shown.behind.is_empty()) else { return false };
     let next = Shown::of(state, target.id, checkpoint, takes);
-    present.behind.iter().any(|(source, seq)| next.behind.get(source).is_none_or(|newer| newer > seq))
+    let has_gained = |(source, seq)| next.behind.get(source).is_none_or(|newer| newer > seq);
+    (next.is_full && !present.is_full) || present.behind.iter().any(has_gained)
 }

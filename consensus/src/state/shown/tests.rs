@@ -1,7 +1,7 @@
 use super::*;
 use crate::command::Command;
 use crate::model::{CheckpointKind, Forgotten};
-use crate::plan::{Work, newest_system, plan_for};
+use crate::plan::{Work, may_overtake, newest_system, plan_for};
 use crate::rotation::{alone, held};
 use crate::samples::{self as s, all_done};
 
@@ -156,10 +156,11 @@ fn no_head_comes_that_would_restore_less() {
 fn rules_and_prunes_keep_the_older_backup_unless_the_target_is_full() {
     for is_full in [false, true] {
         let mut house = with_backlog(LEVEL);
+        house.send(1);
         if is_full {
             house.takes.at_most(s::target(CLOUD), 1 << 20);
+            house.send(0);
         }
-        house.send(1);
         assert_eq!(house.restores(), [5, 2]);
         assert_eq!(held(&house.state).contains(&s::checkpoint(2)), !is_full);
         assert_eq!(fixed_for_backlogs(&house.state).contains(&vec![s::layer(2)]), !is_full);
@@ -195,4 +196,14 @@ fn a_lost_copy_is_no_backlog() {
     house.say(&[Command::MarkCopy { copy, state: CopyState::Lost }]);
     let newest = house.state.newest().unwrap();
     assert!(Shown::of(&house.state, s::target(CLOUD), newest, &house.takes).behind.is_empty());
+}
+
+#[test]
+fn only_short_sectors_and_system_data_go_beside_a_running_copy() {
+    let state = with_backlog(LEVEL).state;
+    let system = newest_system(&state).unwrap().id.0[15];
+    let copy = |n: &u8| Work::Copy { sector: s::sector(*n), target: s::target(CLOUD) };
+    let goes = |n, running: &[u8]| may_overtake(&state, &copy(&n), &Vec::from_iter(running.iter().map(copy)));
+    assert!(goes(5, &[3]) && goes(system, &[3, 4, 5]));
+    assert!(!goes(4, &[3]) && !goes(1, &[3, 5]) && !goes(5, &[3, system]));
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zoneward_backup::copies::keyless::closed;
 use zoneward_restore::recover::not_back::is_held_back;
-use zoneward_restore::recover::{Doubt, finish, note_restored};
+use zoneward_restore::recover::{Doubt, finish, note_restored, pending};
 use zoneward_restore::{Options, sources_of};
 use zoneward_sources::{Here, admit};
 use zoneward_zone::Zone;
@@ -16,7 +16,7 @@ use super::course::Course;
 use super::rest::{self, Rest};
 use super::{Person, Recovered, devices, exit_of, judge, ruin};
 use crate::Voice;
-use crate::errors::{Failure, table};
+use crate::errors::{Failure, exit, table};
 use crate::moments;
 use crate::restore::{Place, Plan, Selection, exit_code, missing, only_by_itself};
 use crate::stored_names::{Reach, touched, view_of};
@@ -35,6 +35,12 @@ pub struct Files<'a> {
 pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> Result<i32, Failure> {
     let mut own = person.open()?;
     let checkpoint = own.state().find_checkpoint(request.checkpoint)?.clone();
+    let recovery = pending(own.home.dir())?.filter(|recovery| recovery.checkpoint == Some(checkpoint.seq));
+    let fallbacks = recovery.map(|recovery| recovery.fallbacks).unwrap_or_default();
+    judge::tell_fallbacks(person, own.state(), &fallbacks);
+    // A source that is left out holds up neither the end of the recovery nor the rest.
+    let lacks_sources = request.only.is_empty() && fallbacks.iter().any(|fallback| fallback.taken.is_none());
+    let least_code = if lacks_sources { exit::INCOMPLETE } else { exit::OK };
     judge::tell_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
     let layers: Vec<_> = checkpoint.tasks.iter().flat_map(|t| t.layers.iter().copied()).collect();
     let owner = recovered.owner.map_or_else(OnceCell::new, OnceCell::from);
@@ -100,13 +106,13 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     drop(view);
     if code != 0 || !is_all || request.to.is_some() {
         note_restored(own.home.dir(), &chosen, checkpoint.seq)?;
-        tell_next(person, request, is_all, code);
+        tell_next(person, request, is_all, lacks_sources, code);
         for source in &to_undo {
             let name = crate::words::next::path(&source.path);
             person.warn(&format!("the ruin is not undone yet. After the recovery: zoneward undo {name}"));
         }
         drop(own);
-        return person.begin(code);
+        return Ok(person.begin(code)?.max(least_code));
     }
     finish(own.home.dir())?;
     // Applications start on the good files. But a folder with commands may be read only once the rest has allowed them.
@@ -123,7 +129,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         code = code.max(rest::run(&mut own, &rest.buckets(), person)?);
     }
     devices::tell_steps(person, &own);
-    Ok(code)
+    Ok(code.max(least_code))
 }
 
 /// All that a restore in place leaves out is on the list of what is not back yet.
@@ -136,10 +142,14 @@ impl Voice for Unheard {
 }
 
 /// The next step of a recovery that is not finished.
-fn tell_next(voice: &dyn Person, a: &Files<'_>, is_all: bool, code: i32) {
+fn tell_next(voice: &dyn Person, a: &Files<'_>, is_all: bool, lacks_sources: bool, code: i32) {
     match (code, is_all) {
         (0, true) => {
-            voice.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
+            if lacks_sources {
+                voice.say("the other sources are back, below the folder you named; the zone stays read-only until they are in their places");
+            } else {
+                voice.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
+            }
             voice.say("next: move them there, then zoneward recover --finish");
         }
         (0, false) if a.only.is_empty() => voice.say(

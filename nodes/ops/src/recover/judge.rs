@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_restore::recover::{Found, Gap, Incomplete, Note, gap};
+use zoneward_restore::recover::{Fallback, Found, Gap, Incomplete, Note, gap};
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::TargetId;
 
@@ -103,5 +103,27 @@ pub(super) fn tell_gap(voice: &dyn Voice, state: &State, checkpoint: &Checkpoint
     if let Some(whole) = whole {
         let (seq, time) = (whole.seq, local_time(whole.content_ms()));
         voice.warn(&format!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+    }
+}
+
+/// Names the sources that come from an older backup or not at all, and the way to the rest.
+pub(super) fn tell_fallbacks(voice: &dyn Voice, state: &State, fallbacks: &[Fallback]) {
+    for fallback in fallbacks {
+        let Some(source) = state.source_ever(fallback.source) else { continue };
+        let name = state.full_name(source);
+        let shown = show_path(&name);
+        let newest = fallback.newest;
+        let seq = fallback.taken.unwrap_or(0);
+        match state.checkpoints.of(seq).find_map(|c| c.task(source.id)) {
+            Some(task) => {
+                let time = local_time(task.as_of_ms);
+                voice
+                    .warn(&format!("{shown} comes from backup {seq} of {time}: later ones had not reached the target"));
+            }
+            None => voice.warn(&format!("{shown} is left out: no whole backup of it had reached the target")),
+        }
+        let key = if source.write_only { " --with-owner-key" } else { "" };
+        let command = format!("zoneward restore {newest} {} --to DIR{key}", next::path(&name));
+        voice.warn(&format!("for its newest files, as far as they have arrived or another target has them: {command}"));
     }
 }

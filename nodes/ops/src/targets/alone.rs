@@ -1,17 +1,67 @@
 //! Says which backups a target restores without any other.
 
-use zoneward_consensus::model::{Checkpoint, State, Target};
+use zoneward_consensus::model::{Checkpoint, State, Target, Task};
 use zoneward_consensus::rotation::{Alone, Within, alone};
+use zoneward_restore::recover::Fallback;
+use zoneward_sectors::ids::SourceId;
 use zoneward_zone::{Zone, sealed_key};
 
-use crate::units::{local_time, show_path};
+use crate::units::{local_time, show_path, utc_time};
 
 /// The most sources that a line names.
 const NAMED_MAX: usize = 3;
 
+/// The backup of one source that a recovery from one target gives.
+#[derive(Clone, Debug, serde::Serialize, utoipa::ToSchema)]
+#[schema(as = Restorable)]
+pub struct RestorableView {
+    pub source: String,
+    /// The number of the backup; `null` if the target has none whole.
+    pub checkpoint: Option<u64>,
+    /// When the source was read for it.
+    #[schema(format = DateTime)]
+    pub as_of: Option<String>,
+    /// The zone has a newer backup of the source.
+    pub behind: bool,
+    /// It is only a part of a long backup.
+    pub part: bool,
+}
+
+impl RestorableView {
+    fn of(state: &State, source: SourceId, whole: Option<(&Checkpoint, &Task)>) -> Self {
+        let as_of_ms = whole.map(|(_, task)| task.as_of_ms);
+        Self {
+            source: name_of(state, source),
+            checkpoint: whole.map(|(c, _)| c.seq),
+            as_of: as_of_ms.map(utc_time),
+            behind: as_of_ms != state.newest_task(source).map(|task| task.as_of_ms),
+            part: whole.is_some_and(|(_, task)| task.stats.is_part()),
+        }
+    }
+
+    /// One for each source, by name.
+    pub fn all(state: &State, alone: &Alone<'_>) -> Vec<Self> {
+        let mut all =
+            Vec::from_iter(alone.whole.iter().map(|&(c, task)| Self::of(state, task.source, Some((c, task)))));
+        all.extend(alone.lacks.iter().map(|source| Self::of(state, *source, None)));
+        all.sort_by(|a, b| a.source.cmp(&b.source));
+        all
+    }
+
+    pub fn of_fallback(state: &State, fallback: &Fallback) -> Self {
+        let taken = fallback.taken.and_then(|seq| state.checkpoints.of(seq).next());
+        let whole = taken.and_then(|c| Some((c, c.task(fallback.source)?)));
+        Self { behind: true, ..Self::of(state, fallback.source, whole) }
+    }
+}
+
+fn name_of(state: &State, source: SourceId) -> String {
+    state.source_ever(source).map_or_else(|| source.to_string(), |known| show_path(&state.full_name(known)))
+}
+
 /// The sources of which a target has no whole backup.
 pub fn lacking(state: &State, alone: &Alone<'_>) -> Vec<String> {
-    alone.lacks.iter().filter_map(|id| state.source_ever(*id)).map(|s| show_path(&state.full_name(s))).collect()
+    alone.lacks.iter().map(|source| name_of(state, *source)).collect()
 }
 
 /// Names the swapped disks that each of these checkpoints needs, besides the targets that stay.
@@ -51,10 +101,29 @@ pub fn older_keys(zone: &Zone) -> Vec<String> {
     sealed_key::behind(&zone.home, zone.state()).into_iter().map(line).collect()
 }
 
-/// One sentence for a target. `None` before the first backup.
-pub fn line(state: &State, target: &Target, is_away: bool) -> Option<String> {
+/// One sentence for a target, and one for each source of which it has a later backup than that, or only a part.
+pub fn lines(state: &State, target: &Target, is_away: bool) -> Vec<String> {
     let found = alone(state, target);
-    let (name, lacks) = (&target.name, lacking(state, &found));
+    let mut details = Vec::new();
+    for (checkpoint, task) in &found.whole {
+        let source = name_of(state, task.source);
+        let seq = checkpoint.seq;
+        let time = local_time(task.as_of_ms);
+        let in_oldest = found.as_of.and_then(|oldest| oldest.task(task.source));
+        if task.stats.is_part() {
+            details.push(format!("  of {source} it restores only a part: backup {seq} of {time}"));
+        } else if in_oldest.is_none_or(|older| older.as_of_ms != task.as_of_ms) {
+            details.push(format!("  of {source} it restores the later backup {seq} of {time}"));
+        }
+    }
+    details.sort();
+    summary(state, target, &found, is_away).into_iter().chain(details).collect()
+}
+
+/// `None` before the first backup.
+fn summary(state: &State, target: &Target, found: &Alone<'_>, is_away: bool) -> Option<String> {
+    let name = &target.name;
+    let lacks = lacking(state, found);
     let is_prune = |seq| state.checkpoints.of(seq).any(Checkpoint::is_prune);
     let is_outdated =
         is_away && state.copies.values().any(|c| c.target == target.id && c.unneeded.is_some_and(is_prune));

@@ -41,6 +41,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
         row["audits"] = audits::json(&pace, t.terms.audit_bytes.is_some());
         row["swap_every_seconds"] = t.swap_s.into();
         row["whole_as_of"] = alone.as_of.map(|c| utc_time(c.content_ms())).into();
+        row["restores"] = serde_json::json!(zoneward_ops::targets::alone::RestorableView::all(zone.state(), &alone));
         row["lacks_sources"] = zoneward_ops::targets::alone::lacking(zone.state(), &alone).into();
         if let (Some(row), serde_json::Value::Object(more)) = (row.as_object_mut(), terms::json(o)) {
             row.extend(more);

@@ -87,6 +87,7 @@ pub fn target(name: &str, url: &str, used_bytes: u64) -> TargetView {
         swapped_out: false,
         whole_as_of: None,
         lacks_sources: Vec::new(),
+        restores: Vec::new(),
         reached_by: vec![id("nas")],
         up: true,
         away: Vec::new(),

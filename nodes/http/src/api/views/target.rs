@@ -7,6 +7,7 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::levels::{Answer, Place};
 use zoneward_consensus::model::{State, Target};
 use zoneward_consensus::terms::{Price, outlook};
+use zoneward_ops::targets::alone::RestorableView;
 use zoneward_ops::terms;
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::utc_time;
@@ -79,6 +80,8 @@ pub struct TargetView {
     pub whole_as_of: Option<String>,
     /// The sources of which it has no whole backup.
     pub lacks_sources: Vec<String>,
+    /// For each source, the backup that a recovery from this target alone gives.
+    pub restores: Vec<RestorableView>,
     /// The version of its settings, for a form. REST has it in the ETag.
     #[serde(skip)]
     pub seen: String,
@@ -206,6 +209,7 @@ impl TargetView {
             swap_every_seconds: t.swap_s,
             swapped_out: !up && state.is_excused(t, now),
             whole_as_of: alone.as_of.map(|c| utc_time(c.content_ms())),
+            restores: RestorableView::all(state, &alone),
             lacks_sources: zoneward_ops::targets::alone::lacking(state, &alone),
             seen: edit_check::of_target(t).to_string(),
         }

@@ -156,7 +156,16 @@ fn facts(v: &Visit, t: &TargetView) -> Markup {
         div.card { dl.facts {
             dt { (say!(v, "Address", "地址")) } dd { (name(&t.url)) }
             dt { (say!(v, "Where it is", "位置")) } dd { (place(v, t)) }
-            @if let Some(at) = t.whole_as_of.as_ref().filter(|_| t.lacks_sources.is_empty()) {
+            @if t.restores.iter().any(|it| it.behind || it.part) {
+                dt { (say!(v, "It alone restores", "仅凭它能恢复")) }
+                dd { @for it in &t.restores {
+                    div {
+                        (name(&it.source)) " · "
+                        @match &it.as_of { Some(at) => (v.moment(at)), None => (say!(v, "No whole backup", "没有完整的备份")) }
+                        @if it.part { " · " (say!(v, "Only a part", "仅一部分")) }
+                    }
+                } }
+            } @else if let Some(at) = &t.whole_as_of {
                 dt { (say!(v, "Last whole backup", "最近的完整备份")) } dd { (v.moment(at)) }
             }
             dt { (say!(v, "Last audit", "上次抽查")) }
