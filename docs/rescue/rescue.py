@@ -792,13 +792,13 @@ class Sectors:
 
 # ---- the head and the state (§6, §8) ----------------------------------------------------------------------------
 
-def head_signers(owner, text, signatures):
+def head_signers(owner, text, signatures, purpose: bytes = b"head"):
     """Ids of the nodes with the owner's certificate whose signature of this head is right."""
     signers = set()
     for s in signatures[:16]:
         try:
             certificate = unb64(need(s, "certificate", str))
-            verify(owner.node_key(certificate), unb64(need(s, "signature", str)), b"zoneward/1 head" + text, "head")
+            verify(owner.node_key(certificate), unb64(need(s, "signature", str)), b"zoneward/1 " + purpose + text, "head")
             signers.add(certificate[8:24].hex())
         except Bad:
             pass
@@ -1312,6 +1312,71 @@ def side_backups(state: State, sectors: Sectors, tell: "Tell") -> "list[Record]"
     return taken
 
 
+def promised_by(folder: str, owner: Owner, system: Sector) -> "dict[str, int]":
+    """The sources for which a target is behind its head, each with the checkpoint that it promises, or 0 (§8.4)."""
+    try:
+        pointer = parse(small_file(head_file(folder)))
+        behind = need(pointer, "behind", dict)
+        payload = need(pointer, "payload", str).encode()
+        text = need(behind, "text", str).encode()
+        check(head_signers(owner, sha256(payload) + text, [behind.get("by")], b"behind"), "it is not signed")
+        check(parse(payload).get("raw_id") == system.trailer.get("raw_id"), "it is of other system data")
+        said = parse(text)
+        check(said.get("alias") == os.path.basename(folder), "it is of another target")
+        return {source: number(seq, 0, 2**64) for source, seq in need(said, "sources", dict).items()}
+    except (Bad, OSError, UnicodeError):
+        return {}  # Every missing sector then counts as damage.
+
+
+def fall_back(timeline: "Timeline", records: "list[Record]", typed: "str | None") -> None:
+    """Takes the newest whole backup of each source for which a target is behind."""
+    state = timeline.state
+    sectors = timeline.sectors
+    promised: dict = {}
+    for folder in sectors.folders:
+        for source, seq in promised_by(folder, sectors.owner, state.sector).items():
+            promised[source] = max(seq, promised.get(source, 0))
+    if not promised:
+        return
+    here = {trailer["sector"] for trailer in sectors.scan().values()}
+    whole = set()
+    for key, layer in itertools.chain(state.items(), *(record.items() for record in records)):
+        if key == "layers":
+            needed = [need(part, "sector", str) for part in need(layer, "parts", list)] + (layer.get("refs") or [])
+            if here.issuperset(needed):
+                whole.add(hex_id(layer, "id"))
+    found: dict = {}
+    listed = (value for key, value in state.items() if key == "checkpoints")
+    for checkpoint in itertools.chain((c for c in listed if c.get("state") in ("stored", "published")), [state.chosen]):
+        seq = checkpoint["seq"]
+        for task in checkpoint["tasks"]:
+            source = task["source"]
+            least = found[source][0] if source in found else promised.get(source)
+            if least is None or not least <= seq <= state.chosen["seq"] or not task.get("layers"):
+                continue
+            # A promised backup that is not whole is damaged, which its restore tells.
+            if seq == promised[source] or whole.issuperset(task["layers"]):
+                found[source] = seq, task
+    tasks = [task for task in state.chosen["tasks"] if task["source"] not in promised]
+    for source in (task["source"] for task in state.chosen["tasks"] if task["source"] in promised):
+        name = timeline.name(source)
+        advice = "For its newest files, as far as they have arrived: --checkpoint %d" % state.chosen["seq"]
+        if source not in found:
+            if state.is_meant(source, typed):
+                why = Absent("%s is left out: no whole backup of it had reached the target. %s" % (name, advice))
+                if typed is not None or not (tasks or found):
+                    raise why
+                timeline.tell.problem(why, str(why))
+            continue
+        seq, task = found[source]
+        tasks.append(task)
+        timeline.end_at(source, seq, whole)
+        if seq < state.chosen["seq"] and state.is_meant(source, typed):
+            timeline.tell.warn("%s comes from checkpoint %d of %s: later ones had not reached the target. %s"
+                               % (name, seq, day(task.get("as_of_ms")), advice))
+    state.chosen = dict(state.chosen, tasks=tasks)
+
+
 # ---- the catalog (§5) -------------------------------------------------------------------------------------------
 
 def path_or_text(record, key):
@@ -1521,6 +1586,7 @@ class Timeline:
         self.state, self.sectors, self.tell, self.at = state, sectors, tell, at
         self.bases, self.steps = collections.defaultdict(dict), collections.defaultdict(list)  # by source
         self.before, self.taken = {}, {}  # by source: its last backup by then; what `choose` took
+        self.ends: dict = {}  # by source: the older checkpoint that stands in for the newest
         numbers = {name: seq for seq, name, _ in state.checkpoints}
         own = ((value, None) for key, value in state.items() if key == "checkpoints" and value.get("id") in numbers)
         for checkpoint, signer in itertools.chain(own, ((record.checkpoint, record.signer) for record in records)):
@@ -1535,6 +1601,12 @@ class Timeline:
                     self.before[source] = seq, part
                 if part.get("base") and seq <= self.bases[source].get(hex_id(part["base"], "id"), [seq])[0]:
                     self.bases[source][part["base"]["id"]] = seq, part
+
+    def end_at(self, source: str, seq: int, whole: "set[str]") -> None:
+        """Forgets the later bases of a source, and its folds that have not arrived. The target has kept their journals."""
+        self.ends[source] = seq
+        self.bases[source] = {name: base for name, base in self.bases[source].items() if base[0] <= seq}
+        self.steps[source] = [step for step in self.steps[source] if not step.fold or whole.issuperset(step.fold["layers"])]
 
     def counted(self, journal: str, writer: str) -> float:
         """The bytes of a journal that count: of a device that has left the zone, those that the targets had then."""
@@ -1598,7 +1670,7 @@ class Timeline:
                 goes_on = (run[-1].key[1], run[-1].next) > (need(end, "rank", int), need(end, "next", int))
             if its["base"]["id"] == base["id"] or goes_on and its["base"].get("node") == base.get("node"):
                 return seq, its, run, None
-        return self.state.chosen["seq"], task, [], None
+        return self.ends.get(task["source"], self.state.chosen["seq"]), task, [], None
 
     def then(self, source: str, is_wanted: bool) -> "tuple | None":
         for (a, b), seq, task in sorted(self.logs(source), key=lambda log: (-log[0][0], log[1])):
@@ -2510,6 +2582,8 @@ def run(args, tell):
                 "checkpoints": [{"seq": q, "id": i, "sources": s} for q, i, s in sorted(state.checkpoints)]}
     if state.chosen is None:
         raise Stop("there is no checkpoint %s here: look with --list" % (args.checkpoint or ""))
+    if not args.checkpoint and args.at is None:
+        fall_back(timeline, records, args.source)
     folds = [] if args.checkpoint else timeline.choose(args.source)
     layers, sectors.copies, sectors.known = state.layers_and_copies({alias, *(other for _, other in more)}, records, folds)
     sectors.copies.setdefault(sector.id, []).append(copy_id(sector.path))

@@ -5,6 +5,7 @@
 
 pub mod checkpoint;
 pub mod foreground;
+mod give_way;
 pub mod side_backup;
 #[cfg(test)]
 mod tests;

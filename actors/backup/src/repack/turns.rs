@@ -21,6 +21,7 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug)]
 pub enum Flag {
     Pruning,
+    Copying,
     BackupWaits,
 }
 
@@ -28,6 +29,7 @@ impl Flag {
     fn path(self, home: &Path) -> std::path::PathBuf {
         match self {
             Self::Pruning => files::PRUNE_LOCK.path(home),
+            Self::Copying => files::COPY_LOCK.path(home),
             Self::BackupWaits => files::QUEUE_LOCK.path(home),
         }
     }

@@ -19,6 +19,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, at_once, credited_time, secrets};
 
+use super::give_way::GiveWay;
 use super::{Context, Done, run_one, under_lease};
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::target_capacity::Room;
@@ -300,6 +301,7 @@ pub(super) fn settle_with(
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let mut room = Room::of(zone);
     let mut copied = BTreeSet::new();
+    let mut give_way = GiveWay::default();
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
         rounds += 1;
@@ -334,7 +336,10 @@ pub(super) fn settle_with(
                 break;
             }
             let freed = batch.iter().find_map(|w| room.frees(zone.state(), w));
-            match take_up(zone, &batch, &takes, threads, progress, &mut settled) {
+            let done = give_way.run(zone, &w, progress, |zone, progress| {
+                take_up(zone, &batch, &takes, threads, progress, &mut settled)
+            });
+            match done {
                 Ok(true) => {
                     did = true;
                     room.freed(freed);
@@ -342,7 +347,10 @@ pub(super) fn settle_with(
                         rounds = 0;
                     }
                 }
-                Ok(false) => given_up.extend(batch),
+                Ok(false) => {
+                    round_len -= len.unwrap_or(0);
+                    given_up.extend(batch);
+                }
                 // No copy can be read: no fault of the target that was to get one more.
                 Err(e) if e.is_unreadable() && matches!(w, Work::Copy { .. }) => {
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
@@ -370,6 +378,9 @@ pub(super) fn settle_with(
         }
     }
     let takes = room.takes();
+    if give_way.has_left_copies {
+        settled.failed.push("a later backup waits for this home, and makes the remaining copies".into());
+    }
     settled.failed.extend(room.told(zone.state()));
     // The zone makes the other copies of a side backup, and looks after the locks.
     for u in zone.unreachable().iter().filter(|_| !zone.is_aside()) {

@@ -303,6 +303,8 @@ table! {
     SIDE_LOCK = "side.lock", Last;
     /// Held by a command that prunes without a daemon.
     PRUNE_LOCK = "prune.lock", Last;
+    /// Held by a command that makes long copies without a daemon.
+    COPY_LOCK = "copy.lock", Last;
     /// Shared by the backups that wait for that command to give way.
     QUEUE_LOCK = "queue.lock", Last;
     /// The daemon's socket.

@@ -152,6 +152,7 @@ impl EarlyHeads {
             let has_backlog = busy.contains(&target.id) && is_long(state, target.id, planned);
             if has_backlog && !out.come_first {
                 out.come_first = target.shown().is_some_and(Shown::is_catching_up)
+                    || planned.iter().any(|work| work.target() == Some(target.id) && is_left_over(state, work, newest))
                     || compare(state, target, newest, takes) == Outcome::Gains;
             }
             let Some(described) = described else { continue };
@@ -178,6 +179,12 @@ impl EarlyHeads {
         }
         out
     }
+}
+
+/// True for a copy that an earlier backup has left. The heads of other targets do not wait for it.
+fn is_left_over(state: &State, work: &Work, newest: &Checkpoint) -> bool {
+    let Work::Copy { sector, .. } = work else { return false };
+    state.sectors.get(sector).is_some_and(|sector| sector.checkpoint != newest.id)
 }
 
 fn is_long(state: &State, target: TargetId, planned: &[Work]) -> bool {

@@ -19,15 +19,20 @@ pub(super) fn announce(g: &Global, zone: &Zone) -> Option<File> {
     Flag::Pruning.set(zone.home.dir()).inspect_err(|e| g.out().warn(zoneward_zone::log::chain(e))).ok()
 }
 
-/// Opens the zone for a backup. A prune that holds the home is asked to give way.
+/// Opens the zone for a backup. A command that prunes or copies there is asked to give way.
 pub fn open_for_backup(g: &Global) -> Result<Zone, Failure> {
     let dir = home(g)?;
-    match open(g) {
-        Err(f) if f.is(table::HOME_BUSY) && Flag::Pruning.is_set(&dir) => {}
+    let reason = match open(g) {
+        Err(f) if f.is(table::HOME_BUSY) && Flag::Pruning.is_set(&dir) => {
+            "a prune works in this home; this backup begins after its present sector"
+        }
+        Err(f) if f.is(table::HOME_BUSY) && Flag::Copying.is_set(&dir) => {
+            "an earlier backup still makes copies; this one goes first, and then makes the rest of them"
+        }
         opened => return opened,
-    }
+    };
     let _waits = Flag::BackupWaits.set(&dir)?;
-    g.out().say("a prune works in this home; this backup begins after its present sector");
+    g.out().say(reason);
     with_owner(g, open_when_free(g)?)
 }
 

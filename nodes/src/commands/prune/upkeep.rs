@@ -41,8 +41,8 @@ pub fn after_backup(g: &Global, out: Out, zone: &mut Zone, failure: Option<&Fail
 }
 
 fn prune(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
-    // A typed prune has paused for this backup, and goes on by itself.
-    if Flag::Pruning.is_set(zone.home.dir()) {
+    // A typed prune has paused for this backup, and goes on by itself. A backup that waits prunes when it is done.
+    if Flag::Pruning.is_set(zone.home.dir()) || Flag::BackupWaits.is_set(zone.home.dir()) {
         return Ok(());
     }
     let max_waste = Some(own_max_waste(zone.state()));
