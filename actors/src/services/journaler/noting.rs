@@ -49,7 +49,7 @@ fn note(node: &Arc<Node>, spool: &Spool, since: &mut Option<Instant>) -> Result<
 }
 
 fn audit(node: &Arc<Node>, audited: &mut Instant) -> Result<(), ZoneError> {
-    if audited.elapsed() < AUDIT_EVERY || node.spares_line() {
+    if audited.elapsed() < AUDIT_EVERY || node.is_restrained() {
         return Ok(());
     }
     // A journal with changes is being written, so its disk is awake.
