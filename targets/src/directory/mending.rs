@@ -123,7 +123,7 @@ impl DirectoryReader {
         let prefetch = Spindle::below(&file).map(SectorPrefetch::on);
         let mut reader = Self {
             file,
-            parity: shared.open_parity(alias, copy),
+            parity: shared.open_parity(alias, copy, prefetch.is_some()),
             len,
             url: shared.url.clone(),
             alias,

@@ -25,6 +25,8 @@ use crate::target::ParityWork;
 const OFF: &str = "off";
 /// A write of this length is a window of a long sector, and goes to the disk at once.
 const WRITE_OUT_MIN: usize = 1 << 20;
+/// A parity file up to this length is fetched with its header, which spares a second seek for its checksums.
+const SHORT_PARITY_LEN: u64 = 160 << 10;
 
 fn parity_file(copy: CopyId) -> String {
     format!("{copy}.zwp")
@@ -192,10 +194,13 @@ impl OpenDirectory {
     }
 
     /// `None` for any that is of no use: the sector is read without it then.
-    pub(super) fn open_parity(&self, alias: ZoneAlias, copy: CopyId) -> Option<Parity> {
+    pub(super) fn open_parity(&self, alias: ZoneAlias, copy: CopyId, spins: bool) -> Option<Parity> {
         let dir = self.in_zone(alias, &[PARITY, &shard(copy)]).ok()??;
         let Found::File(file, st) = dir.read(&parity_file(copy)).ok()? else { return None };
         let len = u64::try_from(st.st_size).ok()?;
+        if spins && len <= SHORT_PARITY_LEN {
+            page_cache::prefetch(&file, 0..len);
+        }
         let layout = Layout::of_file(&|buf, at| fsx::read_exact_at(&file, buf, at), len, copy)?;
         Some(Parity { file, layout, len })
     }

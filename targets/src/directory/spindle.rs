@@ -107,7 +107,7 @@ impl SectorPrefetch {
         let _turn = self.spindle.turn();
         // Each read is compared with checksums, which are spread evenly over the parity file.
         if let Some(Parity { file, layout, .. }) = parity
-            && (len <= SHORT_LEN || stride.end - stride.start >= STRIDE_MAX / 2)
+            && stride.end - stride.start >= STRIDE_MAX / 2
         {
             let parity_len = layout.file_len();
             let place = |at: u64| (u128::from(at) * u128::from(parity_len) / u128::from(len)) as u64;

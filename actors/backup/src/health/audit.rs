@@ -20,6 +20,7 @@ use zoneward_consensus::plan::Work;
 use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
+use zoneward_sectors::priority::on_worker;
 use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sectors::stream::Layout;
 use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
@@ -273,7 +274,8 @@ impl Auditor<'_> {
         let mut room = Room::new();
         let ahead = examined.announce(chosen.iter().copied());
         for unit in chosen {
-            let Some(len) = examined.read(unit, &mut room, &self.progress.stop)? else {
+            let stop = &self.progress.stop;
+            let Some(len) = on_worker(|| examined.read(unit, &mut room, stop))? else {
                 return Ok(Read::Stopped(ZoneError::Interrupted));
             };
             if let Some((_, stripes)) = &learns {
