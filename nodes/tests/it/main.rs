@@ -37,6 +37,7 @@ mod one_file;
 mod over_s3;
 mod owner_key;
 mod parity;
+mod parts;
 mod patches;
 mod path_in_checkpoint;
 mod placing;

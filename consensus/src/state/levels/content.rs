@@ -241,7 +241,8 @@ mod tests {
     }
 
     fn held_of<'a>(state: &'a State, chains: &'a [Vec<LayerId>]) -> Held<'a> {
-        let mut versions = chains.iter().zip(0..).map(|(layers, seq)| Version { seq, as_of_ms: 0, layers });
+        let mut versions =
+            chains.iter().zip(0..).map(|(layers, seq)| Version { is_part: false, seq, as_of_ms: 0, layers });
         Held { state, source: Some(SOURCE), newest: versions.next(), older: Vec::from_iter(versions).into() }
     }
 
