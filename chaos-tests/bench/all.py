@@ -20,6 +20,7 @@ from pathlib import Path
 
 from measuring import parser_for, run
 from questions.bench import TOP, Bench, Row
+from questions.hard_disk import hard_disk
 from questions.mirror import mirror
 from questions.peers import peers
 from questions.postgres import postgres
@@ -28,7 +29,7 @@ from questions.small_nas import small_nas
 from questions.ways import line, ways
 
 Question = Callable[[Bench], Iterator[Row]]
-QUESTIONS: list[Question] = [peers, ways, machine, postgres, mirror, bucket, days, line, photos, small_nas]
+QUESTIONS: list[Question] = [peers, ways, machine, postgres, mirror, bucket, days, line, photos, small_nas, hard_disk]
 PEERS = ["restic version", "borg -V", "bupstash version", "pgbackrest version", "virtnbdbackup -V", "rsync -V", "rclone version", "psql -V"]
 HEAD = """# Benchmarks
 
