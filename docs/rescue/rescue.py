@@ -1313,7 +1313,7 @@ def side_backups(state: State, sectors: Sectors, tell: "Tell") -> "list[Record]"
 
 
 def promised_by(folder: str, owner: Owner, system: Sector) -> "dict[str, int]":
-    """The sources for which a target is behind its head, each with the checkpoint that it promises, or 0 (§8.4)."""
+    """The sources for which a target is behind its head, each with the checkpoint that it promises, or 0 (§8.5)."""
     try:
         pointer = parse(small_file(head_file(folder)))
         behind = need(pointer, "behind", dict)

@@ -146,6 +146,7 @@ fn back_up(zone: &mut Zone, number: usize) -> Done {
     })?;
     let cx = Context {
         threads: 1,
+        takes: &Default::default(),
         pack: &Arc::default(),
         copy: &Default::default(),
         tell: &mut |_| {},

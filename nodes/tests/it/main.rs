@@ -7,6 +7,7 @@ mod support;
 
 mod adding_targets;
 mod advice;
+mod backlog;
 mod chosen_targets;
 mod command_line;
 mod copies;
