@@ -150,8 +150,13 @@ impl Zone {
 
     /// A cut transfer looks like a silent target to the step that made it. So that step may tidy up, but record no verdict.
     pub(crate) fn refuse_after_cut(&self, command: &Command) -> Result<(), ZoneError> {
-        let tidies =
-            matches!(command, Command::AbandonCopy { .. } | Command::AbandonSector { .. } | Command::EndLease { .. });
+        let tidies = matches!(
+            command,
+            Command::AbandonCopy { .. }
+                | Command::AbandonSector { .. }
+                | Command::CountAudits { .. }
+                | Command::EndLease { .. }
+        );
         if self.flow.was_cut() && !tidies { Err(ZoneError::Interrupted) } else { Ok(()) }
     }
 }

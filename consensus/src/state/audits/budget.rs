@@ -184,6 +184,11 @@ impl<'a> Budget<'a> {
             queue.retain(|c| c.stored_len > SAMPLE_LEN);
         }
         queue.sort_by_key(|c| (c.read_or_written_ms(), c.id));
+        // A later reading would take the bookmark away from the place that failed.
+        if let Some(at) = queue.iter().position(|c| c.silent.is_some() && self.target.audit_ledger.left_at(c).is_some())
+        {
+            queue.truncate(at + 1);
+        }
         let mut due = Vec::new();
         for copy in queue {
             let from = self.target.audit_ledger.left_at(copy).unwrap_or(0);
