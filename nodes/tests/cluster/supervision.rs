@@ -1,4 +1,4 @@
-//! All lasting work of a daemon comes back after a panic.
+//! All lasting work of a daemon comes back after a panic, and sleeps while there is nothing to do.
 
 use std::fs;
 
@@ -82,4 +82,45 @@ fn a_daemon_limits_its_malloc_arenas_unless_a_person_has() {
         let count = variables.split('\0').find_map(|variable| variable.strip_prefix("MALLOC_ARENA_MAX=")?.parse().ok());
         assert!(count.is_some_and(|count: u32| expected.contains(&count)), "{count:?}");
     }
+}
+
+/// How often the threads of a process have gone to sleep.
+fn wake_ups(pid: u32) -> u64 {
+    let mut count = 0;
+    for thread in fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
+        let status = fs::read_to_string(thread.unwrap().path().join("status")).unwrap_or_default();
+        if let Some(figure) = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")) {
+            count += figure.trim().parse::<u64>().unwrap();
+        }
+    }
+    count
+}
+
+#[test]
+fn an_idle_daemon_wakes_at_most_twenty_times_a_second_and_then_works_again() {
+    let mut zone = Zone::new().apart();
+    let notes = zone.path("").canonicalize().unwrap().join("notes");
+    fs::create_dir(&notes).unwrap();
+    fs::write(notes.join("a"), "before").unwrap();
+    let source = notes.to_str().unwrap();
+    zone.kill(0);
+    let mut up = zone.command(0, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]);
+    zone.up[0] = Some(first_line(&mut up).0);
+    zone.join(1, "other");
+    zone.ok(0, &["source", "add", source, "--continuous"]);
+    zone.ok(0, &["backup", source]);
+
+    for daemon in zone.up.iter().flatten() {
+        let is_quiet = |_| {
+            let before = wake_ups(daemon.id());
+            std::thread::sleep(std::time::Duration::from_secs(10));
+            (before..=before + 200).contains(&wake_ups(daemon.id()))
+        };
+        assert!((0..36).any(is_quiet), "the daemon never dozes");
+    }
+
+    fs::write(notes.join("a"), "after").unwrap();
+    let newest = format!("latest:{source}/a");
+    until("a moment with the change", || (zone.run(0, &["cat", &newest]).stdout == b"after").then_some(()));
+    zone.ok(1, &["backup"]);
 }
