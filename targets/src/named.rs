@@ -131,7 +131,7 @@ impl Target for Wrapped {
     }
 
     fn read_at(&self, alias: ZoneAlias, copy: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(read_paced(&self.flow, buf, offset, &|piece, at| self.inner.read_at(alias, copy, at, piece)))
+        self.say(read_paced(&self.flow, buf, offset, |piece, at| self.inner.read_at(alias, copy, at, piece)))
     }
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
@@ -163,7 +163,7 @@ impl Target for Wrapped {
     }
 
     fn read_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(read_paced(&self.flow, buf, offset, &|piece, at| self.inner.read_journal(alias, id, at, piece)))
+        self.say(read_paced(&self.flow, buf, offset, |piece, at| self.inner.read_journal(alias, id, at, piece)))
     }
 
     fn remove_journal(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {

@@ -259,7 +259,7 @@ fn restore_over_ruin(
         let mut report = RestoreReport::default();
         let sources: Vec<_> = branch.sources().map(|held| held.source).collect();
         reached(&sources, Stage::Begun);
-        let done = work.restore(branch, progress, &mut report, &mut ways);
+        let done = zone.stoppable_read(&progress.stop, || work.restore(branch, progress, &mut report, &mut ways));
         if done.is_ok() {
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }

@@ -129,6 +129,18 @@ impl Pace {
     }
 }
 
+fn until_cut<T>(
+    flow: &Flow,
+    flag: Arc<AtomicBool>,
+    work: impl FnOnce() -> Result<T, ZoneError>,
+) -> Result<T, ZoneError> {
+    let outer = flow.stop_on(flag);
+    let done = work();
+    let was_cut = flow.was_cut();
+    flow.stop_on(outer);
+    if was_cut { Err(ZoneError::Interrupted) } else { done }
+}
+
 impl Zone {
     /// Cuts this handle's transfers a second after the flag is set, also those in flight.
     pub fn stop_transfers_on(&self, flag: Arc<AtomicBool>) {
@@ -141,11 +153,16 @@ impl Zone {
         flag: Arc<AtomicBool>,
         step: impl FnOnce(&mut Self) -> Result<T, ZoneError>,
     ) -> Result<T, ZoneError> {
-        let outer = self.flow.stop_on(flag);
-        let done = step(self);
-        let was_cut = self.flow.was_cut();
-        self.flow.stop_on(outer);
-        if was_cut { Err(ZoneError::Interrupted) } else { done }
+        until_cut(&self.flow.clone(), flag, || step(self))
+    }
+
+    /// The same for work that only reads the zone.
+    pub fn stoppable_read<T>(
+        &self,
+        flag: &Arc<AtomicBool>,
+        read: impl FnOnce() -> Result<T, ZoneError>,
+    ) -> Result<T, ZoneError> {
+        until_cut(&self.flow, flag.clone(), read)
     }
 
     /// A cut transfer looks like a silent target to the step that made it. So that step may tidy up, but record no verdict.

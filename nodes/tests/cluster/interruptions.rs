@@ -70,3 +70,36 @@ fn a_backup_that_is_done_on_another_target_does_not_wait_for_the_one_that_went()
     assert!(begun.elapsed() < Duration::from_secs(170), "it sat out the three minutes of an outage");
     b.restores("out", &[]);
 }
+
+#[test]
+fn a_restore_under_a_download_limit_can_be_stopped_and_ends_when_the_limit_is_lifted() {
+    let b = Bench::with_zone();
+    // It would take over two hours.
+    b.write("src/film", noise(1, 64 << 20));
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--download", "8KiB"]);
+    let _up = daemon(&b);
+    let begin = |to| {
+        let restore = Running(b.command(&["restore", "latest", "--to", to]).stdout(Stdio::null()).spawn().unwrap());
+        until("the restore begins", || b.path(to).exists().then_some(()));
+        restore
+    };
+    let mut stopped = begin("cut");
+    rustix::process::kill_process(rustix::process::Pid::from_child(&stopped), rustix::process::Signal::TERM).unwrap();
+    assert!(!until("the restore stops", || stopped.try_wait().unwrap()).success());
+    let mut restore = begin("out");
+    b.expect(0, &["schedule", "limit", "--clear"]);
+    assert!(until("the restore ends", || restore.try_wait().unwrap()).success());
+    b.expect(0, &["check"]);
+}
+
+#[test]
+fn a_download_limit_does_not_raise_the_level_of_an_older_zone() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    let limit = ["schedule", "limit", "--window", "00:00-24:00", "--download", "1MiB"];
+    let refused = b.command(&limit).output().unwrap();
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("zone upgrade"));
+    b.expect(0, &["zone", "upgrade"]);
+    b.expect(0, &limit);
+}

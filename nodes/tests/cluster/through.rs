@@ -1,11 +1,13 @@
 //! Several devices and one disk: those without it use it through the one that it is attached to.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use zoneward::daemon::client::Client;
 use zoneward_sectors::ids::ZoneAlias;
+use zoneward_support::s3_server;
 use zoneward_targets::ObjectName;
 use zoneward_zone::Zone as Opened;
 
@@ -98,6 +100,29 @@ fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothin
     until("a faulty device is refused", || zone.ok(1, &["status"]).contains("gets no target").then_some(()));
     zone.kill(1);
     assert!(zone.ok(1, &["status"]).contains("while zoneward up runs on both"));
+}
+
+#[test]
+fn a_lent_disk_comes_before_a_bucket_unless_the_device_stands_in_another_house() {
+    let zone = with_one_disk(&["laptop"]);
+    let bucket = s3_server::Server::start();
+    let keys = zone.path("keys.json");
+    let login = serde_json::json!({"access_key_id": s3_server::KEY_ID, "secret_access_key": s3_server::SECRET});
+    fs::write(&keys, login.to_string()).unwrap();
+    fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).unwrap();
+    zone.ok(0, &["target", "add", &bucket.url("z"), "--name", "cloud", "--credentials-file", keys.to_str().unwrap()]);
+    let (_, authority) = Client::connect(&zone.home(1)).unwrap().authority().unwrap();
+    let both_reach_it = || authority.view().targets.values().any(|t| t.name == "cloud" && t.reached_by.len() == 2);
+    until("both devices reach the bucket", || both_reach_it().then_some(()));
+    let has_content = || bucket.files().iter().any(|file| fs::metadata(file).is_ok_and(|m| m.len() > 1_000_000));
+    let dir = source(&zone, 1_000_000);
+    zone.ok(1, &["backup"]);
+    assert!(!has_content());
+
+    zone.ok(1, &["node", "set", "laptop", "--domain", "office"]);
+    write_file(&dir.join("b"), noise(2, 1_000_000));
+    zone.ok(1, &["backup"]);
+    assert!(has_content());
 }
 
 #[test]

@@ -16,7 +16,7 @@ pub(crate) fn read_paced(
     flow: &Flow,
     mut buf: &mut [u8],
     mut offset: u64,
-    read: &dyn Fn(&mut [u8], u64) -> Result<(), TargetError>,
+    read: impl Fn(&mut [u8], u64) -> Result<(), TargetError>,
 ) -> Result<(), TargetError> {
     if flow.gives_way() || buf.is_empty() {
         return read(buf, offset);
@@ -56,7 +56,7 @@ impl SectorReader for GovernedReader {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
-        read_paced(&self.flow, buf, offset, &|piece, at| self.inner.read_at(piece, at))
+        read_paced(&self.flow, buf, offset, |piece, at| self.inner.read_at(piece, at))
     }
 
     fn stream(&self, range: Range<u64>) -> Result<Option<RangeStream>, TargetError> {

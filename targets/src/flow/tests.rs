@@ -50,7 +50,7 @@ fn a_running_download_is_repeated_in_pieces_when_a_limit_comes() {
         rate.store(200_000, Ordering::SeqCst);
         if Flow::current().is_interrupted() { Err(Stopped.named(Op::Read, "x")) } else { Ok(()) }
     };
-    read_paced(&flow, &mut vec![0; 150_000], 7, &read).unwrap();
+    read_paced(&flow, &mut vec![0; 150_000], 7, read).unwrap();
     assert_eq!(*asked.lock().unwrap(), [(7, 150_000), (7, 100_000), (100_007, 50_000)]);
     assert!(!flow.was_cut());
 }

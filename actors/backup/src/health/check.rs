@@ -198,8 +198,10 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
         c.reserves();
     }
     c.listings();
-    c.copies()?;
-    c.catalogs()?;
+    zone.stoppable_read(&progress.stop, || {
+        c.copies()?;
+        c.catalogs()
+    })?;
     c.mended(&before);
     let mut timeline = Timeline::read(zone);
     let doubts = if depth == Depth::Everything { timeline.check() } else { timeline.doubts.clone() };

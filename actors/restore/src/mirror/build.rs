@@ -66,7 +66,8 @@ pub(super) fn build(
     let root = ExtractRoot::at(next.root()?).with_older(current.root()?);
     let fingerprint_key = *stored.zone.keys().fingerprint_key();
     let settings = Settings { threads: request.threads, verify: false, fresh: true, fingerprint_key };
-    let mut report = restore(entries, b"", &root, stored.opener, &settings, progress).map_err(ZoneError::from)?;
+    let read = || restore(entries, b"", &root, stored.opener, &settings, progress).map_err(ZoneError::from);
+    let mut report = stored.zone.stoppable_read(&progress.stop, read)?;
     report.limits.add(&filter.taken);
     report.bad_copies = stored.opener.take_told();
     if report.failed_count > 0 {

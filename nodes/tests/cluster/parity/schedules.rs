@@ -123,11 +123,14 @@ fn limits_are_set_and_refused_alike() {
     let state = p.accepts("schedule limit --window 08:00-18:00 --upload 1 --cpu 100", put(&[office, all_day.clone()]));
     assert_eq!(state["limits"][0]["cpu_percent"], 100, "the newest comes first");
     p.accepts("schedule limit --window 08:00-18:00", put(&[all_day]));
+    let downloads = json!({"window": "00:00-24:00", "download_bytes_per_second": 2048});
+    p.accepts("schedule limit --window 00:00-24:00 --download 2KiB", put(&[downloads]));
     assert_eq!(p.accepts("schedule limit --clear", put(&[]))["limits"], json!([]));
     for (options, number, field, value) in [
         ("--window 25:00-26:00 --cpu 5", 1813, "window", json!("25:00-26:00")),
         ("--window 08:00-18:00 --cpu 0", 1703, "cpu_percent", json!(0)),
         ("--window 08:00-18:00 --cpu 101", 1703, "cpu_percent", json!(101)),
+        ("--window 08:00-18:00 --download 0", 1703, "download_bytes_per_second", json!(0)),
         ("--window 08:00-18:00 --upload 0", 1703, "upload_bytes_per_second", json!(0)),
     ] {
         let mut limit = json!({"window": "08:00-18:00"});
