@@ -58,7 +58,9 @@ def line_with(word: str, log: Path) -> str:
 
 
 def counted(column: int) -> int:
-    row = next(row for row in Path("/proc/net/dev").read_text().splitlines() if "near:" in row)
+    row = next(
+        row for row in Path("/proc/net/dev").read_text().splitlines() if "near:" in row
+    )
     return int(row.split(":")[1].split()[column])
 
 
@@ -67,9 +69,17 @@ class House:
         self.program = program
         self.top = Path.cwd()
         holder = subprocess.Popen(["unshare", "-n", "sleep", "infinity"]).pid
-        until(lambda: Path(f"/proc/{holder}/ns/net").readlink() != Path("/proc/self/ns/net").readlink())
+        until(
+            lambda: (
+                Path(f"/proc/{holder}/ns/net").readlink()
+                != Path("/proc/self/ns/net").readlink()
+            )
+        )
         self.far = ["nsenter", "-n", "-t", str(holder)]
-        self.ends: list[tuple[list[str], str, str]] = [([], "near", NEAR), (self.far, "far", FAR)]
+        self.ends: list[tuple[list[str], str, str]] = [
+            ([], "near", NEAR),
+            (self.far, "far", FAR),
+        ]
         run(*f"ip link add name near type veth peer name far netns {holder}".split())
         for side, device, address in self.ends:
             run(*side, "ip", "address", "add", f"{address}/24", "dev", device)
@@ -79,11 +89,31 @@ class House:
 
     def slow_down(self, kbit: int, queue_ms: int) -> None:
         for side, device, _ in self.ends:
-            run(*side, *f"tc qdisc add dev {device} root tbf rate {kbit}kbit burst 4k latency {queue_ms}ms".split())
+            run(
+                *side,
+                *f"tc qdisc add dev {device} root tbf rate {kbit}kbit burst 4k latency {queue_ms}ms".split(),
+            )
 
     def server(self) -> tuple[str, Login]:
-        token = json.loads(run(self.program, "--json", "target", "token", "add", "--data", "store", "--account", "a"))
-        log = start("server", *self.far, self.program, *f"--json target serve --data store --listen {FAR}:{PORT} --host {FAR}".split())
+        token = json.loads(
+            run(
+                self.program,
+                "--json",
+                "target",
+                "token",
+                "add",
+                "--data",
+                "store",
+                "--account",
+                "a",
+            )
+        )
+        log = start(
+            "server",
+            *self.far,
+            self.program,
+            *f"--json target serve --data store --listen {FAR}:{PORT} --host {FAR}".split(),
+        )
         return json.loads(line_with('"url"', log))["url"], {"token": token["token"]}
 
     def s3(self) -> tuple[str, Login]:
@@ -97,12 +127,24 @@ class House:
         until(is_listening)
         key = "GK" + os.urandom(12).hex()
         secret = os.urandom(32).hex()
-        run(*garage, "layout", "assign", "-z", "z", "-c", "1G", run(*garage, "node", "id", "-q")[:16])
+        run(
+            *garage,
+            "layout",
+            "assign",
+            "-z",
+            "z",
+            "-c",
+            "1G",
+            run(*garage, "node", "id", "-q")[:16],
+        )
         run(*garage, "layout", "apply", "--version", "1")
         run(*garage, "bucket", "create", "backups")
         run(*garage, "key", "import", "--yes", key, secret)
         run(*garage, "bucket", "allow", "--read", "--write", "--key", key, "backups")
-        return f"s3+http://{FAR}:{PORT}/backups", {"access_key_id": key, "secret_access_key": secret}
+        return f"s3+http://{FAR}:{PORT}/backups", {
+            "access_key_id": key,
+            "secret_access_key": secret,
+        }
 
     def webdav(self) -> tuple[str, Login]:
         Path("conf").write_text(
@@ -116,7 +158,9 @@ class House:
 
     def rclone(self) -> tuple[str, Login]:
         self.webdav()
-        Path("rclone.conf").write_text(f"[drive]\ntype = webdav\nurl = http://{FAR}:{PORT}/\n")
+        Path("rclone.conf").write_text(
+            f"[drive]\ntype = webdav\nurl = http://{FAR}:{PORT}/\n"
+        )
         os.environ["RCLONE_CONFIG"] = str(self.top / "rclone.conf")
         return "rclone:drive:z", {}
 
@@ -130,27 +174,77 @@ class House:
         )
         start("sshd", *self.far, "/usr/sbin/sshd", "-D", "-f", self.top / "conf")
         until(is_listening)
-        login = {"user": "root", "host_key": Path("host.pub").read_text(), "private_key": Path("user").read_text()}
+        login = {
+            "user": "root",
+            "host_key": Path("host.pub").read_text(),
+            "private_key": Path("user").read_text(),
+        }
         return f"sftp://{FAR}:{PORT}{self.top}/store", login
 
     def folder(self) -> tuple[str, Login]:
         self.sftp()
         Path("share").mkdir()
         options = f"port={PORT},IdentityFile={self.top}/user,UserKnownHostsFile={self.top}/known,StrictHostKeyChecking=accept-new"
-        start("sshfs", "sshfs", "-f", "-F", "none", "-o", options, f"root@{FAR}:{self.top}/store", "share")
+        start(
+            "sshfs",
+            "sshfs",
+            "-f",
+            "-F",
+            "none",
+            "-o",
+            options,
+            f"root@{FAR}:{self.top}/store",
+            "share",
+        )
         until(Path("share").is_mount)
         return f"{self.top}/share/z", {}
 
     def borrow(self) -> None:
         """A NAS at the far end lends its disk. Each device looks for that in its own folder."""
-        nas: list[Word] = [*self.far, "env", "-C", "store", self.program, "--json", "--home", self.top / "nas"]
+        nas: list[Word] = [
+            *self.far,
+            "env",
+            "-C",
+            "store",
+            self.program,
+            "--json",
+            "--home",
+            self.top / "nas",
+        ]
         run(*nas, "init", "--target", "/proc/self/cwd/usb")
-        line_with("zoneward.up/1", start("nas", *nas, "up", "--api", "off", "--listen", f"{FAR}:{PORT}"))
-        invite = line_with("zw1-", start("invite", *nas, "node", "invite", "--name", "laptop"))
+        line_with(
+            "zoneward.up/1",
+            start("nas", *nas, "up", "--api", "off", "--listen", f"{FAR}:{PORT}"),
+        )
+        invite = line_with(
+            "zw1-", start("invite", *nas, "node", "invite", "--name", "laptop")
+        )
         code = next(word for word in invite.split('"') if word.startswith("zw1-"))
-        subprocess.run([self.program, "-q", "join"], input=code, text=True, check=True, capture_output=True)
-        line_with("zoneward.up/1", start("laptop", self.program, "--json", "up", "--api", "off", "--listen", f"{NEAR}:{PORT}"))
-        until(lambda: json.loads(run(self.program, "--json", "target", "ls"))["targets"][0].get("through"))
+        subprocess.run(
+            [self.program, "-q", "join"],
+            input=code,
+            text=True,
+            check=True,
+            capture_output=True,
+        )
+        line_with(
+            "zoneward.up/1",
+            start(
+                "laptop",
+                self.program,
+                "--json",
+                "up",
+                "--api",
+                "off",
+                "--listen",
+                f"{NEAR}:{PORT}",
+            ),
+        )
+        until(
+            lambda: json.loads(run(self.program, "--json", "target", "ls"))["targets"][
+                0
+            ].get("through")
+        )
 
     def init(self, kind: str) -> None:
         if kind == "lent":
@@ -158,7 +252,13 @@ class House:
             return
         url, login = getattr(self, kind)()
         Path("login").write_text(json.dumps(login))
-        run(self.program, "init", "--target", url, *(["--credentials-file", "login"] if login else []))
+        run(
+            self.program,
+            "init",
+            "--target",
+            url,
+            *(["--credentials-file", "login"] if login else []),
+        )
 
     def measure(self, column: int, *words: Word) -> None:
         """Prints the time of a command, its bytes on the line, and the most of them in two seconds."""
@@ -167,10 +267,18 @@ class House:
             while command.poll() is None:
                 time.sleep(0.2)
                 counts.append((time.monotonic(), counted(column)))
-        peak = max(late - early for i, (begin, early) in enumerate(counts) for end, late in counts[i : i + 12] if end - begin < 2.1)
+        peak = max(
+            late - early
+            for i, (begin, early) in enumerate(counts)
+            for end, late in counts[i : i + 12]
+            if end - begin < 2.1
+        )
         seconds = counts[-1][0] - counts[0][0]
         mib = (counts[-1][1] - counts[0][1]) / 2**20
-        print(f"{words[0]}: exit {command.returncode}, {seconds:.0f} s, {mib:.1f} MiB, at most {peak >> 10} KiB in 2 s", flush=True)
+        print(
+            f"{words[0]}: exit {command.returncode}, {seconds:.0f} s, {mib:.1f} MiB, at most {peak >> 10} KiB in 2 s",
+            flush=True,
+        )
         if command.returncode:
             sys.exit(1)
 
@@ -178,7 +286,9 @@ class House:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=lambda text: Path(text).resolve())
-    parser.add_argument("kind", choices=["folder", "server", "s3", "webdav", "sftp", "rclone", "lent"])
+    parser.add_argument(
+        "kind", choices=["folder", "server", "s3", "webdav", "sftp", "rclone", "lent"]
+    )
     parser.add_argument("by", choices=["line", "limit"])
     parser.add_argument("--mib", type=int, default=9)
     parser.add_argument("--kbit", type=int, default=250)
@@ -186,12 +296,24 @@ def main() -> None:
     args = parser.parse_args()
     if os.getpid() != 1:
         with tempfile.TemporaryDirectory() as top:
-            apart = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
+            apart = [
+                "unshare",
+                "--net",
+                "--pid",
+                "--mount-proc",
+                "--kill-child",
+                sys.executable,
+                *sys.argv,
+            ]
             sys.exit(subprocess.call(apart, env={**os.environ, "TMPDIR": top}))
     os.umask(0o077)
     os.chdir(tempfile.gettempdir())
     house = House(args.program)
-    os.environ.update(ZONEWARD_HOME=f"{house.top}/home", XDG_STATE_HOME=f"{house.top}/state", ZONEWARD_NO_DISCOVERY="true")
+    os.environ.update(
+        ZONEWARD_HOME=f"{house.top}/home",
+        XDG_STATE_HOME=f"{house.top}/state",
+        ZONEWARD_NO_DISCOVERY="true",
+    )
     os.environ["ZONEWARD_PASSPHRASE"] = "a passphrase for the line"
     house.init(args.kind)
     film = os.urandom(args.mib << 20)
@@ -201,7 +323,17 @@ def main() -> None:
         house.slow_down(args.kbit, args.queue_ms)
     else:
         rate = str(args.kbit * 125)
-        run(args.program, "schedule", "limit", "--window", "00:00-24:00", "--upload", rate, "--download", rate)
+        run(
+            args.program,
+            "schedule",
+            "limit",
+            "--window",
+            "00:00-24:00",
+            "--upload",
+            rate,
+            "--download",
+            rate,
+        )
     house.measure(8, "backup", house.top / "films")
     house.measure(0, "restore", "latest", "--to", "out")
     if next(Path("out").rglob("film")).read_bytes() != film:
