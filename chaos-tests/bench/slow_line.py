@@ -154,7 +154,7 @@ class House:
         )
         start("nginx", *self.far, "nginx", "-e", "stderr", "-c", self.top / "conf")
         until(is_listening)
-        return f"webdav+http://{FAR}:{PORT}/z", {}
+        return f"webdav+http://{FAR}:{PORT}/z", {"user": "any", "password": "any"}
 
     def rclone(self) -> tuple[str, Login]:
         self.webdav()
@@ -162,7 +162,7 @@ class House:
             f"[drive]\ntype = webdav\nurl = http://{FAR}:{PORT}/\n"
         )
         os.environ["RCLONE_CONFIG"] = str(self.top / "rclone.conf")
-        return "rclone:drive:z", {}
+        return "rclone://drive/z", {}
 
     def sftp(self) -> tuple[str, Login]:
         Path("/run/sshd").mkdir(exist_ok=True)

@@ -146,6 +146,27 @@ impl Flow {
         CURRENT.scope(Self::current(), task)
     }
 
+    /// `None` outside of any flow.
+    pub(crate) fn rates(&self) -> Option<Rates> {
+        Some((self.shared.as_ref()?.bandwidth.rates)())
+    }
+
+    /// Runs an upload that another program paces. Its bytes still take their turns, so that all uploads share the limit.
+    pub(crate) async fn delegate<T, E>(
+        &self,
+        mut len: usize,
+        upload: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let turns = async {
+            while len > 0 {
+                len -= self.clone().next_frame(len).await;
+            }
+            Ok(())
+        };
+        let (done, ()) = futures_util::future::try_join(CURRENT.scope(Self::default(), upload), turns).await?;
+        Ok(done)
+    }
+
     /// Bytes a second; `None` without a limit.
     pub(crate) fn rate(&self, direction: Direction) -> Option<u64> {
         self.shared.as_ref()?.bandwidth.rate(direction)

@@ -3,6 +3,7 @@
 //! As a target it serves WebDAV, and [`crate::WebDavTarget`] does the rest. As a source it serves [`files`].
 
 pub(crate) mod files;
+mod throttle;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
@@ -10,11 +11,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use zoneward_base::ids::CopyId;
 
+use self::throttle::Throttle;
+use crate::flow::{Flow, Rates};
 use crate::limits::OPEN_TIME;
 use crate::url::RcloneUrl;
 
@@ -39,6 +43,28 @@ pub(crate) struct Rclone {
     arguments: Vec<String>,
     running: Mutex<Option<Running>>,
     last_error: Arc<Mutex<String>>,
+    throttle: Mutex<Throttle>,
+    /// The next request ends the server, and starts another.
+    must_restart: AtomicBool,
+}
+
+/// A long request that rclone passes on at its own pace.
+pub(crate) struct Upload {
+    server: Arc<Rclone>,
+    flow: Flow,
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        lock(&self.server.throttle).end_upload(Instant::now());
+        if self.flow.was_cut()
+            && let Ok(runtime) = crate::net::runtime()
+        {
+            // It would go on to send what it has gathered.
+            let server = self.server.clone();
+            runtime.spawn_blocking(move || server.end());
+        }
+    }
 }
 
 struct Running {
@@ -63,7 +89,13 @@ fn error_in(line: &str) -> Option<&str> {
 impl Rclone {
     fn new(arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
-        Self { arguments, running: Mutex::default(), last_error: Arc::default() }
+        Self {
+            arguments,
+            running: Mutex::default(),
+            last_error: Arc::default(),
+            throttle: Mutex::default(),
+            must_restart: AtomicBool::new(false),
+        }
     }
 
     /// The WebDAV server of a remote. All handles of this process share it.
@@ -85,10 +117,21 @@ impl Rclone {
         lock(&self.last_error).clone()
     }
 
+    /// Sets the limits for the next request, and all after it.
+    pub fn limit(&self, rates: Rates) {
+        self.must_restart.fetch_or(lock(&self.throttle).set(rates), Ordering::SeqCst);
+    }
+
+    pub fn begin_upload(self: &Arc<Self>) -> Upload {
+        self.must_restart.fetch_or(lock(&self.throttle).begin_upload(Instant::now()), Ordering::SeqCst);
+        Upload { server: self.clone(), flow: Flow::current() }
+    }
+
     /// The client of a server that runs. It may wait for the start.
     pub fn client(&self) -> Result<reqwest::Client, String> {
         let mut running = lock(&self.running);
-        running.take_if(|it| !matches!(it.guard.try_wait(), Ok(None)));
+        let must_restart = self.must_restart.swap(false, Ordering::SeqCst);
+        running.take_if(|it| must_restart || !matches!(it.guard.try_wait(), Ok(None)));
         let it = running.take().map_or_else(|| self.start(), Ok)?;
         Ok(running.insert(it).client.clone())
     }
@@ -140,6 +183,7 @@ impl Rclone {
         command.args(["-c", GUARD, "zoneward-guard"]).arg(folder).args(&self.arguments);
         command.arg(format!("unix://{}", socket.display()));
         command.args(["--ask-password=false", "--log-file=", "--use-json-log=false", "--dry-run=false"]);
+        command.args(lock(&self.throttle).arguments());
         zoneward_base::child::without_secrets(&mut command);
         for (name, _) in std::env::vars_os() {
             if opens_port(&name.to_string_lossy()) {

@@ -36,6 +36,8 @@ impl Distance {
         let is_in_house = match (target.domain.as_deref(), house) {
             (Some(domain), Some(house)) => domain == house,
             (Some(domain), None) => is_site_domain(domain),
+            // Its URL names a remote, not a host.
+            (None, _) if target.url.starts_with("rclone:") => false,
             // A port of this machine is mostly a tunnel.
             (None, _) => host_of(&target.url).is_some_and(|host| !looks_public(&host) && !is_loopback(&host)),
         };
@@ -56,7 +58,7 @@ mod tests {
             ("sftp://192.168.1.9/z", Some("office"), Some("office"), Distance::HouseServer),
             ("s3://s3.amazonaws.com/b", Some("site/nas"), None, Distance::HouseServer),
             ("s3://s3.amazonaws.com/b", None, None, Distance::Server),
-            ("rclone:drive:z", None, None, Distance::Server),
+            ("rclone://drive/z", None, None, Distance::Server),
         ] {
             let mut target = model::Target::new(Default::default(), Default::default(), "t".into(), url.into(), 0);
             target.domain = domain.map(str::to_owned);

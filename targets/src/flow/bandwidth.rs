@@ -26,8 +26,17 @@ pub(crate) enum Direction {
     Down,
 }
 
+impl Direction {
+    pub fn piece_len(self, rate: u64) -> u64 {
+        match self {
+            Self::Up => rate.div_ceil(UPLOAD_PIECES_PER_S),
+            Self::Down => (rate / DOWNLOAD_PIECES_PER_S).max(DOWNLOAD_PIECE_LEN_MIN),
+        }
+    }
+}
+
 pub struct Bandwidth {
-    rates: Box<dyn Fn() -> Rates + Send + Sync>,
+    pub(super) rates: Box<dyn Fn() -> Rates + Send + Sync>,
     /// The latest slot in each direction.
     latest: Mutex<[Option<Slot>; 2]>,
 }
@@ -65,10 +74,7 @@ impl Bandwidth {
     /// Reserves time for the first piece of `wanted` bytes. `None`: there is no limit.
     pub(super) fn reserve(&self, direction: Direction, wanted: usize, now: Instant) -> Option<Slot> {
         let rate = self.rate(direction)?;
-        let piece_len = match direction {
-            Direction::Up => rate.div_ceil(UPLOAD_PIECES_PER_S),
-            Direction::Down => (rate / DOWNLOAD_PIECES_PER_S).max(DOWNLOAD_PIECE_LEN_MIN),
-        };
+        let piece_len = direction.piece_len(rate);
         let mut both = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let latest = &mut both[direction as usize];
         let start = match *latest {

@@ -343,7 +343,7 @@ impl Wire {
 
     async fn ask_once(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let answer = match &self.rclone {
-            Some(rclone) => self.exchange_with_rclone(rclone, ask).await,
+            Some(rclone) => Box::pin(self.ask_rclone(rclone, ask)).await,
             None => self.exchange(&self.client, ask).await,
         };
         if let (Err(WireError::TimedOut(_)), Some(rclone)) = (&answer, self.rclone.clone()) {

@@ -7,15 +7,40 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 use super::{Ask, HttpAnswer, Wire, WireError};
+use crate::flow::{Flow, POLL, Stopped};
 use crate::limits::ANSWER_LEN_MAX;
 use crate::rclone::Rclone;
+
+/// A shorter body makes no burst, and is paced like any other.
+const UPLOAD_LEN_MIN: usize = 128 << 10;
 
 fn is_missing(e: &WireError) -> bool {
     matches!(e, WireError::Status { status: StatusCode::NOT_FOUND, .. })
 }
 
 impl Wire {
-    pub(super) async fn exchange_with_rclone(&self, rclone: &Arc<Rclone>, ask: &Ask) -> Result<HttpAnswer, WireError> {
+    pub(super) async fn ask_rclone(&self, rclone: &Arc<Rclone>, ask: &Ask) -> Result<HttpAnswer, WireError> {
+        let flow = Flow::current();
+        let exchange = Box::pin(self.exchange_with_rclone(rclone, ask));
+        let Some(rates) = flow.rates() else { return exchange.await };
+        rclone.limit(rates);
+        if ask.body.len() < UPLOAD_LEN_MIN {
+            return exchange.await;
+        }
+        let _upload = rclone.begin_upload();
+        let limits_change = async {
+            while flow.rates() == Some(rates) {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        tokio::select! {
+            answer = flow.delegate(ask.body.len(), exchange) => answer,
+            // It is tried again under the new ones.
+            () = limits_change => Err(Stopped.into()),
+        }
+    }
+
+    async fn exchange_with_rclone(&self, rclone: &Arc<Rclone>, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let server = rclone.clone();
         let started = tokio::task::spawn_blocking(move || server.client()).await;
         let client = started.unwrap_or_else(|e| Err(e.to_string())).map_err(WireError::Unreachable)?;
