@@ -346,7 +346,9 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
             t.pointer = Some(Pointer { n: *n, hash: *hash });
             t.shown.clone_from(shown);
             if let Some(shown) = &mut t.shown {
-                shown.behind.retain(|id, _| c.state.sources.contains_key(id) || c.state.former.contains_key(id));
+                let is_known = |id: &_| c.state.sources.contains_key(id) || c.state.former.contains_key(id);
+                shown.behind.retain(|id, _| is_known(id));
+                shown.incomplete.retain(is_known);
             }
             c.rows.insert(Row::Target(*target));
             Ok(())

@@ -24,6 +24,9 @@ pub struct Shown {
     /// The sources for which the target awaits sectors, each with the newest checkpoint that has it whole there, or 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub behind: BTreeMap<SourceId, u64>,
+    /// The sources that are not whole there for another reason, such as having their copies elsewhere.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<SourceId>,
     /// The target has no room for its backlog. Nothing is kept for its sake, or forgetting could never free it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_full: bool,
@@ -38,6 +41,9 @@ impl Shown {
             let mut awaited = within.lacks(&with_folds(state, checkpoint, task));
             awaited.retain(|sector| awaits(state, target, *sector));
             if awaited.is_empty() {
+                if !within.holds(&task.layers) {
+                    shown.incomplete.insert(task.source);
+                }
                 continue;
             }
             let has_room = awaited.iter().all(|sector| takes.fits(target, stored_len(state, *sector)));

@@ -109,7 +109,8 @@ fn compare(state: &State, target: &Target, checkpoint: &Checkpoint, takes: &Take
     };
     let is_unknown = present.seq == 0 && target.pointer.is_some();
     for (source, seq) in &next.behind {
-        if is_unknown || (*seq < present.seq_of(*source) && was_there(*source)) {
+        if is_unknown || (*seq < present.seq_of(*source) && was_there(*source) && !present.incomplete.contains(source))
+        {
             return Outcome::Loses;
         }
     }

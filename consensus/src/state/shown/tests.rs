@@ -207,3 +207,15 @@ fn only_short_sectors_and_system_data_go_beside_a_running_copy() {
     assert!(goes(5, &[3]) && goes(system, &[3, 4, 5]));
     assert!(!goes(4, &[3]) && !goes(1, &[3, 5]) && !goes(5, &[3, system]));
 }
+
+#[test]
+fn films_that_get_a_further_copy_only_now_hold_back_no_head() {
+    let mut house = House::at_level(LEVEL);
+    house.back_up(3, FILMS, true);
+    house.state.sectors.get_mut(&s::sector(3)).unwrap().copies_wanted = 1;
+    house.send(0);
+    house.say(&[Command::RaiseCopies { sectors: vec![s::sector(3)], copies: 2 }]);
+    house.back_up(4, LETTERS, false);
+    house.send(1);
+    assert_eq!(house.restores(), [4, 2]);
+}
