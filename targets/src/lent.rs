@@ -36,8 +36,6 @@ pub const CALL_TIME: Duration = Duration::from_secs(45);
 const READ_LEN_MAX: usize = (1 << 20) + 4096;
 /// Reads under way: enough for 200 MB/s at 20 ms.
 const READS_MAX: usize = 4;
-/// How often a late read is repeated. Each is shorter than the one before.
-const LATE_READS_MAX: u32 = 2;
 /// Under an upload limit, so many calls share the bytes of a second.
 const LIMITED_CALLS_PER_S: u64 = 10;
 /// Sectors in one page of a listing.
@@ -89,8 +87,8 @@ impl From<Stopped> for Failed {
 impl LentTarget {
     /// Sends nothing yet. `can` is what the target could do when `device` last looked at it.
     pub fn new(id: TargetId, url: &str, device: &str, can: Capabilities, line: Arc<dyn Line>) -> Self {
-        let read_len = Arc::new(CallLen::new(READ_LEN_MAX));
-        let write_len = Arc::new(CallLen::new(incoming::BATCH_LEN));
+        let read_len = Arc::new(CallLen::for_url(url, READ_LEN_MAX));
+        let write_len = Arc::new(CallLen::for_url(url, incoming::BATCH_LEN));
         Self {
             id,
             url: url.to_owned(),
@@ -152,7 +150,7 @@ impl LentTarget {
         mut offset: u64,
         ask: impl Fn(u64, usize) -> Ask,
     ) -> Result<(), TargetError> {
-        let mut late = 0;
+        let mut was_late = false;
         while !buf.is_empty() {
             let (len, answer) = self.reads.in_turn(|| {
                 let len = buf.len().min(self.read_len.get());
@@ -163,8 +161,9 @@ impl LentTarget {
             });
             let bytes = match answer {
                 Ok(((), bytes)) => bytes,
-                Err(Failed::Late) if late < LATE_READS_MAX => {
-                    late += 1;
+                // The next call is shorter.
+                Err(Failed::Late) if !was_late => {
+                    was_late = true;
                     continue;
                 }
                 Err(e) => return Err(self.error(Op::Read, e)),
@@ -177,7 +176,7 @@ impl LentTarget {
             part.copy_from_slice(&bytes);
             offset += part.len() as u64;
             buf = rest;
-            late = 0;
+            was_late = false;
         }
         Ok(())
     }
@@ -265,13 +264,22 @@ impl Target for LentTarget {
         self.can.journals
     }
 
-    fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+    fn append_journal(
+        &self,
+        alias: ZoneAlias,
+        id: CopyId,
+        mut offset: u64,
+        mut bytes: &[u8],
+    ) -> Result<(), TargetError> {
         journal::append_fits(id, bytes)?;
-        let batch_len = self.batch_len();
-        for (n, bytes) in bytes.chunks(batch_len).enumerate() {
-            Flow::current().wait_to_send(bytes.len()).map_err(|e| self.error(Op::Write, e.into()))?;
-            let ask = Ask::AppendJournal { id, offset: offset.saturating_add((n * batch_len) as u64) };
-            self.exchange::<()>(Op::Write, &Call { alias, ask, bytes })?;
+        while !bytes.is_empty() {
+            let (piece, rest) = bytes.split_at(bytes.len().min(self.batch_len()));
+            Flow::current().wait_to_send(piece.len()).map_err(|e| self.error(Op::Write, e.into()))?;
+            let begun = Instant::now();
+            self.exchange::<()>(Op::Write, &Call { alias, ask: Ask::AppendJournal { id, offset }, bytes: piece })?;
+            self.write_len.note(piece.len(), begun.elapsed());
+            offset = offset.saturating_add(piece.len() as u64);
+            bytes = rest;
         }
         Ok(())
     }

@@ -4,18 +4,22 @@
 //! question either. From then on every call fails at once, until the calls that were left behind have returned.
 
 use std::any::Any;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use crate::errors::{Op, TargetError};
+use crate::limits::SLOWEST_BYTES_PER_S;
 use crate::target::{Incoming, SectorReader};
 
 /// The wait before the first question, and the time for each answer. A disk in a server needs some seconds to spin up.
 const WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
 /// A call is given up after so many answered questions: an hour.
 const QUESTIONS_MAX: usize = 120;
+/// Written bytes behind which a question may have to wait: twice the window of SSH.
+const QUEUED_LEN_MAX: u64 = 4 << 20;
 
 type Answer = Result<Box<dyn Any + Send>, TargetError>;
 
@@ -23,17 +27,30 @@ pub(super) struct Lane {
     url: String,
     question: Arc<dyn Fn() + Send + Sync>,
     waits: (Duration, Duration),
+    /// Bytes written since the last seal. On a slow line they may still be on their way.
+    unsynced: AtomicU64,
     /// The threads of calls that were given up.
     stuck: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Lane {
     pub fn new(url: &str, question: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { url: url.to_owned(), question: Arc::new(question), waits: WAITS, stuck: Mutex::default() }
+        Self {
+            url: url.to_owned(),
+            question: Arc::new(question),
+            waits: WAITS,
+            unsynced: AtomicU64::new(0),
+            stuck: Mutex::default(),
+        }
     }
 
     fn silent(&self, op: Op) -> TargetError {
         TargetError::Unreachable { op, what: self.url.clone(), reason: "its file system sends no data".to_owned() }
+    }
+
+    /// The time that a question gets beyond the usual one.
+    fn queue_time(&self) -> Duration {
+        Duration::from_secs(self.unsynced.load(Ordering::Relaxed).min(QUEUED_LEN_MAX) / SLOWEST_BYTES_PER_S)
     }
 
     fn is_stuck(&self) -> bool {
@@ -66,6 +83,7 @@ impl Lane {
         // Without a caller, the result is dropped on this thread.
         let thread = self.spawn(op, move || drop(done.send(call())))?;
         let mut question: Option<JoinHandle<()>> = None;
+        let mut overdue = Duration::ZERO;
         for wait in std::iter::once(self.waits.0).chain(std::iter::repeat_n(self.waits.1, QUESTIONS_MAX)) {
             match result.recv_timeout(wait) {
                 Ok(result) => return result,
@@ -74,8 +92,14 @@ impl Lane {
                         .join()
                         .map_or_else(|panic| std::panic::resume_unwind(panic), |()| Err(self.silent(op)));
                 }
-                Err(RecvTimeoutError::Timeout) if question.is_some_and(|asked| !asked.is_finished()) => break,
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) if question.as_ref().is_some_and(|asked| !asked.is_finished()) => {
+                    overdue += wait;
+                    if overdue > self.queue_time() {
+                        break;
+                    }
+                    continue;
+                }
+                Err(RecvTimeoutError::Timeout) => overdue = Duration::ZERO,
             }
             let ask = self.question.clone();
             question = Some(self.spawn(op, move || ask())?);
@@ -130,12 +154,15 @@ impl Incoming for Laned<dyn Incoming> {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        self.lane.unsynced.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let bytes = bytes.to_vec();
         self.call(Op::Write, move |open| open.write_at(offset, &bytes))
     }
 
     fn seal(mut self: Box<Self>, len: u64) -> Result<(), TargetError> {
-        self.end(Op::Seal, move |open| open.seal(len))
+        self.end(Op::Seal, move |open| open.seal(len))?;
+        self.lane.unsynced.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     fn abandon(mut self: Box<Self>) -> Result<(), TargetError> {

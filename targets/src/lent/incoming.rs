@@ -70,11 +70,20 @@ pub(super) fn open(
 }
 
 /// Brings one batch to the lender, or notes why not.
-fn deliver(target: &LentTarget, call: &[Bytes; 2], before: Option<&Receiver<()>>, failed: &OnceLock<Failed>) {
+fn deliver(
+    target: &LentTarget,
+    call: &[Bytes; 2],
+    seals: bool,
+    before: Option<&Receiver<()>>,
+    failed: &OnceLock<Failed>,
+) {
     for tries in 1..=TRIES {
         let begun = Instant::now();
         let answer = target.call::<()>(call);
-        target.write_len.note(call[1].len(), begun.elapsed());
+        // A seal waits for the disk, which says nothing about the link.
+        if !seals {
+            target.write_len.note(call[1].len(), begun.elapsed());
+        }
         if let (Err(Failed::Late), Some(before)) = (&answer, before) {
             // Sent together again, they would be late again.
             let _ = before.recv();
@@ -119,7 +128,7 @@ impl Writer {
         let (running, ended) = channel();
         let before = queue.latest.replace(ended);
         let batch = std::thread::Builder::new().name("through".into()).spawn(move || {
-            flow.enter(|| deliver(&target, &call, before.as_ref(), &failed));
+            flow.enter(|| deliver(&target, &call, seal.is_some(), before.as_ref(), &failed));
             drop(running);
         });
         let no_thread =

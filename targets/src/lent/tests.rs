@@ -38,7 +38,10 @@ fn lent(line: impl Fn(&Device, usize, &[u8]) -> Answer + Send + Sync + 'static) 
     let disk = DirectoryTarget::create(&dir.path().join("usb"), TargetId::random(), Existing::Adopt).unwrap();
     let (id, url, can) = (disk.id(), disk.describe(), disk.capabilities());
     let device = Arc::new(Device { disk, lender: Lender::default(), calls: AtomicUsize::new(0), _dir: dir });
-    (device.clone(), LentTarget::new(id, &url, "nas", can, Arc::new(Wire(device, line))))
+    let target = LentTarget::new(id, &url, "nas", can, Arc::new(Wire(device.clone(), line)));
+    // Tests count calls, so their length must not follow the clock.
+    let fixed = |len| Arc::new(CallLen::new(len, len, Duration::from_secs(3600)));
+    (device, LentTarget { read_len: fixed(READ_LEN_MAX), write_len: fixed(BATCH_LEN), ..target })
 }
 
 fn content(len: usize) -> Vec<u8> {
