@@ -49,7 +49,8 @@ def copy_message(source: BufferedReader, sink: socket.socket, has_body: bool) ->
         if not (line := source.readline()):
             raise ConnectionError
         head += line
-    sink.sendall(head)
+    # The bucket's clock does not step with the daemon's.
+    sink.sendall(re.sub(rb"(?im)^x-amz-date:.*\n", b"", head))
     length = len(head)
     if has_body and (stated := re.search(rb"(?im)^content-length: *(\d+)", head)):
         length += copy_bytes(source, sink, int(stated[1]))
@@ -104,7 +105,6 @@ def serve(kind: str, zone: Zone, stack: ExitStack) -> tuple[str, Relay]:
     port = free_port()
     if kind == "bucket":
         (data / "bucket").mkdir(parents=True)
-        # Without keys it does not mind the daemon's clock.
         options = [f"--addr=127.0.0.1:{port}", "--etag-hash="]
         stack.enter_context(running("rclone", "--config=", "serve", "s3", *options, data, log=subprocess.DEVNULL))
         until("rclone listens", lambda: not socket.socket().connect_ex(("127.0.0.1", port)))
@@ -123,7 +123,10 @@ def serve(kind: str, zone: Zone, stack: ExitStack) -> tuple[str, Relay]:
 
 def largest_sector(zone: Zone) -> dict[str, Any]:
     sectors: list[dict[str, Any]] = json.loads(zone.run("--json", "sector", "ls"))["sectors"]
-    return max(sectors, key=lambda sector: sector["raw_bytes"])
+    largest = max(sectors, key=lambda sector: sector["raw_bytes"])
+    if trouble := largest["copies"][0]["trouble"]:
+        raise SystemExit(f"an audit failed: {trouble}")
+    return largest
 
 
 def set_day(clock: Path, day: int) -> None:
