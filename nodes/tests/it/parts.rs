@@ -98,6 +98,12 @@ fn a_part_is_restored_says_so_and_deletes_nothing() {
         let done = b.run(args);
         assert!(!done.status.success() && text(&done).contains("only a part"), "{}", text(&done));
     }
+    // A whole source beside it goes back.
+    b.write("other/note", "old");
+    b.expect(0, &["backup", "other"]);
+    b.write("other/note", "newer");
+    b.run(&["rollback", "latest", "--apply"]);
+    assert_eq!(fs::read(b.path("other/note")).unwrap(), b"old");
     assert_eq!(names(&b.path("src")).len(), 9);
     b.expect(0, &["check"]);
 }

@@ -228,7 +228,7 @@ fn look(
         return Ok(Err("it is write-only, and only the owner's key reads it: add --with-owner-key".into()));
     }
     let is_part = |c: &Candidate<'_>| task_of(zone.state(), checkpoint, c.source.id).is_some_and(|t| t.stats.is_part());
-    if is_part(c) || inner.iter().any(|c| is_part(c)) {
+    if is_part(c) || inner.iter().any(|other| other.real.starts_with(&c.real) && is_part(other)) {
         return Ok(Err("the backup holds only a part of it".into()));
     }
     let Some(mut root) = root_of(c)? else {
