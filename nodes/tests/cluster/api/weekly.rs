@@ -176,7 +176,7 @@ fn a_second_schedule_and_a_speed_limit_are_set_and_removed() {
     assert_eq!(d.form(&cookie, "/speed", "rate=1&download=0&from=08:00&to=00:00").status, 422);
     d.takes(&cookie, "/speed", "rate=&download=8&from=08:00&to=00:00");
     assert_eq!(limit()[0]["download_bytes_per_second"], 1_000_000);
-    assert!(d.page(&cookie, "/speed").body.contains("Download: at most"));
+    assert!(says(&d.page(&cookie, "/speed"), "Download: at most"));
     d.takes(&cookie, "/speed", "remove=08:00-24:00");
     assert_eq!(limit(), with(Value::Null));
 }
