@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{Bench, names, noise, parsed, start, target_server, text, until};
+use crate::support::{Bench, files_below, names, noise, parsed, start, target_server, text, until};
 
 const FILM: usize = 2 << 20;
 
@@ -184,4 +184,20 @@ fn a_cut_copy_goes_on_without_a_daemon() {
         assert!(sent < segments, "{sent} of {segments} segments were sent again");
         b.expect(0, &["check", "--read-data"]);
     }
+}
+
+#[test]
+fn a_cut_copy_that_cannot_be_sealed_is_begun_again() {
+    let b = with_films();
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["target", "add", "second"]);
+    kill_at(b.command(&["backup"]), "copy-seal:before:1");
+    for path in files_below(&b.path("second")) {
+        if path.parent().unwrap().ends_with("incoming") {
+            fs::write(&path, [fs::read(&path).unwrap(), vec![1; 4096]].concat()).unwrap();
+        }
+    }
+    b.expect(3, &["backup"]);
+    b.expect(0, &["backup"]);
+    b.expect(0, &["check", "--read-data"]);
 }

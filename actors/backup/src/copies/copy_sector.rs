@@ -55,12 +55,16 @@ pub enum Unfinished {
 }
 
 impl Unfinished {
-    pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut, e: &ZoneError) -> Result<(), ZoneError> {
+    fn deletes_after(self, e: &ZoneError) -> bool {
         let is_away = matches!(
             crate::copies::target_capacity::target_error(e),
             Some(TargetError::Unreachable { .. } | TargetError::Throttled { .. } | TargetError::Unplugged { .. })
         );
-        if self == Self::KeepIfCut && !is_away && !matches!(e, ZoneError::Interrupted) {
+        self == Self::KeepIfCut && !is_away && !matches!(e, ZoneError::Interrupted)
+    }
+
+    pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut, e: &ZoneError) -> Result<(), ZoneError> {
+        if self.deletes_after(e) {
             out.abandon();
             zone.propose(Command::AbandonCopy { copy })?;
         }
@@ -87,9 +91,33 @@ pub(crate) fn copy_sector(
     if let Some(t) = zone.target(target) {
         crate::copies::target_capacity::refuse_long(zone.state(), t.as_ref(), sector)?;
     }
-    if zone.state().is_keyless(sector) {
-        return relay_sector(zone, sector, target, progress, unfinished);
+    let cut = zone.state().copies.of(sector).find(|c| c.target == target && c.is_open()).map(|c| c.id);
+    let done = if zone.state().is_keyless(sector) {
+        relay_sector(zone, sector, target, progress, unfinished)
+    } else {
+        copy_and_mark(zone, sector, target, threads, progress, unfinished)
+    };
+    // The target refuses to reopen or seal the cut copy. Each later run would fail there, and copy nothing else to it.
+    if let Some(copy) = cut
+        && let Err(e @ ZoneError::Target(refusal)) = &done
+        && !matches!(refusal, TargetError::Busy { .. })
+        && unfinished.deletes_after(e)
+        && zone.state().copies.get(&copy).is_some_and(BackupCopy::is_open)
+    {
+        zone.propose(Command::AbandonCopy { copy })?;
     }
+    done
+}
+
+/// Makes the copy, and marks the copies that turned out to be damaged.
+fn copy_and_mark(
+    zone: &mut Zone,
+    sector: SectorId,
+    target: TargetId,
+    threads: usize,
+    progress: &CopyProgress,
+    unfinished: Unfinished,
+) -> Result<u64, ZoneError> {
     let opener = zone.opener();
     let done = copy_from(zone, &opener, sector, target, threads, progress, unfinished);
     for copy in opener.wrong(sector) {
