@@ -124,7 +124,7 @@ fn chosen_sources(
 
 pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
-    let mut zone = super::prune::open_for_backup(g)?;
+    let mut zone = super::prune::open_for_backup(g, !a.dry_run && !a.stop)?;
     if a.stop {
         via_daemon::need_majority(g, &zone)?;
         return stop::stop(g, out, &mut zone, &a.paths);

@@ -190,6 +190,9 @@ fn a_typed_backup_takes_the_home_from_one_that_only_copies() {
     let (b, _server) = behind_a_slow_line();
     let first = back_up_letters(&b);
     until("the film is on its way", || fs::metadata(b.path("zone/copy.lock")).ok());
+    // These would make no copies in its place.
+    b.expect(11, &["backup", "--dry-run"]);
+    b.expect(11, &["backup", "--stop"]);
     write(&b, "src/letters/note", "the newest");
     let _second = back_up_letters(&b);
     ends(&first.wait_with_output(), 3, "a later backup waits for this home");

@@ -19,14 +19,15 @@ pub(super) fn announce(g: &Global, zone: &Zone) -> Option<File> {
     Flag::Pruning.set(zone.home.dir()).inspect_err(|e| g.out().warn(zoneward_zone::log::chain(e))).ok()
 }
 
-/// Opens the zone for a backup. A command that prunes or copies there is asked to give way.
-pub fn open_for_backup(g: &Global) -> Result<Zone, Failure> {
+/// Opens the zone for a backup. A command that prunes there is asked to give way. So is one that copies, if this one
+/// `makes_copies` in its place.
+pub fn open_for_backup(g: &Global, makes_copies: bool) -> Result<Zone, Failure> {
     let dir = home(g)?;
     let reason = match open(g) {
         Err(f) if f.is(table::HOME_BUSY) && Flag::Pruning.is_set(&dir) => {
             "a prune works in this home; this backup begins after its present sector"
         }
-        Err(f) if f.is(table::HOME_BUSY) && Flag::Copying.is_set(&dir) => {
+        Err(f) if f.is(table::HOME_BUSY) && makes_copies && Flag::Copying.is_set(&dir) => {
             "an earlier backup still makes copies; this one goes first, and then makes the rest of them"
         }
         opened => return opened,
