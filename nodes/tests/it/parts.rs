@@ -153,6 +153,16 @@ fn a_cut_part_is_resumed_by_a_backup_of_more_sources() {
     b.restores("out", &[]);
 }
 
+#[ignore = "slow"]
+#[test]
+fn the_export_of_a_part_is_incomplete() {
+    let b = with_films();
+    store_one_part(&b);
+    b.expect(0, &["user", "add", "ann", "--source", "src"]);
+    b.expect(0, &["user", "key", "ann", "--kit", "ann.html"]);
+    b.says(3, &["user", "export", "ann", "--to", "export"], "it lacks 6 files");
+}
+
 #[test]
 fn an_older_zone_gets_no_parts() {
     let b = Bench::new();

@@ -9,6 +9,7 @@ use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::users::User;
 use zoneward_ops::errors::convert::OWNER_KEY;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::restore::only_part;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_ops::users::{find_user, path_of, refuse_locked};
 use zoneward_ops::{alarms, moments};
@@ -124,7 +125,13 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
         let n = plural(unread, "path", "paths");
         out.warn(format!("{n} could not be read for backup {}, and are not in the export", checkpoint.seq));
     }
-    let complete = missing.is_empty() && unread == 0;
+    let mut complete = missing.is_empty() && unread == 0;
+    for (source, stats) in &done.sources {
+        if let Some(rest) = stats.rest.as_deref() {
+            out.warn(only_part(&show_path(&source.path), *rest));
+            complete = false;
+        }
+    }
     let files: u64 = done.sources.iter().map(|(_, t)| t.files).sum();
     let size: u64 = done.sources.iter().map(|(_, t)| t.bytes).sum();
     out.json(&serde_json::json!({
