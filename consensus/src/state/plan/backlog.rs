@@ -108,9 +108,11 @@ fn compare(state: &State, target: &Target, checkpoint: &Checkpoint, takes: &Take
         None => true,
     };
     let is_unknown = present.seq == 0 && target.pointer.is_some();
+    // A recovery forgets where the head says that it is behind. It restores no more than is whole there, but for a prune.
+    let may_lose = target.pointer.is_some() || has_pruned_sectors(state, target.id);
     for (source, seq) in &next.behind {
-        if is_unknown || (*seq < present.seq_of(*source) && was_there(*source) && !present.incomplete.contains(source))
-        {
+        let is_older = *seq < present.seq_of(*source) && was_there(*source) && !present.incomplete.contains(source);
+        if is_unknown || (may_lose && is_older) {
             return Outcome::Loses;
         }
     }
@@ -123,6 +125,12 @@ fn compare(state: &State, target: &Target, checkpoint: &Checkpoint, takes: &Take
         }
     }
     Outcome::Same
+}
+
+/// True if a target may still have sectors that a prune has replaced. Only an older head leads to them.
+fn has_pruned_sectors(state: &State, target: TargetId) -> bool {
+    let mut releases = state.copies.unsettled().filter(|copy| copy.target == target).filter_map(|copy| copy.unneeded);
+    releases.any(|seq| state.checkpoints.of(seq).next().is_none_or(Checkpoint::is_prune))
 }
 
 /// The decisions about heads for targets with a backlog.

@@ -219,3 +219,14 @@ fn films_that_get_a_further_copy_only_now_hold_back_no_head() {
     house.send(1);
     assert_eq!(house.restores(), [4, 2]);
 }
+
+#[test]
+fn letters_still_go_ahead_after_a_recovery() {
+    let mut house = with_backlog(LEVEL);
+    house.send(1);
+    house.state.zone.as_mut().unwrap().generation = 1;
+    house.state.targets.get_mut(&s::target(CLOUD)).unwrap().pointer = None;
+    house.back_up(6, LETTERS, false);
+    house.send(1);
+    assert_eq!(house.restores(), [6, 2]);
+}
