@@ -163,6 +163,17 @@ fn the_export_of_a_part_is_incomplete() {
     b.says(3, &["user", "export", "ann", "--to", "export"], "it lacks 6 files");
 }
 
+#[ignore = "slow"]
+#[test]
+fn the_recovery_of_a_part_does_not_say_that_all_is_back() {
+    let b = with_films();
+    store_one_part(&b);
+    b.write("words", b.words());
+    fs::remove_dir_all(b.path("zone")).unwrap();
+    let recover = ["--passphrase-file", "words", "recover", "--target", "target", "--to", "out"];
+    assert!(!b.says(0, &recover, "it lacks 6 files").contains("all files are back"));
+}
+
 #[test]
 fn an_older_zone_gets_no_parts() {
     let b = Bench::new();

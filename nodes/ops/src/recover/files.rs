@@ -93,6 +93,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     to_undo.retain(|source| is_all && request.to.is_none() && ruin::wants_undo(person, &own, source));
     let code = moments::exit_code(view.as_ref(), exit_code(&person.restore_files(zone, &plan, course)?));
     plan.warn_of_parts(zone, person);
+    let is_short = !fallbacks.is_empty() || checkpoint.tasks.iter().any(|task| task.stats.is_part());
     // A recovery writes nothing to a target.
     crate::check::tell_mended(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {
@@ -106,7 +107,7 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
     drop(view);
     if code != 0 || !is_all || request.to.is_some() {
         note_restored(own.home.dir(), &chosen, checkpoint.seq)?;
-        tell_next(person, request, is_all, lacks_sources, code);
+        tell_next(person, request, is_all, is_short, code);
         for source in &to_undo {
             let name = crate::words::next::path(&source.path);
             person.warn(&format!("the ruin is not undone yet. After the recovery: zoneward undo {name}"));
@@ -141,12 +142,12 @@ impl Voice for Unheard {
     fn warn(&self, _: &str) {}
 }
 
-/// The next step of a recovery that is not finished.
-fn tell_next(voice: &dyn Person, a: &Files<'_>, is_all: bool, lacks_sources: bool, code: i32) {
+/// The next step of a recovery that is not finished. It `is_short` if a source is left out, older, or only a part.
+fn tell_next(voice: &dyn Person, a: &Files<'_>, is_all: bool, is_short: bool, code: i32) {
     match (code, is_all) {
         (0, true) => {
-            if lacks_sources {
-                voice.say("the other sources are back, below the folder you named; the zone stays read-only until they are in their places");
+            if is_short {
+                voice.say("apart from what the warnings name, the files are back, below the folder you named; the zone stays read-only until they are in their places");
             } else {
                 voice.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
             }
