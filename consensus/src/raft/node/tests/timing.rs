@@ -33,14 +33,16 @@ async fn a_lost_leader_is_replaced_in_well_under_two_seconds() {
 
 /// The others would wait for the next heartbeat of a leader that rests.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_restarts_in_its_rest_is_elected_again_before_that_would_end() {
+async fn a_leader_that_restarts_in_its_rest_causes_an_election_before_that_would_end() {
     let mut cluster = Cluster::new(161, FAIR);
     let term = three(&mut cluster).await.metrics().term;
     sleep(Duration::from_millis(limits::REST_AFTER_MS + 1_500)).await;
     cluster.crash(1).await;
-    let (again, begun) = (cluster.start(1).await, tokio::time::Instant::now());
-    until("it leads", || again.leader() == Some(n(1))).await;
-    assert!(again.metrics().term > term && begun.elapsed() < Duration::from_millis(2_500), "{:?}", begun.elapsed());
+    cluster.start(1).await;
+    let begun = tokio::time::Instant::now();
+    // Its question makes the others impatient too, so any of the three may win.
+    let leader = new_leader(&cluster, &[1, 2, 3]).await;
+    assert!(leader.metrics().term > term && begun.elapsed() < Duration::from_millis(2_500), "{:?}", begun.elapsed());
 }
 
 /// Signs of life must not keep a leader whose disk hangs.
