@@ -294,7 +294,7 @@ pub(crate) fn together(state: &State, free: impl Iterator<Item = (Work, Depth)>)
 }
 
 #[cfg(test)]
-mod years;
+mod years_tests;
 
 #[cfg(test)]
 mod tests {
