@@ -91,7 +91,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         }
     };
     // A source may have become write-only.
-    zoneward_zone::cache::sweep_indexes(&zone.home, zone.state());
+    zoneward_zone::cache::sweep_indexes(&zone.home, zone.state(), zone.node());
     if let Some(said) = said {
         out.say(said);
         if !out.json {

@@ -95,7 +95,7 @@ impl World {
     }
 
     fn history(&self) -> History {
-        sweep_indexes(&self.home(), &self.state);
+        sweep_indexes(&self.home(), &self.state, ME);
         let no_target = Box::new(|| Err(ZoneError::Unfinished));
         let parts = Parts::new(self.home().into(), self.state.clone().into(), self.table.clone(), false, no_target);
         History { parts: Arc::new(parts), me: ME, last: Mutex::default(), moments: None, lost: Arc::default() }
@@ -421,10 +421,10 @@ fn indexes_leave_with_their_layer_and_when_their_source_becomes_write_only() {
     world.files("zst").iter().skip(5).for_each(|file| fs::remove_file(file).unwrap());
     assert_eq!(world.list(checkpoint, b"/").len(), 201, "the index alone answers");
     world.state.sources.values_mut().for_each(|s| s.write_only = true);
-    sweep_indexes(&world.home(), &world.state);
+    sweep_indexes(&world.home(), &world.state, ME);
     assert_eq!(world.files("idx").len(), 5, "the home has these names anyway");
     world.state.layers.clear();
-    sweep_indexes(&world.home(), &world.state);
+    sweep_indexes(&world.home(), &world.state, ME);
     assert_eq!(world.files("idx").len(), 0);
 }
 

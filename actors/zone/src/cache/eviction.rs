@@ -49,7 +49,8 @@ pub fn trim(zone: &Zone, how: Trim) -> bool {
     let names = list(home);
     let knows_all = !side_state::has_kept(home);
     let state = &*zone.authority.view();
-    let judge = Judge { home, state, targets: &targets, bases: bases(state, zone.node()), knows_all, how };
+    let me = zone.node();
+    let judge = Judge { home, state, me, targets: &targets, bases: bases(state, me), knows_all, how };
 
     let mut ledger = Ledger::listed(state, now_ms());
     let mut evictable = Vec::new();
@@ -84,16 +85,16 @@ pub fn trim(zone: &Zone, how: Trim) -> bool {
     true
 }
 
-/// Deletes the indexes of layers that have left the zone, and of sources that have become write-only. Unlike [`trim`],
-/// this is safe with an outdated state.
-pub fn sweep_indexes(home: &Home, state: &State) {
+/// Deletes the indexes of layers that have left the zone, and the names of sources that have become write-only. Unlike
+/// [`trim`], this is safe with an outdated state.
+pub fn sweep_indexes(home: &Home, state: &State, me: NodeId) {
     let ledger = Ledger::load(home);
     if ledger.files > FEW_FILES && !ledger.may_hold_garbage(state, now_ms()) {
         return;
     }
     for name in list(home) {
         let path = home.catalogs().join(name);
-        if is_stale_index(home, state, &path) {
+        if is_stale_index(home, state, &path) || is_closed_to(me, state, &path) {
             remove(&path);
         }
     }
@@ -172,6 +173,7 @@ enum Verdict {
 struct Judge<'a> {
     home: &'a Home,
     state: &'a State,
+    me: NodeId,
     /// The targets that this device can read now.
     targets: &'a BTreeSet<TargetId>,
     bases: BTreeSet<LayerId>,
@@ -182,7 +184,7 @@ struct Judge<'a> {
 
 impl Judge<'_> {
     fn verdict(&self, path: &Path) -> Verdict {
-        if is_stale_index(self.home, self.state, path) {
+        if is_stale_index(self.home, self.state, path) || is_closed_to(self.me, self.state, path) {
             return Verdict::Garbage;
         }
         let Some((layer, part)) = record_of(self.state, path) else {
@@ -242,9 +244,47 @@ fn is_stale_index(home: &Home, state: &State, path: &Path) -> bool {
     is_index(path) && !record_of(state, path).is_some_and(|(layer, part)| may_keep_index(home, state, layer, part))
 }
 
+/// True for the names of another device's write-only source. A restore or a mount has fetched them while it was readable.
+fn is_closed_to(me: NodeId, state: &State, path: &Path) -> bool {
+    let Some((layer, _)) = record_of(state, path) else { return false };
+    state.sources.get(&layer.source).is_some_and(|source| source.write_only && !source.is_on(me))
+}
+
 #[cfg(test)]
 mod tests {
+    use zoneward_consensus::model::Source;
+    use zoneward_sectors::ids::{CheckpointId, SectorId};
+
     use super::*;
+
+    #[test]
+    fn only_its_own_device_keeps_the_names_of_a_write_only_source() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::create(dir.path()).unwrap();
+        let reader = NodeId::random();
+        let other = NodeId::random();
+        let source = SourceId::random();
+        let id = LayerId::random();
+        let parts = vec![Part { sector: SectorId::random(), part: 0, offset: 0, length: 1, entries: 1 }];
+        let mut state = State::default();
+        state.sources.insert(source, Source::new(source, b"/letters".to_vec(), vec![reader]));
+        state
+            .layers
+            .insert(id, Layer { id, source, checkpoint: CheckpointId::random(), full: true, parts, refs: None });
+        let part = home.catalog_part(id, 0);
+        let index = part.with_extension(INDEX_EXTENSION);
+        fs::create_dir_all(home.catalogs()).unwrap();
+        fs::write(&part, "names").unwrap();
+        fs::write(&index, "names").unwrap();
+
+        sweep_indexes(&home, &state, other);
+        assert!(part.exists() && index.exists());
+        state.sources.get_mut(&source).unwrap().write_only = true;
+        sweep_indexes(&home, &state, reader);
+        assert!(part.exists() && index.exists());
+        sweep_indexes(&home, &state, other);
+        assert!(!part.exists() && !index.exists());
+    }
 
     #[test]
     fn a_long_folder_is_listed_after_many_deletions_or_a_week() {

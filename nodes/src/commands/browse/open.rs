@@ -13,7 +13,7 @@ use crate::commands::{Purpose, home, node, open_for, serving};
 /// It also deletes the indexes that the home must not keep any more.
 pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
     let zone = without_targets(g)?;
-    zoneward_zone::cache::sweep_indexes(&zone.home, zone.state());
+    zoneward_zone::cache::sweep_indexes(&zone.home, zone.state(), zone.node());
     Ok(zone)
 }
 
