@@ -329,7 +329,7 @@ impl Trees {
         let held = self.intent_log.current.unwrap_or(Content { version: request.version, is_built: false });
         let build = |trees: &mut Self, aside: &mut Names| {
             trees.sort_spare(stored, place, aside)?;
-            let kept = trees.older_with(place, request.version.layer)?;
+            let kept = trees.older_with(stored, place, request.version.layer)?;
             build::build(stored, place, held, kept.as_ref().map(|(_, tree)| tree), request, progress)
         };
         match build(self, aside) {
@@ -407,8 +407,8 @@ impl Trees {
     ) -> Result<(), MirrorError> {
         let (current, mut kept) = (place.current()?, 0);
         for Older { name, content, stage } in self.intent_log.older.clone() {
-            let is_wanted =
-                kept < keep.newest || content.version.seq < keep.before_seq || Some(content.version.layer) == keep.good;
+            let is_good = keep.good.is_some_and(|layer| stored.ends_with(content.version, layer));
+            let is_wanted = kept < keep.newest || content.version.seq < keep.before_seq || is_good;
             let tree = place.older(&name)?;
             let stays = is_wanted && content.is_built && stage != Stage::Leaving && tree.is_some();
             kept += usize::from(stays);

@@ -68,6 +68,11 @@ impl Stored<'_> {
         Some(&self.zone.state().checkpoints.get(&version.checkpoint)?.content_of(self.source)?.layers)
     }
 
+    /// Whether a version has the content that ends with this layer. A prune may have replaced the one that it noted.
+    pub fn ends_with(&self, version: Version, layer: LayerId) -> bool {
+        version.layer == layer || self.layers(version).is_some_and(|layers| layers.last() == Some(&layer))
+    }
+
     pub fn entries(&self, version: Version) -> Result<Option<Entries<'static>>, MirrorError> {
         let Some(layers) = self.layers(version) else { return Ok(None) };
         Ok(Some(Box::new(match self.focus {

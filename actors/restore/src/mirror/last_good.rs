@@ -16,10 +16,15 @@ use super::{MirrorError, Names, Trail, Trees, UpdateRequest};
 
 impl Trees {
     /// The first older tree that was built with this content.
-    pub(super) fn older_with(&self, place: &Place, layer: LayerId) -> Result<Option<(Older, Tree)>, MirrorError> {
+    pub(super) fn older_with(
+        &self,
+        stored: &Stored<'_>,
+        place: &Place,
+        layer: LayerId,
+    ) -> Result<Option<(Older, Tree)>, MirrorError> {
         for older in &self.intent_log.older {
             if older.content.is_built
-                && older.content.version.layer == layer
+                && stored.ends_with(older.content.version, layer)
                 && let Some(tree) = place.older(&older.name)?
             {
                 return Ok(Some((older.clone(), tree)));
@@ -49,7 +54,7 @@ impl Trees {
         let stored = Stored { zone, opener: &opener, source: self.source, stop: &progress.stop, focus: None };
         let content = Content { version, is_built: true };
         // A write into a file of the mirror also changes each version that shares the file.
-        if let Some((older, tree)) = self.older_with(&place, version.layer)?
+        if let Some((older, tree)) = self.older_with(&stored, &place, version.layer)?
             && older.stage != Stage::Leaving
             && stored.is_whole(&tree, content)?
         {
@@ -77,7 +82,7 @@ impl Trees {
         self.save()?;
         place.keep_next(&name)?;
         for older in &mut self.intent_log.older {
-            if older.content.version.layer == version.layer && older.name != name {
+            if stored.ends_with(older.content.version, version.layer) && older.name != name {
                 older.stage = Stage::Leaving;
             }
         }
@@ -86,7 +91,7 @@ impl Trees {
 
     /// Lets the good version stay beside a live folder. It loses the files that the two share, because a program writes those.
     pub(super) fn detach_good(&mut self, stored: &Stored<'_>, place: &Place, good: LayerId) -> Result<(), MirrorError> {
-        let Some((older, tree)) = self.older_with(place, good)? else { return Ok(()) };
+        let Some((older, tree)) = self.older_with(stored, place, good)? else { return Ok(()) };
         if self.holds(good) || older.stage == Stage::Kept {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::{ATTIC, House, NAS};
-use crate::support::{Disk, letters, names, text, until, until_or_tell};
+use crate::support::{Disk, letters, names, noise, text, until, until_or_tell};
 
 const AUTO: [&str; 4] = ["--auto", "30", "--stop", ":"];
 
@@ -86,6 +86,27 @@ fn after_slow_ruin_the_good_version_is_built_again_and_outlasts_a_switch() {
     house.ok(ATTIC, &["undo", &house.arg(ATTIC), "--apply"]);
     assert_eq!(letters::readable(&house.folder(ATTIC)), 100);
     until("the good version leaves with the alarm", || (!kept.exists()).then_some(()));
+}
+
+#[test]
+fn the_good_version_is_still_known_after_a_prune_has_rewritten_its_catalog() {
+    let house = House::new(2);
+    house.write(NAS, "film", noise(1, 300_000));
+    house.back_up_alone();
+    fs::remove_file(house.folder(NAS).join("film")).unwrap();
+    let house = house.with_letters(&[]);
+    letters::ruin(&house.folder(NAS), 0..30);
+    house.back_up(NAS, ATTIC);
+    house.ok(NAS, &["forget", "1", "2", "--apply", "--now"]);
+    house.ok(NAS, &["prune", "--apply", "--owner", "--max-waste", "0"]);
+    house.catch_up(ATTIC, NAS);
+    house.mirror(ATTIC, &["update"]);
+    let good = house.work(ATTIC).join("3");
+    assert_eq!(letters::readable(&good), 100);
+    assert!(!house.work(ATTIC).join("3.2").exists());
+
+    house.fails(NAS, &["mirror", "switch", &house.arg(NAS), "--to", "attic"], 0, "zoneward undo");
+    until("only its own files stay", || (letters::readable(&good) == 30).then_some(()));
 }
 
 #[test]
