@@ -402,7 +402,9 @@ fn is_put_off(zone: &Zone, work: &Work) -> bool {
     let Work::Copy { sector, .. } = work else { return false };
     let Some(sector) = zone.state().sectors.get(sector) else { return false };
     let Some(c) = zone.state().checkpoints.get(&sector.checkpoint) else { return false };
-    c.is_prune() && !sector.system && (c.is_running() || Flag::BackupWaits.is_set(zone.home.dir()))
+    // A target that is being emptied must not wait for a prune that nobody resumes.
+    let must_move = zone.state().copies.of(sector.id).any(|copy| copy.is_stored() && !zone.state().stays(copy));
+    c.is_prune() && !sector.system && ((c.is_running() && !must_move) || Flag::BackupWaits.is_set(zone.home.dir()))
 }
 
 /// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.

@@ -141,6 +141,19 @@ fn a_cut_prune_waits_for_a_disk_that_has_left() {
 
 #[test]
 #[ignore = "slow"]
+fn a_cut_prune_does_not_hold_up_an_evacuation() {
+    let b = with_waste();
+    killed(&b, "seal-recorded:after:2");
+    b.expect(0, &["target", "add", "second"]);
+    b.expect(0, &["target", "evacuate", "first"]);
+    b.expect(0, &["backup"]);
+    b.expect(0, &["target", "remove", "first"]);
+    assert!(!b.expect(0, &PRUNE).contains("given up"));
+    b.restores("out", &[]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_cut_prune_whose_target_fills_up_meanwhile_ends_in_rounds() {
     let b = Bench::new();
     let Some(disk) = Disk::small(&b.path("target"), "48m") else { return };
