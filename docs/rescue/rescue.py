@@ -2477,6 +2477,28 @@ def zone_folder(target, chosen, is_first):
     return os.path.join(home, zones[0]), zones[0]
 
 
+def warn_of_alarms(state: State, voice: Voice, tell: Tell) -> None:
+    """Warns if an alarm doubts the files of this time, as after ransomware (§6)."""
+    causes = {"ruined": "files of %s look ruined", "unrestored": "%s may be an older copy"}
+    at_ms = voice.readings[0][0][0] if voice.readings else 0
+    for alarm in state.zone.get("alarms") or []:
+        if need(alarm, "source", str) != voice.source:
+            continue
+        answer = alarm.get("answer") or {}
+        if answer.get("verdict") == "signed":
+            continue
+        if answer.get("verdict") == "undone" and at_ms > need(answer, "at_ms", int):
+            continue
+        good = alarm.get("good")
+        if good and at_ms <= need(good, "at_ms", int):
+            continue
+        cause = causes.get(need(need(alarm, "evidence", dict), "cause", str), "most of %s has changed at once")
+        advice = "No earlier backup is left"
+        if good:
+            advice = "For the last good backup, restore again with --checkpoint %d" % need(good, "seq", int)
+        tell.warn("an alarm was raised: %s. %s" % (cause % voice.shown, advice))
+
+
 def choose_sources(args, state, timeline, layers, sectors, tell):
     """The sources of the checkpoint that have a catalog here, and the place of the only one that is wanted."""
     voices, top, known = [], None, []
@@ -2498,6 +2520,8 @@ def choose_sources(args, state, timeline, layers, sectors, tell):
             chain = chain_of(task, layers)
             voice = Voice(source, name, task, chain, sectors, tell, *timeline.view(task["source"], chain, layers))
             voices.append(voice)
+            if wanted:
+                warn_of_alarms(state, voice, tell)
             if wanted and args.source is not None:
                 top = voice.at
         except Bad as e:

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use crate::support::{Bench, daemon, exits, files_below, kept_folders, names, set_mode, until};
+use crate::support::{Bench, daemon, exits, files_below, kept_folders, names, rescue_script, set_mode, text, until};
 
 const WARNING: &str = "look ruined";
 
@@ -65,6 +65,28 @@ fn an_undo_gives_back_the_ruined_files_and_keeps_later_work() {
     assert_eq!(files_below(&kept_folders(&b.path(""))[0]).len(), 21);
     b.expect(0, &["backup"]);
     assert_eq!(alarms(&b), [] as [Value; 0]);
+}
+
+#[test]
+fn the_rescue_script_warns_until_the_ruin_is_undone() {
+    let b = letters(&[], &[]);
+    b.write("words", b.words());
+    let rescue = |more: &[&str]| {
+        let mut script = rescue_script()?;
+        script.args(["--target", &b.arg("target"), "--words-file", &b.arg("words"), "--verify-only"]).args(more);
+        let done = script.output().unwrap();
+        assert!(done.status.success(), "{}", text(&done));
+        Some(text(&done))
+    };
+    ruin(&b, 0..18, "");
+    b.says(0, &["backup"], WARNING);
+    let Some(told) = rescue(&[]) else { return };
+    assert!(told.contains(WARNING) && told.contains("--checkpoint 1"), "{told}");
+    assert!(!rescue(&["--checkpoint", "1"]).unwrap().contains(WARNING));
+    b.expect(0, &["undo", "--apply"]);
+    b.expect(0, &["backup"]);
+    assert!(!rescue(&[]).unwrap().contains(WARNING));
+    assert!(rescue(&["--checkpoint", "2"]).unwrap().contains(WARNING));
 }
 
 #[ignore = "slow"]
