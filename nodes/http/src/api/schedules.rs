@@ -14,10 +14,11 @@ use zoneward_ops::schedules as ops;
 use zoneward_ops::schedules::limits::{NewLimit, SetLimits};
 use zoneward_ops::schedules::settings;
 use zoneward_ops::units::utc_time;
-use zoneward_ops::window::show_window;
+use zoneward_ops::window::{parse_window, show_window};
 
 use super::actions::backups::Kind;
 use super::actions::schedules::{DrillPlan, NewSchedule};
+use super::actions::sources::given;
 use super::actions::{self, Basis};
 use super::asker::of_token;
 use super::changes::operate;
@@ -117,10 +118,11 @@ pub struct LimitView {
     #[serde(default)]
     #[schema(minimum = 1)]
     pub upload_bytes_per_second: Option<u64>,
-    /// Holds for restores too. Needs feature level 5. Left out if there is no such limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1)]
-    pub download_bytes_per_second: Option<u64>,
+    /// Holds for restores too. Needs feature level 5. An answer leaves it out if there is no such limit. If a request
+    /// leaves it out, the same window keeps its limit; `null` removes it.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>, minimum = 1)]
+    pub download_bytes_per_second: Option<Option<u64>>,
     /// 1 … 100, of a node's cores.
     #[serde(default)]
     #[schema(minimum = 1, maximum = 100)]
@@ -309,11 +311,17 @@ fn show_limits(req: &HttpRequest, state: &State) -> HttpResult {
     let view = |l: &Limit| LimitView {
         window: show_window(l.window),
         upload_bytes_per_second: l.upload_bytes_s,
-        download_bytes_per_second: l.download_bytes_s,
+        download_bytes_per_second: l.download_bytes_s.map(Some),
         cpu_percent: l.cpu_percent,
     };
     let view = LimitsView { limits: all.iter().map(view).collect() };
     reply::seen(req, state.revision, Some(&edit_check::of_limits(all)), &view)
+}
+
+/// The limit on downloads that exactly this window has.
+fn download_limit(state: &State, window: &str) -> Option<u64> {
+    let window = parse_window(window).ok()?;
+    state.policy.limits.iter().find(|limit| limit.window == window)?.download_bytes_s
 }
 
 /// Sets all limits; every node takes them over within seconds.
@@ -326,9 +334,10 @@ pub async fn set_limits(api: web::Data<Api>, req: HttpRequest, body: web::Json<L
     let digest = edit_check::of_limits(&state.policy.limits);
     reply::if_match(&req, &digest)?;
     let limit = |l: LimitView| NewLimit {
+        // A program that is older than this field must not remove its limit.
+        download_bytes_s: l.download_bytes_per_second.unwrap_or_else(|| download_limit(&state, &l.window)),
         window: l.window,
         upload_bytes_s: l.upload_bytes_per_second,
-        download_bytes_s: l.download_bytes_per_second,
         cpu_percent: l.cpu_percent,
     };
     let request = SetLimits::All(body.into_inner().limits.into_iter().map(limit).collect());

@@ -107,6 +107,13 @@ fn conditions_and_limits_are_set_as_a_whole() {
         let said = d.change("PUT", &t, at, &d.etag(&t, at), Some(&wrong)).problem(422, 3010);
         assert_eq!(said["errors"][0]["pointer"], format!("/limits/0/{part}"));
     }
+    let put = |body: &Value| d.change("PUT", &t, at, &d.etag(&t, at), Some(body)).ok(200);
+    let mut downloads = set.clone();
+    downloads["limits"][0]["download_bytes_per_second"] = json!(2_000_000);
+    assert_eq!(put(&downloads), downloads);
+    assert_eq!(put(&set), downloads, "a request that does not know the field keeps its limit");
+    downloads["limits"][0]["download_bytes_per_second"] = Value::Null;
+    assert_eq!(put(&downloads), set);
     let many = json!({"limits": vec![limit; 25]});
     d.change("PUT", &t, at, &d.etag(&t, at), Some(&many)).problem(422, 3010);
 }
