@@ -84,6 +84,8 @@ pub fn run_as(kind: &'static str, node: &Arc<Node>, work: &[Work]) -> Result<boo
         node.close_left_sectors();
         let shown = node.board.show(Running::new(epoch, kind, work.to_vec()));
         let running = &*shown.running;
+        // Reads ahead may outlive the step. They must still see its stop.
+        zone.stop_transfers_on(running.stop.clone());
         node.until(&running.stop, || must_stop(node, running), || Step { node, running }.run(zone))
             .inspect_err(|e| remember(node, work, e))
     });
