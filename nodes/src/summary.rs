@@ -185,6 +185,9 @@ impl Summary {
                 Some(seq) => out.say(format!("backup {seq} is unfinished, and goes on by itself when it can")),
                 None => out.say("nothing was backed up now"),
             },
+            Some(_) if self.unfinished == Some(self.seq) => {
+                out.say(format!("backup {} is unfinished, and goes on by itself when it can", self.seq))
+            }
             // Its checkpoint only records the failure.
             Some(_) if self.sources.is_empty() && self.refused.iter().any(|f| f.is(table::TOOL_FAILED)) => {
                 out.say("nothing was backed up now")

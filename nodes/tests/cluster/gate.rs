@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Running, Zone, first_line, noise, until, write_file};
+use crate::support::{Running, Zone, first_line, noise, text, until, write_file};
 
 /// Restarts a daemon, whose NetworkManager says from now on what the file `metered` has.
 fn restart_on_line(zone: &mut Zone, i: usize, metered: &str) {
@@ -60,6 +60,28 @@ fn a_pause_stops_a_running_backup_which_goes_on_when_the_pause_runs_out() {
     zone.ok(0, &["schedule", "limit", "--clear"]);
     zone.ok(0, &["pause", "1s"]);
     until_backed_up(&zone);
+}
+
+#[test]
+fn a_prune_that_a_pause_stops_is_not_said_to_be_done() {
+    let zone = Zone::new();
+    let source = zone.path("source");
+    for n in 0..40 {
+        write_file(&source.join(format!("{n:02}")), noise(n, 256 << 10));
+    }
+    zone.ok(0, &["backup", source.to_str().unwrap()]);
+    for n in (0..40).step_by(5) {
+        fs::remove_file(source.join(format!("{n:02}"))).unwrap();
+    }
+    zone.ok(0, &["backup"]);
+    zone.ok(0, &["forget", "1", "--apply", "--now"]);
+    zone.ok(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "100KiB"]);
+    let mut prune = zone.command(0, &["prune", "--max-waste", "0", "--apply"]);
+    let typed = prune.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until_packing_is(&zone, true);
+    zone.ok(0, &["pause"]);
+    let said = text(&typed.wait_with_output().unwrap());
+    assert!(said.contains("is unfinished") && !said.contains(" done in "), "{said}");
 }
 
 #[test]

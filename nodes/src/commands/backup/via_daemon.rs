@@ -57,7 +57,9 @@ pub fn need_majority(g: &Global, zone: &Zone) -> Result<(), Failure> {
 /// Waits for a checkpoint that the daemons make, and returns its summary.
 pub fn wait_for(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Summary, Failure> {
     let waits = backups::wait_for(&context(g, zone), watch(g)?, checkpoint)?;
-    Ok(Summary::of_state(zone.state(), &[checkpoint], &|_, _| true, waits))
+    let mut summary = Summary::of_state(zone.state(), &[checkpoint], &|_, _| true, waits);
+    summary.unfinished = zone.state().checkpoints.get(&checkpoint).filter(|c| c.is_running()).map(|c| c.seq);
+    Ok(summary)
 }
 
 /// Begins to show the zone's progress. Fails without a majority, because nothing would move.
