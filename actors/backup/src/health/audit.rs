@@ -16,7 +16,7 @@ use zoneward_consensus::audits::{Audited, Depth, Found, budget, due_on, may_be_a
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::TROUBLE_LEN_MAX;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
-use zoneward_consensus::plan::Work;
+use zoneward_consensus::plan::{Work, newest_system};
 use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
@@ -187,8 +187,15 @@ pub(super) fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     let alias = zone.keys().alias(id);
     let shown = zone.state().targets.get(&id).and_then(|t| t.pointer);
     let gone = target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX).is_err_and(|e| e.is_not_found());
-    // Publishing puts the owner's key back too.
-    if gone && shown.is_some() { crate::heads::system::publish(zone, id, &Default::default()) } else { Ok(()) }
+    if !gone || shown.is_none() {
+        return Ok(());
+    }
+    if newest_system(zone.state()).is_some_and(|system| zone.state().has_system(id, system.id)) {
+        // Publishing puts the owner's key back too.
+        return crate::heads::system::publish(zone, id, &Default::default());
+    }
+    // A head needs its system data. Once the state knows that the head is gone, both are planned again.
+    zone.chore(|authority| crate::heads::freshness::check_head(authority, id, target.as_ref())).map(drop)
 }
 
 /// The audits of one batch.
