@@ -28,7 +28,8 @@ struct Cut {
     sealed: BTreeSet<PathBuf>,
 }
 
-/// Each fifth photo of `owner` is dead, and [`PRUNER`] dies after two sectors of the prune. The others are drained.
+/// Each fourth photo of `owner` is dead, so even the shortest sector has one. [`PRUNER`] dies after two sectors of the
+/// prune. The others are drained.
 fn cut_prune(zone: &mut Zone, owner: usize) -> Cut {
     let source = zone.path("source");
     zone.ok(0, &["schedule", "set", "daily", "--pause"]);
@@ -36,7 +37,7 @@ fn cut_prune(zone: &mut Zone, owner: usize) -> Cut {
         write_file(&source.join(format!("{n:02}")), noise(n, PHOTO));
     }
     zone.ok(owner, &["backup", source.to_str().unwrap()]);
-    for n in (0..80).step_by(5) {
+    for n in (0..80).step_by(4) {
         fs::remove_file(source.join(format!("{n:02}"))).unwrap();
     }
     zone.ok(owner, &["backup"]);
@@ -94,7 +95,7 @@ fn the_others_wait_for_a_device_that_was_pruning_its_own_source() {
 fn a_side_backup_with_dead_data_outlives_the_prune_that_ends_without_its_device() {
     let mut zone = Zone::two("second");
     let cut = cut_prune(&mut zone, 1);
-    write_file(&zone.path("source/back-again"), noise(5, PHOTO));
+    write_file(&zone.path("source/back-again"), noise(4, PHOTO));
     zone.fails(1, &["backup"], 3, "do not know it yet");
     zone.kill(1);
     zone.start(PRUNER);
