@@ -515,6 +515,17 @@ fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {
 }
 
 #[test]
+fn a_recovery_names_the_download_limit_and_the_advice_lifts_it() {
+    let o = Owner::new();
+    o.b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--download", "10MiB"]);
+    o.b.expect(0, &["backup"]);
+    o.lose();
+    assert!(o.recover(0, &["--target", "one", "--to", "slow"]).contains("download limit"));
+    o.b.expect(0, &["schedule", "limit", "--clear"]);
+    assert!(!o.recover(0, &["--to", "quick"]).contains("download limit"));
+}
+
+#[test]
 fn a_folder_that_was_disallowed_stays_closed_after_a_fire() {
     let o = Owner::new();
     o.b.expect(0, &["source", "disallow", "photos"]);

@@ -88,6 +88,12 @@ pub fn files(recovered: Recovered, request: &Files<'_>, person: &dyn Person) -> 
         let records = DeviceRecords::read(own.home.dir());
         sources.retain(|source| !is_held_back(&records, own.node(), source.id));
     }
+    if own.state().policy.limits.iter().any(|limit| limit.download_bytes_s.is_some()) {
+        person.warn(
+            "the zone's download limit slows this recovery. To lift it, stop the recovery, type zoneward schedule limit \
+             --clear, and run zoneward recover again without --target",
+        );
+    }
     let mut to_undo = ruin::announce(person, &own, checkpoint.id, view.as_ref(), &sources)?;
     let course = Course::of(zone, &plan, &to_undo);
     to_undo.retain(|source| is_all && request.to.is_none() && ruin::wants_undo(person, &own, source));
