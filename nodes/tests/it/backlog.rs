@@ -48,9 +48,13 @@ fn cut_at(level: &str, point: &str) -> Option<Bench> {
 
 /// The number of the backup that `status` says the cloud restores of a source, or 0.
 fn claim(b: &Bench, source: &str) -> u64 {
+    claim_for(b, "cloud", source)
+}
+
+fn claim_for(b: &Bench, target: &str, source: &str) -> u64 {
     let status = b.status();
-    let cloud = status["restores"].as_array().unwrap().iter().find(|it| it["target"] == "cloud").unwrap();
-    let mut sources = cloud["sources"].as_array().unwrap().iter();
+    let row = status["restores"].as_array().unwrap().iter().find(|it| it["target"] == target).unwrap();
+    let mut sources = row["sources"].as_array().unwrap().iter();
     let found = sources.find(|it| it["source"].as_str().unwrap().ends_with(source));
     found.and_then(|it| it["checkpoint"].as_u64()).unwrap_or(0)
 }
@@ -156,7 +160,11 @@ fn letters_share_no_sector_with_films() {
     write(&b, "src/letters/note", "newer");
     write(&b, "src/films/long", noise(1, 9 * MIB));
     b.command(&["backup", "src/films", "src/letters"]).env("ZONEWARD_POINT", "copy-seal:before:3").output().unwrap();
-    assert_eq!([claim(&b, "letters"), claim(&b, "films")], [2, 0]);
+    // Both targets are folders, so either may have got the first copies.
+    let mut claims =
+        ["first", "cloud"].map(|target| [claim_for(&b, target, "letters"), claim_for(&b, target, "films")]);
+    claims.sort_unstable();
+    assert_eq!(claims, [[2, 0], [2, 2]]);
 }
 
 /// One film waits for a server, to which it takes over four minutes.
