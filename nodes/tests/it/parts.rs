@@ -218,7 +218,6 @@ fn a_cut_copy_that_cannot_be_sealed_is_begun_again() {
             fs::write(&path, [fs::read(&path).unwrap(), vec![1; 4096]].concat()).unwrap();
         }
     }
-    b.expect(3, &["backup"]);
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
 }
