@@ -218,6 +218,9 @@ fn a_cut_copy_that_cannot_be_sealed_is_begun_again() {
             fs::write(&path, [fs::read(&path).unwrap(), vec![1; 4096]].concat()).unwrap();
         }
     }
+    // The kill may have hit the copy of the system data instead, which is never resumed.
+    let first = b.run(&["backup"]);
+    assert!(first.status.success() || text(&first).contains("cannot seal"), "{}", text(&first));
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
 }
