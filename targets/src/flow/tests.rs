@@ -84,7 +84,9 @@ fn a_stopped_write_to_a_folder_is_resumed_by_another_flow() {
     let dir = tempfile::tempdir().unwrap();
     let url = Url::from_path(dir.path()).unwrap();
     let folder: Arc<dyn Target> = crate::create(&url, TargetId::random(), Existing::Refuse, None).unwrap().into();
-    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), vec![7; 300_000]);
+    let alias = ZoneAlias::random();
+    let copy = CopyId::random();
+    let data = vec![7; 300_000];
     let stopped = Flow::new(limited(20).1);
     stopped.stop_on(Arc::new(AtomicBool::new(true)));
     let slow = stopped.govern(folder);
