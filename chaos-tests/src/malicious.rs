@@ -30,7 +30,8 @@ use stage::{Ran, Stage, Template};
 
 /// Longest time for one run, including all deadlines of the protocol.
 const FAST: Duration = Duration::from_secs(60);
-const SLOW: Duration = Duration::from_secs(480);
+/// A server that answers the writer's signs of life, and no append, gets 270 s for each of two tries.
+const SLOW: Duration = Duration::from_secs(720);
 /// Number of quick cases that run at the same time.
 const AT_ONCE: usize = 4;
 /// Characters of the output that the table shows.
