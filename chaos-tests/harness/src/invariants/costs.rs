@@ -6,12 +6,12 @@ use crate::years::{self, COSTS};
 
 pub const IT: Invariant = Invariant {
     name: "costs",
-    holds: "In a house's last year, a night's memory, CPU time, bytes and home are at most twice those of the second, if both have 6 nights.",
+    holds: "In a house's last year, a night's memory, CPU time, bytes and home are at most twice those of the second, if both have 24 nights.",
     check,
 };
 
-/// Among fewer nights, one that has a prune would decide the mean.
-const NIGHTS_MIN: usize = 6;
+/// With fewer nights, raft's log still fills up in the second year, and one prune would decide a mean.
+const NIGHTS_MIN: usize = 24;
 
 fn check(history: &History) -> Result<(), Violation> {
     let Some(end) = history.events.iter().position(|event| matches!(event.what, What::Aged)) else { return Ok(()) };

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::history::{Event, What};
 
-/// A host, and an event or a call with its answer. An event of `SIX` comes six times.
+/// A host, and an event or a call with its answer. An event of `MANY` comes 24 times.
 const GOOD: &str = r#"
 nas {"event":"secret","name":"the passphrase","value":"walnut"}
 nas {"op":"change","from":0,"to":1} => {"revision":5}
@@ -72,9 +72,9 @@ green {"event":"harmed","ms":74000}
 mac {"event":"saved","ms":74000}
 mac {"event":"unsaved","ms":74000}
 nas {"op":"latest","folder":"mac","ms":75000} => {"ms":75000,"folders":{"mac":{"letter":"second"}},"bytes":3}
-SIX {"event":"night","day":400,"memory_bytes":50,"cpu_ms":10,"sent_bytes":30,"home_bytes":70,"ms":80000}
-SIX {"event":"night","day":900,"memory_bytes":999,"cpu_ms":999,"sent_bytes":999,"home_bytes":999,"ms":80000}
-SIX {"event":"night","day":3400,"memory_bytes":100,"cpu_ms":20,"sent_bytes":60,"home_bytes":140,"ms":80000}
+MANY {"event":"night","day":400,"memory_bytes":50,"cpu_ms":10,"sent_bytes":30,"home_bytes":70,"ms":80000}
+MANY {"event":"night","day":900,"memory_bytes":999,"cpu_ms":999,"sent_bytes":999,"home_bytes":999,"ms":80000}
+MANY {"event":"night","day":3400,"memory_bytes":100,"cpu_ms":20,"sent_bytes":60,"home_bytes":140,"ms":80000}
  {"event":"aged","ms":80000}"#;
 
 const FORGERIES: [(&str, &str, &str); 47] = [
@@ -138,7 +138,7 @@ fn events(text: &str) -> Vec<Event> {
                 .as_object_mut()
                 .unwrap()
                 .append(serde_json::from_str::<Value>(part).unwrap().as_object_mut().unwrap());
-            let copies = if host == "SIX" { 6 } else { 1 };
+            let copies = if host == "MANY" { 24 } else { 1 };
             all.extend(vec![serde_json::from_value::<Event>(event).unwrap(); copies]);
         }
     }

@@ -1,7 +1,8 @@
 //! Turns a seed into the years of one house: the nights that it lives, and the events after some of them.
 //!
 //! The second and the last year have no events, because their costs are compared. Both must run the same program, so
-//! all upgrades lie in the first year.
+//! all upgrades lie in the first year. Both must also find raft's log full, as a real house does after two months. So
+//! the first two years and the last have more nights than the others.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,8 @@ use crate::schedule::{DEVICES, Database, Schedule, Step, Zone};
 pub const YEARS_MIN: u64 = 5;
 /// With so many years, the house burns twice, and more devices and disks are lost.
 const YEARS_OF_ALL: u64 = 8;
+/// The first two years and the last have so many times the nights of the others.
+const DENSE: usize = 3;
 /// The feature level from which a release has continuous folders and databases.
 const LEVEL_MIN: u8 = 3;
 
@@ -142,7 +145,8 @@ pub fn schedule(seed: u64, years: u64, nights: usize, programs: &[Program]) -> S
     events.push(Vec::new());
     let mut steps = Vec::new();
     for (number, events) in (1..).zip(events) {
-        let lived = year(number, nights, events, dice);
+        let is_dense = number <= 2 || number == years;
+        let lived = year(number, if is_dense { DENSE * nights } else { nights }, events, dice);
         if number == drawer_year {
             steps.push(Step { steps: lived, ..step("drawer", DEVICES[2]) });
         } else {

@@ -9,7 +9,7 @@ use crate::ending;
 use crate::history::{Folder, YEAR_DAYS};
 use crate::schedule::BUCKET;
 use crate::util::{items, sh, text};
-use crate::workload::{backups, files, life, nights, promises};
+use crate::workload::{backups, files, life, nights, promises, register};
 use crate::world::{Host, Role, WORK, World, cloud, computer, place, setup};
 
 const fn of_house(kind: Kind) -> Kind {
@@ -47,6 +47,8 @@ const FILM: &str = "film";
 const FILM_BYTES: usize = 1 << 20;
 /// The film needs a minute at this rate.
 const CRAWL: &str = "128kbit";
+/// A device keeps at most so many entries of raft's log.
+const LOG_ENTRIES_MAX: u64 = 10_000;
 
 fn night(act: &Act) -> Result<String> {
     let night = nights::live(act.world, act.amount()? as u64, &mut act.dice())?;
@@ -117,6 +119,8 @@ fn drawer(act: &Act) -> Result<String> {
     host.state().role = Role::Outsider;
     let end = host.stop(Signal::TERM)?;
     act.hold();
+    // The nights that were left out would have taken the log beyond the laptop, which then needs a snapshot.
+    register::lengthen_log(&act.world.devices(), LOG_ENTRIES_MAX)?;
     host.state().role = Role::Device;
     Ok(end)
 }

@@ -208,7 +208,7 @@ fn measure(world: &World, day: u64, sent_before: u64) -> Result<Night> {
         night.cpu_ms += cpu_ms(daemon)?;
         night.memory_bytes = night.memory_bytes.max(peak_memory(daemon)?);
         let image = &host.disk.state().image;
-        let home: usize = image.walk().iter().map(|entry| image.inodes[&entry.inode].content.len).sum();
+        let home: usize = image.walk().iter().map(|entry| image.inodes[&entry.inode].content.used()).sum();
         night.home_bytes = night.home_bytes.max(home as u64);
     }
     let mut backups = lock(&world.workload.nights.backups);

@@ -1,11 +1,11 @@
 //! A register that every release has: the `cron` of a paused schedule. Each change writes a new value, with `If-Match`.
 
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::history::{Answer, Op, Outcome};
-use crate::util::text;
+use crate::util::{each, text};
 use crate::world::Host;
 
 const PATH: &str = "schedules/register";
@@ -28,6 +28,32 @@ fn value_of(cron: &str) -> Result<u64> {
 
 pub fn create(host: &Host) -> Result<()> {
     host.world.until(|| host.get(PATH).or_else(|_| host.request("PUT", PATH, "", &body(0))?.json())).map(drop)
+}
+
+/// Changes another paused schedule until the zone's log has so many more entries.
+pub fn lengthen_log(hosts: &[&Host], entries: u64) -> Result<()> {
+    const FILLER: &str = "schedules/filler";
+    let world = hosts[0].world;
+    let values = AtomicU64::new(0);
+    let change = |host: &Host| {
+        world.until(|| {
+            let mut reply = host.request("PUT", FILLER, "", &body(values.fetch_add(1, SeqCst)))?;
+            reply.json()?;
+            reply.revision()
+        })
+    };
+    world.demand_now("healing", "", "the zone takes many changes", || {
+        let goal = change(hosts[0])? + entries;
+        each(hosts, |host| {
+            while change(host)? < goal {}
+            Ok(())
+        })
+    })?;
+    world.demand("healing", &hosts[0].name, "it removes a schedule", || {
+        let status = hosts[0].request("DELETE", FILLER, "", "")?.status;
+        ensure!(status < 300 || status == 404, "status {status}");
+        Ok(())
+    })
 }
 
 /// Reads the register, and changes it. A `fresh` read asks for all changes that were acknowledged.

@@ -31,6 +31,11 @@ pub struct Content {
 }
 
 impl Content {
+    /// The bytes that it takes on the disk, as `du` counts them.
+    pub fn used(&self) -> usize {
+        self.pages.len() * PAGE
+    }
+
     pub fn read(&self, mut at: usize, len: usize) -> Vec<u8> {
         let (end, mut bytes) = (self.len.min(at + len), Vec::new());
         while at < end {
