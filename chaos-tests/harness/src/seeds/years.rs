@@ -15,8 +15,10 @@ use crate::schedule::{DEVICES, Database, Schedule, Step, Zone};
 pub const YEARS_MIN: u64 = 5;
 /// With so many years, the house burns twice, and more devices and disks are lost.
 const YEARS_OF_ALL: u64 = 8;
-/// The first two years and the last have so many times the nights of the others.
+/// In such a house, the first two years and the last have so many times the nights of the others.
 const DENSE: usize = 3;
+/// A device keeps at most so many entries of raft's log. One that has missed more needs a snapshot.
+const LOG_ENTRIES_MAX: u64 = 10_000;
 /// The feature level from which a release has continuous folders and databases.
 const LEVEL_MIN: u8 = 3;
 
@@ -143,12 +145,14 @@ pub fn schedule(seed: u64, years: u64, nights: usize, programs: &[Program]) -> S
     let mut events = vec![first_year(&programs, dice), Vec::new()];
     events.extend(middle_years(years, drawer_year, dice));
     events.push(Vec::new());
+    let is_long = years >= YEARS_OF_ALL;
     let mut steps = Vec::new();
     for (number, events) in (1..).zip(events) {
-        let is_dense = number <= 2 || number == years;
+        let is_dense = is_long && (number <= 2 || number == years);
         let lived = year(number, if is_dense { DENSE * nights } else { nights }, events, dice);
         if number == drawer_year {
-            steps.push(Step { steps: lived, ..step("drawer", DEVICES[2]) });
+            let changes = if is_long { LOG_ENTRIES_MAX } else { 100 };
+            steps.push(Step { steps: lived, ..step_with("drawer", DEVICES[2], &changes.to_string()) });
         } else {
             steps.extend(lived);
         }

@@ -8,7 +8,7 @@ use super::{Act, Kind};
 use crate::ending;
 use crate::history::{Folder, YEAR_DAYS};
 use crate::schedule::BUCKET;
-use crate::util::{items, sh, text};
+use crate::util::{each, items, sh, text};
 use crate::workload::{backups, files, life, nights, promises, register};
 use crate::world::{Host, Role, WORK, World, cloud, computer, place, setup};
 
@@ -29,7 +29,12 @@ pub const KINDS: &[Kind] = &[
     of_house(Kind::event("film", film, "`safe`, while a film keeps the bucket behind the disk")),
     of_house(Kind {
         on: &["laptop"],
-        ..Kind::event("drawer", drawer, "the device is off during its steps, and is back in the next night")
+        with: &["100"],
+        ..Kind::event(
+            "drawer",
+            drawer,
+            "the device misses its steps and so many changes, and is back in the next night",
+        )
     }),
     of_house(Kind {
         on: &["laptop"],
@@ -47,8 +52,6 @@ const FILM: &str = "film";
 const FILM_BYTES: usize = 1 << 20;
 /// The film needs a minute at this rate.
 const CRAWL: &str = "128kbit";
-/// A device keeps at most so many entries of raft's log.
-const LOG_ENTRIES_MAX: u64 = 10_000;
 
 fn night(act: &Act) -> Result<String> {
     let night = nights::live(act.world, act.amount()? as u64, &mut act.dice())?;
@@ -115,12 +118,17 @@ fn film(act: &Act) -> Result<String> {
 fn drawer(act: &Act) -> Result<String> {
     let host = act.host()?;
     ensure!(place(&host.name) == "laptop", "only the laptop fits into a drawer");
+    let changes = act.amount()? as u64;
     setup::all_vote(act.world)?;
     host.state().role = Role::Outsider;
     let end = host.stop(Signal::TERM)?;
     act.hold();
-    // The nights that were left out would have taken the log beyond the laptop, which then needs a snapshot.
-    register::lengthen_log(&act.world.devices(), LOG_ENTRIES_MAX)?;
+    // These stand for the nights that were left out.
+    act.world.demand_now("healing", "", "the zone takes many changes", || {
+        let first = life::first(act.world)?;
+        let goal = act.world.until(|| first.request("GET", "zone", "", "")?.revision())? + changes;
+        each(&act.world.devices(), |host| register::change_until(host, goal))
+    })?;
     host.state().role = Role::Device;
     Ok(end)
 }

@@ -1,12 +1,13 @@
 //! A register that every release has: the `cron` of a paused schedule. Each change writes a new value, with `If-Match`.
 
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 
 use anyhow::{Result, ensure};
 
 use crate::history::{Answer, Op, Outcome};
-use crate::util::{each, text};
+use crate::util::text;
 use crate::world::Host;
+use crate::world::api::Reply;
 
 const PATH: &str = "schedules/register";
 /// The first value and the number of values of minute, hour, day and month.
@@ -30,27 +31,33 @@ pub fn create(host: &Host) -> Result<()> {
     host.world.until(|| host.get(PATH).or_else(|_| host.request("PUT", PATH, "", &body(0))?.json())).map(drop)
 }
 
-/// Changes another paused schedule until the zone's log has so many more entries.
-pub fn lengthen_log(hosts: &[&Host], entries: u64) -> Result<()> {
-    const FILLER: &str = "schedules/filler";
-    let world = hosts[0].world;
-    let values = AtomicU64::new(0);
-    let change = |host: &Host| {
-        world.until(|| {
-            let mut reply = host.request("PUT", FILLER, "", &body(values.fetch_add(1, SeqCst)))?;
-            reply.json()?;
-            reply.revision()
-        })
+/// Changes a paused schedule of this host's own until the zone has reached that revision, and removes the schedule.
+pub fn change_until(host: &Host, goal: u64) -> Result<()> {
+    let path = format!("schedules/filler-{}", host.name);
+    let condition = |reply: &Reply| match reply.header("etag") {
+        "" => String::new(),
+        etag => format!("If-Match: {etag}\r\n"),
     };
-    world.demand_now("healing", "", "the zone takes many changes", || {
-        let goal = change(hosts[0])? + entries;
-        each(hosts, |host| {
-            while change(host)? < goal {}
-            Ok(())
-        })
-    })?;
-    world.demand("healing", &hosts[0].name, "it removes a schedule", || {
-        let status = hosts[0].request("DELETE", FILLER, "", "")?.status;
+    // After a failure, the last change may have counted or not.
+    let read = || anyhow::Ok(condition(&host.request("GET", &path, "", "")?));
+    let mut known = None;
+    for value in 0.. {
+        let revision = host.world.until(|| {
+            let headers = match known.take() {
+                Some(headers) => headers,
+                None => read()?,
+            };
+            let mut reply = host.request("PUT", &path, &headers, &body(value))?;
+            reply.json()?;
+            known = Some(condition(&reply));
+            reply.revision()
+        })?;
+        if revision >= goal {
+            break;
+        }
+    }
+    host.world.until(|| {
+        let status = host.request("DELETE", &path, &read()?, "")?.status;
         ensure!(status < 300 || status == 404, "status {status}");
         Ok(())
     })
