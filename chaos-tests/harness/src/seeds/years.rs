@@ -2,7 +2,7 @@
 //!
 //! The second and the last year have no events, because their costs are compared. Both must run the same program, so
 //! all upgrades lie in the first year. Both must also find raft's log full, as a real house does after two months. So
-//! the first two years and the last have more nights than the others.
+//! in a long run, the first two years and the last have more nights than the others.
 
 use std::collections::BTreeSet;
 
