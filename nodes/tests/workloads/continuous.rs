@@ -436,6 +436,32 @@ fn a_base_waits_for_no_report_and_no_archive_and_its_own_slot_ends_with_a_kill()
 }
 
 #[test]
+fn a_receiver_takes_over_a_buffer_that_has_grown_beyond_its_mark() {
+    let Some(shell) = POSTGRES.shell() else { return };
+    let db = Followed::new(&shell, POSTGRES);
+    shell.expect(0, &["source", "set", &db.source, "--hook-limit", "30"]);
+    // The test acts as the receiver that has the lock.
+    let top = shell.types("realpath zone/database-logs/*");
+    let lock = std::fs::File::open(&top).unwrap();
+    lock.lock().unwrap();
+    db.sql("insert into t values (2)");
+    let mut backup = shell.begin(&["backup"]);
+    let waiting = "sql postgres \"select count(*) from pg_stat_activity
+        where backend_type = 'client backend' and state = 'idle' and now() - state_change > '2s'\"";
+    until("the backup's mark", || (db.server.types(waiting) != "0").then_some(()));
+
+    db.sql("insert into t values (4)");
+    let end = db.sql("select file_name || ' ' || file_offset from pg_walfile_name_offset(pg_current_wal_flush_lsn())");
+    let (file, len) = end.split_once(' ').unwrap();
+    let log = shell.types(&format!("echo {top}/shelf/*/log"));
+    shell.types(&format!("head -c {len} live/data/pg_wal/{file} | dd conv=notrunc of={log}/{file}"));
+    lock.unlock().unwrap();
+    assert!(backup.wait().unwrap().success());
+    db.backup("");
+    assert_eq!(db.sum(None), "7");
+}
+
+#[test]
 fn after_a_switch_only_an_unwritten_record_makes_a_backup_wait() {
     let Some(shell) = POSTGRES.shell() else { return };
     let server = Server::filled(&shell, POSTGRES, "live");

@@ -219,7 +219,8 @@ impl LogReceiver {
         let inbox = self.inbox();
         let Some(receiver) = &mut self.receiver else { return Ok(Some(DELETED)) };
         let runs = receiver.tool.runs();
-        let received = log.received(&mut self.session, &receiver.name, &inbox, wanted)?;
+        // The lock's last holder may have pulled beyond `wanted`, and a receiver joins only at the buffer's end.
+        let received = log.received(&mut self.session, &receiver.name, &inbox, wanted.max(&end))?;
         while let Some(received) = received.as_ref().filter(|to| **to > end || (**to == end && !receiver.has_joined)) {
             let Some((path, mut file)) = open_received(&inbox, &end.file)? else { return Ok(Some(DELETED)) };
             let is_whole = end.file < received.file;
