@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use rustix::process::Signal;
 
-use super::{database, files, life, promises};
+use super::{backups, database, files, life, promises};
 use crate::dice::Dice;
 use crate::ending;
 use crate::history::{Night, What};
@@ -190,7 +190,16 @@ pub fn live(world: &'static World, day: u64, dice: &mut Dice) -> Result<Night> {
     if !is_asked_early {
         promises::prove(world)?;
     }
+    restore_newest(first)?;
     Ok(night)
+}
+
+/// The history does not know when the schedule made a backup. So it gets this restore, which all later ones must equal.
+fn restore_newest(first: &Host) -> Result<()> {
+    first.world.demand("kept", &first.name, "tonight's newest backup restores", || {
+        let kept = backups::kept(first)?;
+        backups::restore(first, kept.first().context("the zone lists no backup")?).need_ok().map(drop)
+    })
 }
 
 /// All bytes that were written to the disk, or sent to the bucket.
