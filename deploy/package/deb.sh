@@ -55,6 +55,7 @@ control=${control/@MAINTAINER@/"$maintainer"}
 control=${control/@SIZE@/"$size"}
 echo "${control/@LIBRARIES@/"$libraries"}" >"$root/DEBIAN/control"
 
-name=zoneward_${version}_$architecture.deb
+# GitHub renames a file with a tilde, and SHA256SUMS would then miss it.
+name=zoneward_${version/\~/-}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$out/$name" >/dev/null
 finish "$name"
