@@ -6,7 +6,7 @@
 pub mod backups;
 mod changes;
 mod claims;
-mod costs;
+pub mod costs;
 mod fire;
 mod healing;
 mod honesty;

@@ -121,7 +121,7 @@ struct Run {
         value_parser = clap::value_parser!(u64).range(seeds::years::YEARS_MIN..=30))]
     years: Option<u64>,
     /// The nights without an event that the house lives in a year. Of 8 years or more, the first two and the last have three times as many
-    #[arg(long, value_name = "N", default_value_t = 8, requires = "years",
+    #[arg(long, value_name = "N", default_value_t = seeds::years::NIGHTS, requires = "years",
         value_parser = clap::value_parser!(u16).range(1..=100))]
     nights: u16,
     /// How long the suite soak begins new seeds

@@ -11,7 +11,7 @@ pub const IT: Invariant = Invariant {
 };
 
 /// With fewer nights, raft's log still fills up in the second year, and one prune would decide a mean.
-const NIGHTS_MIN: usize = 24;
+pub const NIGHTS_MIN: usize = 24;
 
 fn check(history: &History) -> Result<(), Violation> {
     let Some(end) = history.events.iter().position(|event| matches!(event.what, What::Aged)) else { return Ok(()) };

@@ -13,6 +13,8 @@ use crate::schedule::{DEVICES, Database, Schedule, Step, Zone};
 
 /// A year of upgrades, a measured one, one with a drawer, one with a fire, and another measured one.
 pub const YEARS_MIN: u64 = 5;
+/// The plain nights of a year, unless `--nights` says otherwise. With fewer, `costs` judges nothing.
+pub const NIGHTS: u16 = 8;
 /// With so many years, the house burns twice, and more devices and disks are lost.
 const YEARS_OF_ALL: u64 = 8;
 /// In such a house, the first two years and the last have so many times the nights of the others.
@@ -193,6 +195,28 @@ mod tests {
                 let fires = made.all_steps().iter().filter(|step| step.kind == "fire").count();
                 assert_eq!(fires, if years < YEARS_OF_ALL { 1 } else { 2 });
             }
+        }
+    }
+
+    #[test]
+    fn ten_years_have_enough_nights_for_their_costs_to_be_judged() {
+        for seed in 0..100 {
+            let mut nights_of_year = [0; 11];
+            let mut nights_since_fire = 0;
+            for step in schedule(seed, 10, NIGHTS.into(), &programs()).all_steps() {
+                if step.kind == "fire" {
+                    nights_since_fire = 0;
+                }
+                if step.kind == "night" {
+                    let day: u64 = step.with.as_ref().unwrap().parse().unwrap();
+                    nights_of_year[(day / YEAR_DAYS + 1) as usize] += 1;
+                    nights_since_fire += 1;
+                }
+            }
+            assert!(nights_of_year[2].min(nights_of_year[10]) >= crate::invariants::costs::NIGHTS_MIN, "seed {seed}");
+            // docs/dev/harness.md gives these ages of the homes.
+            assert_eq!(nights_of_year[1] + nights_of_year[2], 55, "seed {seed}");
+            assert!((48..=91).contains(&nights_since_fire), "seed {seed}: {nights_since_fire}");
         }
     }
 
