@@ -1,9 +1,9 @@
 //! The packing step of a backup: turns the changes of some sources into sealed sectors and new layers of their
 //! catalogs.
 //!
-//! Each source is first compared with its last backup ([`plan_source`]). Sources that may share sectors then go through
-//! one packer, the most important first. Last, each result is checked for signs of loss or ransomware, and its task is
-//! finished.
+//! Each source is first compared with its last backup ([`plan_source()`]). Sources that may share sectors then go
+//! through one packer, the most important first. Last, each result is checked for signs of loss or ransomware, and its
+//! task is finished.
 //!
 //! A command records each effect, so the next holder of the work resumes after the last sealed sector. A source in
 //! trouble keeps its last backup, and must not stop the others.

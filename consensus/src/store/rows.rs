@@ -99,7 +99,7 @@ pub fn between(old: &State, new: &State) -> Vec<StateRow> {
     rows
 }
 
-/// The checkpoints whose [compact] rows build on one that has changed since `before`.
+/// The checkpoints whose [compact](mod@compact) rows build on one that has changed since `before`.
 pub fn followers(before: &RecordTable<CheckpointId, Checkpoint>, state: &State) -> Vec<StateRow> {
     let mut rows = Vec::new();
     for (id, old, new) in state.checkpoints.changes_since(before) {

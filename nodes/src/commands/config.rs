@@ -11,7 +11,7 @@
 //! | [`plan`] | finding the changes by a rehearsal, and making them |
 //! | [`record`] | settings as the zone has them, their differences, and their TOML |
 //! | [`keys`] | from a command's options to keys, their values, and the JSON Schema |
-//! | [`file`] | the TOML with its line numbers, and the secrets that it names |
+//! | [`mod@file`] | the TOML with its line numbers, and the secrets that it names |
 
 mod file;
 mod keys;
