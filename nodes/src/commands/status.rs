@@ -258,7 +258,7 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, lang: Lang
     if let Some(code) = head_code(state) {
         out.push(format!("head {code}  (write it down: with it, recover --head refuses an older state)"));
     }
-    if zoneward_backup::heads::settings::unsaved(zone).is_some() {
+    if zoneward_backup::heads::settings::are_on_no_target(zone) {
         out.push("the newest settings are on no target yet: a daemon or the next backup brings them there".into());
     }
     if let Some(status) = served {

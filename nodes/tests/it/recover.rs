@@ -107,6 +107,15 @@ fn settings_that_no_target_could_take_are_named_until_the_next_backup() {
     assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
 }
 
+#[test]
+fn a_setting_of_the_console_is_named_before_a_daemon_has_noted_it() {
+    let owner = Owner::new();
+    owner.b.write("zone/secrets/console.json", br#"{"all":[],"password":"a hash"}"#);
+    owner.b.says(0, &["status"], "settings are on no target yet");
+    owner.b.expect(0, &["backup"]);
+    assert!(!owner.b.expect(0, &["status"]).contains("on no target yet"));
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_passphrase_is_asked_for_only_where_one_opens_the_keys() {

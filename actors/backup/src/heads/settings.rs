@@ -15,7 +15,7 @@ use zoneward_sectors::crypto::{keyed_fingerprint, sha256};
 use zoneward_sectors::ids::{CheckpointId, Digest, SectorId};
 use zoneward_sources::{ReadingDevice, allowed};
 use zoneward_zone::Zone;
-use zoneward_zone::device_records::{DeviceRecords, PrivateSettings, SettingsEnvelope};
+use zoneward_zone::device_records::{DeviceConsent, DeviceRecords, PrivateSettings, SettingsEnvelope};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::{MirrorRecords, MirrorSettings};
 use zoneward_zone::home::{HomeFile, files, io_at};
@@ -99,6 +99,17 @@ pub fn unsaved(zone: &Zone) -> Option<UnsavedSettings> {
     if is_saved { None } else { Some(UnsavedSettings(newest.id, now)) }
 }
 
+/// Whether a recovery would lack a setting. It begins at the head, and a daemon notes changes in its home only after a
+/// while. A file that cannot be read is no change.
+pub fn are_on_no_target(zone: &Zone) -> bool {
+    let Some(head) = &zone.state().head else { return false };
+    if !are_in(zone, head.sector) {
+        return true;
+    }
+    let Ok(own) = OwnSettings::read(zone) else { return false };
+    own.sign_if_changed(zone, &DeviceRecords::read(zone.home.dir())).is_some()
+}
+
 /// Writes system data with the unsaved settings. The plan then has its further copies and its heads.
 pub fn save(zone: &mut Zone) -> Result<Option<UnsavedSettings>, ZoneError> {
     demand_newest(zone)?;
@@ -137,16 +148,30 @@ fn private(zone: &Zone) -> Result<PrivateSettings, ZoneError> {
     Ok(private)
 }
 
+/// The contents of this device's record, as its files have them now.
+struct OwnSettings {
+    private: PrivateSettings,
+    leave: DeviceConsent,
+}
+
+impl OwnSettings {
+    fn read(zone: &Zone) -> Result<Self, ZoneError> {
+        Ok(Self { private: private(zone)?, leave: allowed::leave(ReadingDevice::of(zone))? })
+    }
+
+    fn sign_if_changed(self, zone: &Zone, records: &DeviceRecords) -> Option<SettingsEnvelope> {
+        let before = records.settings(zone.node(), zone.owner().sign_public());
+        let signer = (zone.signer(), zone.identity().certificate());
+        SettingsEnvelope::after(before.as_ref(), (self.leave, &self.private), signer, zone.owner())
+    }
+}
+
 /// Brings this device's own record up to date. If one of its files cannot be read, the record stays as it is.
 pub fn note_own(zone: &Zone) -> Result<(), ZoneError> {
-    let me = zone.node();
-    let private = private(zone)?;
-    let leave = allowed::leave(ReadingDevice::of(zone))?;
+    let own = OwnSettings::read(zone)?;
     Ok(DeviceRecords::edit(zone.home.dir(), |all| {
-        let before = all.settings(me, zone.owner().sign_public());
-        let signer = (zone.signer(), zone.identity().certificate());
-        if let Some(signed) = SettingsEnvelope::after(before.as_ref(), (leave, &private), signer, zone.owner()) {
-            all.0.entry(me).or_default().settings = Some(signed);
+        if let Some(signed) = own.sign_if_changed(zone, all) {
+            all.0.entry(zone.node()).or_default().settings = Some(signed);
         }
     })?)
 }
