@@ -110,6 +110,23 @@ impl ClusterParts {
     fn stamp(&self) -> u64 {
         self.clock.stamp(&self.consensus, here())
     }
+
+    async fn ask_all(
+        &self,
+        nodes: &[NodeId],
+        kind: u16,
+        body: &[u8],
+        wait: Duration,
+    ) -> Vec<(NodeId, Result<Vec<u8>, CallError>)> {
+        let mut asked = tokio::task::JoinSet::new();
+        for id in nodes {
+            let id = *id;
+            let endpoint = self.endpoint.clone();
+            let body = body.to_vec();
+            asked.spawn(async move { (id, endpoint.call(id, kind, &body, wait).await) });
+        }
+        asked.join_all().await
+    }
 }
 
 impl std::fmt::Debug for Cluster {
@@ -400,16 +417,7 @@ impl Cluster {
         body: &[u8],
         wait: Duration,
     ) -> Vec<(NodeId, Result<Vec<u8>, CallError>)> {
-        self.block(async {
-            let mut asked = tokio::task::JoinSet::new();
-            for id in nodes {
-                let id = *id;
-                let endpoint = self.parts.endpoint.clone();
-                let body = body.to_vec();
-                asked.spawn(async move { (id, endpoint.call(id, kind, &body, wait).await) });
-            }
-            asked.join_all().await
-        })
+        self.block(self.parts.ask_all(nodes, kind, body, wait))
     }
 
     /// The links.

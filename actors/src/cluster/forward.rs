@@ -17,16 +17,21 @@ use zoneward_consensus::raft::{EntryResult, Peer, ProposeError};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, RpcServices, kind};
+use zoneward_zone::clock::here;
 
 use super::peers::set_addresses;
 use super::{ClusterParts, CommandError, LEADER_WAIT_MS, LOOK_MS, nap, pause};
 use crate::handler::alive;
+use crate::node::NodeReport;
 
 /// Longest text of an address: a DNS name and a port.
 const ADDRESS_LEN_MAX: usize = 300;
 
 /// How long one node is given to take an address, ms: there are others to tell.
 const ANNOUNCE_MS: u64 = 2_000;
+
+/// How long a leader that has just started waits for the clocks of the others, ms.
+const CLOCKS_MS: u64 = 1_000;
 
 /// The outcome of a forwarded command.
 #[derive(Debug, Serialize, Deserialize)]
@@ -87,17 +92,39 @@ impl RpcHandler for Propose {
         Box::pin(async move {
             let parts = alive(&self.0)?;
             let never = |text: String| CallRefusal::new(CallRetry::Never, text);
-            let mut entry: CommandEntry =
+            let entry: CommandEntry =
                 serde_json::from_slice(&body).map_err(|e| never(format!("the command cannot be read: {e}")))?;
             if entry.node != from {
                 return Err(never(format!("a command of device {} came from device {from}", entry.node)));
             }
-            // Its clock may be wrong, or its release too old to ask for others.
-            entry.time_ms = parts.stamp();
-            let answer = ForwardReply::of(parts.consensus.propose_entry(entry).await);
+            let answer = ForwardReply::of(propose_here(&parts, entry).await);
             serde_json::to_vec(&answer).map_err(|e| never(e.to_string()))
         })
     }
+}
+
+/// Dates an entry anew, and logs it if this node leads. The sender's clock may be wrong, or its release too old to ask
+/// for others.
+async fn propose_here(parts: &ClusterParts, mut entry: CommandEntry) -> Result<EntryResult, ProposeError> {
+    // Without another clock, the entry would get the zone's last time. After a holiday, that is weeks ago.
+    if parts.consensus.leader() == Some(parts.me) && parts.clock.is_unchecked(&parts.consensus) {
+        hear_clocks(parts).await;
+    }
+    entry.time_ms = parts.stamp();
+    parts.consensus.propose_entry(entry).await
+}
+
+async fn hear_clocks(parts: &ClusterParts) {
+    let others: Vec<NodeId> = parts.consensus.known().into_keys().filter(|id| *id != parts.me).collect();
+    let mut clocks = BTreeMap::new();
+    for (id, answer) in parts.ask_all(&others, kind::REPORT, &[], Duration::from_millis(CLOCKS_MS)).await {
+        if let Ok(bytes) = answer
+            && let Ok(report) = serde_json::from_slice::<NodeReport>(&bytes)
+        {
+            clocks.insert(id, report.said());
+        }
+    }
+    parts.clock.hear(&clocks, here());
 }
 
 /// Brings an entry to the leader. It is retried only if it was certainly not logged.
@@ -105,7 +132,7 @@ pub(super) async fn propose(parts: &ClusterParts, entry: CommandEntry) -> Result
     let until = Instant::now() + parts.wait;
     let bytes = serde_json::to_vec(&entry).map_err(|e| CommandError::Stopped(e.to_string()))?;
     loop {
-        let leader = match parts.consensus.propose_entry(entry.clone()).await {
+        let leader = match propose_here(parts, entry.clone()).await {
             Ok(reply) => return Ok(reply),
             Err(ProposeError::NotLeader { leader }) => leader,
             Err(e) => return Err(e.into()),

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::raft::RaftRole;
+use zoneward_consensus::time::SLACK_MS;
 use zoneward_sectors::crypto::{Secret32, SigningKey};
 use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
-use zoneward_transport::kind;
+use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
+use zoneward_zone::clock::now_ms;
 
 use super::*;
 
@@ -195,6 +197,36 @@ fn commands_come_through_on_every_node_and_survive_the_leader() {
     until("it catches up", || back.view().targets.len() == 4);
     until("its address is known", || nodes[0].parts.consensus.known()[&back.node()].address == back.address());
     assert_eq!(state(&back).targets.len(), 4);
+}
+
+/// Answers with the report of an idle node.
+struct TellsTime(NodeId);
+
+impl RpcHandler for TellsTime {
+    fn handle(&self, _: NodeId, _: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
+        let report = serde_json::json!({
+            "node": self.0, "version": "", "incarnation": 1, "started_ms": 0, "at_ms": now_ms(),
+            "role": "", "term": 0, "applied": 0, "steps": [], "away": {},
+        });
+        Box::pin(async move { Ok(report.to_string().into_bytes()) })
+    }
+}
+
+#[test]
+fn the_first_command_after_a_long_pause_gets_the_date_of_today() {
+    for is_forwarded in [false, true] {
+        let (_disks, nodes) = zone(2);
+        for node in &nodes {
+            node.services().serve(kind::REPORT, Arc::new(TellsTime(node.node())));
+        }
+        let leading = until_some("a leader", || leader(&nodes));
+        let sender = &nodes[if is_forwarded { 1 - leading } else { leading }];
+        let begun_ms = now_ms();
+        assert!(state(sender).last_time_ms < begun_ms - 2 * SLACK_MS);
+        bring(sender, 1);
+        let added_ms = state(sender).targets[&TargetId([1; 16])].added_ms;
+        assert!(added_ms > begun_ms - SLACK_MS, "forwarded: {is_forwarded}, dated {added_ms}");
+    }
 }
 
 #[ignore = "slow"]

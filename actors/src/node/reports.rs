@@ -143,7 +143,7 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
-    fn said(&self) -> ClockAnswer {
+    pub(crate) fn said(&self) -> ClockAnswer {
         ClockAnswer { clock_ms: self.at_ms, level: self.level, incarnation: self.incarnation }
     }
 

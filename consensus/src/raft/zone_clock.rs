@@ -47,7 +47,7 @@ impl ZoneClock {
     }
 
     /// True if the node knows only its own clock, although it cannot decide without another node.
-    fn is_unchecked(&self, node: &Consensus) -> bool {
+    pub fn is_unchecked(&self, node: &Consensus) -> bool {
         !self.clocks().knows_another() && node.membership().voter_ids().any(|id| id != node.node())
     }
 
