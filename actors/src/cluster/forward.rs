@@ -12,8 +12,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::CommandEntry;
+use zoneward_consensus::command::{CommandEntry, FIRST_LEVEL};
 use zoneward_consensus::raft::{EntryResult, Peer, ProposeError};
+use zoneward_consensus::time::ClockAnswer;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, RpcServices, kind};
@@ -22,7 +23,6 @@ use zoneward_zone::clock::here;
 use super::peers::set_addresses;
 use super::{ClusterParts, CommandError, LEADER_WAIT_MS, LOOK_MS, nap, pause};
 use crate::handler::alive;
-use crate::node::NodeReport;
 
 /// Longest text of an address: a DNS name and a port.
 const ADDRESS_LEN_MAX: usize = 300;
@@ -114,14 +114,23 @@ async fn propose_here(parts: &ClusterParts, mut entry: CommandEntry) -> Result<E
     parts.consensus.propose_entry(entry).await
 }
 
+/// The part of a node's report that tells its clock.
+#[derive(Deserialize)]
+struct ReportedClock {
+    at_ms: u64,
+    /// The first release does not say.
+    level: Option<u32>,
+    incarnation: u64,
+}
+
 async fn hear_clocks(parts: &ClusterParts) {
     let others: Vec<NodeId> = parts.consensus.known().into_keys().filter(|id| *id != parts.me).collect();
     let mut clocks = BTreeMap::new();
     for (id, answer) in parts.ask_all(&others, kind::REPORT, &[], Duration::from_millis(CLOCKS_MS)).await {
         if let Ok(bytes) = answer
-            && let Ok(report) = serde_json::from_slice::<NodeReport>(&bytes)
+            && let Ok(ReportedClock { at_ms, level, incarnation }) = serde_json::from_slice(&bytes)
         {
-            clocks.insert(id, report.said());
+            clocks.insert(id, ClockAnswer { clock_ms: at_ms, level: level.unwrap_or(FIRST_LEVEL), incarnation });
         }
     }
     parts.clock.hear(&clocks, here());

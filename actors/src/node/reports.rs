@@ -143,7 +143,7 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
-    pub(crate) fn said(&self) -> ClockAnswer {
+    fn said(&self) -> ClockAnswer {
         ClockAnswer { clock_ms: self.at_ms, level: self.level, incarnation: self.incarnation }
     }
 
