@@ -85,6 +85,11 @@ has_journal() { [ "$(journal_len "$1")" -gt 0 ]; }
 # The target's journals that have more than a header.
 journals() { find target -name '*.zwj' -size +4096c; }
 has_new_journal() { grep -qvxFf "$1" <(journals); }
+fails_with_state_of_other() {
+    find other target -name '*.zwj' -printf '%p %s\n'
+    on_other zoneward status
+    return 1
+}
 is_sent() { [ "$(journal_len target)" -ge "$(journal_len zone)" ]; }
 
 # letters DIR WORD: writes enough files for an alarm.

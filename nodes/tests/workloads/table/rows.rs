@@ -170,7 +170,7 @@ fn gets_nothing_from_a_removed_device(it: &Fixture<'_>) {
     let other = it.other_daemon();
     if it.is_continuous {
         // Their length says nothing: it may delete its earlier journal, which the new one replaces.
-        it.types("till has_new_journal journals-before");
+        it.types("till has_new_journal journals-before || fails_with_state_of_other >&2");
     }
     it.types(r#"had=$(find target | sort); on_other zoneward backup || true; [ "$(find target | sort)" != "$had" ]"#);
     drop(other);
