@@ -32,7 +32,7 @@ use zoneward_consensus::command::{Command, CommandEntry};
 use zoneward_consensus::decide::VoteMove;
 use zoneward_consensus::model::State;
 use zoneward_consensus::raft::{Consensus, ConsensusMetrics, EntryResult, Peer, ProposeError, RaftSettings, ZoneClock};
-use zoneward_consensus::store::Store;
+use zoneward_consensus::store::{Store, StoreError};
 use zoneward_consensus::time::{AgreedTime, ClockAnswer};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
@@ -273,6 +273,11 @@ impl Cluster {
     pub fn stop_waiting(&self) {
         self.parts.stopping.send_replace(true);
         self.rouse();
+    }
+
+    /// Makes this node's state durable, so that its next start needs no leader to have it.
+    pub fn sync_state(&self) -> Result<(), StoreError> {
+        self.parts.consensus.sync_state()
     }
 
     fn unless_stopping<T>(&self, what: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {

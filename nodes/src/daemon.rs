@@ -32,6 +32,7 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_zone::ZoneParts;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, next_incarnation};
+use zoneward_zone::log::dropped;
 
 /// Where nodes talk to each other unless something else is said.
 pub const LISTEN: &str = "[::]:7441";
@@ -66,6 +67,14 @@ pub struct Daemon {
 impl std::fmt::Debug for Daemon {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Daemon({:?})", self.node)
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        self.supervisor.stop();
+        // Closing the store would sync it, but another thread may hold the node until the process ends.
+        dropped("sync the state", self.node.cluster.sync_state());
     }
 }
 

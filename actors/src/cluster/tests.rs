@@ -67,7 +67,7 @@ impl Disk {
         let begun = Instant::now();
         loop {
             match open(&path) {
-                Err(zoneward_consensus::store::StoreError::Busy) if begun.elapsed() < LONG => {
+                Err(StoreError::Busy) if begun.elapsed() < LONG => {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 opened => return opened.unwrap(),

@@ -394,6 +394,12 @@ impl Consensus {
         self.0.storage.applied_beyond(applied).await
     }
 
+    /// Makes this node's state durable. Otherwise its next start may lack the last entries, until a leader says again
+    /// that they are committed. This blocks.
+    pub fn sync_state(&self) -> Result<(), StoreError> {
+        self.0.storage.sync_state()
+    }
+
     /// Stops the node. Acknowledged commands stay. The outcome of others becomes unknown. The store's file is free once
     /// all clones of this handle are dropped and the last call to the disk has ended.
     pub async fn shutdown(&self) -> Result<(), ProposeError> {

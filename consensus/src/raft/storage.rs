@@ -189,6 +189,11 @@ impl RaftStorage {
         self.0.progress.change(|p| p.over = true);
     }
 
+    /// Makes all that is applied durable. This blocks.
+    pub(crate) fn sync_state(&self) -> Result<(), StoreError> {
+        lock(&self.0.ledger).write(Durability::Immediate, |_| Ok(()))
+    }
+
     /// Files that were found damaged at the start and made again.
     pub(crate) fn repaired(&self) -> Option<String> {
         self.0.repaired.clone()

@@ -173,6 +173,21 @@ fn every_crash_image_keeps_all_promises_to_raft() {
     println!("{images} images");
 }
 
+#[test]
+fn a_follower_that_synced_its_state_starts_with_it_and_needs_no_leader() {
+    let log = log(&s::story());
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Trial::default();
+    let mut follower =
+        RaftStorage::new(Store::open_on(disk.clone()).unwrap(), NodeId::from(2), dir.path(), true).unwrap();
+    let after_restart = || hash(Store::open_on(Trial::of(disk.disk().durable.clone())).unwrap().state());
+    wait(follower.blocking_append(log.clone())).unwrap();
+    wait(follower.apply(log)).unwrap();
+    assert_ne!(after_restart(), hash(&follower.view()), "applying is not synced");
+    follower.sync_state().unwrap();
+    assert_eq!(after_restart(), hash(&follower.view()));
+}
+
 /// Fails the first call, then the second, and so on, until a run ends before the failure.
 #[test]
 #[ignore = "slow"]
