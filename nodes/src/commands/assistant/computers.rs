@@ -168,23 +168,39 @@ async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
         let g = &desk.g;
         let a = JoinArgs { code: Some(code), code_file: None, allow: Vec::new(), restore: false };
         let joined = up::join(g, g.out(), &a, &|words| note(&|j| j.words = Some(words.into())));
-        let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).and_then(|_| is_heir(desk));
+        let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).and_then(|_| await_others(desk));
+        let end = end.and_then(|()| is_heir(desk));
         note(&|j| j.end = Some(end.clone()));
     })?;
     Ok(v.redirect("joining"))
 }
 
+fn own_node(desk: &AssistantDesk) -> Option<NodeId> {
+    Some(serving(&desk.g)?.status().ok()?.node)
+}
+
+/// Waits for the first record of another computer.
+fn await_others(desk: &AssistantDesk) -> Result<(), Failure> {
+    if let Some(me) = own_node(desk) {
+        await_records(&desk.home, RECORDS_WAIT, |all| all.0.keys().any(|id| *id != me))?;
+    }
+    Ok(())
+}
+
 /// Whether this computer has joined in a lost one's place. Only the records of the others say so.
 fn is_heir(desk: &AssistantDesk) -> Result<bool, Failure> {
-    let Some(me) = serving(&desk.g).and_then(|daemon| daemon.status().ok()).map(|status| status.node) else {
-        return Ok(false);
-    };
-    await_records(&desk.home, RECORDS_WAIT, |all| all.0.keys().any(|id| *id != me))?;
+    let Some(me) = own_node(desk) else { return Ok(false) };
     Ok(DeviceRecords::read(&desk.home).losses().any(|(_, loss)| loss.heir == Some(me)))
 }
 
 #[get("/joining")]
 async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
-    let now = desk.computers.joining.lock().clone();
+    let mut now = desk.computers.joining.lock().clone();
+    // The other computer records the heir after the hand-over, so its first records may not name one.
+    if let Some(progress) = &mut now
+        && matches!(progress.end, Some(Ok(false)))
+    {
+        progress.end = Some(Ok(ask(&desk, is_heir).await?));
+    }
     Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::joining(&v, &now, &warnings()))))
 }

@@ -6,6 +6,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use serde_json::Value;
+use zoneward_restore::recover::not_back::note_heir;
+use zoneward_sectors::ids::NodeId;
 
 use super::console::{cookie_of, led_to, says};
 use super::weekly::{between, body};
@@ -45,6 +47,19 @@ fn kit_troubles(d: &Daemon) -> Vec<String> {
         .filter(|kind| kind.starts_with("kit"))
         .map(Into::into)
         .collect()
+}
+
+/// The record that names a new computer as the heir of a lost one may come after the join has ended.
+fn offers_the_list_to_a_late_heir(assistant: &Daemon, cookie: &str) {
+    let joined = Daemon::start(assistant.dir.clone(), assistant.home);
+    assert!(says(&assistant.page(cookie, "/joining"), "Choose folders"));
+    let heir = until("the new computer in its own list", || {
+        let listed = joined.answer_of(&["node", "ls"]);
+        let own = listed["nodes"].as_array()?.iter().find(|node| node["name"] == "laptop")?;
+        own["id"].as_str()?.parse().ok()
+    });
+    note_heir(&joined.home(), NodeId([1; 16]), heir).unwrap();
+    assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"));
 }
 
 #[test]
@@ -144,6 +159,9 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
         a.takes(&cookie, "/invitation", &format!("visitor={}", if is_ours { &visitor } else { "" }));
         b.comes_to(&theirs, "/joining", if is_ours { "This computer has joined" } else { "could not join" });
         a.comes_to(&cookie, "/invitation", if is_ours { "</span> has joined" } else { "No computer has joined" });
+        if is_ours {
+            offers_the_list_to_a_late_heir(&b, &theirs);
+        }
     }
     let nodes = d.answer_of(&["node", "ls"])["nodes"].as_array().unwrap().clone();
     assert!(nodes.len() == 2 && nodes.iter().any(|node| node["name"] == "laptop"), "{nodes:?}");
