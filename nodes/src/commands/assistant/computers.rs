@@ -46,6 +46,17 @@ impl Board {
         }
     }
 
+    /// Whether the join has ended well, and as far as is known in no lost computer's place.
+    fn has_joined_as_new(&self) -> bool {
+        self.joining.lock().as_ref().is_some_and(|j| matches!(j.end, Some(Ok(false))))
+    }
+
+    fn note_heir(&self) {
+        if let Some(JoinProgress { end: Some(Ok(is_heir)), .. }) = self.joining.lock().as_mut() {
+            *is_heir = true;
+        }
+    }
+
     fn go_on(&self) -> Result<(), Failure> {
         match self.answer.lock().as_deref() {
             Some("") => Err(Failure::new(table::NOBODY_JOINED, "the invite was cancelled")),
@@ -195,12 +206,10 @@ fn is_heir(desk: &AssistantDesk) -> Result<bool, Failure> {
 
 #[get("/joining")]
 async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
-    let mut now = desk.computers.joining.lock().clone();
     // The other computer records the heir after the hand-over, so its first records may not name one.
-    if let Some(progress) = &mut now
-        && matches!(progress.end, Some(Ok(false)))
-    {
-        progress.end = Some(Ok(ask(&desk, is_heir).await?));
+    if desk.computers.has_joined_as_new() && ask(&desk, is_heir).await? {
+        desk.computers.note_heir();
     }
+    let now = desk.computers.joining.lock().clone();
     Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::joining(&v, &now, &warnings()))))
 }

@@ -60,6 +60,8 @@ fn offers_the_list_to_a_late_heir(assistant: &Daemon, cookie: &str) {
     });
     note_heir(&joined.home(), NodeId([1; 16]), heir).unwrap();
     assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"));
+    drop(joined);
+    assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"), "the offer went with the daemon");
 }
 
 #[test]
