@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::{CommandEntry, FIRST_LEVEL};
+use zoneward_consensus::command::{Command, CommandEntry, FIRST_LEVEL};
 use zoneward_consensus::raft::{EntryResult, Peer, ProposeError};
 use zoneward_consensus::time::ClockAnswer;
 use zoneward_sectors::ids::NodeId;
@@ -106,12 +106,20 @@ impl RpcHandler for Propose {
 /// Dates an entry anew, and logs it if this node leads. The sender's clock may be wrong, or its release too old to ask
 /// for others.
 async fn propose_here(parts: &ClusterParts, mut entry: CommandEntry) -> Result<EntryResult, ProposeError> {
-    // Without another clock, the entry would get the zone's last time. After a holiday, that is weeks ago.
-    if parts.consensus.leader() == Some(parts.me) && parts.clock.is_unchecked(&parts.consensus) {
+    if parts.consensus.leader() == Some(parts.me) && needs_clocks(parts, &entry) {
         hear_clocks(parts).await;
     }
     entry.time_ms = parts.stamp();
     parts.consensus.propose_entry(entry).await
+}
+
+/// True if the entry would get the zone's last time unless the others are asked. After a holiday, that is weeks ago.
+fn needs_clocks(parts: &ClusterParts, entry: &CommandEntry) -> bool {
+    if parts.clock.is_unchecked(&parts.consensus) {
+        return true;
+    }
+    // The start of the only voter waits for no device that is off, and does not move the zone's time.
+    parts.clock.has_yet_to_ask(&parts.consensus) && !matches!(entry.command(), Ok(Command::StartNode { .. }))
 }
 
 /// The part of a node's report that tells its clock.

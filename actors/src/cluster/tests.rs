@@ -229,6 +229,25 @@ fn the_first_command_after_a_long_pause_gets_the_date_of_today() {
     }
 }
 
+#[test]
+fn the_only_voter_dates_its_first_command_today_while_the_other_device_is_off() {
+    let (disks, mut nodes) = zone(1);
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    nodes[0].add(id(2), Disk::new(2).peer(&silent.local_addr().unwrap().to_string())).unwrap();
+    nodes.clear();
+    let voter = disks[0].start(&[]);
+    let begun_ms = now_ms();
+
+    // The zone has no record of this node, and refuses its start. The entry is dated all the same.
+    let started = voter.propose(&Command::StartNode { incarnation: 2, version: String::new() });
+    assert!(matches!(started, Err(CommandError::Refused { .. })), "{started:?}");
+    assert!(state(&voter).last_time_ms < begun_ms - 2 * SLACK_MS, "a start moved the time by an unchecked clock");
+
+    bring(&voter, 1);
+    let added_ms = state(&voter).targets[&TargetId([1; 16])].added_ms;
+    assert!(added_ms > begun_ms - SLACK_MS, "dated {added_ms}");
+}
+
 #[ignore = "slow"]
 #[test]
 fn a_zone_that_lost_its_majority_finds_devices_that_come_back_elsewhere() {

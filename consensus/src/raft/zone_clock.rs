@@ -14,6 +14,10 @@ use crate::time::{AgreedTime, ClockAnswer, Clocks, LocalClocks, SLACK_MS};
 #[derive(Debug, Default)]
 pub struct ZoneClock(Mutex<Clocks>);
 
+fn is_alone(node: &Consensus) -> bool {
+    node.membership().nodes().all(|(id, _)| *id == node.node())
+}
+
 impl ZoneClock {
     fn clocks(&self) -> MutexGuard<'_, Clocks> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -28,7 +32,7 @@ impl ZoneClock {
     pub fn time(&self, node: &Consensus, here: LocalClocks) -> AgreedTime {
         let last_ms = node.view().last_time_ms;
         let unchecked = self.is_unchecked(node);
-        let alone = node.membership().nodes().all(|(id, _)| *id == node.node());
+        let alone = is_alone(node);
         let reading = self.clocks().read(last_ms, alone, here);
         AgreedTime { back: reading.back && !unchecked, ..reading }
     }
@@ -49,6 +53,11 @@ impl ZoneClock {
     /// True if the node knows only its own clock, although it cannot decide without another node.
     pub fn is_unchecked(&self, node: &Consensus) -> bool {
         !self.clocks().knows_another() && node.membership().voter_ids().any(|id| id != node.node())
+    }
+
+    /// True if there are other nodes, and this one has not asked them for their clocks since its start.
+    pub fn has_yet_to_ask(&self, node: &Consensus) -> bool {
+        !is_alone(node) && !self.clocks().has_asked()
     }
 
     /// True if every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.

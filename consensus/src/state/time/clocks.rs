@@ -132,7 +132,7 @@ impl Clocks {
     /// clock was ever set, the time advances with the steady clock.
     pub fn read(&mut self, last_ms: u64, alone: bool, here: LocalClocks) -> AgreedTime {
         let previous = self.last.unwrap_or(Known { clock_ms: last_ms, steady_ms: here.steady_ms });
-        let has_asked = alone || self.others.is_some();
+        let has_asked = alone || self.has_asked();
         let mut reading = match self.agreed(last_ms.max(previous.clock_ms), here) {
             Some(agreed) if has_asked => agreed,
             _ => AgreedTime { now_ms: previous.now(here).max(last_ms), back: false },
@@ -145,6 +145,11 @@ impl Clocks {
             self.behind_ms = None;
         }
         reading
+    }
+
+    /// True if the other nodes were asked for their clocks, even if none answered.
+    pub fn has_asked(&self) -> bool {
+        self.others.is_some()
     }
 
     /// True if the clock of another node was heard recently.
