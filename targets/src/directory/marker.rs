@@ -64,6 +64,12 @@ pub(super) fn keep_spare(root: &TargetDir, id: TargetId) -> io::Result<()> {
     Ok(())
 }
 
+/// True if an id differs from the right one, but in at most half of its bytes. Two random ids are never so alike.
+fn is_damaged_form(id: TargetId, right: TargetId) -> bool {
+    let wrong_bytes = id.0.iter().zip(&right.0).filter(|(one, other)| one != other).count();
+    (1..=right.0.len() / 2).contains(&wrong_bytes)
+}
+
 /// Like [`read`], with the spare in the place of a damaged marker. A marker that is gone, or names a quite different id,
 /// was meant so.
 pub(super) fn read_mended(
@@ -74,7 +80,7 @@ pub(super) fn read_mended(
 ) -> Result<Option<TargetId>, TargetError> {
     let found = read(root, op, &url);
     let is_damaged = |right: &TargetId| match &found {
-        Ok(id) => id.is_some_and(|id| id.0.iter().zip(right.0).filter(|(one, other)| **one != *other).count() == 1),
+        Ok(id) => id.is_some_and(|id| is_damaged_form(id, *right)),
         Err(e) => matches!(e, TargetError::BadMarker { .. } | TargetError::Io { .. }),
     };
     if found.as_ref().is_ok_and(|id| id.is_none() || *id == wanted) {

@@ -142,6 +142,21 @@ fn without_its_marker_nothing_is_opened_or_written() {
 }
 
 #[test]
+fn the_spare_stands_in_for_a_marker_with_a_burst_in_its_id_but_not_for_another_id() {
+    let (home, target) = Home::new();
+    home.put(&target, b"sector");
+    for wrong_bytes in 1..=16 {
+        let mut written = home.id;
+        for byte in &mut written.0[..wrong_bytes] {
+            *byte ^= 0x11;
+        }
+        fs::write(home.root().join(marker::NAME), crate::marker::render(written)).unwrap();
+        let expected = if wrong_bytes <= 8 { home.id } else { written };
+        assert_eq!(DirectoryTarget::open(&home.root(), None).unwrap().id(), expected, "{wrong_bytes} wrong bytes");
+    }
+}
+
+#[test]
 fn a_broken_or_newer_marker_is_told_apart() {
     for (text, word) in [
         ("", "EOF"),
