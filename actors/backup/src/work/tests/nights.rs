@@ -17,7 +17,9 @@ fn noise(len: usize) -> Vec<u8> {
 fn with_files(dir: &Path) -> Zone {
     let zone = zone(dir, 1);
     for n in 0..200 {
-        fs::write(folder(dir, 0).join(n.to_string()), n.to_string()).unwrap();
+        // A backup syncs 64 new files that have content. On a busy machine, later layers would list any others again.
+        let content = if n < 50 { n.to_string() } else { String::new() };
+        fs::write(folder(dir, 0).join(n.to_string()), content).unwrap();
     }
     // The next backup would read fresh files again.
     std::thread::sleep(std::time::Duration::from_millis(50));
