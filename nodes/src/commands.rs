@@ -330,7 +330,8 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Ui { phone } => ui::ui(g, out, phone),
         CliCommand::Assistant { listen } => assistant::assistant(g, out, &listen),
         CliCommand::Join(a) => {
-            let code = begin(g, out, up::join(g, out, &a, &|_| ())?)?;
+            up::join(g, out, &a, &|_| ())?;
+            let code = begin(g, out, 0)?;
             if a.restore && code == 0 { recover::rest::after_join(g, out) } else { Ok(code) }
         }
         CliCommand::Zone(c) => quorum::zone(g, out, c),

@@ -17,6 +17,7 @@ use zoneward_ops::mirrors::MirrorKeeper;
 use zoneward_ops::notices::Notifier;
 use zoneward_ops::ports::{self, MissedPort};
 use zoneward_ops::release::RELEASE;
+use zoneward_sectors::ids::NodeId;
 use zoneward_targets::given_file;
 use zoneward_transport::{InviteCode, InviteError, JoinError, LinkFailure};
 use zoneward_zone::home::{Home, HomeError};
@@ -358,8 +359,8 @@ fn typed_code() -> std::io::Result<String> {
     }
 }
 
-/// `hear` gets the words that the inviting person compares.
-pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Result<i32, Failure> {
+/// `hear` gets the words that the inviting person compares. Returns this device's new id.
+pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Result<NodeId, Failure> {
     let code = match (&a.code, &a.code_file) {
         (Some(code), _) => code.clone(),
         (None, Some(path)) => {
@@ -399,5 +400,5 @@ pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Resu
     if !a.restore {
         out.say(if super::service::is_set_up(&dir) { "next: zoneward backup PATH" } else { "next: zoneward up" });
     }
-    Ok(0)
+    Ok(joined.node)
 }

@@ -30,6 +30,8 @@ pub struct Board {
     /// The id of the computer that the person has let in. Empty: they have said no.
     answer: Mutex<Option<String>>,
     joining: Mutex<Option<JoinProgress>>,
+    /// This computer's id, once it has joined.
+    joined_as: Mutex<Option<NodeId>>,
 }
 
 impl Board {
@@ -43,17 +45,6 @@ impl Board {
     fn note(&self, change: impl FnOnce(&mut ComputerInvitation)) {
         if let Some(invitation) = self.invitation.lock().as_mut() {
             change(invitation);
-        }
-    }
-
-    /// Whether the join has ended well, and as far as is known in no lost computer's place.
-    fn has_joined_as_new(&self) -> bool {
-        self.joining.lock().as_ref().is_some_and(|j| matches!(j.end, Some(Ok(false))))
-    }
-
-    fn note_heir(&self) {
-        if let Some(JoinProgress { end: Some(Ok(is_heir)), .. }) = self.joining.lock().as_mut() {
-            *is_heir = true;
         }
     }
 
@@ -179,20 +170,20 @@ async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
         let g = &desk.g;
         let a = JoinArgs { code: Some(code), code_file: None, allow: Vec::new(), restore: false };
         let joined = up::join(g, g.out(), &a, &|words| note(&|j| j.words = Some(words.into())));
-        let end = joined.and_then(|code| crate::commands::begin(g, g.out(), code)).and_then(|_| await_others(desk));
-        let end = end.and_then(|()| is_heir(desk));
+        let end = joined.and_then(|me| {
+            *desk.computers.joined_as.lock() = Some(me);
+            crate::commands::begin(g, g.out(), 0)?;
+            await_others(desk, me)?;
+            is_heir(desk)
+        });
         note(&|j| j.end = Some(end.clone()));
     })?;
     Ok(v.redirect("joining"))
 }
 
-fn own_node(desk: &AssistantDesk) -> Option<NodeId> {
-    Some(serving(&desk.g)?.status().ok()?.node)
-}
-
-/// Waits for the first record of another computer.
-fn await_others(desk: &AssistantDesk) -> Result<(), Failure> {
-    if let Some(me) = own_node(desk) {
+/// Waits for the first record of another computer. Only a daemon fetches records.
+fn await_others(desk: &AssistantDesk, me: NodeId) -> Result<(), Failure> {
+    if serving(&desk.g).is_some_and(|daemon| daemon.status().is_ok()) {
         await_records(&desk.home, RECORDS_WAIT, |all| all.0.keys().any(|id| *id != me))?;
     }
     Ok(())
@@ -200,16 +191,16 @@ fn await_others(desk: &AssistantDesk) -> Result<(), Failure> {
 
 /// Whether this computer has joined in a lost one's place. Only the records of the others say so.
 fn is_heir(desk: &AssistantDesk) -> Result<bool, Failure> {
-    let Some(me) = own_node(desk) else { return Ok(false) };
+    let Some(me) = *desk.computers.joined_as.lock() else { return Ok(false) };
     Ok(DeviceRecords::read(&desk.home).losses().any(|(_, loss)| loss.heir == Some(me)))
 }
 
 #[get("/joining")]
 async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
+    let Some(mut now) = desk.computers.joining.lock().clone() else { return Ok(v.redirect("")) };
     // The other computer records the heir after the hand-over, so its first records may not name one.
-    if desk.computers.has_joined_as_new() && ask(&desk, is_heir).await? {
-        desk.computers.note_heir();
+    if matches!(now.end, Some(Ok(false))) {
+        now.end = Some(Ok(ask(&desk, is_heir).await?));
     }
-    let now = desk.computers.joining.lock().clone();
-    Ok(now.map_or_else(|| v.redirect(""), |now| respond(&v, pages::joining(&v, &now, &warnings()))))
+    Ok(respond(&v, pages::joining(&v, &now, &warnings())))
 }

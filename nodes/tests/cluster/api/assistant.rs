@@ -58,10 +58,9 @@ fn offers_the_list_to_a_late_heir(assistant: &Daemon, cookie: &str) {
         let own = listed["nodes"].as_array()?.iter().find(|node| node["name"] == "laptop")?;
         own["id"].as_str()?.parse().ok()
     });
-    note_heir(&joined.home(), NodeId([1; 16]), heir).unwrap();
-    assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"));
     drop(joined);
-    assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"), "the offer went with the daemon");
+    note_heir(&assistant.home(), NodeId([1; 16]), heir).unwrap();
+    assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"), "the page needs the daemon");
 }
 
 #[test]
