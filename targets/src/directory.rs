@@ -227,10 +227,10 @@ impl DirectoryTarget {
         let (path, url) = named(Op::CreateTarget, path)?;
         make_path(&path).map_err(|e| TargetError::from_io(Op::CreateTarget, &url, e))?;
         let root = TargetDir::open_path(&path).map_err(|e| TargetError::from_io(Op::CreateTarget, &url, e))?;
-        if marker::read(&root, Op::CreateTarget, &url)?.is_none() {
+        if marker::read_mended(&root, Some(id), Op::CreateTarget, &url)?.is_none() {
             marker::write(&root, id, &url)?;
         }
-        match marker::read(&root, Op::CreateTarget, &url)? {
+        match marker::read_mended(&root, Some(id), Op::CreateTarget, &url)? {
             Some(found) if found == id || existing == ExistingTargetPolicy::Adopt => {
                 let target = Self::open(&path, Some(found))?;
                 target.shared.keep_reserve();

@@ -23,7 +23,7 @@ const NEW_NAME: &str = ".zoneward-target.json.new";
 pub(super) const SPARE: &str = "marker";
 
 /// The id in the marker; `None` if there is no marker.
-pub(super) fn read(root: &TargetDir, op: Op, what: &dyn Display) -> Result<Option<TargetId>, TargetError> {
+fn read(root: &TargetDir, op: Op, what: &dyn Display) -> Result<Option<TargetId>, TargetError> {
     let bad = |reason: String| TargetError::BadMarker { op, what: what.to_string(), reason };
     let io = |e: io::Error| TargetError::from_io(op, what, e);
     let (file, len) = match root.read(NAME).map_err(io)? {

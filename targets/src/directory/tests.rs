@@ -156,6 +156,22 @@ fn the_spare_stands_in_for_a_marker_with_a_burst_in_its_id_but_not_for_another_i
     }
 }
 
+/// A target server opens its folder this way at each start.
+#[test]
+fn a_folder_with_a_damaged_marker_is_adopted_under_its_right_id() {
+    let (home, target) = Home::new();
+    home.put(&target, b"sector");
+    let mut damaged = home.id;
+    damaged.0[0] ^= 1;
+    for text in [crate::marker::render(damaged), "{\"format\":1,\"target\":\"zz\"}".to_owned()] {
+        fs::write(home.root().join(marker::NAME), &text).unwrap();
+        let adopted = DirectoryTarget::create(&home.root(), TargetId::random(), ExistingTargetPolicy::Adopt).unwrap();
+        assert_eq!(adopted.id(), home.id, "{text}");
+        home.put(&adopted, b"a further sector");
+        assert_eq!(marker::spare(&adopted.shared.root), Some(home.id), "{text}");
+    }
+}
+
 #[test]
 fn a_broken_or_newer_marker_is_told_apart() {
     for (text, word) in [
