@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures all, and writes docs/dev/benchmarks.md. It takes about 65 minutes on two slow cores, as root on an idle machine.
 
-    chaos-tests/bench/all.py target/release/zoneward --before LAST_RELEASE
+    chaos-tests/bench/all.py target/dist/zoneward --before LAST_RELEASE
     chaos-tests/bench/all.py target/debug/zoneward --scale 0.01 --rounds 1 --only age size
 
 Each answer is kept in --results, so a run that was cut off goes on. A question that fails does not stop the others. The page is written
@@ -51,7 +51,7 @@ HEAD = """# Benchmarks
 
 `chaos-tests/bench/all.py PROGRAM` measures all of this, and writes this page. A time is that of whole processes, with all data on a RAM
 disk, and the median of {rounds} or more rounds, unless its section says otherwise. Single runs differ by up to a third. A goal bounds the
-ratio, or the figure if there is no ratio.
+ratio, or the figure if there is no ratio. Measure the build that is shipped: `cargo build --profile dist`.
 
 | | |
 | --- | --- |
