@@ -1,4 +1,4 @@
-# A tag such as v0.5.0 makes the files of a release, tries and attests them, and attaches them to a draft. A person publishes that.
+# A tag such as v0.6.0 makes the files of a release, tries and attests them, and attaches them to a draft. A person publishes that.
 name: release
 on:
   push:

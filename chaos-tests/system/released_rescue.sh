@@ -1,8 +1,8 @@
 #!/bin/bash
-# released_rescue.sh PROGRAM COMMIT: the rescue script of a release restores the zones of its time, and never gives a
-# zone of a later feature level in silence.
+# released_rescue.sh PROGRAM COMMIT PACKED: the rescue script of a release restores the zones of its time. From 0.5.0 on
+# it restores the newest zones too, and an older script warns of them. The release itself, packed with xz, refuses them.
 set -euo pipefail
-program=$(realpath "$1")
+program=$(realpath "$1") packed=$(realpath "$3")
 cd "$(dirname "$(realpath "$0")")/../.."
 golden=sectors/tests/golden/v3/patches
 told() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1" <"$golden/expected.json"; }
@@ -25,7 +25,11 @@ new_zone() {
 back_up() { mkdir -p source; date +%N >source/letter; "$program" -q backup source; }
 rescue() { rm -rf out; python3 -B "$1" --target target --words-file words --to out; }
 restores() { rescue "$1"; diff -r source "out$work/source"; }
-old_one_warns() {
+old_one_restores_or_warns() {
+  if grep -q '^LEVEL = 5' old.py; then
+    restores old.py
+    return
+  fi
   if rescue old.py 2>said; then fail "the old script ends with 0 for $1"; fi
   grep '^WARNING: .*the index is odd' said || fail "the old script does not warn of $1: $(<said)"
 }
@@ -34,12 +38,22 @@ new_zone --feature-level 1
 back_up
 restores old.py
 "$program" -q zone upgrade
-old_one_warns "a zone that has just risen"
+old_one_restores_or_warns "a zone that has just risen"
 back_up
-old_one_warns "a zone that rose"
+old_one_restores_or_warns "a zone that rose"
 restores new.py
 
 new_zone
 back_up
-old_one_warns "a new zone"
+old_one_restores_or_warns "a new zone"
 restores new.py
+
+xz -dc "$packed" >released
+chmod +x released
+if ./released checkpoints 2>said; then fail "the release opens a new zone"; fi
+grep newer said || fail "the release does not ask for a newer program: $(<said)"
+if ZONEWARD_PASSPHRASE=$(<words) ./released --home recovered recover --target target --state-only </dev/null 2>said; then
+  fail "the release recovers a new zone"
+fi
+grep 'use a newer zoneward' said || fail "its recovery does not ask for a newer program: $(<said)"
+[ ! -e recovered/zone.redb ] || fail "the release leaves a state of a new zone behind"

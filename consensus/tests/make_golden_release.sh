@@ -97,6 +97,12 @@ z backup
 on 2 mirror add "$work/papers" --to "$work/mirror" >/dev/null
 on 2 mirror update >/dev/null
 z mirror switch "$work/papers" --to node2
+
+# Feature level 5.
+z pause 1h
+z resume
+z schedule limit --window 18:00-23:00 --download 100MiB
+z retention set --keep-last 20 --owner
 down 2 TERM
 down 1 TERM
 mkdir -p "$out"

@@ -38,7 +38,7 @@ READ = os.O_RDONLY | (os.O_BINARY if WINDOWS else os.O_NOFOLLOW | os.O_NONBLOCK)
 CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | (os.O_BINARY if WINDOWS else os.O_NOFOLLOW)
 PLAIN = 0o755  # the mode of a folder of which no catalog tells
 FULL = errno.ENOSPC, errno.EDQUOT, errno.EROFS
-LEVEL = 5  # the highest feature level of a zone that this script understands
+LEVEL = 5  # the highest format of a state that this script understands
 
 
 class Bad(Exception):

@@ -27,7 +27,8 @@ impl Program {
         let version = output(Command::new(&path).arg("--version"))?.trim().to_owned();
         ensure!(version.starts_with("zoneward "), "{} is no zoneward", path.display());
         let has = |command: &str| u8::from(output(Command::new(&path).args(command.split(' ')).arg("--help")).is_ok());
-        let level = 1 + has("doctor") + has("mirror") + has("source import") + has("init --feature-level 5");
+        let signs = ["doctor", "mirror", "source import", "init --feature-level 5", "init --feature-level 6"];
+        let level = 1 + signs.into_iter().map(has).sum::<u8>();
         Ok(Self { name: name.into(), level, rank: 0, version, path })
     }
 

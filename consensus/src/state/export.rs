@@ -24,14 +24,31 @@ use crate::policy::Policy;
 use crate::table::{RecordTable, TableKey, TableRecord};
 use crate::users::User;
 
+/// The highest `format` of a document. Saved copies of `rescue.py` refuse a higher one, so it rises only if they would
+/// misread a backup. Up to this number it equals the zone's feature level.
+const FORMAT: u32 = 5;
+
+/// The field `last_time_ms`.
+///
+/// Release 0.5.0 checks only `format`, and would recover a zone of a higher feature level without the fields that it
+/// does not know. So such a zone has a text here, which that release fails to parse and quotes in its error. The time
+/// is then in `zone_time_ms`. `rescue.py` reads neither field.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum TimeOrRefusal {
+    Time(u64),
+    Refusal(String),
+}
+
 /// The document's fields (`docs/dev/state.md`).
 #[derive(Deserialize)]
 struct Document {
     format: u32,
+    last_time_ms: TimeOrRefusal,
+    zone_time_ms: Option<u64>,
     zone: Option<ZoneRecord>,
     revision: u64,
     next_seq: u64,
-    last_time_ms: u64,
     head: Option<Head>,
     nodes: Vec<Node>,
     targets: Vec<TargetRecord>,
@@ -52,10 +69,12 @@ struct Document {
 #[derive(Serialize)]
 struct Borrowed<'a> {
     format: u32,
+    last_time_ms: TimeOrRefusal,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone_time_ms: Option<u64>,
     zone: &'a Option<ZoneRecord>,
     revision: u64,
     next_seq: u64,
-    last_time_ms: u64,
     head: &'a Option<Head>,
     nodes: Vec<&'a Node>,
     targets: Vec<&'a TargetRecord>,
@@ -140,13 +159,20 @@ impl Serialize for Listed<'_, Copy> {
 
 impl<'a> Borrowed<'a> {
     fn without_tables(state: &'a State) -> Self {
+        let level = state.feature_level();
+        let mut last_time_ms = TimeOrRefusal::Time(state.last_time_ms);
+        let mut zone_time_ms = None;
+        if level > FORMAT {
+            last_time_ms = TimeOrRefusal::Refusal(format!("the zone has feature level {level}: use a newer zoneward"));
+            zone_time_ms = Some(state.last_time_ms);
+        }
         Self {
-            // A program of a lower level must not recover the zone.
-            format: state.feature_level(),
+            format: level.min(FORMAT),
+            last_time_ms,
+            zone_time_ms,
             zone: &state.zone,
             revision: state.revision,
             next_seq: state.next_seq,
-            last_time_ms: state.last_time_ms,
             head: &state.head,
             nodes: state.nodes.values().collect(),
             targets: state.targets.values().collect(),
@@ -219,9 +245,20 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     let doc: Document = serde_json::from_slice(json)?;
-    if !(FIRST_LEVEL..=LEVEL).contains(&doc.format) {
-        return Err(io::Error::other(format!("the state has format {}, this program knows up to {LEVEL}", doc.format)));
+    if !(FIRST_LEVEL..=FORMAT).contains(&doc.format) {
+        return Err(io::Error::other(format!(
+            "the state has format {}, this program knows up to {FORMAT}",
+            doc.format
+        )));
     }
+    let level = doc.zone.as_ref().map_or(FIRST_LEVEL, |zone| zone.feature_level);
+    if level > LEVEL {
+        return Err(io::Error::other(format!("the zone has feature level {level}: use a newer zoneward")));
+    }
+    let last_time_ms = match (doc.last_time_ms, doc.zone_time_ms) {
+        (TimeOrRefusal::Time(ms), _) | (TimeOrRefusal::Refusal(_), Some(ms)) => ms,
+        (TimeOrRefusal::Refusal(text), None) => return Err(io::Error::new(io::ErrorKind::InvalidData, text)),
+    };
     if base.is_some() != doc.difference.is_some() {
         return Err(misfit());
     }
@@ -247,7 +284,7 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         changes: Default::default(),
         revision: doc.revision,
         next_seq: doc.next_seq,
-        last_time_ms: doc.last_time_ms,
+        last_time_ms,
         derived: Default::default(),
     };
     state.layers.extend(by_id("layer", doc.layers, |x| x.id)?);
@@ -318,9 +355,23 @@ mod tests {
     }
 
     #[test]
+    fn a_higher_feature_level_keeps_the_format_and_stops_programs_that_do_not_speak_it() {
+        let mut state = State { tokens: BTreeMap::new(), ..samples::state() };
+        state.zone.as_mut().unwrap().feature_level = LEVEL;
+        assert_eq!(import_state(text(&state).as_bytes()).unwrap(), state);
+        let json: serde_json::Value = serde_json::from_str(&text(&state)).unwrap();
+        assert_eq!(json["format"], 5, "the rescue script of 0.5.0 reads it");
+        assert!(json["last_time_ms"].is_string(), "the program of 0.5.0 does not");
+
+        state.zone.as_mut().unwrap().feature_level = LEVEL + 1;
+        let error = import_state(text(&state).as_bytes()).unwrap_err();
+        assert!(error.to_string().contains("use a newer zoneward"), "{error}");
+    }
+
+    #[test]
     fn importing_other_formats_cut_documents_and_doubled_records_is_refused() {
         let good = text(&samples::state());
-        let newer = good.replace("\"format\":1", &format!("\"format\":{}", LEVEL + 1));
+        let newer = good.replace("\"format\":1", &format!("\"format\":{}", FORMAT + 1));
         assert!(import_state(newer.as_bytes()).is_err());
         for cut in (0..good.len()).step_by(97) {
             assert!(import_state(&good.as_bytes()[..cut]).is_err(), "cut at {cut}");

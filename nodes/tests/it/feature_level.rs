@@ -1,4 +1,4 @@
-//! A new zone has the newest feature level. An older zone reaches level 5 only by `zone upgrade`.
+//! A new zone has the newest feature level. An older zone reaches level 5 or 6 only by `zone upgrade`.
 
 use zoneward_consensus::command::LEVEL;
 
@@ -59,6 +59,13 @@ fn the_rise_to_level_5_asks_once_for_a_new_rescue_script() {
     let b = at_level(4);
     b.says(0, &["zone", "upgrade"], "replace your copies of rescue.py");
     assert!(!b.expect(0, &["zone", "upgrade"]).contains("rescue.py"));
+}
+
+#[test]
+fn the_rise_to_level_6_needs_no_new_rescue_script() {
+    let b = at_level(5);
+    assert!(!b.expect(0, &["zone", "upgrade"]).contains("rescue.py"));
+    assert_eq!(level(&b), 6);
 }
 
 #[test]

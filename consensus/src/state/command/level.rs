@@ -9,7 +9,7 @@ use crate::workloads::REACH_LEVEL;
 use crate::{chosen, continuous, mirrors};
 
 /// The highest feature level that this release speaks. Each entry carries the level that its command needs.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;
 /// The feature level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 
