@@ -44,7 +44,7 @@ pub use state::{
     alarms, already_done, apply, audits, choose, chosen, command, continuous, credit, decide, devices, edit_check,
     export, former_rules, gate, habit, heads, hosts, importance, journals, keyless, levels, mandate, mirrors, model,
     names, owner, parallel, parts, pause, plan, policy, reading, retention_rules, reunion, roster, secrets, side,
-    sizes, stripes, system_data, table, terms, time, turns, users, work, workloads,
+    sizes, stripes, system_data, table, terms, time, turns, unreferenced, users, work, workloads,
 };
 
 #[cfg(test)]

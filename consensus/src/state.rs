@@ -59,6 +59,7 @@ pub mod table;
 pub mod terms;
 pub mod time;
 pub mod turns;
+pub mod unreferenced;
 pub mod users;
 pub mod work;
 pub mod workloads;

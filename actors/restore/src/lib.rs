@@ -15,6 +15,7 @@
 //! | `fetched` | owners and modes for files that came from another computer |
 //! | `history`, `mount` | the versions of files, and search; checkpoints as a file system |
 //! | `recover`, `salvage` | a lost zone from its targets; files from sectors whose catalogs are destroyed |
+//! | `unreferenced` | the sectors on the targets that no state, head or offline backup refers to |
 //! | `restored_links`, `claims`, `destination`, `disks` | where a restore may write |
 //! | `in_place`, `source_places`, `plan` | which sources a restore reads, and where each goes |
 //! | `filter`, `origin`, `owners` | which entries come back, and with which rights and owners |
@@ -57,6 +58,7 @@ pub mod stored_files;
 mod strays;
 pub mod tree;
 pub mod undo;
+pub mod unreferenced;
 pub mod users;
 mod way_in;
 pub mod when;

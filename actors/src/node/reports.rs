@@ -30,6 +30,7 @@ use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_transport::kind;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::following::FollowStatus;
+use zoneward_zone::side_state;
 
 use crate::node::RunningNode;
 use crate::node::forks::ForkSigns;
@@ -108,6 +109,9 @@ pub struct NodeReport {
     /// It reads stored data, so the zone's own prune waits, and so does the deletion of freed files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads: bool,
+    /// It has offline backups, or those of a replaced history, that it has not handed over to the zone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unadopted_backups: bool,
     /// Where it found targets and sources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub places: Option<PlaceFindings>,
@@ -201,6 +205,7 @@ impl RunningNode {
             dead_data: self.memory.pruning(|p| p.measured),
             no_room: self.memory.pruning(|p| p.no_room),
             reads: self.reads_stored(),
+            has_unadopted_backups: self.parts.as_ref().is_some_and(|parts| side_state::has_kept(&parts.home)),
             places: self.places.of(self.id()),
             told: self.target_terms(),
             guards: self.protections(),

@@ -16,6 +16,7 @@ use crate::model::{Checkpoint, CheckpointState, CopyState, RawSector, Source, St
 use crate::policy::Schedule;
 use crate::side::adoption::AdoptionParcel;
 use crate::stripes::StripeSet;
+use crate::unreferenced::MarkChange;
 use crate::users::User;
 
 /// True if the state already has what `command`, sent by `node`, asks for. If a command leaves no trace of its own, the
@@ -69,6 +70,14 @@ fn find_effect(state: &State, sender: NodeId, command: &Command) -> Option<bool>
         }
         Command::AnswerAlarm { source, until_seq, .. } => {
             !state.alarms().iter().any(|alarm| alarm.source == *source && alarm.seq <= *until_seq && alarm.stands())
+        }
+        Command::Unreferenced { target, change, .. } => {
+            let marks = &state.targets.get(target)?.unreferenced;
+            match change {
+                MarkChange::Mark(copies) => copies.iter().all(|copy| marks.contains_key(copy)),
+                MarkChange::Unmark(copies) => !copies.iter().any(|copy| marks.contains_key(copy)),
+                MarkChange::Release(files) => !files.iter().any(|file| marks.contains_key(&file.copy)),
+            }
         }
         // Recording it twice does no harm.
         Command::Drilled { .. } | Command::Drills { .. } | Command::Continuous { .. } | Command::Journals { .. } => {

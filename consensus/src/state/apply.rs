@@ -32,6 +32,7 @@ mod sectors;
 mod sources;
 mod targets;
 mod tokens;
+mod unreferenced;
 mod users;
 mod workloads;
 mod zone;
@@ -323,6 +324,9 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         Command::SetAutoPrune { on } => forget::set_auto_prune(change, *on),
         Command::SetGrace { grace_s, owner } => forget::set_grace(change, *grace_s, owner.as_ref()),
         Command::Credit { credit_ms } => credit::report(change, *credit_ms),
+        Command::Unreferenced { target, change: marks, owner } => {
+            unreferenced::change_marks(change, *target, marks, owner.as_ref())
+        }
         Command::Excuse { node, owner } => credit::excuse(change, *node, owner),
         Command::OpenLayer { layer, checkpoint, source, full } => {
             checkpoints::open_layer(change, *layer, *checkpoint, *source, *full)

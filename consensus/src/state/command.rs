@@ -620,6 +620,12 @@ pub enum Command {
         is_undone: bool,
         owner: Option<OwnerWord>,
     },
+    /// Marks or releases files on a target that nothing refers to. Needs level 6, and a zone that has it.
+    Unreferenced {
+        target: TargetId,
+        change: crate::unreferenced::MarkChange,
+        owner: Option<OwnerWord>,
+    },
     /// Changes the records of journals, or folds some ([`crate::journals`]). Needs level 4, and a zone that has it.
     Journals {
         change: crate::journals::JournalChange,

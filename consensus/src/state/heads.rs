@@ -215,6 +215,11 @@ pub(crate) fn vouch_anew(change: &mut StateChange<'_>, word: &FirstVoterVoucher)
         head.handovers.clear();
         change.rows.insert(StateRow::Head);
     }
+    // The new generation may continue another history, so the owner has to judge unreferenced files again.
+    for target in change.state.targets.values_mut().filter(|target| !target.unreferenced.is_empty()) {
+        target.unreferenced.clear();
+        change.rows.insert(StateRow::Target(target.id));
+    }
     Ok(())
 }
 

@@ -368,6 +368,9 @@ pub struct TargetRecord {
     /// Empty below feature level 5.
     #[serde(default, skip_serializing_if = "AuditLedger::is_empty")]
     pub audit_ledger: AuditLedger,
+    /// The files that the owner marked for deletion, each with the credited time of its mark. Empty below feature level 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreferenced: BTreeMap<CopyId, u64>,
 }
 
 impl TargetRecord {
@@ -390,6 +393,7 @@ impl TargetRecord {
             terms: Terms::default(),
             swap_s: None,
             audit_ledger: AuditLedger::default(),
+            unreferenced: BTreeMap::new(),
         }
     }
 

@@ -37,6 +37,8 @@ pub enum OwnerAct<'a> {
     KeepLess { digest: Digest },
     /// Lets credited time go on without this node.
     Excuse { node: NodeId },
+    /// Marks or releases unreferenced files, by [`crate::unreferenced::MarkChange::act`].
+    Unreferenced { digest: Digest },
 }
 
 /// An [`OwnerAct`] as the state keeps it.
@@ -49,6 +51,7 @@ enum Done {
     Alarm { source: SourceId, until_seq: u64 },
     KeepLess { digest: Digest },
     Excuse { node: NodeId },
+    Unreferenced { digest: Digest },
 }
 
 /// A word that was used, with all that is needed to check it again.
@@ -69,6 +72,7 @@ impl UsedWord {
             OwnerAct::Alarm { source, until_seq } => Done::Alarm { source, until_seq },
             OwnerAct::KeepLess { digest } => Done::KeepLess { digest },
             OwnerAct::Excuse { node } => Done::Excuse { node },
+            OwnerAct::Unreferenced { digest } => Done::Unreferenced { digest },
         };
         Self { generation, act, word }
     }
@@ -81,6 +85,7 @@ impl UsedWord {
             Done::Alarm { source, until_seq } => OwnerAct::Alarm { source: *source, until_seq: *until_seq },
             Done::KeepLess { digest } => OwnerAct::KeepLess { digest: *digest },
             Done::Excuse { node } => OwnerAct::Excuse { node: *node },
+            Done::Unreferenced { digest } => OwnerAct::Unreferenced { digest: *digest },
         }
     }
 
@@ -130,6 +135,10 @@ fn numbered(zone: ZoneId, generation: u32, number: u64, act: OwnerAct<'_>, expir
         OwnerAct::Excuse { node } => {
             out.push(6);
             out.extend_from_slice(&node.0);
+        }
+        OwnerAct::Unreferenced { digest } => {
+            out.push(7);
+            out.extend_from_slice(&digest.0);
         }
     }
     out

@@ -122,6 +122,7 @@ fn is_a_persons(command: &Command) -> bool {
             | SetRetention { .. }
             | ConfirmRetention { .. }
             | Excuse { .. }
+            | Unreferenced { .. }
             | SetAutoPrune { .. }
             | KeepMoments { .. }
             | AnswerAlarm { .. }

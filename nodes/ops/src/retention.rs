@@ -17,6 +17,7 @@ pub mod prune;
 pub mod room;
 mod rules;
 mod tags;
+pub mod unreferenced;
 
 use std::collections::BTreeSet;
 

@@ -126,4 +126,10 @@ pub struct PruneArgs {
     /// Confirm as the owner (asks for the passphrase). Needed to delete more than 30 % of all bytes
     #[arg(long, requires = "apply")]
     pub owner: bool,
+    /// Free sectors that nothing refers to instead (asks for the passphrase). --apply marks them, and deletes them when you repeat it after the grace period
+    #[arg(long, conflicts_with = "max_waste")]
+    pub unreferenced: bool,
+    /// Keep the sectors that --unreferenced has marked for deletion
+    #[arg(long, requires = "unreferenced", conflicts_with = "apply")]
+    pub cancel: bool,
 }

@@ -139,6 +139,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
             plural(r.unknown, "sector", "sectors"),
             on.join(", ")
         ));
+        out.say("to see which of them can be deleted: zoneward prune --unreferenced");
     }
     let is_level_low = zone.state().feature_level() < FOUND_LEVEL;
     let may_count_again = r.unknown > 0 && !zone.state().gone().is_empty() && (is_level_low || !zone.has_owner_keys());

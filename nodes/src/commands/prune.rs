@@ -6,6 +6,7 @@
 //! "much" is then made on what is left.
 
 mod turns;
+mod unreferenced;
 mod upkeep;
 
 use std::sync::Arc;
@@ -47,6 +48,12 @@ const MOMENTS: &str = "the moments since the last backup may not fit on any targ
 pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
+    if a.cancel {
+        return unreferenced::cancel(g, out, &mut zone);
+    }
+    if a.unreferenced {
+        return unreferenced::free(g, out, &mut zone, a.apply);
+    }
     if a.apply {
         prune::refuse_while_served(zone.home.dir())?;
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::leaving_nodes::epochs;
 use crate::support::{
-    Running, Zone, copy_all, ended_with, exits, first_line, freeze, last_json, letters, noise, rescue_script,
+    Running, Zone, copy_all, ended_with, exits, first_line, flip_at, freeze, last_json, letters, noise, rescue_script,
     sector_files, settled, text, thaw, until, until_or_tell, words_in, write_file,
 };
 
@@ -195,6 +195,58 @@ fn with_lost_laptop(prepare: impl FnOnce(&mut Zone)) -> (Zone, String) {
     let made = backs_up_aside(&zone, 1, 2);
     zone.kill(1);
     (zone, made)
+}
+
+/// Recovers the zone as node 7, whose key then opens with the passphrase.
+fn recover_as_7(zone: &Zone, options: &[&str]) {
+    let key = zone.home(0).join("owner-key.json");
+    zone.ok(7, &[&["recover", "--target", &path(zone, "target"), "--key", key.to_str().unwrap()], options].concat());
+}
+
+/// The first target's entry in the output of `prune --unreferenced --apply`.
+fn free_unreferenced(zone: &Zone, i: usize) -> Value {
+    zone.json(i, &["prune", "--unreferenced", "--apply"])["targets"][0].clone()
+}
+
+#[test]
+fn the_sectors_of_an_unfinished_offline_backup_are_not_marked_as_unreferenced() {
+    let mut zone = Zone::two("laptop");
+    backs_up(&zone, 1, 1);
+    zone.kill(0);
+    work(&zone, 2);
+    let cut = zone.command(1, &["backup"]).env("ZONEWARD_POINT", "record:before:1").output().unwrap();
+    assert_eq!(cut.status.code(), None, "{}", text(&cut));
+    zone.kill(1);
+    zone.start(0);
+    let found = free_unreferenced(&zone, 0);
+    assert!(found["writer_away"]["sectors"] == 1 && found["unmarked"]["sectors"] == 0, "{found}");
+    zone.fails(1, &["prune", "--unreferenced"], 4, "has not adopted yet");
+
+    // The same holds for a node that a recovery has left outside the zone.
+    zone.kill(0);
+    let first = zone.nodes(0).into_iter().find(|node| node["name"] != "laptop").unwrap();
+    recover_as_7(&zone, &["--state-only", "--as", first["name"].as_str().unwrap()]);
+    zone.ok(7, &["recover", "--finish"]);
+    assert_eq!(free_unreferenced(&zone, 7)["writer_away"]["sectors"], 1);
+}
+
+#[test]
+fn an_offline_backup_that_is_not_adopted_is_not_marked_as_unreferenced() {
+    let mut zone = Zone::two("laptop");
+    backs_up(&zone, 1, 1);
+    zone.kill(0);
+    let before = sector_files(&zone.path("target"));
+    backs_up_aside(&zone, 1, 2);
+    zone.kill(1);
+    let added = sector_files(&zone.path("target")).into_iter().filter(|file| !before.contains(file));
+    let record = added.min_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    recover_as_7(&zone, &["--no-side", "--in-place"]);
+    // The backup's sector, its record, and the system sector that the recovery came from.
+    let found = free_unreferenced(&zone, 7);
+    assert!(found["referenced"]["sectors"] == 3 && found["unmarked"]["sectors"] == 0, "{found}");
+
+    flip_at(&record, 4200);
+    zone.fails(7, &["prune", "--unreferenced", "--apply"], 7, "describes an offline backup, and is damaged");
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl OpenTarget {
     }
 }
 
-pub(super) type RecoveryTargets = BTreeMap<TargetId, OpenTarget>;
+pub(crate) type RecoveryTargets = BTreeMap<TargetId, OpenTarget>;
 
 /// The content of a system sector.
 pub(super) struct SystemData {
@@ -73,7 +73,7 @@ pub(super) struct SystemData {
 
 /// Opens a sector with the owner's key. A node that the owner certified must have signed its header. With `exact`, the
 /// header must name this copy, which rules out a relayed one.
-fn open_sector(
+pub(crate) fn open_sector(
     open: &OpenTarget,
     copy: CopyId,
     owner: &OwnerKeys,
@@ -146,6 +146,15 @@ pub(super) fn read_system(
         }
     }
     Err(RecoverError::Unreadable { n: head.n, why })
+}
+
+/// The state that a head names.
+pub(crate) fn read_state(
+    opened: &RecoveryTargets,
+    head: &HeadPayload,
+    owner: &OwnerKeys,
+) -> Result<State, RecoverError> {
+    Ok(read_system(opened, head, owner)?.state)
 }
 
 /// The system data of the highest rank among all sectors of a target. It serves where no head can be used.

@@ -130,6 +130,9 @@ impl Zone {
         let owner = s::word(state, &key, OwnerAct::KeepLess { digest: confirmed.digest(&state.policy) });
         all.push(Command::ConfirmRetention { confirmed, owner });
         all.push(Command::Excuse { node: id(1), owner: s::word(state, &key, OwnerAct::Excuse { node: id(1) }) });
+        let change = crate::unreferenced::MarkChange::Mark(vec![s::copy(9)]);
+        let owner = signed(change.act(s::target(1)));
+        all.push(Command::Unreferenced { target: s::target(1), change, owner });
         let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
         all.extend(mandate.map(|mandate| Command::GiveMandate { mandate }));
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));

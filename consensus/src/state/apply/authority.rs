@@ -42,6 +42,8 @@ table! {
         => [SetGrace, OpenRewrite];
     MemberOrOwner: "a full member; only the owner also ends the warnings", "the sender's role; the signature in the command"
         => [AnswerAlarm];
+    MemberToCancel: "the owner; a full member may cancel", "the sender's role; the signature in the command"
+        => [Unreferenced];
     AnyWithinLimits: "any node; the owner at once, or beyond the limits", "the signature in the command"
         => [Forget];
     Maker: "whoever makes the store", "there is no zone yet"
@@ -81,6 +83,7 @@ pub(super) fn check(change: &StateChange<'_>, command: &Command) -> ApplyResult 
         | Who::MemberThenOwner
         | Who::MemberWithinLimits
         | Who::MemberOrOwner
+        | Who::MemberToCancel
         | Who::MemberWithConsent
         | Who::Member => match change.state.role(change.node) {
             Some(RosterRole::Full) => Ok(()),

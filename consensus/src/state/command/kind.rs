@@ -113,6 +113,7 @@ impl Command {
             Self::Drills { .. } => "drills",
             Self::ConfirmRetention { .. } => "confirm_retention",
             Self::AnswerAlarm { .. } => "answer_alarm",
+            Self::Unreferenced { .. } => "unreferenced",
             Self::Journals { .. } => "journals",
             Self::Upgrade { .. } => "upgrade",
             Self::Store { .. } => "store",

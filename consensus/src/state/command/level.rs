@@ -69,6 +69,7 @@ impl Command {
             Self::ConfirmRetention { .. } => crate::former_rules::LEVEL,
             Self::Pause { .. } => crate::pause::LEVEL,
             Self::Excuse { .. } => crate::credit::LEVEL,
+            Self::Unreferenced { .. } => crate::unreferenced::LEVEL,
             Self::AnswerAlarm { .. } => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.is_part() => crate::parts::LEVEL,

@@ -45,6 +45,7 @@ pub fn keeps_history(known: &State, new: &State, credit_max_ms: Option<u64>) -> 
     let transition = Transition { known, new, act, grace_ms: u64::from(grace_s) * 1000, credit_ms };
     transition.check_prunes()?;
     transition.check_excuses()?;
+    transition.check_unreferenced()?;
     transition.check_checkpoints()?;
     transition.check_limits()
 }
@@ -98,6 +99,25 @@ impl Transition<'_> {
             let is_signed = matches!(self.act, Some(OwnerAct::Excuse { node }) if node == new.id);
             if !was_excused && !is_signed {
                 return Err(Forgery::Word);
+            }
+        }
+        Ok(())
+    }
+
+    /// A new mark on an unreferenced file needs the owner's signature, and its grace period begins no earlier.
+    fn check_unreferenced(&self) -> Result<(), Forgery> {
+        let is_signed = matches!(self.act, Some(OwnerAct::Unreferenced { .. }));
+        let passed_ms = self.credit_ms - self.known.credit_ms();
+        for target in self.new.targets.values() {
+            let known = self.known.targets.get(&target.id);
+            for (copy, marked_ms) in &target.unreferenced {
+                if known.and_then(|known| known.unreferenced.get(copy)) == Some(marked_ms) {
+                    continue;
+                }
+                let is_backdated = self.new.credit_ms().saturating_sub(*marked_ms) > passed_ms;
+                if !is_signed || is_backdated {
+                    return Err(Forgery::Word);
+                }
             }
         }
         Ok(())

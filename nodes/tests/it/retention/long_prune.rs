@@ -29,7 +29,7 @@ fn forget_the_first(b: &Bench) {
 }
 
 /// A zone in which each fifth photo is dead.
-fn with_waste() -> Bench {
+pub(super) fn with_waste() -> Bench {
     let b = with_small_sectors();
     for n in 0..80 {
         b.write(&format!("src/{n:02}"), noise(n, PHOTO));
@@ -48,7 +48,7 @@ fn files(b: &Bench) -> BTreeSet<PathBuf> {
 }
 
 /// Kills a prune at a point. Returns the sectors that it has sealed.
-fn killed(b: &Bench, point: &str) -> BTreeSet<PathBuf> {
+pub(super) fn killed(b: &Bench, point: &str) -> BTreeSet<PathBuf> {
     let before = files(b);
     assert_eq!(b.command(&PRUNE).env("ZONEWARD_POINT", point).output().unwrap().status.code(), None);
     &files(b) - &before

@@ -78,6 +78,24 @@ fn a_snapshot_excuses_a_node_only_with_the_owners_word() {
 }
 
 #[test]
+fn a_snapshot_marks_unreferenced_files_only_with_the_owners_signature_and_never_backdated() {
+    let mut known = zone();
+    known.zone.as_mut().unwrap().feature_level = crate::unreferenced::LEVEL;
+    let target = s::target(1);
+    let change = crate::unreferenced::MarkChange::Mark(vec![s::copy(99)]);
+    let owner = Some(s::word(&known, &s::owner(), change.act(target)));
+    let mut signed = known.clone();
+    s::all_done(&mut signed, &[Command::Unreferenced { target, change, owner }]);
+    assert_eq!(keeps_history(&known, &signed, None), Ok(()));
+    assert_eq!(keeps_history(&signed, &signed, None), Ok(()));
+
+    let unsigned = State { targets: signed.targets.clone(), ..known.clone() };
+    assert_eq!(keeps_history(&known, &unsigned, None), Err(Forgery::Word));
+    signed.targets.get_mut(&target).unwrap().unreferenced.insert(s::copy(99), known.credit_ms() - 1);
+    assert_eq!(keeps_history(&known, &signed, None), Err(Forgery::Word));
+}
+
+#[test]
 fn a_snapshot_forgets_no_pinned_checkpoint() {
     let mut known = zone();
     let stats = &mut known.checkpoints.get_mut(&s::checkpoint(10)).unwrap().tasks[0].stats;

@@ -1,0 +1,109 @@
+//! `prune --unreferenced`: shows, marks and deletes the sectors on the targets that nothing refers to.
+
+use serde_json::json;
+use zoneward_backup::work::foreground;
+use zoneward_consensus::model::State;
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::retention::unreferenced::{self, TargetReport};
+use zoneward_ops::units::{bytes, duration, plural};
+use zoneward_restore::unreferenced::FileStatus;
+use zoneward_sectors::ids::TargetId;
+use zoneward_zone::Zone;
+
+use crate::cli::GlobalArgs;
+use crate::commands::keys::unlock;
+use crate::commands::operate;
+use crate::output::Out;
+
+const STATUSES: [(FileStatus, &str); 6] = [
+    (FileStatus::Unmarked, "unmarked"),
+    (FileStatus::Waiting, "waiting"),
+    (FileStatus::Due, "due"),
+    (FileStatus::Referenced, "referenced"),
+    (FileStatus::WriterAway, "writer_away"),
+    (FileStatus::Unreadable, "unreadable"),
+];
+
+pub fn free(g: &GlobalArgs, out: Out, zone: &mut Zone, apply: bool) -> Result<i32, Failure> {
+    let reports = operate(g, zone, |cx| unreferenced::free(cx, apply, &|zone| Ok(unlock(g, zone)?.keys)))?;
+    let has = |status| reports.iter().any(|report| totals(report, status).0 > 0);
+    let deletes_here = apply && has(FileStatus::Due) && !zone.has_workers();
+    if deletes_here {
+        foreground::tidy(zone)?;
+    }
+    let state = zone.state();
+    let mut code = 0;
+    let mut documents = Vec::new();
+    let mut grace_left_ms = 0;
+    for report in &reports {
+        let name = name_of(state, report.target);
+        let mut document = json!({"name": name, "error": report.error});
+        if let Some(cause) = &report.error {
+            out.warn(format!("target {name} was skipped: {cause}"));
+            code = exit::INCOMPLETE;
+        } else if report.files.is_empty() {
+            out.say(format!("target {name} has no unreferenced sectors"));
+        }
+        for (status, key) in STATUSES {
+            let (count, len) = totals(report, status);
+            document[key] = json!({"sectors": count, "bytes": len});
+            if count > 0 {
+                out.say(describe(status, apply, &name, &plural(count, "sector", "sectors"), &bytes(len)));
+            }
+        }
+        documents.push(document);
+        let mut is_left = false;
+        for (file, status) in &report.files {
+            grace_left_ms = grace_left_ms.max(state.mark_grace_left_ms(report.target, file.copy).unwrap_or(0));
+            is_left |= *status == FileStatus::Due && state.copies.contains_key(&file.copy);
+        }
+        if deletes_here && is_left {
+            out.warn(format!("some sectors on target {name} could not be deleted yet; the next backup tries again"));
+            code = exit::INCOMPLETE;
+        }
+    }
+    out.json(&json!({
+        "type": "summary", "schema": "zoneward.prune-unreferenced/1", "applied": apply, "targets": documents,
+        "grace_left_s": grace_left_ms.div_ceil(1000),
+    }));
+    if !apply && (has(FileStatus::Unmarked) || has(FileStatus::Due)) {
+        out.say("these sectors may be the only copy of backups that this zone does not know. If you miss no backup: zoneward prune --unreferenced --apply");
+    } else if has(FileStatus::Unmarked) || has(FileStatus::Waiting) {
+        let left = duration(grace_left_ms as f64 / 1000.0);
+        out.say(format!(
+            "the grace period ends in {left}. To delete the marked sectors then: zoneward prune --unreferenced --apply"
+        ));
+        out.say("to keep them: zoneward prune --unreferenced --cancel");
+    }
+    Ok(code)
+}
+
+pub fn cancel(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
+    let count = operate(g, zone, unreferenced::cancel)?;
+    out.json(&json!({"type": "answer", "schema": "zoneward.prune-unreferenced/1", "cancelled_sectors": count}));
+    out.say(format!("cancelled the deletion of {}", plural(count, "sector", "sectors")));
+    Ok(0)
+}
+
+fn name_of(state: &State, target: TargetId) -> String {
+    state.targets.get(&target).map_or_else(|| target.to_string(), |record| record.name.clone())
+}
+
+/// The number of a target's files that have this status, and their bytes.
+fn totals(report: &TargetReport, status: FileStatus) -> (u64, u64) {
+    let files = report.files.iter().filter(|(_, found)| *found == status);
+    (files.clone().count() as u64, files.map(|(file, _)| file.len).sum())
+}
+
+fn describe(status: FileStatus, apply: bool, name: &str, count: &str, len: &str) -> String {
+    match status {
+        FileStatus::Unmarked if apply => format!("target {name}: marked {count} ({len}) for deletion"),
+        FileStatus::Unmarked => format!("target {name}: would mark {count} ({len}) for deletion"),
+        FileStatus::Waiting => format!("target {name}: keeping {count} ({len}) until the grace period ends"),
+        FileStatus::Due if apply => format!("target {name}: deleting {count} ({len})"),
+        FileStatus::Due => format!("target {name}: would delete {count} ({len})"),
+        FileStatus::Referenced => format!("target {name}: keeping {count} ({len}) that a backup or a head refers to"),
+        FileStatus::WriterAway => format!("target {name}: keeping {count} ({len}) written by a device that is offline"),
+        FileStatus::Unreadable => format!("target {name}: keeping {count} ({len}) that cannot be read"),
+    }
+}
