@@ -32,7 +32,7 @@ use zoneward_zone::log::millis;
 use crate::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy, copy_sector};
 use crate::copies::removal;
 use crate::copies::target_capacity::target_error;
-use crate::heads::freshness::TargetHeads;
+use crate::heads::freshness::{TargetHeads, verify_head};
 use crate::heads::system;
 use crate::health::audit::{AuditBatch, audit};
 use crate::packing::plan_source::SurveyedSources;
@@ -76,6 +76,9 @@ pub struct StepFigures {
     pub packed: PackOutcome,
     pub rewritten: RewriteReport,
     pub copied_bytes: u64,
+    pub heads_published: u64,
+    /// Messages about targets that were found rolled back.
+    pub warnings: Vec<String>,
 }
 
 /// Claims work, runs `step` with the lease's epoch, and ends the lease. `None`: another node has the work, or it is
@@ -144,22 +147,21 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
             }
         }
         Work::WriteSystem { checkpoint } => system::write_system(zone, checkpoint)?,
-        Work::Publish { target } => system::publish(zone, target, cx.takes)?,
-        Work::RemoveCopy { target, .. } => remove_copies(zone, target, work, &cx)?,
+        Work::Publish { target } => {
+            let publication = system::publish(zone, target, cx.takes)?;
+            done.heads_published = u64::from(publication.is_written);
+            done.warnings.extend(publication.warning);
+        }
+        Work::RemoveCopy { .. } => done.warnings = remove_copies(zone, work, &cx)?,
         // These are single commands of whoever leads. The zone grants no lease for them.
         Work::ResumeCheckpoint { .. } | Work::StoreCheckpoint { .. } | Work::FinishCheckpoint { .. } => {}
     }
     Ok(done)
 }
 
-/// Deletes the copies that `work` names, except those that a reader with an older state may still need.
-fn remove_copies(
-    zone: &mut Zone,
-    first_target: TargetId,
-    work: &[Work],
-    cx: &StepContext<'_>,
-) -> Result<(), ZoneError> {
-    system::demand_known_head(zone, first_target)?;
+/// Deletes the copies that `work` names, except those that a reader with an older state may still need. Returns the
+/// warnings about targets that were rolled back.
+fn remove_copies(zone: &mut Zone, work: &[Work], cx: &StepContext<'_>) -> Result<Vec<String>, ZoneError> {
     let may_be_read = work.iter().any(|removal| readers::waits_for_them(zone.state(), removal));
     let ask_for_readers = || match cx.daemon {
         Some(daemon) => daemon.has_readers(),
@@ -174,13 +176,16 @@ fn remove_copies(
         let Work::RemoveCopy { target, copy } = *removal else { continue };
         by_target.entry(target).or_default().push(copy);
     }
+    let mut warnings = Vec::new();
     for (target, copies) in by_target {
-        if target != first_target {
-            system::demand_known_head(zone, target)?;
+        let check = verify_head(zone, target)?;
+        warnings.extend(check.warning);
+        // The head that the target really shows may need these copies. The next plan decides that.
+        if !check.is_corrected {
+            removal::remove(zone, target, &copies, &cx.copy.stop)?;
         }
-        removal::remove(zone, target, &copies, &cx.copy.stop)?;
     }
-    Ok(())
+    Ok(warnings)
 }
 
 fn pack(
@@ -208,9 +213,8 @@ fn pack(
                 daemon.doubt(*id);
             }
         }
-        for wrong in heads.look_behind(zone)? {
-            zone.chore(|authority| wrong.record(authority))?;
-        }
+        // A daemon reports rollbacks from the state, as problems.
+        heads.correct_records(zone)?;
     }
     let answers = |nodes: &[NodeId]| cx.daemon.is_some_and(|daemon| daemon.answers(nodes));
     let packed = pack_sources(zone, checkpoint, &sources, cx.surveyed, cx.threads, cx.pack, &answers, cx.tell)?;

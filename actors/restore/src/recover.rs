@@ -22,6 +22,7 @@ mod newest;
 pub mod not_back;
 mod reunite;
 pub(crate) mod system;
+mod target_heads;
 mod whole;
 mod zones;
 

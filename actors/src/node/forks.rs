@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
-use zoneward_backup::heads::system::demand_known_head;
+use zoneward_backup::heads::freshness::verify_head;
 use zoneward_restore::recover::ReunitedZone;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
@@ -79,13 +79,13 @@ impl RunningNode {
         ForkSigns { forked, targets: targets.clone(), doubled: self.cluster.doubled(), takes_turns, has_kept }
     }
 
-    /// Reads the head of a target, and remembers whether it is of another history.
-    pub(crate) fn look_for_unknown_head(self: &Arc<Self>, target: TargetId) -> Result<(), ZoneError> {
+    /// Compares a target's head with the record, and remembers whether it is of another history.
+    pub(crate) fn check_head(self: &Arc<Self>, target: TargetId) -> Result<(), ZoneError> {
         if self.parts.is_none() {
             return Ok(());
         }
-        match demand_known_head(&mut self.zone_at_hand(None)?, target) {
-            Ok(()) => {
+        match verify_head(&mut self.zone_at_hand(None)?, target) {
+            Ok(_) => {
                 self.forks.targets.lock().remove(&target);
             }
             Err(ZoneError::OlderHome { .. }) => self.saw_unknown_head(target),

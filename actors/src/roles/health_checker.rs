@@ -147,8 +147,7 @@ fn check_targets(node: &Arc<RunningNode>, state: &State) -> Result<(), ZoneError
         };
         let present = listing::compare(&**node, state, (id, listed), |copy| hidden.contains(&copy.id))?;
         verified.extend(to_record(present, |copy| state.copies.get(copy)?.verified_ms));
-        zoneward_backup::heads::freshness::check_head(&**node, id, target.as_ref())?;
-        node.look_for_unknown_head(id)?;
+        node.check_head(id)?;
         if record.is_disk() {
             // A round of audits wakes the disk sooner, unless another node makes it.
             node.check_when_awake(id, pause + Duration::from_secs(state.policy.audits.every_s.into()));

@@ -36,9 +36,9 @@ pub enum ZoneError {
     #[error("this home holds no whole zone: if nothing was ever backed up with it, remove it and begin again")]
     Unfinished,
     #[error(
-        "target {target} shows state {theirs} of this zone, and this home knows none after {own}: was it put back from an older copy?"
+        "target {target} shows state {theirs} of this zone, which this state directory does not know: was the directory restored from an older copy?"
     )]
-    OlderHome { target: String, theirs: u64, own: u64 },
+    OlderHome { target: String, theirs: u64 },
     #[error("the zone has two histories, and this device's is not the one of the device that leads")]
     Forked,
     #[error("side backups and zone reunite need this release on {}", .0.join(", "))]

@@ -206,11 +206,6 @@ pub struct SoleTargetBackups<'a> {
     pub whole: Vec<(&'a Checkpoint, &'a Task)>,
 }
 
-/// True if a target has a head of the zone, as far as is known. A recovery forgets which heads the targets show.
-fn has_head(state: &State, target: &TargetRecord) -> bool {
-    target.pointer.is_some() || state.zone.as_ref().is_some_and(|z| z.generation > 0)
-}
-
 /// The sources that have content in the newest checkpoint.
 fn newest_tasks<'a>(complete: &[&'a Checkpoint]) -> impl Iterator<Item = &'a Task> + use<'a> {
     complete.last().copied().into_iter().flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty())
@@ -244,7 +239,7 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
     let kept = unforgotten(state);
     let current = state.up_to_date();
     let mut on_current = WholeBackupFinder::on(state, |id| current.contains(&id));
-    for target in state.targets.values().filter(|target| !target.leaving && has_head(state, target)) {
+    for target in state.targets.values().filter(|target| !target.leaving) {
         let mut on_target = WholeBackupFinder::target(state, target.id);
         let lags = !current.contains(&target.id) || state.shown_by(target).is_catching_up();
         if lags && !current.is_empty() {

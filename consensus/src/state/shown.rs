@@ -2,16 +2,16 @@
 //! recovery from that one target would find (decision 0421).
 //!
 //! A recovery knows only the backups that the target's head describes, and restores only those whose sectors have
-//! arrived. From [`LEVEL`] on, the publisher of a head records both facts as a [`ShownBackups`]. Below it, the head's
-//! checkpoint is inferred from the target's copies. While a target catches up, the backups that its head falls back to
-//! must be kept.
+//! arrived. From [`LEVEL`] on, the publisher of a head records both facts as a [`ShownBackups`]. Below it, they are
+//! known only for the zone's newest head. They are never guessed. While a target catches up, the backups that its head
+//! falls back to must be kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
 
-use crate::model::{Checkpoint, Copy, Head, State, TargetRecord, Task};
+use crate::model::{Checkpoint, Head, State, TargetRecord, Task};
 use crate::plan::{TargetCapacities, stored_len};
 use crate::rotation::WholeBackupFinder;
 
@@ -21,7 +21,7 @@ pub const LEVEL: u32 = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ShownBackups {
-    /// The number of the head's checkpoint.
+    /// The number of the head's checkpoint. 0 if the head is not known to lead to a checkpoint of this state.
     pub seq: u64,
     /// The sources for which the target awaits sectors, each with the number of its newest whole backup there, or 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -139,74 +139,33 @@ impl State {
         Some(ShownBackups::of(self, target, self.checkpoints.get(&head.checkpoint)?, takes))
     }
 
-    /// A target's record, or one that is inferred. It is empty if the target has no head.
+    /// The backups that a target's head is known to lead to. It is empty if the target has no head, or an unknown one.
     pub fn shown_by(&self, target: &TargetRecord) -> ShownBackups {
-        target
-            .shown()
-            .cloned()
-            .unwrap_or_else(|| ShownBackups { seq: self.inferred_seq(target), ..ShownBackups::default() })
+        if let Some(shown) = target.shown() {
+            return shown.clone();
+        }
+        let seq = match &self.head {
+            Some(head) if target.points_to(head) => self.seq_or_zero(head.checkpoint),
+            _ => 0,
+        };
+        ShownBackups { seq, ..ShownBackups::default() }
     }
 
-    /// The number of the checkpoint whose head a target probably shows, or 0.
-    fn inferred_seq(&self, target: &TargetRecord) -> u64 {
-        let Some(head) = &self.head else { return 0 };
-        let head_checkpoint = self.checkpoints.get(&head.checkpoint);
-        if let Some(pointer) = target.pointer {
-            return match head_checkpoint {
-                Some(checkpoint) if pointer.n == head.n => checkpoint.seq,
-                _ => self.older_seq(target.id, head.n.saturating_sub(pointer.n)),
-            };
+    /// True if a target may restore backups that [`Self::shown_by`] does not know of: the checkpoint of its head is not
+    /// on record, or a recovery could not read that head.
+    pub fn is_head_unknown(&self, target: &TargetRecord) -> bool {
+        if target.pointer.is_some() {
+            return self.shown_by(target).seq == 0;
         }
-        if !self.has_new_generation() {
-            return 0;
-        }
-        // A recovery forgets which heads the targets show, and its state lacks the system sector that it came from.
-        let is_recovered_head = !self.sectors.contains_key(&head.sector);
-        match head_checkpoint {
-            Some(checkpoint) if is_recovered_head && target.added_ms <= head.time_ms => checkpoint.seq,
-            _ => self.older_seq(target.id, 1),
-        }
+        self.has_new_generation() && self.copies.values().any(|copy| copy.target == target.id && !copy.is_open())
     }
 
-    /// The number of the checkpoint whose head a target shows that has `missed` later heads, or 0.
-    fn older_seq(&self, target: TargetId, missed: u64) -> u64 {
-        self.seq_by_kept_systems(target, missed).max(self.seq_by_released_copies(target))
-    }
-
-    /// Infers that number from the older system sectors that the target has.
-    fn seq_by_kept_systems(&self, target: TargetId, missed: u64) -> u64 {
-        let Some(head) = &self.head else { return 0 };
-        let from_head = self.systems().into_iter().skip_while(|system| system.id != head.sector);
-        let mut older = from_head.skip(missed.min(2) as usize);
-        match older.find(|system| self.is_stored_on(system.id, target)) {
-            Some(system) => self.seq_or_zero(system.checkpoint),
-            None => 0,
-        }
-    }
-
-    /// Infers that number from the files that wait on the target for their deletion.
-    ///
-    /// Replaced system data stays on a target until it shows the head of the checkpoint that released it. So the
-    /// target's head is older than the first release, and came with the last of these files that was begun before that
-    /// release.
-    fn seq_by_released_copies(&self, target: TargetId) -> u64 {
-        let is_waiting = |copy: &&Copy| copy.target == target && copy.unneeded.is_some() && copy.stored_ms > 0;
-        let waiting = self.copies.unsettled().filter(is_waiting);
-        let Some(release_seq) = waiting.clone().filter_map(|copy| copy.unneeded).min() else { return 0 };
-        let releasing = self.checkpoints.after(release_seq, CheckpointId::default()).next();
-        let released_ms = releasing.and_then(|checkpoint| checkpoint.finished_ms).unwrap_or(u64::MAX);
-        let last_sent_ms = waiting.map(|copy| copy.opened_ms).filter(|ms| *ms < released_ms).max();
-        for checkpoint in self.history_from(release_seq.saturating_sub(1)) {
-            let was_described = match (checkpoint.finished_ms, last_sent_ms) {
-                (Some(finished_ms), Some(sent_ms)) => finished_ms <= sent_ms,
-                (Some(_), None) => false,
-                (None, _) => true,
-            };
-            if was_described {
-                return checkpoint.seq;
-            }
-        }
-        0
+    /// True if a target has lost a sector that is newer than its head, as after a rollback. A new head would claim that
+    /// sector, so it waits for the repair.
+    pub(crate) fn has_lost_since_head(&self, target: TargetId, sector: SectorId) -> bool {
+        let Some(record) = self.targets.get(&target) else { return false };
+        let Some(lost) = self.sectors.get(&sector) else { return false };
+        !lost.system && self.has_lost(target, sector) && self.seq_or_zero(lost.checkpoint) > self.shown_by(record).seq
     }
 }
 

@@ -15,7 +15,8 @@ use crate::model::{Head, Source, State};
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
 /// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites, tokens or mirrors. `head`
-/// replaces the state's own head, if given, and no target counts as showing it yet.
+/// replaces the state's own head, if given. The records of the targets' heads are out of date, and are
+/// cleared: the caller sets those that it has read.
 ///
 /// The new node reads the sources of the device that it `replaces`. Without one, it reads all sources that it can
 /// without mixing the files of two devices.
@@ -37,6 +38,7 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
     for t in state.targets.values_mut() {
         t.reached_by.clear();
         t.pointer = None;
+        t.shown = None;
     }
     for s in state.sectors.select_mut(|s| !s.staged.is_empty() || s.lease.is_some()) {
         s.staged.clear();

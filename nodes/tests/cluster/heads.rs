@@ -10,7 +10,7 @@ use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::Signer as _;
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::support::{Zone, assert_same, ended_with, fill_round, pointer, text, until, words_in};
+use crate::support::{Zone, assert_same, copy_all, ended_with, fill_round, pointer, text, until, words_in};
 
 fn shown(target: &Path) -> Value {
     serde_json::from_slice(&fs::read(pointer(target)).unwrap()).unwrap()
@@ -135,6 +135,34 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     ended_with(0, &zone.run(20, &["backup"]));
     let p = shown(&first);
     assert_eq!((p["vouched"]["generation"].as_u64(), len(&p["vouched"]["handovers"])), (Some(2), 0), "{p}");
+}
+
+#[test]
+fn two_nodes_accept_each_others_heads_and_repair_a_rolled_back_target() {
+    let zone = Zone::two("second");
+    let disk = zone.path("disk");
+    let source = zone.path("source");
+    zone.ok(0, &["target", "add", disk.to_str().unwrap(), "--name", "disk"]);
+    let row = |node: usize| {
+        let all = zone.json(node, &["target", "ls"]);
+        all["targets"].as_array().unwrap().iter().find(|target| target["name"] == "disk").unwrap().clone()
+    };
+    let back_up = |node: usize, round: u8| {
+        fill_round(&source, round);
+        zone.ok(node, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"]);
+        until("the disk has the backup", || (row(node)["restores"][0]["checkpoint"] == round).then_some(()));
+    };
+    back_up(0, 1);
+    back_up(1, 2);
+    copy_all(&disk, &zone.path("snapshot"));
+    back_up(0, 3);
+    assert!(row(0)["misshown"].is_null(), "{}", row(0));
+
+    fs::rename(&disk, zone.path("replaced")).unwrap();
+    fs::rename(zone.path("snapshot"), &disk).unwrap();
+    back_up(1, 4);
+    assert!(row(1)["misshown"].is_object(), "{}", row(1));
+    until("all copies are intact", || zone.run(1, &["check", "--read-data"]).status.success().then_some(()));
 }
 
 #[test]

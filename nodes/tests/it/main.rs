@@ -22,6 +22,7 @@ mod first_steps;
 mod forget;
 mod handed_over;
 mod hashing;
+mod heads;
 mod homes;
 mod hooks_and_snapshots;
 mod important_first;

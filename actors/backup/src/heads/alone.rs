@@ -1,13 +1,14 @@
 //! A node may go on alone after the others were lost, while a target cannot be asked. That target may show newer heads
 //! of the lost nodes. Once this node has written as many heads, the numbers no longer reveal that fork.
 //!
-//! So the home keeps a note of each such start, and [`freshness`](super::freshness) checks every head against it.
+//! So the home keeps a note of each such start, and [`lineage`](super::lineage) checks every head against it.
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
+use zoneward_sectors::ids::Digest;
 use zoneward_zone::home::{Home, HomeError, HomeFile, files};
 
-use crate::heads::headchain::HeadPayload;
+use crate::heads::headchain::{HeadPayload, SignedHead};
 
 const STARTS_MAX: usize = 64;
 
@@ -17,7 +18,10 @@ pub struct AloneStart {
     /// The generation that it began.
     generation: u32,
     /// The number of the newest head that it knew.
-    pub head: u64,
+    head: u64,
+    /// The hash of that head's payload. Releases up to 0.5.0 did not note it.
+    #[serde(default)]
+    head_hash: Option<Digest>,
     next_seq: u64,
     roster: Option<u64>,
 }
@@ -25,12 +29,21 @@ pub struct AloneStart {
 impl AloneStart {
     pub fn of(state: &State, generation: u32) -> Self {
         let head = state.head.as_ref().map_or(0, |head| head.n);
-        Self { generation, head, next_seq: state.next_seq, roster: state.roster().map(|r| r.serial) }
+        let head_hash = state.head.as_ref().map(|head| head.payload_hash);
+        Self { generation, head, head_hash, next_seq: state.next_seq, roster: state.roster().map(|r| r.serial) }
     }
 
     /// Whether the lost nodes wrote this head, and the node went on without it.
     pub fn missed(&self, head: &HeadPayload) -> bool {
         head.generation < self.generation && head.n > self.head
+    }
+
+    /// Whether this is the head from which the node went on. Its state has no record of that head's system data.
+    pub fn began_at(&self, head: &SignedHead) -> bool {
+        match self.head_hash {
+            Some(hash) => hash == head.payload_hash(),
+            None => head.payload.generation < self.generation && head.payload.n == self.head,
+        }
     }
 
     /// Whether the state has got no checkpoint, device or key since.

@@ -1,26 +1,30 @@
-//! A home or a target can go back in time, as when it is restored from an older copy. Both show in the heads on the
-//! targets, which this file compares with the state.
+//! A state directory or a target can go back in time, as when it is restored from an older copy. One rule covers both:
+//! **a target's head is compared with the record of it before that head is replaced or a sector is deleted there.**
 //!
-//! A head that the home does not know means that the home is old. It must then write and delete nothing, or it would
-//! destroy later backups. A head that is older than the one written there means that the target was rolled back. It is
-//! then listed, so that no backup builds on copies which it has lost. A target that does not answer proves neither.
+//! If the two differ and the head belongs to another history, nothing is written or deleted. Otherwise the target is
+//! listed, its missing copies are marked as lost, and the record is corrected. The work is then planned again, because
+//! the old plan rested on a wrong record. A target that does not answer proves nothing, and its record stays.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy, State};
+use zoneward_consensus::model::{Copy, HeadPointer, State};
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::shown::{self, ShownBackups};
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
-use zoneward_zone::{Authority, PublishedHead, Zone, at_once};
+use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::{PublishedHead, Zone, at_once};
 
 use crate::copies::listing;
 use crate::heads::alone;
 use crate::heads::headchain::{SignedHead, signed_head};
+use crate::heads::lineage::{HeadRecord, is_own};
 
 /// Bytes of a pointer at most.
 pub const POINTER_LEN_MAX: u64 = 1 << 20;
@@ -32,35 +36,212 @@ pub(crate) fn read_head(target: &dyn Target, alias: ZoneAlias) -> ReadHead {
     target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX)
 }
 
-/// Takes the `first` read of a head that is about to be replaced, and fails if a newer head may hide behind it.
+/// The result of comparing a target with the state's record of it.
+#[derive(Debug, Default)]
+pub struct HeadCheck {
+    /// The state was wrong about the target, and has been corrected. Work that was planned before may no longer be due.
+    pub is_corrected: bool,
+    /// The message for the user, if the target was rolled back or has lost its head.
+    pub warning: Option<String>,
+}
+
+/// Compares a target's head with the record, and corrects the state if they differ. Fails with
+/// [`ZoneError::OlderHome`] if the head belongs to another history, and also if it cannot be read.
+pub fn verify_head(zone: &mut Zone, id: TargetId) -> Result<HeadCheck, ZoneError> {
+    // The private state of an offline backup has no heads, and deletes only copies that it has begun itself.
+    if zone.is_aside() {
+        return Ok(HeadCheck::default());
+    }
+    let Some(target) = zone.target(id).cloned() else { return Ok(HeadCheck::default()) };
+    let first = demand_answer(read_head(target.as_ref(), zone.keys().alias(id)))?;
+    match differing_head(zone, id, target.as_ref(), &first)? {
+        None => Ok(HeadCheck::default()),
+        Some(Err(e)) if !is_absent_or_oversized(&e) => Err(e.into()),
+        Some(read) => correct_record(zone, id, target.as_ref(), &read),
+    }
+}
+
+/// Like [`verify_head`], for a head that is about to be replaced. `first` is the caller's read of it.
 ///
-/// A bad block heals only by writing the head anew, but a share or a server gives the same errors for a while. So a
-/// head that cannot be used is read again. If that fails too, the target's files decide: a newer head would name a
-/// system sector that this state does not know.
-pub(crate) fn head_to_replace(
+/// A bad block heals only when the head is written again, but a share or a server can give the same errors for a while.
+/// So if the head cannot be read, the target's files decide: another history's head would name an unknown sector.
+pub(super) fn verify_before_write(
     zone: &mut Zone,
     id: TargetId,
     target: &dyn Target,
     first: ReadHead,
-) -> Result<ReadHead, ZoneError> {
-    let first = demand_answer(first)?;
-    if shown(zone, &first).is_some() || first.as_ref().is_err_and(TargetError::is_not_found) {
-        return Ok(first);
-    }
-    let second = demand_answer(read_head(target, zone.keys().alias(id)))?;
-    let error = match &second {
-        // These say what lies there.
-        Ok(_) | Err(TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => return Ok(second),
-        Err(e) if e.is_not_found() => return Ok(second),
-        Err(e) => chain(e),
+) -> Result<HeadCheck, ZoneError> {
+    let Some(read) = differing_head(zone, id, target, &demand_answer(first)?)? else {
+        if !may_hide_rollback(zone.state(), id) {
+            return Ok(HeadCheck::default());
+        }
+        let is_corrected = list_copies(zone, id, target)?.has_changed;
+        return Ok(HeadCheck { is_corrected, warning: None });
     };
-    if !has_unknown_sectors(zone, id, target)? {
-        return Ok(second);
+    if let Err(e) = &read
+        && !is_absent_or_oversized(e)
+        && !matches!(e, TargetError::Foreign { .. })
+        && has_unknown_sectors(zone, id, target)?
+    {
+        let error = chain(e);
+        return Err(ZoneError::Sector(format!(
+            "the head is not replaced, because the target has sectors that this home does not know, and they may be \
+             newer backups. If this lasts, and the home is no old copy, delete pointer.json on the target. The cause: \
+             {error}"
+        )));
     }
-    Err(ZoneError::Sector(format!(
-        "the head is not replaced, because the target has sectors that this home does not know, and they may be newer \
-         backups. If this lasts, and the home is no old copy, delete pointer.json on the target. The cause: {error}"
-    )))
+    correct_record(zone, id, target, &read)
+}
+
+/// Whether a target may have received copies long after its head, or without one. A snapshot from before those copies
+/// has the same head, so only a listing shows a rollback.
+fn may_hide_rollback(state: &State, id: TargetId) -> bool {
+    let Some(record) = state.targets.get(&id) else { return false };
+    let Some(pointer) = record.pointer else { return true };
+    let has_missed_a_head = state.head.as_ref().is_some_and(|newest| newest.n.saturating_sub(pointer.n) > 1);
+    has_missed_a_head || record.shown().is_some_and(ShownBackups::is_catching_up)
+}
+
+fn is_absent_or_oversized(e: &TargetError) -> bool {
+    e.is_not_found() || matches!(e, TargetError::TooLarge { .. })
+}
+
+fn recorded_pointer(state: &State, id: TargetId) -> Option<HeadPointer> {
+    state.targets.get(&id)?.pointer
+}
+
+/// Whether the state's record describes this answer completely.
+fn matches_record(state: &State, id: TargetId, read: &ReadHead) -> bool {
+    let Some(record) = state.targets.get(&id) else { return true };
+    match (record.pointer, read) {
+        (Some(pointer), Ok(bytes)) => {
+            // A head from before the zone's upgrade has no record of its backups yet.
+            let is_complete = record.shown.is_some() || state.feature_level() < shown::LEVEL;
+            is_complete && pointer.hash == sha256(&[bytes])
+        }
+        (None, Err(e)) => e.is_not_found(),
+        _ => false,
+    }
+}
+
+/// Returns `None` if the target shows the recorded head. Otherwise it updates the state and reads the head again:
+/// another node may just have written one, and a read error may pass. The zone's state is older than the result.
+fn differing_head(
+    zone: &mut Zone,
+    id: TargetId,
+    target: &dyn Target,
+    first: &ReadHead,
+) -> Result<Option<ReadHead>, ZoneError> {
+    if matches_record(zone.state(), id, first) {
+        return Ok(None);
+    }
+    zone.confirm()?;
+    let second = demand_answer(read_head(target, zone.keys().alias(id)))?;
+    Ok(if matches_record(zone.state(), id, &second) { None } else { Some(second) })
+}
+
+/// Makes the state agree with a target whose head is not the recorded one. The listing comes first, so that a crash
+/// leaves the difference for the next comparison.
+fn correct_record(zone: &mut Zone, id: TargetId, target: &dyn Target, read: &ReadHead) -> Result<HeadCheck, ZoneError> {
+    let record_of = |state: &State| state.targets.get(&id).map(|record| (record.pointer, record.shown().cloned()));
+    let before = record_of(zone.state());
+    let recorded = recorded_pointer(zone.state(), id);
+    let head = shown(zone, read);
+    if let Some(theirs) = confirmed_unknown_head(zone, id, read)? {
+        let is_given_up = zone.left_behind().is_some_and(|given_up| theirs.n <= given_up.n);
+        if !is_given_up {
+            return Err(older_home(zone, id, theirs));
+        }
+        // The other history may have deleted copies that this one counts on.
+        return Ok(HeadCheck { is_corrected: list_copies(zone, id, target)?.has_changed, warning: None });
+    }
+    let listed = list_copies(zone, id, target)?;
+    let mut warning = None;
+    let mut expected = recorded;
+    if let Some(recorded) = recorded
+        && let Some(what) = describe_rollback(recorded, read, head.as_ref())
+    {
+        let report = Command::Misshown { target: id, wrote: recorded.hash, what: what.clone() };
+        // A refusal means that another node has written a new head meanwhile, or has removed the target.
+        if zone.chore(|authority| authority.offer(report))? {
+            let name = target_name(zone, id);
+            warning = Some(format!("target {name} showed {what}: the target was rolled back, or lost data"));
+            expected = None;
+        }
+    }
+    if let Some(head) = &head {
+        record_own_head(zone, id, head, &listed.files, expected)?;
+    }
+    Ok(HeadCheck { is_corrected: listed.has_changed || record_of(zone.state()) != before, warning })
+}
+
+/// Describes a head that is missing, invalid, or older than the recorded one.
+fn describe_rollback(recorded: HeadPointer, read: &ReadHead, head: Option<&SignedHead>) -> Option<String> {
+    let n = recorded.n;
+    match (head, read) {
+        (Some(head), _) if head.payload.n >= n => None,
+        (Some(head), _) => Some(format!("head {}, older than the head {n} that was written there", head.payload.n)),
+        (None, Ok(_)) => Some(format!("something that is no head of the zone, in place of head {n}")),
+        (None, Err(e)) if e.is_not_found() => Some(format!("no head, in place of head {n}")),
+        (None, Err(TargetError::TooLarge { .. })) => {
+            Some(format!("something too large for a head, in place of head {n}"))
+        }
+        // An unreadable file may well be the right head.
+        (None, Err(_)) => None,
+    }
+}
+
+/// Records a head that was found on a target, unless another publisher has replaced the `expected` record or is about
+/// to.
+fn record_own_head(
+    zone: &mut Zone,
+    id: TargetId,
+    head: &SignedHead,
+    files: &BTreeSet<CopyId>,
+    expected: Option<HeadPointer>,
+) -> Result<(), ZoneError> {
+    zone.confirm()?;
+    let state = zone.state();
+    let publisher = state.lease_of(&Work::Publish { target: id });
+    let has_other_publisher = publisher.is_some_and(|lease| Some(lease.epoch) != zone.epoch());
+    if has_other_publisher || recorded_pointer(state, id) != expected {
+        return Ok(());
+    }
+    let has_system_data = lists_system_data(state, head, files);
+    if let Some(HeadRecord { pointer, shown }) = HeadRecord::of(state, zone.keys().alias(id), head, has_system_data) {
+        let record = Command::PublishedPointer { target: id, n: pointer.n, hash: pointer.hash, shown };
+        // A refusal means that the target was removed meanwhile.
+        zone.chore(|authority| authority.offer(record))?;
+    }
+    Ok(())
+}
+
+/// Whether a target's files include the system sector that a head names, and its base if the state knows of one.
+fn lists_system_data(state: &State, head: &SignedHead, files: &BTreeSet<CopyId>) -> bool {
+    let is_listed = |sector: SectorId| state.copies.of(sector).any(|copy| files.contains(&copy.id));
+    let has_named_copy = head.payload.copies.iter().any(|named| files.contains(&named.copy));
+    let base = state.sectors.get(&head.payload.sector).and_then(|system| system.base);
+    (has_named_copy || is_listed(head.payload.sector)) && base.is_none_or(is_listed)
+}
+
+/// A target's listing, after it was compared with the state.
+struct ListedCopies {
+    files: BTreeSet<CopyId>,
+    /// A copy was marked as lost, or a lost one is back.
+    has_changed: bool,
+}
+
+/// Lists a target, and marks the copies that it lacks as lost.
+fn list_copies(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<ListedCopies, ZoneError> {
+    let listed = listing::of(zone.state(), target, zone.keys().alias(id))?;
+    let files = listed.sectors.iter().map(|(copy, _)| *copy).collect();
+    let before = zone.shared_state();
+    let is_hidden = |copy: &Copy| listing::is_hidden(target, copy);
+    zone.chore(|authority| listing::compare(authority, &before, (id, listed), is_hidden))?;
+    let lost = |state: &State| -> Vec<CopyId> {
+        state.copies.values().filter(|copy| copy.target == id && copy.is_damaged_or_lost()).map(|c| c.id).collect()
+    };
+    Ok(ListedCopies { files, has_changed: lost(&before) != lost(zone.state()) })
 }
 
 fn has_unknown_sectors(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<bool, ZoneError> {
@@ -95,100 +276,39 @@ pub fn shown(zone: &Zone, read: &ReadHead) -> Option<SignedHead> {
     Some(head)
 }
 
-/// A target showed a head that is missing, invalid, or older than the last one written there.
-pub struct WrongHeadReport {
-    pub target: TargetId,
-    /// The hash of the head that was written.
-    wrote: Digest,
-    what: String,
-}
-
-impl WrongHeadReport {
-    /// Records it in the state, and describes it.
-    pub fn record(self, authority: &dyn Authority) -> Result<Option<String>, ZoneError> {
-        let Self { target, wrote, what } = self;
-        match authority.propose(Command::Misshown { target, wrote, what: what.clone() }) {
-            // Another node wrote a new head meanwhile, or removed the target.
-            Err(e) if e.is_refusal() => Ok(None),
-            Err(e) => Err(e),
-            Ok(_) => Ok(Some(what)),
-        }
-    }
-}
-
-/// Reads a target's head. If it is not the one that was written there, records that in the state and describes it.
-pub fn check_head(authority: &dyn Authority, id: TargetId, target: &dyn Target) -> Result<Option<String>, ZoneError> {
-    let state = authority.view();
-    let found = match state.targets.get(&id) {
-        Some(known) if known.pointer.is_some() => misshown(&state, id, &read_head(target, known.alias)),
-        _ => None,
-    };
-    drop(state);
-    match found {
-        Some(found) => found.record(authority),
-        None => Ok(None),
-    }
-}
-
-/// Compares a head with the state from before it was read. A newer head is left to [`unknown_head`]: it may be on its
-/// way into the state, or this home is old.
-fn misshown(state: &State, id: TargetId, read: &ReadHead) -> Option<WrongHeadReport> {
-    let wrote = state.targets.get(&id)?.pointer?;
-    let owner = STANDARD.decode(&state.zone.as_ref()?.owner_sign_public).ok()?;
-    let what = match read {
-        Ok(bytes) => match signed_head(bytes, owner.as_slice().try_into().ok()?) {
-            Some(head) if head.payload.n >= wrote.n => return None,
-            Some(head) => format!("head {}, older than the head {} that was written there", head.payload.n, wrote.n),
-            None => format!("something that is no head of the zone, in place of head {}", wrote.n),
-        },
-        Err(e) if e.is_not_found() => format!("no head, in place of head {}", wrote.n),
-        Err(TargetError::TooLarge { .. }) => format!("something too large for a head, in place of head {}", wrote.n),
-        // A target that does not answer may well have the right head.
-        Err(_) => return None,
-    };
-    Some(WrongHeadReport { target: id, wrote: wrote.hash, what })
-}
-
-/// Whether this home does not know the head on a target: it is newer than its own, another of the same number, one of
-/// a history that it has overtaken, or one that the lost nodes wrote before this one went on alone.
+/// Whether a head on a target belongs to another history than this state's.
 pub fn is_unknown(zone: &Zone, id: TargetId, head: &SignedHead) -> bool {
-    let own = zone.state().head.as_ref().map(|own| (own.n, own.payload.as_str()));
-    if is_newer_or_forked((head.payload.n, head.text.as_str()), own) || is_overtaken(zone.state(), id, head) {
-        return true;
-    }
-    alone::read(&zone.home).iter().any(|start| start.missed(&head.payload))
+    !is_own(zone.state(), &alone::read(&zone.home), id, head)
 }
 
-/// A home that was put back may pass the number of a head while its target is away. Such a head is later than the last
-/// one that this state wrote there, and names an unknown system sector. The state knows the sector of a head of its own
-/// until the target shows a newer one, even if a crash kept it from recording that head.
-fn is_overtaken(state: &State, id: TargetId, head: &SignedHead) -> bool {
-    let Some(written) = last_written(state, id) else { return false };
-    head.payload.n > written && !state.sectors.contains_key(&head.payload.sector)
-}
-
-/// The number of the last head that this state wrote to a target.
-fn last_written(state: &State, id: TargetId) -> Option<u64> {
-    Some(state.targets.get(&id)?.pointer?.n)
-}
-
-/// Compares the number and the text of a head with those of the home's newest one.
-fn is_newer_or_forked((n, text): (u64, &str), own: Option<(u64, &str)>) -> bool {
-    match own {
-        None => n > 0,
-        Some((own_n, own_text)) if own_n == n => own_text != text,
-        Some((own_n, _)) => n > own_n,
-    }
-}
-
-/// A head on this target that this home does not know.
-pub(crate) fn unknown_head(zone: &Zone, id: TargetId, read: &ReadHead) -> Option<PublishedHead> {
+fn unknown_head(zone: &Zone, id: TargetId, read: &ReadHead) -> Option<PublishedHead> {
     let head = shown(zone, read)?;
     if !is_unknown(zone, id, &head) {
         return None;
     }
-    let SignedHead { payload, text, .. } = head;
-    Some(PublishedHead { n: payload.n, payload_hash: sha256(&[text.as_bytes()]), time_ms: payload.time_ms })
+    Some(PublishedHead { n: head.payload.n, payload_hash: head.payload_hash(), time_ms: head.payload.time_ms })
+}
+
+/// Like [`unknown_head`], but it updates the state first: another node may have written the head a moment ago.
+fn confirmed_unknown_head(zone: &mut Zone, id: TargetId, read: &ReadHead) -> Result<Option<PublishedHead>, ZoneError> {
+    if unknown_head(zone, id, read).is_none() {
+        return Ok(None);
+    }
+    zone.confirm()?;
+    Ok(unknown_head(zone, id, read))
+}
+
+/// Fails where [`verify_head`] does, but changes nothing, so that a dry run can use it.
+pub fn demand_own_head(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
+    let Some(target) = zone.target(id) else { return Ok(()) };
+    let read = match read_head(target.as_ref(), zone.keys().alias(id)) {
+        Err(e) if !is_absent_or_oversized(&e) => return Err(e.into()),
+        read => read,
+    };
+    match confirmed_unknown_head(zone, id, &read)? {
+        Some(theirs) => Err(older_home(zone, id, theirs)),
+        None => Ok(()),
+    }
 }
 
 /// Fails if a target shows that the zone went on without this home.
@@ -216,10 +336,7 @@ impl TargetHeads {
             let answer = answer.clone();
             // After the timeout, nobody receives the answer.
             let ask = move || drop(answer.send((id, read_head(target.as_ref(), alias))));
-            zoneward_zone::log::dropped(
-                "ask a target for its head",
-                std::thread::Builder::new().name("ask".into()).spawn(ask),
-            );
+            dropped("ask a target for its head", std::thread::Builder::new().name("ask".into()).spawn(ask));
         }
         drop(answer);
         let until = Instant::now() + time;
@@ -235,34 +352,19 @@ impl TargetHeads {
         self.0.iter().any(|(id, read)| *id == target && is_answer(read))
     }
 
-    /// Compares the heads with the state from before they were read, and returns the wrong ones. A target that went
-    /// back, or was away, may have lost copies: it is listed, so that no backup builds on those.
-    pub fn look_behind(&self, zone: &mut Zone) -> Result<Vec<WrongHeadReport>, ZoneError> {
-        let wrong: Vec<WrongHeadReport> =
-            self.0.iter().filter_map(|(id, read)| misshown(zone.state(), *id, read)).collect();
-        let current = zone.state().up_to_date();
+    /// Corrects the state before a backup, so that it builds on no copy that a target has lost. A target that has
+    /// missed a backup is listed even if its head is the recorded one. Returns the warnings for the user.
+    pub fn correct_records(&self, zone: &mut Zone) -> Result<Vec<String>, ZoneError> {
+        let mut warnings = Vec::new();
         for (id, read) in &self.0 {
-            let is_unreachable = matches!(read, Err(TargetError::Unreachable { .. }));
-            let is_behind = !current.contains(id) || wrong.iter().any(|found| found.target == *id);
-            if is_unreachable || !is_behind {
-                continue;
-            }
-            let Some(target) = zone.target(*id).cloned() else { continue };
-            let has_copies = zone.state().copies.values().any(|copy| copy.target == *id && copy.is_stored());
-            if !has_copies {
-                continue;
-            }
-            let state = zone.shared_state();
-            match listing::of(&state, &*target, zone.keys().alias(*id)) {
-                Ok(listed) => {
-                    let is_hidden = |c: &Copy| listing::is_hidden(&*target, c);
-                    zone.chore(|authority| listing::compare(authority, &state, (*id, listed), is_hidden))?;
-                }
-                // A list that fails proves no loss.
-                failed => zoneward_zone::log::dropped("list a target", failed),
+            match correct_before_backup(zone, *id, read) {
+                Ok(warning) => warnings.extend(warning),
+                // One target must not stop the backup. The comparison is repeated before its next head.
+                failed @ Err(ZoneError::Target(_) | ZoneError::OlderHome { .. }) => dropped("check a target", failed),
+                Err(e) => return Err(e),
             }
         }
-        Ok(wrong)
+        Ok(warnings)
     }
 
     /// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that
@@ -280,20 +382,32 @@ impl TargetHeads {
     }
 }
 
-/// The error for an unknown head on a target.
-pub(crate) fn older_home(zone: &Zone, id: TargetId, head: PublishedHead) -> ZoneError {
-    let target = zone.state().targets.get(&id).map_or_else(|| id.to_string(), |t| t.name.clone());
-    let own = zone.state().head.as_ref().map_or(0, |h| h.n);
-    // A node that went on alone may have reached this number by itself.
-    let forked_at =
-        alone::read(&zone.home).iter().map(|start| start.head).filter(|n| *n < head.n && head.n <= own).min();
-    let own = match (forked_at, last_written(zone.state(), id)) {
-        (Some(n), _) => n,
-        // So may a home that was put back.
-        (None, Some(n)) if head.n < own => n,
-        _ => own,
+fn correct_before_backup(zone: &mut Zone, id: TargetId, read: &ReadHead) -> Result<Option<String>, ZoneError> {
+    let Some(target) = zone.target(id).cloned() else { return Ok(None) };
+    let is_answer = match read {
+        Ok(_) => true,
+        Err(TargetError::Unreachable { .. }) => return Ok(None),
+        Err(e) => is_absent_or_oversized(e),
     };
-    ZoneError::OlderHome { target, theirs: head.n, own }
+    if is_answer
+        && !zone.is_aside()
+        && let Some(differing) = differing_head(zone, id, target.as_ref(), read)?
+    {
+        return Ok(correct_record(zone, id, target.as_ref(), &differing)?.warning);
+    }
+    let is_behind = !zone.state().up_to_date().contains(&id);
+    if is_behind && zone.state().copies.values().any(|copy| copy.target == id && copy.is_stored()) {
+        list_copies(zone, id, target.as_ref())?;
+    }
+    Ok(None)
+}
+
+fn target_name(zone: &Zone, id: TargetId) -> String {
+    zone.state().targets.get(&id).map_or_else(|| id.to_string(), |target| target.name.clone())
+}
+
+fn older_home(zone: &Zone, id: TargetId, head: PublishedHead) -> ZoneError {
+    ZoneError::OlderHome { target: target_name(zone, id), theirs: head.n }
 }
 
 #[cfg(test)]
@@ -315,20 +429,6 @@ mod tests {
         ] {
             let text = error.to_string();
             assert_eq!(demand_answer(Err(error)).is_ok(), is_answer, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_head_is_unknown_if_it_is_newer_or_another_of_the_same_number() {
-        let own = Some((5, "own"));
-        for (shown, own, is_unknown) in [
-            ((1, "other"), None, true),
-            ((4, "other"), own, false),
-            ((5, "own"), own, false),
-            ((5, "other"), own, true),
-            ((6, "other"), own, true),
-        ] {
-            assert_eq!(is_newer_or_forked(shown, own), is_unknown, "{shown:?} against {own:?}");
         }
     }
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::heads::{Assent, Electorate, FirstVoterVoucher, Handover, HeadSignature, is_majority};
 use zoneward_consensus::limits::{HANDOVERS_MAX, NODES_MAX};
 use zoneward_consensus::mandate::{Mandate, OF_A_NODE_MAX};
+use zoneward_consensus::model::HeadPointer;
 use zoneward_consensus::quorum;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{sha256, verify_ed25519};
@@ -127,7 +128,7 @@ pub struct HeadCopy {
 }
 
 /// A head that at least one node signed whose key the owner certified.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SignedHead {
     /// A node that signed it.
     pub certificate: NodeCertificate,
@@ -144,6 +145,8 @@ pub struct SignedHead {
     pub standing: Option<VerifiedChain>,
     /// `None` unless it is validly signed, so that missing sectors count as damage.
     pub behind: Option<TargetLag>,
+    /// SHA-256 of the whole `pointer.json`.
+    file_hash: Digest,
 }
 
 /// A verified chain: the generation and the handovers by which the owner's word reaches a head.
@@ -179,6 +182,16 @@ pub enum HeadComparison {
 }
 
 impl SignedHead {
+    /// The identity of this file, as the state records it for a target.
+    pub fn pointer(&self) -> HeadPointer {
+        HeadPointer { n: self.payload.n, hash: self.file_hash }
+    }
+
+    /// The hash by which the next head names this one.
+    pub fn payload_hash(&self) -> Digest {
+        sha256(&[self.text.as_bytes()])
+    }
+
     /// Compares `other` with this head.
     pub fn against(&self, other: &SignedHead) -> HeadComparison {
         if self.text == other.text {
@@ -276,7 +289,9 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
     let seconds = seconds.iter().map(|c| c.node).collect();
     let mandates = pointer.mandates.into_iter().take(NODES_MAX * OF_A_NODE_MAX).collect();
     let behind = pointer.behind.and_then(|signed| signed.verified(&pointer.payload, owner_sign_public));
-    Some(SignedHead { certificate, signers, seconds, mandates, text: pointer.payload, payload, standing, behind })
+    let text = pointer.payload;
+    let file_hash = sha256(&[bytes]);
+    Some(SignedHead { certificate, signers, seconds, mandates, text, payload, standing, behind, file_hash })
 }
 
 /// The certified nodes whose signature of a head is valid.

@@ -3,9 +3,8 @@
 //! The *system sector* holds the zone's state, its secrets and the devices' settings. The *head* is a small file on
 //! each target that names the newest system sector. A majority of the voters signs it.
 //!
-//! A target gets a head only after it has the system sector that the head names. Its present head is read first. One
-//! that this home does not know stays unless the owner has given it up: the zone may have gone on elsewhere. A
-//! damaged head is overwritten, but not an unreadable one that may be newer.
+//! A target gets a head only after it has the system sector that the head names. [`publish`] is the only function that
+//! writes heads, and it first compares the present one with the record ([`freshness`](super::freshness)).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,7 @@ use zoneward_consensus::heads::{
 };
 use zoneward_consensus::limits::HANDOVERS_MAX;
 use zoneward_consensus::model::{Head, State};
-use zoneward_consensus::plan::TargetCapacities;
+use zoneward_consensus::plan::{TargetCapacities, Work, plan_for};
 use zoneward_consensus::shown::ShownBackups;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
@@ -26,18 +25,18 @@ use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::{IndexJson, IndexSystem};
 use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts, SectorWriter};
 use zoneward_sectors::stream::stored_id;
-use zoneward_targets::{ObjectName, TargetError};
+use zoneward_targets::ObjectName;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
 use zoneward_zone::log::dropped;
-use zoneward_zone::{PublishedHead, Zone, at_once, sealed_key};
+use zoneward_zone::{Zone, at_once, sealed_key};
 
 use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::base::{self, IndexBase, SystemIndex};
-use crate::heads::freshness::{ReadHead, head_to_replace, older_home, read_head, unknown_head};
+use crate::heads::freshness::{read_head, verify_before_write};
 use crate::heads::headchain::{HeadCopy, HeadPayload, PointerFile, SignatureChain, SignedBehind, TargetLag};
 use crate::heads::settings;
 use crate::heads::system_tar::{StateMember, SystemTarWriter};
@@ -194,8 +193,17 @@ pub(crate) fn is_taken_over(state: &State) -> bool {
     !state.sectors.contains_key(&head.sector)
 }
 
+/// The result of [`publish`].
+#[derive(Debug, Default)]
+pub struct Publication {
+    /// False if the target turned out to need other work first. The next plan has that work.
+    pub is_written: bool,
+    /// The message for the user, if the target was rolled back.
+    pub warning: Option<String>,
+}
+
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
-pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacities) -> Result<(), ZoneError> {
+pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacities) -> Result<Publication, ZoneError> {
     catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
         newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
@@ -205,7 +213,7 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacitie
     }
     if !zone.state().has_system(target, sector) {
         // The copy is planned next, and then the head again.
-        return Ok(());
+        return Ok(Publication::default());
     }
     let voters = zone.voters();
     if is_behind(zone.state(), sector, &voters) {
@@ -213,31 +221,28 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacitie
         zone.propose(next_head(zone.state(), (sector, raw_id, checkpoint), voters, given_up)?)?;
     }
     let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head is missing" })?;
-    let record = zone.state().shown_with(&head, target, takes);
     let mut pointer = signed(zone, &head)?;
+    let alias = zone.keys().alias(target);
+    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let (present, faults) =
+        at_once::both(|| read_head(opened.as_ref(), alias), || sealed_key::faults(zone, target, opened.as_ref()));
+    let check = verify_before_write(zone, target, opened.as_ref(), present)?;
+    opened.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    sealed_key::put_back(zone, target, opened.as_ref(), faults)?;
+    if check.is_corrected && !plan_for(zone.state(), takes).contains(&Work::Publish { target }) {
+        return Ok(Publication { is_written: false, warning: check.warning });
+    }
+    let record = zone.state().shown_with(&head, target, takes);
     if let Some(record) = &record {
         pointer.behind = signed_behind(zone, &head, target, record)?;
     }
     let bytes = serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
-    let alias = zone.keys().alias(target);
-    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
-    let given_up_until = zone.left_behind().map_or(0, |head| head.n);
-    let (shown, faults) =
-        at_once::both(|| read_head(opened.as_ref(), alias), || sealed_key::faults(zone, target, opened.as_ref()));
-    let shown = head_to_replace(zone, target, opened.as_ref(), shown)?;
-    if let Some(theirs) = unknown_head(zone, target, &shown)
-        && theirs.n > given_up_until
-    {
-        return Err(older_home(zone, target, theirs));
-    }
-    opened.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    sealed_key::put_back(zone, target, opened.as_ref(), faults)?;
     crate::copies::new_copy::keep_reserve(zone, opened.as_ref(), alias);
     fsx::point("publish:before");
     opened.put_object(alias, ObjectName::Pointer, &bytes)?;
     fsx::point("publish:after");
     zone.propose(Command::PublishedPointer { target, n: head.n, hash: sha256(&[&bytes]), shown: record })?;
-    Ok(())
+    Ok(Publication { is_written: true, warning: check.warning })
 }
 
 /// Tells a recovery for which sources it may take an older backup from this target.
@@ -279,8 +284,7 @@ pub fn publish_all(zone: &mut Zone) -> Vec<String> {
             continue;
         }
         let published = publish(zone, target.id, &TargetCapacities::default());
-        // `publish` writes no head if it finds that the target has lost the base.
-        if published.is_err() || !zone.state().has_system(target.id, sector) {
+        if !published.as_ref().is_ok_and(|done| done.is_written) {
             behind.push(target.name);
         }
         dropped("publish a head", published);
@@ -396,36 +400,4 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
         vouched,
         behind: None,
     })
-}
-
-/// Fails if a target shows a head that this state does not know. An old state takes copies for abandoned that were
-/// sealed since, so it must delete nothing there.
-pub fn demand_known_head(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
-    // A private state knows no head, and gives up only copies that it has begun itself.
-    if zone.is_aside() {
-        return Ok(());
-    }
-    let Some(opened) = zone.target(target).cloned() else { return Ok(()) };
-    let shown = match read_head(opened.as_ref(), zone.keys().alias(target)) {
-        // A missing or oversized file is an answer. After any other failure, the head may be an unknown one.
-        Err(e) if !e.is_not_found() && !matches!(e, TargetError::TooLarge { .. }) => return Err(e.into()),
-        shown => shown,
-    };
-    if blocking_head(zone, target, &shown).is_some() {
-        // Another node may have written it a moment ago.
-        zone.confirm()?;
-    }
-    match blocking_head(zone, target, &shown) {
-        Some(theirs) => Err(older_home(zone, target, theirs)),
-        None => Ok(()),
-    }
-}
-
-/// The head that a target shows, if this home does not know it and the owner has not given it up.
-fn blocking_head(zone: &Zone, target: TargetId, shown: &ReadHead) -> Option<PublishedHead> {
-    let theirs = unknown_head(zone, target, shown)?;
-    match zone.left_behind() {
-        Some(given_up) if theirs.n <= given_up.n => None,
-        _ => Some(theirs),
-    }
 }

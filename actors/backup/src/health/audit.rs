@@ -17,7 +17,7 @@ use zoneward_consensus::audits::{AuditDepth, AuditResult, AuditedCopy, budget, d
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::TROUBLE_LEN_MAX;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
-use zoneward_consensus::plan::{Work, newest_system};
+use zoneward_consensus::plan::Work;
 use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
@@ -26,7 +26,7 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sectors::stream::SectorLayout;
 use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
 use zoneward_targets::protocol::Challenge;
-use zoneward_targets::{ObjectName, ParityWork, Target};
+use zoneward_targets::{ParityWork, Target};
 use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
@@ -36,7 +36,7 @@ use self::meter::AuditMeter;
 use crate::copies::SAMPLES;
 use crate::copies::any_of;
 use crate::copies::copy_sector::CopyProgress;
-use crate::heads::freshness::POINTER_LEN_MAX;
+use crate::heads::freshness::verify_head;
 use crate::health::verify_copy::{ExaminedCopy, SegmentBuffers, are_whole_together};
 use crate::health::{identify, mending};
 
@@ -136,8 +136,9 @@ pub(crate) fn audit(
         zone.propose(Command::SetStripes { sets })?;
     }
     for target in lacking_targets {
-        // After a failure, the next copy that is missing there causes another try.
-        if let Err(e) = put_back_head(zone, target) {
+        // The target may have lost its head and key files too. Once that is on record, they are written again. After a
+        // failure, the next copy that is missing there causes another try.
+        if let Err(e) = verify_head(zone, target) {
             zoneward_zone::failure_log::failed("put back what lies beside the sectors", &e);
         }
     }
@@ -204,26 +205,6 @@ fn send_challenge(target: &dyn Target, copy: &BackupCopy, opener: &SectorOpener)
         parts.push(target.prove(copy.alias, copy.id, &challenge).ok()??);
     }
     Some(answer_of(&key, copy.id, windows, &parts) == right_answer)
-}
-
-/// A target that has lost a sector may also have lost its marker, its head and the owner's sealed key. If a head that
-/// it showed is gone, this has it written again.
-pub(super) fn put_back_head(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
-    let Some(target) = zone.target(id).cloned() else { return Ok(()) };
-    let alias = zone.keys().alias(id);
-    let had_head = zone.state().targets.get(&id).is_some_and(|known| known.pointer.is_some());
-    let is_head_gone = target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX).is_err_and(|e| e.is_not_found());
-    if !is_head_gone || !had_head {
-        return Ok(());
-    }
-    if let Some(system) = newest_system(zone.state())
-        && zone.state().has_system(id, system.id)
-    {
-        // Publishing puts the owner's key back too.
-        return crate::heads::system::publish(zone, id, &Default::default());
-    }
-    // A head needs its system data. Once the state knows that the head is gone, both are planned again.
-    zone.chore(|authority| crate::heads::freshness::check_head(authority, id, target.as_ref())).map(drop)
 }
 
 /// The audits of one batch.

@@ -17,8 +17,9 @@ use zoneward_zone::copy_reader::{SectorOpener, Suspects};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::{Zone, archived, failure_log};
 
-use super::audit::{judge_failure, put_back_head, spare_if_last};
+use super::audit::{judge_failure, spare_if_last};
 use super::verify_copy::{ExaminedCopy, SegmentBuffers};
+use crate::heads::freshness::verify_head;
 
 /// Marks the suspects that are damaged or lost, and returns their number. After an error the others stay suspects.
 pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Result<u64, ZoneError> {
@@ -42,7 +43,7 @@ pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Resul
         marked += examine_each(zone, suspects, &mut lacking, stop)?;
     }
     for id in lacking {
-        if let Err(e) = put_back_head(zone, id) {
+        if let Err(e) = verify_head(zone, id) {
             failure_log::failed("put back what lies beside the sectors", &e);
         }
     }

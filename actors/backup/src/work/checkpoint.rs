@@ -166,11 +166,11 @@ fn backup_once(
     if !zone.is_aside() {
         heads.refuse_older_home(zone, request.allow_older_home)?;
     }
-    let mut misshown = Vec::new();
+    let mut warnings = Vec::new();
     let mut resumed = None;
     // A dry run has no list of leftovers, and changes nothing.
     if let Some(leftovers) = leftovers {
-        misshown = heads.look_behind(zone)?;
+        warnings = heads.correct_records(zone)?;
         leftovers.tidy(zone)?;
         if !zone.is_aside() {
             foreground::credit_time(zone)?;
@@ -213,7 +213,7 @@ fn backup_once(
         copies = CopyScope::OfSystemData;
         tell(PackEvent::PartStored { rest_bytes: rest.bytes });
     }
-    let mut settled = foreground::settle_with(zone, misshown, copies, request.threads, progress)?;
+    let mut settled = foreground::settle_with(zone, warnings, copies, request.threads, progress)?;
     settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
     if !zone.is_aside() && zone.state().waiting_journals().next().is_some() {
         survey::record_all(zone)?;

@@ -29,7 +29,7 @@ use super::give_way::GiveWay;
 use super::{StepContext, StepFigures, run_one, under_lease};
 use crate::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy};
 use crate::copies::target_capacity::TargetLimits;
-use crate::heads::freshness::{TargetHeads, WrongHeadReport};
+use crate::heads::freshness::TargetHeads;
 use crate::heads::{settings, system};
 use crate::packing::PackEvent;
 use crate::packing::plan_source::SurveyedSources;
@@ -163,8 +163,8 @@ pub fn end_stale_leases(zone: &mut Zone) -> Result<(), ZoneError> {
 
 /// Does the planned work, until the plan has none that can be done now.
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<PackProgress>) -> Result<SettleReport, ZoneError> {
-    let misshown = TargetHeads::read(zone).look_behind(zone)?;
-    let settled = settle_with(zone, misshown, CopyScope::All, threads, progress)?;
+    let warnings = TargetHeads::read(zone).correct_records(zone)?;
+    let settled = settle_with(zone, warnings, CopyScope::All, threads, progress)?;
     cache::trim(zone, TrimEffort::Now);
     Ok(settled)
 }
@@ -232,16 +232,15 @@ fn count_waiting(state: &State, takes: &TargetCapacities, away: &BTreeSet<Target
     }
 }
 
-/// Like [`settle`], in a run that has read the targets' heads already.
+/// Like [`settle`], in a run that has read the targets' heads already, with these `warnings`.
 pub(super) fn settle_with(
     zone: &mut Zone,
-    misshown: Vec<WrongHeadReport>,
+    warnings: Vec<String>,
     copies: CopyScope,
     threads: usize,
     progress: &Arc<PackProgress>,
 ) -> Result<SettleReport, ZoneError> {
-    let mut settled = SettleReport::default();
-    name_rolled_back(zone, misshown, &mut settled)?;
+    let mut settled = SettleReport { failed: warnings, ..SettleReport::default() };
     let mut given_up: BTreeSet<Work> = BTreeSet::new();
     // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
@@ -376,21 +375,6 @@ fn is_put_off(zone: &Zone, work: &Work) -> bool {
     TurnFlag::BackupWaits.is_set(zone.home.dir())
 }
 
-/// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.
-fn name_rolled_back(
-    zone: &mut Zone,
-    misshown: Vec<WrongHeadReport>,
-    settled: &mut SettleReport,
-) -> Result<(), ZoneError> {
-    for found in misshown {
-        let name = name(zone, found.target);
-        if let Some(what) = zone.chore(|authority| found.record(authority))? {
-            settled.failed.push(format!("target {name} showed {what}: the target was rolled back, or lost data"));
-        }
-    }
-    Ok(())
-}
-
 /// Extends the locks in buckets, and brings back hidden files. It comes last, so that it sees this run's deletions.
 fn extend_locks(zone: &Zone, settled: &mut SettleReport) {
     for (id, target) in zone.targets() {
@@ -473,10 +457,10 @@ fn take_up(
                 return Ok(false);
             };
             settled.copied_bytes += done.copied_bytes;
-            match first {
-                Work::Copy { .. } => settled.copies_made += 1,
-                Work::Publish { .. } => settled.heads_published += 1,
-                _ => {}
+            settled.heads_published += done.heads_published;
+            settled.failed.extend(done.warnings);
+            if matches!(first, Work::Copy { .. }) {
+                settled.copies_made += 1;
             }
         }
         // A cut checkpoint is left to the next backup, which knows what was asked for. Only daemons stage and audit.

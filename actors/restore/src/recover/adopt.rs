@@ -11,14 +11,23 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_backup::heads::record::owners_dek;
 use zoneward_consensus::model::{Copy, CopyState, RelayOrigin, State};
-use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::ZoneKeys;
 
 use super::system::{RecoveryTargets, any_sector};
 
-/// Makes the state's list of copies agree with the opened targets.
-pub(super) fn adopt(state: &mut State, opened: &RecoveryTargets, owner: &OwnerKeys, keys: &ZoneKeys) {
+/// The file of each sector on a target, including the sectors that the state does not know.
+pub(super) type SectorFiles = BTreeMap<SectorId, CopyId>;
+
+/// Makes the state's list of copies agree with the opened targets. Returns the sectors of each one that was listed.
+pub(super) fn adopt(
+    state: &mut State,
+    opened: &RecoveryTargets,
+    owner: &OwnerKeys,
+    keys: &ZoneKeys,
+) -> BTreeMap<TargetId, SectorFiles> {
+    let mut all_files = BTreeMap::<TargetId, SectorFiles>::new();
     return_keys(state, owner, keys);
     for (target, open) in opened {
         let Ok(listing) = zoneward_backup::copies::listing::of(state, &*open.target, open.alias) else { continue };
@@ -31,13 +40,19 @@ pub(super) fn adopt(state: &mut State, opened: &RecoveryTargets, owner: &OwnerKe
         }
         let mut sectors_here: BTreeSet<SectorId> =
             state.copies.values().filter(|copy| is_stored_here(copy)).map(|copy| copy.sector).collect();
+        let files = all_files.entry(*target).or_default();
         for (copy, stored_len) in listed {
-            let is_recorded = state.copies.get(&copy).is_some_and(|record| !record.is_open());
-            if is_recorded {
+            if let Some(record) = state.copies.get(&copy)
+                && !record.is_open()
+            {
+                if !record.is_damaged_or_lost() {
+                    files.insert(record.sector, copy);
+                }
                 continue;
             }
             let Some((header, dek, reader)) = any_sector(open, copy, owner, false) else { continue };
             let trailer = reader.trailer();
+            files.insert(trailer.sector, copy);
             let Some(sector) = state.sectors.get(&trailer.sector) else { continue };
             if !sector.is_sealed() || sector.raw_id != Some(trailer.raw_id) {
                 continue;
@@ -75,6 +90,7 @@ pub(super) fn adopt(state: &mut State, opened: &RecoveryTargets, owner: &OwnerKe
             state.copies.insert(copy, record);
         }
     }
+    all_files
 }
 
 /// System data has no keys of write-only sectors, even while their copies still lack stored ids. Such copies get their

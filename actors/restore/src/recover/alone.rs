@@ -10,9 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_backup::heads::alone::{self, AloneStart};
 use zoneward_backup::heads::freshness::{TargetHeads, is_unknown, shown};
 use zoneward_backup::heads::headchain::SignedHead;
+use zoneward_backup::heads::lineage::HeadRecord;
 use zoneward_consensus::apply::{StateRow, apply};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Head, State};
+use zoneward_consensus::model::{Head, HeadPointer, State};
 use zoneward_consensus::store::Store;
 use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::Signer;
@@ -27,6 +28,7 @@ use zoneward_zone::home::{Home, HomeError, io_at};
 use zoneward_zone::log::chain;
 
 use super::new_home::head_record;
+use super::target_heads::record_own;
 use super::{FoundState, RecoverError, SearchNote, find};
 
 /// The history that counts where this home and the targets differ.
@@ -149,6 +151,7 @@ pub fn go_on_alone(
         zoneward_zone::secrets::store(&zone.home, &found.secret)?;
         let mut state = found.state;
         state.head = found.head.zip(found.head_text).map(|(head, text)| head_record(&head, &text));
+        record_own(&mut state, &found.seen_heads);
         replace_store(&zone, state, &heads, owner, &unasked)?;
         return Ok(WentOn { took_over: true, may_be_removed: false, unasked });
     }
@@ -235,12 +238,14 @@ fn newer_state(
     Ok(Some(found))
 }
 
-/// Raises a state's head number and generation, so that its next head comes after all known ones.
+/// Raises a state's head number and generation, so that its next head comes after all known ones. The `heads` that were
+/// read from the targets may be replaced from now on, because the owner has chosen this state.
 pub(super) fn supersede_heads(state: &mut State, own: &State, heads: &[(TargetId, SignedHead)]) {
     let mut known: Vec<Head> = heads.iter().map(|(_, head)| head_record(&head.payload, &head.text)).collect();
     known.extend(own.head.clone());
     known.extend(state.head.take());
-    state.head = highest_head(&known);
+    let is_on_record = |(id, head): &(TargetId, SignedHead)| recorded_pointer(state, *id) == Some(head.pointer());
+    state.head = highest_head(&known, !heads.iter().all(is_on_record));
     let mut newest_generation = generation(own).max(generation(state));
     for (_, head) in heads {
         if let Some(standing) = &head.standing {
@@ -251,17 +256,33 @@ pub(super) fn supersede_heads(state: &mut State, own: &State, heads: &[(TargetId
         zone.generation = newest_generation;
         zone.secret_next = None;
     }
-    for target in state.targets.values_mut() {
-        target.pointer = None;
+    for id in Vec::from_iter(state.targets.keys().copied()) {
+        record_superseded(state, id, heads);
     }
 }
 
-/// The head with the highest number. If a different head has that number too, the number is raised by one: otherwise
-/// the other head would count as unknown.
-fn highest_head(known: &[Head]) -> Option<Head> {
+fn recorded_pointer(state: &State, id: TargetId) -> Option<HeadPointer> {
+    state.targets.get(&id)?.pointer
+}
+
+/// Makes a target's record agree with the head that was read from it. If none was read, the record is cleared.
+pub(super) fn record_superseded(state: &mut State, id: TargetId, heads: &[(TargetId, SignedHead)]) {
+    if let Some((_, head)) = heads.iter().find(|(target, _)| *target == id) {
+        if recorded_pointer(state, id) != Some(head.pointer()) {
+            HeadRecord::without_backups(state, head).put_into(state, id);
+        }
+    } else if let Some(target) = state.targets.get_mut(&id) {
+        target.pointer = None;
+        target.shown = None;
+    }
+}
+
+/// The head with the highest number. That number is raised by one if a different head has it too, or if a target shows
+/// a head that is not the state's. Otherwise such a target could count as up to date.
+fn highest_head(known: &[Head], has_foreign_head: bool) -> Option<Head> {
     let mut highest = known.iter().max_by_key(|head| head.n)?.clone();
     let has_rival = known.iter().any(|head| head.n == highest.n && head.payload != highest.payload);
-    if has_rival {
+    if has_rival || has_foreign_head {
         highest.n = highest.n.saturating_add(1);
     }
     Some(highest)
@@ -353,11 +374,12 @@ mod tests {
 
     #[test]
     fn the_head_number_passes_two_rivals_only_at_the_top() {
-        let number = |known: &[Head]| highest_head(known).map(|head| head.n);
+        let number = |known: &[Head]| highest_head(known, false).map(|head| head.n);
         assert_eq!(number(&[]), None);
         assert_eq!(number(&[head(5, "a"), head(4, "b")]), Some(5));
         assert_eq!(number(&[head(5, "a"), head(5, "a")]), Some(5));
         assert_eq!(number(&[head(5, "a"), head(5, "b")]), Some(6));
         assert_eq!(number(&[head(4, "a"), head(4, "b"), head(5, "c")]), Some(5));
+        assert_eq!(highest_head(&[head(5, "a")], true).map(|head| head.n), Some(6));
     }
 }

@@ -18,6 +18,7 @@ use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 
 use super::behind::{SourceFallback, TargetPromises};
+use super::target_heads::SeenHeads;
 
 /// A finding of the search that a person should know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +80,7 @@ pub struct FoundState {
     /// The sources that [`Self::fall_back`] has taken from older backups, or left out.
     pub fallbacks: Vec<SourceFallback>,
     pub(super) behind: TargetPromises,
+    pub(super) seen_heads: SeenHeads,
     pub(super) devices: DeviceRecords,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,

@@ -150,6 +150,7 @@ impl KeptBackup {
             side_backups: Vec::new(),
             fallbacks: Vec::new(),
             behind: Default::default(),
+            seen_heads: Default::default(),
             at_hand: BTreeSet::from([target.id()]),
             devices: system.devices,
             head_text: None,

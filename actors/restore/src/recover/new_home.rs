@@ -35,6 +35,7 @@ use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::{TargetAccess, clear_unfinished};
 use zoneward_zone::seal_credentials;
 
+use super::target_heads::own_records;
 use super::{FoundState, RecoverError, SourceFallback, StateDoubt, not_back};
 
 /// A home's record of an unfinished recovery.
@@ -108,13 +109,19 @@ pub fn take_over(
     let consent = not_back::InheritedConsent::of(&found.state, signed, replaces);
     let losses =
         not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand, &consent.held_back);
-    let mut state = taken_over(found.state, node, replaces, head);
+    let mut state = found.state;
+    state.head = head.or(state.head);
+    let head_records = own_records(&state, &found.seen_heads);
+    let mut state = taken_over(state, node, replaces, None);
     for loss in losses.values() {
         if loss.heir.is_some() {
             inherit_dfs_names(&mut state, loss, node);
         }
     }
     record_target(&mut state, &keys, from);
+    for (target, record) in head_records {
+        record.put_into(&mut state, target);
+    }
     if is_shown {
         record_key_file(&mut state, keyfile, from.0);
     }

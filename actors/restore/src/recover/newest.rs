@@ -15,7 +15,7 @@ use std::time::Duration;
 use zoneward_backup::heads::freshness::POINTER_LEN_MAX;
 use zoneward_backup::heads::headchain::{HeadComparison, SignedHead, signed_head};
 use zoneward_consensus::model::State;
-use zoneward_sectors::ids::{Digest, SourceId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
 use zoneward_zone::copy_reader::Targets;
@@ -25,7 +25,10 @@ use zoneward_zone::open_target;
 use super::adopt::adopt;
 use super::behind::TargetPromises;
 use super::belief::StateTrust;
-use super::system::{OpenTarget, RecoveryTargets, SystemData, WASTE_MAX, keys_of, read_system, search, search_beside};
+use super::system::{
+    OpenTarget, RecoveryTargets, SystemData, WASTE_MAX, has_system_data, keys_of, read_system, search, search_beside,
+};
+use super::target_heads::{SeenHead, SeenHeads};
 use super::{FoundState, RecoverError, SearchNote};
 
 /// Rounds in which a newer state may name further targets with a newer one still.
@@ -39,21 +42,13 @@ struct Candidate {
     head: Option<SignedHead>,
 }
 
-/// The sources for which a target is behind, as its head states them.
-struct Backlog {
-    target: TargetId,
-    alias: ZoneAlias,
-    /// Identifies the system data that the head names.
-    raw_id: Digest,
-    sources: BTreeMap<SourceId, u64>,
-}
-
 /// The targets that the search has opened, and its findings about them.
 struct HeadSearch<'a> {
     owner: &'a OwnerKeys,
     opened: RecoveryTargets,
     notes: Vec<SearchNote>,
-    backlogs: Vec<Backlog>,
+    /// The head of each target that shows a valid one.
+    heads: BTreeMap<TargetId, SignedHead>,
 }
 
 /// Finds the newest system data. With `only_here`, no other target is asked.
@@ -67,9 +62,9 @@ pub fn find(
     let mut notes = Vec::new();
     opened.insert(target.id(), OpenTarget::new(target.describe(), alias, target.clone()));
     let mut best = on_first_target(&opened, &opened[&target.id()], owner, &mut notes)?;
-    let mut search = HeadSearch { owner, opened, notes, backlogs: Vec::new() };
+    let mut search = HeadSearch { owner, opened, notes, heads: BTreeMap::new() };
     if let Some(head) = &best.head {
-        search.note_backlog(target.id(), head);
+        search.heads.insert(target.id(), head.clone());
     }
     let mut backing_max = StateTrust::Signed;
     if !only_here {
@@ -91,13 +86,6 @@ pub fn find(
 }
 
 impl HeadSearch<'_> {
-    fn note_backlog(&mut self, target: TargetId, head: &SignedHead) {
-        if let Some(behind) = &head.behind {
-            let sources = behind.sources.clone();
-            self.backlogs.push(Backlog { target, alias: behind.alias, raw_id: head.payload.raw_id, sources });
-        }
-    }
-
     /// Asks the targets of the best state for a better head, and repeats that with the state of that head.
     fn follow_newer_heads(&mut self, mut best: Candidate, first: TargetId) -> Result<Candidate, RecoverError> {
         let mut tried = BTreeSet::from([first]);
@@ -144,7 +132,7 @@ impl HeadSearch<'_> {
             };
             match head_on(open.target.as_ref(), open.alias, self.owner) {
                 Ok(Some(head)) => {
-                    self.note_backlog(record.id, &head);
+                    self.heads.insert(record.id, head.clone());
                     let is_best = newest.as_ref().is_none_or(|(_, known)| is_better(&head, known));
                     if is_best {
                         newest = Some((record.id, head));
@@ -160,10 +148,10 @@ impl HeadSearch<'_> {
 
     /// Corrects the chosen state by the targets' content, and judges who stands behind it.
     fn finish(self, best: Candidate, backing_max: StateTrust) -> Result<FoundState, RecoverError> {
-        let Self { owner, opened, mut notes, backlogs } = self;
+        let Self { owner, opened, mut notes, heads } = self;
         let Candidate { mut system, head } = best;
         let keys = keys_of(&system)?;
-        adopt(&mut system.state, &opened, owner, &keys);
+        let files = adopt(&mut system.state, &opened, owner, &keys);
         for (id, open) in &opened {
             if open.wasted.get() > WASTE_MAX {
                 let target = match system.state.targets.get(id) {
@@ -201,11 +189,22 @@ impl HeadSearch<'_> {
                 zone.generation = zone.generation.max(standing.generation);
             }
             // A backlog counts only for the target and the state that it was signed for.
-            for backlog in backlogs {
-                if backlog.alias == opened[&backlog.target].alias && backlog.raw_id == head.payload.raw_id {
-                    behind.insert(backlog.target, backlog.sources);
+            for (target, shown) in &heads {
+                if let Some(lag) = &shown.behind
+                    && lag.alias == opened[target].alias
+                    && shown.payload.raw_id == head.payload.raw_id
+                {
+                    behind.insert(*target, lag.sources.clone());
                 }
             }
+        }
+        let mut seen_heads = SeenHeads::new();
+        for (target, head) in heads {
+            // Without a listing, it is not known what the head leads to.
+            let Some(files) = files.get(&target) else { continue };
+            let open = &opened[&target];
+            let has_system_data = has_system_data(open, files, &head.payload, owner);
+            seen_heads.insert(target, SeenHead { head, alias: open.alias, has_system_data });
         }
         let targets: Targets = opened.into_iter().map(|(id, open)| (id, open.target)).collect();
         let (head_text, head) = head.map(|head| (head.text, head.payload)).unzip();
@@ -219,6 +218,7 @@ impl HeadSearch<'_> {
             side_backups: Vec::new(),
             fallbacks: Vec::new(),
             behind,
+            seen_heads,
             at_hand: targets.keys().copied().collect(),
             targets,
             head_text,

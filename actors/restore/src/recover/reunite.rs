@@ -32,8 +32,11 @@ use zoneward_zone::home::count_start;
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, open_credentials, seal_credentials};
 
-use super::alone::{ask_targets, end_work, generation, new_store, put_in_place, supersede_heads, target_name};
+use super::alone::{
+    ask_targets, end_work, generation, new_store, put_in_place, record_superseded, supersede_heads, target_name,
+};
 use super::new_home::head_record;
+use super::target_heads::record_own;
 use super::{AloneObstacle, FoundState, RecoverError, SearchNote, find};
 
 /// A zone as it will be after its reunion.
@@ -120,14 +123,16 @@ impl KeyedHistory {
 fn history_on(zone: &Zone, id: TargetId, owner: &OwnerKeys) -> Result<KeyedHistory, AloneObstacle> {
     let unreadable = |why| AloneObstacle::Unreadable { target: target_name(zone, id), why };
     let at = zone.target(id).ok_or_else(|| unreadable(None))?;
-    let FoundState { mut state, head, head_text, secret, .. } = match find(at, zone.keys().alias(id), owner, true) {
-        Ok(FoundState { lone_signer: Some(signer), .. }) => return Err(AloneObstacle::Unbacked(signer)),
-        Ok(found) if found.doubt().is_none() => found,
-        Ok(_) => return Err(unreadable(None)),
-        Err(RecoverError::Zone(e)) => return Err(e.into()),
-        Err(e) => return Err(unreadable(Some(chain(&e)))),
-    };
+    let FoundState { mut state, head, head_text, secret, seen_heads, .. } =
+        match find(at, zone.keys().alias(id), owner, true) {
+            Ok(FoundState { lone_signer: Some(signer), .. }) => return Err(AloneObstacle::Unbacked(signer)),
+            Ok(found) if found.doubt().is_none() => found,
+            Ok(_) => return Err(unreadable(None)),
+            Err(RecoverError::Zone(e)) => return Err(e.into()),
+            Err(e) => return Err(unreadable(Some(chain(&e)))),
+        };
     state.head = head.zip(head_text).map(|(head, text)| head_record(&head, &text));
+    record_own(&mut state, &seen_heads);
     Ok(KeyedHistory { state, secrets: secret })
 }
 
@@ -168,7 +173,7 @@ impl ReunitedZone {
         let mut adopted = 0;
         if let Some(other) = &other {
             covered = covered_backups(&kept.state, &other.state, zone);
-            adopted = merge(zone, &mut kept, other)?;
+            adopted = merge(zone, &mut kept, other, &heads)?;
         }
         covered.retain(|it| kept.state.checkpoints.contains_key(&it.checkpoint));
         for it in &covered {
@@ -233,7 +238,12 @@ impl ReunitedZone {
 }
 
 /// Gives the history that counts the targets and backups of the other one. Returns the number of those backups.
-fn merge(zone: &Zone, kept: &mut KeyedHistory, other: &KeyedHistory) -> Result<usize, AloneObstacle> {
+fn merge(
+    zone: &Zone,
+    kept: &mut KeyedHistory,
+    other: &KeyedHistory,
+    heads: &[(TargetId, SignedHead)],
+) -> Result<usize, AloneObstacle> {
     if let Some(other_zone) = &other.state.zone
         && let Some(newest_key_file) = other_zone.owner_files.last()
     {
@@ -256,7 +266,9 @@ fn merge(zone: &Zone, kept: &mut KeyedHistory, other: &KeyedHistory) -> Result<u
             target.name = format!("{}-{:.8}", target.name, target.id.to_string());
         }
         target.pointer = None;
-        kept.state.targets.insert(target.id, target);
+        let id = target.id;
+        kept.state.targets.insert(id, target);
+        record_superseded(&mut kept.state, id, heads);
     }
     // The next secret must have an epoch that no device has used.
     for epoch in kept.secrets.newest().saturating_add(1)..=other.secrets.newest() {

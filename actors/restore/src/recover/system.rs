@@ -22,7 +22,7 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::{roster, stripes};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
-use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexSystem;
 use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader, read_header};
@@ -155,6 +155,22 @@ pub(crate) fn read_state(
     owner: &OwnerKeys,
 ) -> Result<State, RecoverError> {
     Ok(read_system(opened, head, owner)?.state)
+}
+
+/// Whether a target's `files` include the system sector that a head names, and that sector's base.
+pub(super) fn has_system_data(
+    open: &OpenTarget,
+    files: &BTreeMap<SectorId, CopyId>,
+    head: &HeadPayload,
+    owner: &OwnerKeys,
+) -> bool {
+    let Some(copy) = files.get(&head.sector) else { return false };
+    let Some((_, _, reader)) = any_sector(open, *copy, owner, true) else { return false };
+    match members_of(&reader) {
+        Ok((_, Some(base))) => files.contains_key(&base.sector),
+        Ok((_, None)) => true,
+        Err(_) => false,
+    }
 }
 
 /// The system data of the highest rank among all sectors of a target. It serves where no head can be used.

@@ -198,7 +198,7 @@ impl Copy {
         self.state == CopyState::Stored
     }
 
-    pub(crate) fn is_damaged_or_lost(&self) -> bool {
+    pub fn is_damaged_or_lost(&self) -> bool {
         matches!(self.state, CopyState::Damaged | CopyState::Lost)
     }
 

@@ -211,6 +211,13 @@ impl EarlyHeads {
     pub fn of(state: &State, busy: &BTreeSet<TargetId>, planned: &[Work], takes: &TargetCapacities) -> Self {
         let mut out = Self::default();
         let Some(newest) = state.newest() else { return out };
+        for work in planned.iter().chain(state.leases.values().flat_map(|lease| &lease.work)) {
+            if let Work::Copy { sector, target } = *work
+                && state.has_lost_since_head(target, sector)
+            {
+                out.barred.insert(target);
+            }
+        }
         if state.feature_level() < LEVEL {
             return out;
         }

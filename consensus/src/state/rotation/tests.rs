@@ -32,8 +32,9 @@ fn back_up(state: &mut State, n: u8, full: bool, disks: &[u8]) {
         store_on(state, system, *disk);
     }
     for disk in disks {
-        state.targets.get_mut(&s::target(*disk)).unwrap().pointer =
-            Some(HeadPointer { n: n.into(), hash: s::digest(n) });
+        let record = state.targets.get_mut(&s::target(*disk)).unwrap();
+        record.pointer = Some(HeadPointer { n: n.into(), hash: s::digest(n) });
+        record.shown = Some(crate::shown::ShownBackups { seq: n.into(), ..Default::default() });
     }
 }
 

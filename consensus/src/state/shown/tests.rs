@@ -127,14 +127,14 @@ fn letters_and_their_head_overtake_even_more_important_films() {
 }
 
 #[test]
-fn below_the_level_only_the_backups_of_the_old_head_count() {
+fn below_the_level_an_older_head_claims_no_backup() {
     for missed in 2..=6 {
         let mut house = House::at_level(LEVEL - 1);
         for n in 3..3 + missed {
             house.back_up(n, FILMS, false);
         }
         house.send(usize::from(missed) - 1);
-        assert_eq!(house.restores(), [2, 2], "{missed}");
+        assert!(house.restores().is_empty() && house.state.is_head_unknown(house.cloud()), "{missed}");
         house.send(1);
         assert_eq!(house.restores(), [2 + u64::from(missed); 2]);
         assert_eq!(house.cloud().shown, None);
@@ -187,6 +187,22 @@ fn the_newest_backup_goes_before_history_unless_an_older_one_is_begun() {
     house.say(&[s::open_copy(99, 4, CLOUD)]);
     let to_cloud = |n| Work::Copy { sector: s::sector(n), target: s::target(CLOUD) };
     assert_eq!(plan_for(&house.state, &house.takes), [4, 5, 3].map(to_cloud));
+}
+
+#[test]
+fn a_head_waits_for_the_repair_of_a_sector_that_is_newer_than_the_present_head() {
+    for level in [LEVEL - 1, LEVEL] {
+        let mut house = House::at_level(level);
+        house.back_up(3, LETTERS, false);
+        house.work(|work| matches!(work, Work::Copy { .. }));
+        let publish = Work::Publish { target: s::target(CLOUD) };
+        assert!(plan_for(&house.state, &house.takes).contains(&publish));
+        let copy = house.state.copies.of(s::sector(3)).find(|c| c.target == s::target(CLOUD)).unwrap().id;
+        house.say(&[Command::MarkCopy { copy, state: CopyState::Lost }]);
+        assert!(!plan_for(&house.state, &house.takes).contains(&publish), "{level}");
+        assert_eq!(house.send(1), [3]);
+        assert_eq!(house.restores(), [3, 3]);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_backup::heads::system::demand_known_head;
+use zoneward_backup::heads::freshness::demand_own_head;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::unreferenced::{LEVEL, MarkChange, ReleasedFile};
 use zoneward_restore::unreferenced::{FileStatus, TargetScan, UnknownFile};
@@ -57,7 +57,7 @@ pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<O
         // Nothing is deleted on a target that shows another history. A file that was released there now would be
         // deleted much later, without another check.
         let has_due_files = files.iter().any(|(_, status)| *status == FileStatus::Due);
-        if has_due_files && let Err(failure) = cx.with_zone(move |zone| demand_known_head(zone, target)) {
+        if has_due_files && let Err(failure) = cx.with_zone(move |zone| demand_own_head(zone, target)) {
             reports.push(TargetReport { target, files: Vec::new(), error: Some(failure.what.clone()) });
             continue;
         }

@@ -135,6 +135,9 @@ fn summary(state: &State, target: &TargetRecord, found: &SoleTargetBackups<'_>, 
             let time = local_time(written.unwrap_or(target.added_ms));
             format!("target {name} is as it was on {time}, and gets the changes of a prune when it is back")
         }
+        None if state.is_head_unknown(target) => {
+            format!("what target {name} restores alone is not known until it gets its next backup")
+        }
         None => format!("target {name} restores nothing without other targets"),
         Some(c) => {
             let seq = c.seq;
