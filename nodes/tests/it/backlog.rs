@@ -99,7 +99,8 @@ fn a_fire_after_any_copy_or_head_gives_what_status_said() {
             }
         }
         claims.dedup();
-        let expected: &[_] = if level == "5" { &[(1, 0), (5, 0), (5, 2), (5, 3)] } else { &[(1, 0)] };
+        // Below level 5, the checkpoint of an older head is not on record.
+        let expected: &[_] = if level == "5" { &[(1, 0), (5, 0), (5, 2), (5, 3)] } else { &[(0, 0)] };
         assert_eq!(claims, expected, "{point}");
     }
 }
