@@ -81,11 +81,8 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     // The checkpoint of a prune carries the owner's word for that.
     let gives_word = is_cramped && a.apply && a.owner;
     if seen.is_empty() && !gives_word && !is_begun {
-        // Finish the work of an interrupted run: deletions, copies and heads.
         let left = match a.apply && !zone.has_workers() {
-            true => with_progress(g, |p| {
-                foreground::tidy(&mut zone).and_then(|()| foreground::settle(&mut zone, threads(), p))
-            })?,
+            true => finish_pending_work(g, &mut zone)?,
             false => foreground::SettleReport::default(),
         };
         out.json(&document(&seen, None));
@@ -141,6 +138,11 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.warn(PART);
     }
     Ok(code)
+}
+
+/// Does the deletions, copies and heads that are due, where no daemon does.
+fn finish_pending_work(g: &GlobalArgs, zone: &mut Zone) -> Result<foreground::SettleReport, Failure> {
+    with_progress(g, |p| foreground::tidy(zone).and_then(|()| foreground::settle(zone, threads(), p)))
 }
 
 fn demand_owner(seen: &PrunePreview, a: &PruneArgs) -> Result<(), Failure> {

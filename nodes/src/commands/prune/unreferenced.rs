@@ -1,7 +1,6 @@
 //! `prune --unreferenced`: shows, marks and deletes the sectors on the targets that nothing refers to.
 
 use serde_json::json;
-use zoneward_backup::work::foreground;
 use zoneward_consensus::model::State;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::retention::unreferenced::{self, TargetReport};
@@ -29,7 +28,7 @@ pub fn free(g: &GlobalArgs, out: Out, zone: &mut Zone, apply: bool) -> Result<i3
     let has = |status| reports.iter().any(|report| totals(report, status).0 > 0);
     let deletes_here = apply && has(FileStatus::Due) && !zone.has_workers();
     if deletes_here {
-        foreground::tidy(zone)?;
+        delete_released(g, zone, &reports)?;
     }
     let state = zone.state();
     let mut code = 0;
@@ -52,12 +51,10 @@ pub fn free(g: &GlobalArgs, out: Out, zone: &mut Zone, apply: bool) -> Result<i3
             }
         }
         documents.push(document);
-        let mut is_left = false;
-        for (file, status) in &report.files {
+        for (file, _) in &report.files {
             grace_left_ms = grace_left_ms.max(state.mark_grace_left_ms(report.target, file.copy).unwrap_or(0));
-            is_left |= *status == FileStatus::Due && state.copies.contains_key(&file.copy);
         }
-        if deletes_here && is_left {
+        if deletes_here && undeleted(state, report) > 0 {
             out.warn(format!("some sectors on target {name} could not be deleted yet; the next backup tries again"));
             code = exit::INCOMPLETE;
         }
@@ -83,6 +80,28 @@ pub fn cancel(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure>
     out.json(&json!({"type": "answer", "schema": "zoneward.prune-unreferenced/1", "cancelled_sectors": count}));
     out.say(format!("cancelled the deletion of {}", plural(count, "sector", "sectors")));
     Ok(0)
+}
+
+/// One pass deletes only a few thousand files, so it is repeated for as long as it makes progress.
+fn delete_released(g: &GlobalArgs, zone: &mut Zone, reports: &[TargetReport]) -> Result<(), Failure> {
+    let left = |zone: &Zone| reports.iter().map(|report| undeleted(zone.state(), report)).sum::<usize>();
+    loop {
+        let before = left(zone);
+        let failures = super::finish_pending_work(g, zone)?.failed;
+        let after = left(zone);
+        if after == 0 || after == before {
+            for failure in failures {
+                g.out().warn(failure);
+            }
+            return Ok(());
+        }
+    }
+}
+
+/// How many of a target's released files still wait for their deletion.
+fn undeleted(state: &State, report: &TargetReport) -> usize {
+    let released = report.files.iter().filter(|(_, status)| *status == FileStatus::Due);
+    released.filter(|(file, _)| state.copies.contains_key(&file.copy)).count()
 }
 
 fn name_of(state: &State, target: TargetId) -> String {

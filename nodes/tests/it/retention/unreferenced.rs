@@ -138,19 +138,27 @@ fn cancelling_or_a_recovery_removes_the_marks() {
 }
 
 #[test]
-fn a_checkpoint_that_gets_a_further_sector_waits_again() {
+fn a_checkpoint_that_gets_further_sectors_waits_again_and_is_then_freed_in_one_run() {
     let b = with_targets(&["a"]);
     let left = leave_sector(&b);
     b.expect(0, &APPLY);
     pass_hours(&b, 13);
     let prefix = &left.file_name().unwrap().to_str().unwrap()[..16];
-    fs::copy(&left, left.with_file_name(format!("{prefix}{}.zws", "0".repeat(16)))).unwrap();
-    b.says_all(0, &APPLY, &["marked 1 sector", "keeping 1 sector"]);
-    assert!(left.exists());
+    // That is more than one round of deletions takes.
+    for n in 0..150 {
+        fs::copy(&left, left.with_file_name(format!("{prefix}{n:016}.zws"))).unwrap();
+    }
+    let before = files(&b, "a");
+    b.says_all(0, &APPLY, &["marked 150 sectors", "keeping 1 sector"]);
+    assert_eq!(files(&b, "a"), before);
+    pass_hours(&b, 13);
+    b.expect(0, &APPLY);
+    assert_eq!((&before - &files(&b, "a")).len(), 151);
 }
 
-#[test]
-fn the_head_of_another_history_protects_its_sectors_on_all_targets() {
+/// A zone that was put back to its first backup. Only the head on `b` leads to the second one. The sectors of that
+/// backup on `a` were marked while `b` was unplugged, and their grace period is over.
+fn with_marks_on_another_history() -> Bench {
     let b = with_targets(&["a", "b"]);
     let first_head = fs::read(pointer(&b, "a")).unwrap();
     copy_all(&b.path("zone"), &b.path("older"));
@@ -158,17 +166,31 @@ fn the_head_of_another_history_protects_its_sectors_on_all_targets() {
     b.expect(0, &["backup"]);
     copy_all(&b.path("older"), &b.path("zone"));
     fs::write(pointer(&b, "a"), first_head).unwrap();
-    let before = (files(&b, "a"), files(&b, "b"));
     assert_eq!((count(&b, "referenced"), count(&b, "unmarked")), (4, 0));
-
-    // The sectors are marked while that head is out of reach, and are kept by the second check.
     fs::rename(b.path("b"), b.path("unplugged")).unwrap();
     b.says_all(3, &APPLY, &["was skipped", "marked 2 sectors"]);
     fs::rename(b.path("unplugged"), b.path("b")).unwrap();
     pass_hours(&b, 13);
+    b
+}
+
+#[test]
+fn the_head_of_another_history_protects_its_sectors_on_all_targets() {
+    let b = with_marks_on_another_history();
+    let before = (files(&b, "a"), files(&b, "b"));
     b.expect(0, &APPLY);
     assert_eq!((files(&b, "a"), files(&b, "b")), before);
     b.says(0, &["prune", "--unreferenced", "--cancel"], "0 sectors");
+}
+
+#[test]
+fn merging_two_histories_removes_the_marks() {
+    let b = with_marks_on_another_history();
+    b.expect(0, &["zone", "reunite", "--apply"]);
+    b.says(0, &["prune", "--unreferenced", "--cancel"], "0 sectors");
+    b.expect(0, &APPLY);
+    b.restores("out", &[]);
+    b.expect(0, &["check", "--read-data"]);
 }
 
 #[test]
