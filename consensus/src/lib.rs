@@ -39,7 +39,7 @@ pub use state::refusal_code::RefusalCode;
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.
-pub use crate::state::{bucket_store, rotation, shown};
+pub use crate::state::{bucket_store, deletion, redundancy, rotation, shown};
 pub use state::{
     alarms, already_done, apply, audits, choose, chosen, command, continuous, credit, decide, devices, edit_check,
     export, former_rules, gate, habit, heads, hosts, importance, journals, keyless, levels, mandate, mirrors, model,

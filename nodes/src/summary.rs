@@ -4,7 +4,8 @@
 use zoneward_backup::packing::dropped;
 use zoneward_backup::repack::rewrite::RewriteReport;
 use zoneward_backup::retention::AppliedRetention;
-use zoneward_backup::work::checkpoint::{BackupReport, SyntheticReport};
+use zoneward_backup::work::checkpoint::BackupReport;
+use zoneward_backup::work::synthetic::SyntheticReport;
 use zoneward_consensus::alarms::{AlarmCause, AlarmFinding};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, State, TaskState, TaskStats};
 use zoneward_ops::backups::WaitingSources;
@@ -99,6 +100,7 @@ impl BackupSummary {
         Self {
             checkpoint: Some(made.checkpoint),
             seq: made.seq,
+            unfinished: if made.is_waiting { Some(made.seq) } else { None },
             sectors: made.rewritten.sectors,
             stored_bytes: made.rewritten.stored_bytes,
             copies_made: made.settled.copies_made,

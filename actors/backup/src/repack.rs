@@ -7,6 +7,7 @@
 //! must stay as they are. The figures are estimates. Safety does not rest on them: the state frees only sectors that no
 //! layer names.
 
+pub mod awaited;
 mod choice;
 pub mod dead_data;
 pub mod plan;
@@ -20,10 +21,9 @@ pub mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Checkpoint, RawSector, State};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, RawSector, State};
+use zoneward_consensus::redundancy::ChainCopies;
 use zoneward_consensus::retention_rules;
-use zoneward_consensus::rotation::fixed_for_absent;
-use zoneward_consensus::shown::fixed_for_backlogs;
 use zoneward_consensus::side::held_chains;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
@@ -35,6 +35,7 @@ use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::Home;
 
+use self::awaited::UnavailableTargets;
 use self::choice::choose_sectors;
 use self::runs::{LayerRun, LayerRuns};
 use crate::copies::first_target::lacks_target;
@@ -100,8 +101,13 @@ pub struct PrunePreview {
     pub over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
-    /// True if some backups stay as they are, because a target is away or has a backlog.
-    pub spares_target: bool,
+    /// The targets that keep a prune from doing more, because they cannot take new sectors now.
+    pub blocked_by: BTreeSet<TargetId>,
+    /// The further bytes that a prune would free with them.
+    pub blocked_bytes: u64,
+    unavailable: UnavailableTargets,
+    /// Bytes of content that can be moved before anything is deleted; `None` if no limit is known.
+    room: Option<u64>,
     /// The absent devices whose newest backups stay as they are, and the bytes of those sectors.
     pub held: BTreeMap<NodeId, u64>,
     /// The byte ranges in leaving sectors that several extents share.
@@ -137,8 +143,8 @@ impl PrunePreview {
     }
 
     /// True if the targets lack the room to do all of this in one prune.
-    pub fn lacks_room(&self, zone: &Zone) -> bool {
-        self.clone().limit(true, room(zone))
+    pub fn lacks_room(&self) -> bool {
+        self.clone().limit(true, self.room)
     }
 
     /// The most dead bytes that one prune drops without the owner.
@@ -198,6 +204,9 @@ struct RepackView {
     opener: SectorOpener,
     /// The targets that are not at hand.
     absent: BTreeSet<TargetId>,
+    unavailable: UnavailableTargets,
+    /// The free bytes of each usable target at hand, if it tells them.
+    free: BTreeMap<TargetId, Option<u64>>,
     /// The sources whose chosen targets cannot be written to.
     unwritable: BTreeSet<SourceId>,
     /// The chains on which absent devices may be building.
@@ -212,7 +221,9 @@ impl RepackView {
         let has_targets = !zone.targets().is_empty();
         let absent = if has_targets { zone.absent() } else { BTreeSet::new() };
         let held = held_chains(zone.state(), zone.node(), &zone.absent_nodes());
-        let least_free = zone.targets().values().filter_map(|target| target.capabilities().free_bytes).min();
+        let at_hand = zone.state().usable_targets().filter_map(|known| Some((known.id, zone.target(known.id)?)));
+        let free = BTreeMap::from_iter(at_hand.map(|(id, target)| (id, target.capabilities().free_bytes)));
+        let least_free = free.values().flatten().min();
         let merge_room = match least_free {
             Some(free) => free / 2,
             None => u64::MAX,
@@ -221,7 +232,9 @@ impl RepackView {
         let unwritable = unwritable.map(|source| source.id).collect();
         let mut state = zone.state().clone();
         state.drop_baseless_folds(&retention_rules::over(zone.state()));
-        Self { home: zone.home.clone(), state, opener: zone.opener(), absent, unwritable, held, merge_room }
+        let unavailable = UnavailableTargets::of(zone);
+        let home = zone.home.clone();
+        Self { home, state, opener: zone.opener(), absent, unavailable, free, unwritable, held, merge_room }
     }
 
     /// The path with which the names of a source's tar members begin.
@@ -233,19 +246,41 @@ impl RepackView {
         self.held.iter().flat_map(|(_, chain)| chain).copied().collect()
     }
 
-    /// The layers that stay as they are for the sake of a target: their chain needs an absent target, or an absent or
-    /// slow target holds it and must keep it whole.
-    fn layers_fixed_for_targets(&self, runs: &LayerRuns) -> BTreeSet<LayerId> {
-        let out_of_reach = self.state.only_among(&self.absent);
-        let mut fixed_chains = fixed_for_absent(&self.state, &self.absent);
-        fixed_chains.extend(fixed_for_backlogs(&self.state));
-        let mut layers: BTreeSet<LayerId> = fixed_chains.iter().flatten().copied().collect();
+    /// The layers that stay as they are for the sake of a target: their chain cannot be read or written now, or an
+    /// `unavailable` target would have to take its replacement. Also returns the targets of the last kind.
+    fn layers_fixed_for_targets(
+        &self,
+        runs: &LayerRuns,
+        unavailable: &UnavailableTargets,
+    ) -> (BTreeSet<LayerId>, BTreeSet<TargetId>) {
+        let state = &self.state;
+        let out_of_reach = state.only_among(&self.absent);
+        let mut copies = ChainCopies::new(state);
+        let mut layers = BTreeSet::new();
+        let mut blocked_by = BTreeSet::new();
         for (source, chain, _) in &runs.chains {
-            if self.unwritable.contains(source) || needs_any(&self.state, chain, &out_of_reach) {
+            let blocking = unavailable.blocking(state, *source, &copies.required(*source, chain));
+            if !blocking.is_empty() || self.unwritable.contains(source) || needs_any(state, chain, &out_of_reach) {
                 layers.extend(chain);
             }
+            blocked_by.extend(blocking);
         }
-        layers
+        (layers, blocked_by)
+    }
+
+    /// Bytes of content that can be moved before anything is deleted; `None` if no limit is known. They must fit on the
+    /// first target, and on each one that has a chain. A quarter of the free space is left for catalogs.
+    fn room(&self, runs: &LayerRuns) -> Option<u64> {
+        let mut copies = ChainCopies::new(&self.state);
+        let holders: BTreeSet<TargetId> =
+            runs.chains.iter().flat_map(|(source, chain, _)| copies.required(*source, chain).targets).collect();
+        let mut limits = Vec::from_iter(holders.iter().filter_map(|id| self.free.get(id).copied()));
+        if limits.contains(&None) && was_last_prune_refused(&self.state) {
+            return Some(0);
+        }
+        let all_free: Option<Vec<u64>> = self.free.values().copied().collect();
+        limits.push(all_free.and_then(|all| all.into_iter().max()));
+        Some(limits.into_iter().flatten().min()? / 4 * 3 + RESERVE_LEN_MIN / 2)
     }
 
     /// The sources with a sector that only the owner's key opens. There are none while that key is at hand.
@@ -287,10 +322,43 @@ fn needs_any(state: &State, layers: &[LayerId], sectors: &BTreeSet<SectorId>) ->
     !needed.is_disjoint(sectors)
 }
 
+/// True if the last prune was given up while it made its copies. A target that does not tell its space may be full.
+pub fn was_last_prune_refused(state: &State) -> bool {
+    let ended = state.checkpoints.values().filter(|c| c.is_prune() && !c.is_running());
+    let Some(last) = ended.max_by_key(|c| c.seq) else { return false };
+    last.state == CheckpointState::Abandoned && last.has_finished_tasks()
+}
+
+/// Chooses the sectors to empty, as far as all targets that need their content can take it now. Only for a large gain,
+/// and with no checkpoint to delete, does a prune wait for rotating disks instead.
+fn choose(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePreview, ZoneError> {
+    let mut at_once = choose_sectors(view, runs, max_waste, &view.unavailable)?;
+    let (fixed, blocked_by) = view.layers_fixed_for_targets(runs, &view.unavailable);
+    if blocked_by.is_empty() {
+        return Ok(at_once);
+    }
+    let awaiting_rotation = view.unavailable.awaiting_rotation(&view.state);
+    let can_wait = view.layers_fixed_for_targets(runs, &awaiting_rotation).0 != fixed;
+    let unavailable = if can_wait { awaiting_rotation } else { UnavailableTargets::default() };
+    let mut later = choose_sectors(view, runs, max_waste, &unavailable)?;
+    let gain = later.freed().saturating_sub(at_once.freed());
+    let is_worth_it = gain > at_once.freed() && (max_waste == 0 || dead_data::is_worth(gain, later.bytes()));
+    if can_wait && is_worth_it && at_once.over == 0 {
+        // Backups must find space during the wait.
+        later.room = Some(later.room.unwrap_or(u64::MAX).min(view.merge_room));
+        return Ok(later);
+    }
+    if later.leave.len() > at_once.leave.len() {
+        at_once.blocked_by = blocked_by;
+        at_once.blocked_bytes = gain;
+    }
+    Ok(at_once)
+}
+
 /// Measures the live content of each sector, and chooses the sectors to empty.
 pub fn outlook(zone: &Zone, max_waste: u8) -> Result<PrunePreview, ZoneError> {
     let view = RepackView::of(zone);
-    choose_sectors(&view, &LayerRuns::of(staying(&view.state)), max_waste)
+    choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
 }
 
 /// The preview of a prune after the grace of these checkpoints, and so of all that were forgotten before them.
@@ -299,16 +367,7 @@ pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Res
     let gone = BTreeSet::from_iter(gone);
     view.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
     view.state.drop_baseless_folds(&[]);
-    choose_sectors(&view, &LayerRuns::of(staying(&view.state)), max_waste)
-}
-
-/// Bytes of content that can be moved before anything is deleted; `None` if a target does not tell. A quarter of the
-/// free room is left for catalogs.
-fn room(zone: &Zone) -> Option<u64> {
-    let at_hand = zone.state().usable_targets().filter_map(|t| zone.target(t.id));
-    let free: Option<Vec<u64>> = at_hand.map(|t| t.capabilities().free_bytes).collect();
-    let most_free = free?.into_iter().max()?;
-    Some(most_free / 4 * 3 + RESERVE_LEN_MIN / 2)
+    choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub mod checkpoint;
 pub mod foreground;
 mod give_way;
 pub mod side_backup;
+pub mod synthetic;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +39,7 @@ use crate::health::audit::{AuditBatch, audit};
 use crate::packing::plan_source::SurveyedSources;
 use crate::packing::{PackEvent, PackOutcome, pack_sources};
 use crate::repack::rewrite::{self, RewriteReport};
-use crate::repack::{plan, readers};
+use crate::repack::{awaited, plan, readers};
 
 /// The timeout for reading the targets' heads in a daemon's backup. One that hangs must not hold up the others.
 const HEADS_WAIT: Duration = Duration::from_secs(10);
@@ -126,7 +127,11 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
         Work::Copy { sector, target } => {
             let name = zone.state().targets.get(&target).map_or("", |t| &t.name);
             (cx.tell)(PackEvent::Doing(format!("sector {:.8} to {name}", sector.to_string())));
-            done.copied_bytes = copy_sector(zone, sector, target, cx.threads, cx.copy, cx.unfinished)?;
+            let copied = copy_sector(zone, sector, target, cx.threads, cx.copy, cx.unfinished);
+            if let Err(e) = &copied {
+                awaited::give_up_if_refused(zone, sector, target, e);
+            }
+            done.copied_bytes = copied?;
         }
         Work::Stage { sector } => {
             let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another device"));

@@ -21,6 +21,7 @@ mod new_home;
 mod newest;
 pub mod not_back;
 mod reunite;
+mod revert;
 pub(crate) mod system;
 mod target_heads;
 mod whole;
@@ -39,6 +40,7 @@ pub use kept::{KeptBackup, KeptBackups, kept_backups};
 pub use new_home::{PendingRecovery, finish, note_restored, pending, take_over};
 pub use newest::find;
 pub use reunite::ReunitedZone;
+pub use revert::revert_prunes;
 pub use whole::{IncompleteCheckpoint, IncompleteSource, gap};
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 

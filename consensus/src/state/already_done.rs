@@ -151,6 +151,8 @@ fn find_effect(state: &State, sender: NodeId, command: &Command) -> Option<bool>
         Command::AbandonCopy { copy } => {
             state.copies.get(copy).is_none_or(|record| record.state == CopyState::Abandoned)
         }
+        // Sending it again changes no further chain.
+        Command::RevertPrune { .. } => false,
         Command::RemovedCopies { copies } => !copies.iter().any(|copy| state.copies.contains_key(copy)),
         Command::MarkCopy { copy, state: mark } => state.copies.get(copy)?.state == *mark,
         Command::Verified { .. } => false,

@@ -359,6 +359,7 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         Command::ForgetKeys { sectors } => keyless::forget(change, sectors),
         Command::SetWriteOnly { source, write_only, older } => keyless::set(change, *source, *write_only, *older),
         Command::AbandonCopy { copy } => sectors::abandon_copy(change, *copy),
+        Command::RevertPrune { .. } => rewrites::revert(change, command),
         Command::RemovedCopies { copies } => sectors::removed_copies(change, copies),
         Command::MarkCopy { copy, state } => sectors::mark(change, *copy, *state),
         Command::Verified { copies, read, sampled } => sectors::verified(change, copies, *read, *sampled),

@@ -313,6 +313,16 @@ pub enum Command {
     RemovedCopies {
         copies: Vec<CopyId>,
     },
+    /// Replaces chains that have lost sectors by the ones that they had before a prune.
+    RevertPrune {
+        /// The layers of the new chains that the state lacks.
+        layers: Vec<crate::model::Layer>,
+        chains: Vec<RebasedChain>,
+        /// The targets that have kept the replaced sectors.
+        targets: Vec<TargetId>,
+        /// Their other replaced sectors are of no use, and can be deleted after the next checkpoint.
+        is_last: bool,
+    },
     MarkCopy {
         copy: CopyId,
         state: CopyState,

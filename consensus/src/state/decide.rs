@@ -16,7 +16,7 @@ use crate::command::Command;
 use crate::limits::{LEASE_MS, SOLE_LEASE_MS};
 use crate::model::{Checkpoint, RawSector, SectorState, Standing, State, TaskState};
 use crate::plan::{Work, is_staged, plan};
-use crate::turns;
+use crate::{redundancy, turns};
 
 /// Entries that a learner may lack and still get a vote.
 const LAG_MAX: u64 = 100;
@@ -120,6 +120,9 @@ pub fn decide(state: &State, facts: &LeaderFacts) -> Vec<LeaderAction> {
     commands.extend(close_checkpoints(state, facts));
     for checkpoint in state.running_all() {
         commands.extend(turns::forsaken(state, checkpoint));
+        if redundancy::waits_in_vain(state, checkpoint, state.last_time_ms) {
+            commands.push(Command::AbandonCheckpoint { checkpoint: checkpoint.id });
+        }
     }
     let sectors = crate::keyless::due(state);
     if !sectors.is_empty() {

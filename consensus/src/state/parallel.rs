@@ -26,6 +26,10 @@ impl Checkpoint {
         self.state == CheckpointState::Running
     }
 
+    pub fn has_finished_tasks(&self) -> bool {
+        self.tasks.iter().all(|task| task.state != TaskState::Running)
+    }
+
     /// The sources that this checkpoint reads, has read, or failed to read. A synthetic one has none.
     pub fn reads(&self) -> impl Iterator<Item = SourceId> + '_ {
         let is_synthetic = self.rewrite.is_some();

@@ -15,10 +15,12 @@ use zoneward_base::ids::{SectorId, SourceId, TargetId};
 
 use self::backlog::EarlyHeads;
 use self::placed::PlacementView;
+use crate::deletion::DeletionRule;
 use crate::hosts::{SharedPlace, shared};
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX};
 use crate::model::{Checkpoint, Copy, CopyState, RawSector, State, TargetRecord, TaskState};
 use crate::planted::{Bug, planted};
+use crate::redundancy::{MissingCopy, missing_copies};
 
 pub use self::backlog::{BACKLOG_LEN_MIN, LANES_MAX, content_len, may_overtake};
 pub use self::placed::{TargetCapacities, stored_len};
@@ -31,7 +33,6 @@ mod backlog;
 mod placed;
 mod publishing;
 pub mod queue;
-mod removal;
 mod staging;
 mod stand_in;
 
@@ -48,16 +49,24 @@ pub fn plan(state: &State) -> Vec<Work> {
 pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
     let mut out = Vec::new();
     let mut removal_shares = TargetShares::of(PLAN_REMOVE_MAX, state.targets.len());
-    removal::plan_abandoned(state, &mut removal_shares, &mut out);
+    removals(state, |copy| copy.unneeded.is_none(), &mut removal_shares, &mut out);
 
     let running = state.running_all();
+    let mut awaited = Vec::new();
     for checkpoint in &running {
         out.push(Work::ResumeCheckpoint { checkpoint: checkpoint.id });
-        packs(state, checkpoint, (PLAN_COPY_MAX / running.len()).max(1), &mut out);
+        let missing = missing_copies(state, checkpoint);
+        if missing.is_empty() {
+            packs(state, checkpoint, (PLAN_COPY_MAX / running.len()).max(1), &mut out);
+        }
+        awaited.extend(missing);
     }
 
     let placed = PlacementView::new(state, takes);
-    let unfinished = placed.unfinished();
+    let mut unfinished = placed.unfinished();
+    // A copy on any other target could take the place of an awaited one.
+    let awaited_sectors = BTreeSet::from_iter(awaited.iter().map(|copy| copy.sector));
+    unfinished.retain(|sector| !awaited_sectors.contains(&sector.id));
     let deferred_ids = deferred_sectors(state, &running, &unfinished);
     let (deferred, content): (Vec<&RawSector>, Vec<&RawSector>) =
         unfinished.into_iter().partition(|sector| deferred_ids.contains(&sector.id));
@@ -78,6 +87,7 @@ pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
 
     let mut deferred_copies = Vec::new();
     copies(state, deferred, &placed, &BTreeSet::new(), &mut deferred_copies);
+    awaited_copies(state, &awaited, &placed, &mut deferred_copies);
     staging::plan_stages(state, &deferred_copies, &mut out);
 
     let system = newest_system(state);
@@ -86,7 +96,7 @@ pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
     if let Some(system) = system {
         publishing::plan_heads(state, system, &placed, &early_heads, &mut out);
     }
-    removal::plan_unneeded(state, &placed, &mut removal_shares, &mut out);
+    removals(state, |copy| copy.unneeded.is_some(), &mut removal_shares, &mut out);
 
     if early_heads.come_first {
         // The sort is stable: it only moves the copies of content to the end.
@@ -95,6 +105,33 @@ pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
     out.append(&mut deferred_copies);
     out.truncate(PLAN_MAX);
     out
+}
+
+/// Plans the deletion of the copies that `is_meant` selects, as far as they may be deleted.
+fn removals(state: &State, is_meant: fn(&Copy) -> bool, shares: &mut TargetShares, out: &mut Vec<Work>) {
+    let mut rule = DeletionRule::new(state);
+    for copy in state.copies.unsettled() {
+        if is_meant(copy) && rule.may_delete(copy) && shares.take(copy.target) {
+            out.push(Work::RemoveCopy { target: copy.target, copy: copy.id });
+        }
+    }
+}
+
+/// Plans the copies that a rewrite waits for. A target that has refused other copies is asked all the same, because
+/// these may use its reserve.
+fn awaited_copies(state: &State, awaited: &[MissingCopy], placed: &PlacementView<'_>, out: &mut Vec<Work>) {
+    let mut shares = TargetShares::of(PLAN_COPY_MAX, placed.targets.len());
+    for MissingCopy { sector, targets } in awaited {
+        let is_readable = state.sectors.get(sector).is_some_and(|sector| placed.is_readable(sector));
+        let has_begun = |target: TargetId| state.copies.of(*sector).any(|copy| copy.target == target);
+        let usable = targets.iter().copied().filter(|target| placed.may_get_copies(*target));
+        if let Some(target) = usable.min_by_key(|target| (!placed.answers(*target), !has_begun(*target)))
+            && is_readable
+            && shares.take(target)
+        {
+            out.push(Work::Copy { sector: *sector, target });
+        }
+    }
 }
 
 /// The sectors whose copies come last. No head needs the sectors of a running checkpoint, which may run for days.

@@ -1,7 +1,7 @@
 //! Disks that are used in turns are mostly unplugged, and after a fire one of them may be all that is left.
 //!
 //! This module finds the backups that some targets restore without the others. From that it derives which checkpoints
-//! retention must keep, which chains a prune must not touch, and which sectors a new backup should not build on. A
+//! retention must keep, and which sectors a new backup should not build on. A
 //! target that is behind must keep its last whole backup of each source until it has a newer one. Swapped disks count
 //! as one place among the copies.
 
@@ -267,36 +267,6 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
 /// The complete checkpoints without a mark, oldest first.
 fn unforgotten(state: &State) -> Vec<&Checkpoint> {
     state.history().filter(|checkpoint| checkpoint.forgotten.is_none()).collect()
-}
-
-/// The chains that a prune must leave as they are, so that absent disks keep their last whole backups. Moved content
-/// would lie on a disk that may be away in its turn when they are back.
-pub fn fixed_for_absent(state: &State, absent: &BTreeSet<TargetId>) -> Vec<Vec<LayerId>> {
-    let present: Vec<&TargetRecord> = state.usable_targets().filter(|target| !absent.contains(&target.id)).collect();
-    let kept = unforgotten(state);
-    let mut out = Vec::new();
-    for disk in state.targets.values().filter(|target| absent.contains(&target.id)) {
-        if !disk.is_disk() || disk.leaving || can_catch_up(disk, &present) {
-            continue;
-        }
-        let mut on_disk = WholeBackupFinder::target(state, disk.id);
-        for newest in newest_tasks(&kept) {
-            if let Some((_, task)) = on_disk.last(&kept, newest.source) {
-                out.push(task.layers.clone());
-            }
-        }
-    }
-    out
-}
-
-/// True if an absent disk can count on a target that stays, and get moved content from there when it is back.
-fn can_catch_up(absent: &TargetRecord, present: &[&TargetRecord]) -> bool {
-    match present {
-        [] => false,
-        // A single disk may take turns with the absent one, unless only the absent one is marked as swapped.
-        [only] if only.is_disk() => absent.is_swapped() && !only.is_swapped(),
-        _ => true,
-    }
 }
 
 /// The sectors that a backup to `first` should not build on: only absent targets have them, and they lack copies, or a

@@ -169,21 +169,5 @@ impl State {
     }
 }
 
-/// The chains that a prune leaves as they are while a target catches up. Its next head would wait for all moved
-/// content.
-pub fn fixed_for_backlogs(state: &State) -> Vec<Vec<LayerId>> {
-    let Some(newest) = state.newest() else { return Vec::new() };
-    let mut chains = Vec::new();
-    for (target, _) in state.catching_up().filter(|(target, _)| !target.paused) {
-        let mut within = WholeBackupFinder::target(state, target.id);
-        for task in &newest.tasks {
-            if let Some((_, whole)) = within.newest(task.source, newest.seq) {
-                chains.push(whole.layers.clone());
-            }
-        }
-    }
-    chains
-}
-
 #[cfg(test)]
 mod tests;

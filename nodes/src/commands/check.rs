@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use zoneward_backup::health::check::{CheckDepth, CheckProgress, CheckReport, check as run_check};
+use zoneward_consensus::deletion::targets_to_revert_to;
 use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
@@ -38,6 +39,9 @@ pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
             }
         }
     }
+    if no_majority.is_none() {
+        super::prune::revert_if_due(g, &mut zone);
+    }
     let depth = match (a.read_data, a.read_data_subset) {
         (true, _) => CheckDepth::Everything,
         (_, Some(p)) => CheckDepth::Part(p),
@@ -51,7 +55,11 @@ pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     {
         return Err(e);
     }
+    let was_due = !targets_to_revert_to(zone.state()).is_empty();
     zoneward_ops::check::record(&mut zone, &report, depth)?;
+    if !was_due {
+        super::prune::revert_if_due(g, &mut zone);
+    }
     Ok(code)
 }
 

@@ -5,6 +5,7 @@
 //! prune that deletes much also needs the owner's passphrase. An unfinished prune goes on first, and the check for
 //! "much" is then made on what is left.
 
+mod revert;
 mod turns;
 mod unreferenced;
 mod upkeep;
@@ -14,11 +15,14 @@ use std::time::Instant;
 
 use zoneward_backup::journal::room;
 use zoneward_backup::packing::PackEvent;
+use zoneward_backup::repack::awaited::{waiting_message, waits_as_planned};
 use zoneward_backup::repack::plan::unfinished;
-use zoneward_backup::repack::{PrunePreview, outlook};
-use zoneward_backup::work::checkpoint::{resume_prune, synthesize};
+use zoneward_backup::repack::{PrunePreview, outlook, was_last_prune_refused};
 use zoneward_backup::work::foreground;
+use zoneward_backup::work::synthetic::{resume_prune, synthesize};
+use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::{OwnerAct, OwnerWord};
+use zoneward_consensus::redundancy::awaited_targets;
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::retention::{owner_word, prune};
@@ -36,6 +40,7 @@ use crate::output::Out;
 use crate::progress::while_packing;
 use crate::summary::BackupSummary;
 
+pub(super) use revert::revert_if_due;
 pub(super) use turns::open_for_backup;
 pub(super) use upkeep::after_backup;
 
@@ -64,8 +69,10 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     }
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
-    if seen.spares_target {
-        out.say("some backups stay as they are, because a target that has them is away or still catching up");
+    if !seen.blocked_by.is_empty() {
+        let names = zone.state().target_names(&seen.blocked_by).join(", ");
+        let len = bytes(seen.blocked_bytes);
+        out.say(format!("about {len} more can be freed once target {names} is connected and up to date"));
     }
     for (device, len) in &seen.held {
         let device = zone.state().label(*device);
@@ -108,9 +115,18 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.say(format!("backup {seq} found no room, and is given up. Afterwards: zoneward backup"));
     }
     let started = Instant::now();
-    let lacks_room = zone.has_workers() && seen.lacks_room(&zone);
-    let (zone, mut made) = finish_earlier(g, zone)?;
-    if is_begun {
+    let lacks_room = zone.has_workers() && seen.lacks_room();
+    let (mut zone, mut made) = finish_earlier(g, zone)?;
+    let mut is_waiting = !awaited_targets(zone.state()).is_empty();
+    if is_waiting
+        && seen.over > 0
+        && let Some(checkpoint) = zone.state().pruning().map(|c| c.id)
+    {
+        // Deleting checkpoints frees space at once, and must not wait for a target.
+        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+        is_waiting = false;
+    }
+    if is_begun && !is_waiting {
         // That one had its own limits, and more may have been forgotten since.
         let left = outlook(&zone, a.max_waste)?;
         demand_owner(&left, a)?;
@@ -126,14 +142,17 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     for line in prune::awaited_readers(&context(g, &mut zone)) {
         out.warn(line);
     }
+    if waits_as_planned(zone.state())
+        && let Some(message) = waiting_message(zone.state())
+    {
+        out.say(message);
+    }
     if made.rewritten.is_some() {
         return Ok(made.tell_with(out, zone.state(), seconds, &document(&seen, Some((&made, seconds)))));
     }
     // Daemons did the work. Scripts rely on getting the document of a backup then.
     let code = made.tell(out, zone.state(), seconds);
-    out.say(
-        "the files are deleted when every target shows the new head; zoneward status --all shows what is left to do",
-    );
+    out.say("the space is freed once all targets are up to date; zoneward status --all shows what is left to do");
     if lacks_room {
         out.warn(PART);
     }
@@ -159,7 +178,7 @@ fn finish_earlier(g: &GlobalArgs, mut zone: Zone) -> Result<(Zone, Option<Backup
     let Some(checkpoint) = unfinished(zone.state()).map(|c| c.id) else { return Ok((zone, None)) };
     match resume(g, &mut zone, checkpoint) {
         Ok(made) => to_the_end(g, zone, checkpoint, made).map(|(zone, made)| (zone, Some(made))),
-        Err(f) if !zone.has_workers() && is_given_up(&zone, checkpoint) => {
+        Err(f) if (!zone.has_workers() || was_last_prune_refused(zone.state())) && is_given_up(&zone, checkpoint) => {
             g.out().warn(format!("the earlier prune is given up: {}", f.what));
             Ok((zone, None))
         }
@@ -204,14 +223,24 @@ fn in_rounds(
     max_waste: u8,
     owner: Option<&UnlockedKeys>,
 ) -> Result<(Zone, BackupSummary), Failure> {
-    let round = |mut zone: Zone| {
+    let begin = |zone: &mut Zone| {
         let checkpoint = CheckpointId::random();
         let word =
             owner.map(|owner| owner_word(&owner.keys, zone.state(), OwnerAct::Prune { checkpoint })).transpose()?;
-        let made = rewrite(g, &mut zone, checkpoint, Some(max_waste), word)?;
+        rewrite(g, zone, checkpoint, Some(max_waste), word).map(|made| (checkpoint, made))
+    };
+    let is_refused = |f: &Failure| f.is(table::TARGET_FULL) || f.is(table::CHECKPOINT_GIVEN_UP);
+    let round = |mut zone: Zone| {
+        let (checkpoint, made) = match begin(&mut zone) {
+            // A target that does not tell its free space has refused a copy. The next prune moves as little as it can.
+            Err(f) if is_refused(&f) && was_last_prune_refused(zone.state()) => begin(&mut zone)?,
+            begun => begun?,
+        };
         to_the_end(g, zone, checkpoint, made)
     };
-    let is_part = |made: &BackupSummary| made.rewritten.as_ref().is_some_and(|r| r.is_part && r.unmoved_bytes == 0);
+    let is_part = |made: &BackupSummary| {
+        made.unfinished.is_none() && made.rewritten.as_ref().is_some_and(|r| r.is_part && r.unmoved_bytes == 0)
+    };
     let (mut zone, mut made) = round(zone)?;
     for _ in 1..ROUNDS_MAX {
         if !is_part(&made) || owner.is_none() {

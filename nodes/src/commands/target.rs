@@ -146,6 +146,7 @@ fn remove(g: &GlobalArgs, zone: &mut Zone, target: &str, lose: bool) -> Result<S
     let id = by_name(zone.state(), target)?;
     let copies = if lose { CopiesPolicy::Lose } else { CopiesPolicy::KeepOne };
     operate(g, zone, |cx| targets::remove(cx, id, copies, None))?;
+    super::prune::revert_if_due(g, zone);
     Ok(format!("target {target} is forgotten; its files are still there, and still encrypted"))
 }
 

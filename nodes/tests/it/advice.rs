@@ -251,7 +251,7 @@ const LEFT_OUT: [(&str, &str); 16] = [
     ),
     (
         "`retention.rs`, `patches.rs` and `feature_level.rs` have the zones that these need, and type their advice",
-        "no-room rules-wait backups-pushed-out prune-due target-full patches-off upgrade-ready",
+        "no-room rules-wait backups-pushed-out prune-due prune-waits replaced-data-kept target-full patches-off upgrade-ready",
     ),
     (
         "the commands only show more, or time ends the trouble",

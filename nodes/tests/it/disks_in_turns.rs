@@ -369,7 +369,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     let said = b.run(&["target", "add", "a", "--name", "c"]);
     assert!(text(&said).contains("needs a folder of another name"), "{}", text(&said));
 
-    // A prune changes backups that the absent disk has too.
+    // A prune takes no backup from the absent disk.
     plug_in(&b, "a");
     b.expect(0, &["target", "add", "nas", "--name", "nas"]);
     fs::remove_file(b.path("src/deleted")).unwrap();
@@ -377,7 +377,7 @@ fn each_disk_has_its_date_and_each_backup_names_its_disk() {
     unplug(&b, "a");
     b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
-    b.says(0, &["status"], "target a is as it was on 2");
+    b.says(0, &["status"], "target a alone restores backup 4 ");
 }
 
 #[test]

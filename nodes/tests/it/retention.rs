@@ -1,6 +1,7 @@
 //! The zone's own rules: what was typed stays in force, and storage does not grow without end.
 
 mod long_prune;
+mod redundancy;
 mod unreferenced;
 mod unsigned;
 

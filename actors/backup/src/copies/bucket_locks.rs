@@ -124,8 +124,9 @@ pub fn protect(
     };
     target.lock_for(lock_s(state));
     // Copies that are abandoned or no longer needed must not be brought back.
+    let keeps_replaced = zoneward_consensus::deletion::keeps_replaced_sectors(state, id);
     let is_live = |c: &&zoneward_consensus::model::Copy| {
-        c.target == id && c.state != CopyState::Abandoned && c.unneeded.is_none()
+        c.target == id && if c.unneeded.is_some() { keeps_replaced } else { c.state != CopyState::Abandoned }
     };
     let live: BTreeSet<CopyId> = state.copies.values().filter(is_live).map(|c| c.id).collect();
     let found = target.protect(record.alias, &live, purge)?;

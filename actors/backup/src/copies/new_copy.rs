@@ -107,7 +107,7 @@ pub(crate) fn resume_copy(
     let keys = RecordKeys::derive(&dek, &header);
     let target = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = if is_urgent(zone, known.sector) {
+    let incoming = if is_urgent(zone, known.sector, known.target) {
         target.open_urgent(known.alias, known.id, zone.epoch())?
     } else {
         target.open_with_epoch(known.alias, known.id, zone.epoch())?
@@ -181,7 +181,7 @@ pub(crate) fn mint_copy(
     }
     // Only the packer turns to another target.
     let probe = is_first_copy && !is_system;
-    let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector), probe };
+    let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector, target), probe };
     let incoming = opened.open_new(alias, copy, new)?;
     if is_first_copy {
         // A first copy is given up with its sector when the packer stops.
@@ -206,16 +206,16 @@ pub(crate) fn keep_reserve(
     }
 }
 
-/// Whether a copy may use the reserve of a full target. System data and the first copies of a synthetic checkpoint may,
-/// because nothing is deleted before they are stored.
-fn is_urgent(zone: &Zone, sector: SectorId) -> bool {
+/// Whether a copy may use the reserve of a full target. System data and the copies that a synthetic checkpoint
+/// needs may, because nothing is deleted before they are stored.
+fn is_urgent(zone: &Zone, sector: SectorId, target: TargetId) -> bool {
     let state = zone.state();
     let Some(sector) = state.sectors.get(&sector) else { return false };
     if sector.system {
         return true;
     }
     let is_synthetic = state.checkpoints.get(&sector.checkpoint).is_some_and(|c| c.rewrite.is_some());
-    is_synthetic && !sector.is_sealed()
+    is_synthetic && (!sector.is_sealed() || zoneward_consensus::redundancy::is_awaited(state, sector.id, target))
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 //!
 //! A prune of an old zone frees tens of thousands, so they go in batches that share their syncs and their command.
 //! The file goes first and its record second: after a crash the record is still there, and the deletion is repeated.
-//! This file decides nothing. The caller passes only copies that the state's plan names for removal.
+//! The state may have changed since the plan was made, so [`DeletionRule`] is asked again before each batch.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use zoneward_consensus::command::Command;
+use zoneward_consensus::deletion::DeletionRule;
 use zoneward_consensus::limits::CLAIM_MAX;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::TargetError;
@@ -15,8 +16,12 @@ use zoneward_zone::errors::ZoneError;
 
 pub(crate) fn remove(zone: &mut Zone, id: TargetId, copies: &[CopyId], stop: &AtomicBool) -> Result<(), ZoneError> {
     for batch in copies.chunks(CLAIM_MAX) {
+        let state = zone.state();
+        let mut rule = DeletionRule::new(state);
+        let mut batch = batch.to_vec();
+        batch.retain(|copy| state.copies.get(copy).is_some_and(|copy| rule.may_delete(copy)));
         let mut deleted = Vec::new();
-        let outcome = delete_files(zone, id, batch, stop, &mut deleted);
+        let outcome = delete_files(zone, id, &batch, stop, &mut deleted);
         // The files that went before a failure are recorded too.
         record_deleted(zone, &deleted)?;
         outcome?;

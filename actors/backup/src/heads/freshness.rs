@@ -124,6 +124,11 @@ fn matches_record(state: &State, id: TargetId, read: &ReadHead) -> bool {
     }
 }
 
+/// For a step that cannot correct the record, and leaves the target alone instead.
+pub(crate) fn shows_recorded_head(zone: &Zone, id: TargetId, target: &dyn Target) -> bool {
+    matches_record(zone.state(), id, &read_head(target, zone.keys().alias(id)))
+}
+
 /// Returns `None` if the target shows the recorded head. Otherwise it updates the state and reads the head again:
 /// another node may just have written one, and a read error may pass. The zone's state is older than the result.
 fn differing_head(

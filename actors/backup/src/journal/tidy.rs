@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use zoneward_consensus::continuous::MomentBase;
-use zoneward_consensus::model::{CheckpointState, RawSector, State, TargetRecord};
+use zoneward_consensus::deletion::may_delete_journal;
+use zoneward_consensus::model::{CheckpointState, RawSector, State};
 use zoneward_sectors::ids::{CopyId, LayerId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::limits::HEADER_LEN;
@@ -22,6 +23,7 @@ use super::files::StoredJournal;
 use super::spool::JournalSpool;
 use super::timeline::Timeline;
 use super::{HOME, is_folded, is_in_stored_log, room};
+use crate::heads::freshness::shows_recorded_head;
 
 /// This many closed journals are worth a fold, even if they only say that nothing has changed.
 const QUIET_MAX: usize = 4;
@@ -220,7 +222,8 @@ fn remove_copy(
 ) -> Result<(), ZoneError> {
     if let Some(known) = zone.state().targets.get(&place)
         && let Some(target) = zone.target(place)
-        && !is_needed_for_recovery(zone.state(), known, journal)
+        && may_delete_journal(zone.state(), known, &runs_of(journal))
+        && shows_recorded_head(zone, place, &**target)
     {
         target.remove_journal(known.alias, journal.id)?;
     } else if place == HOME
@@ -231,20 +234,8 @@ fn remove_copy(
     Ok(())
 }
 
-/// Whether a recovery from this target alone would need a spent journal: its head is not the newest, or it still awaits
-/// sectors of one of the journal's sources.
-fn is_needed_for_recovery(state: &State, target: &TargetRecord, journal: &StoredJournal) -> bool {
-    let shows_newest_head = match (&target.pointer, &state.head) {
-        (Some(shown), Some(newest)) => shown.n == newest.n,
-        (None, None) => true,
-        _ => false,
-    };
-    if !shows_newest_head {
-        return true;
-    }
-    let Some(shown) = target.shown() else { return false };
-    // Nothing is kept for the sake of a full target.
-    !shown.is_full && journal.moments().any(|(source, _)| shown.behind.contains_key(&source))
+fn runs_of(journal: &StoredJournal) -> BTreeSet<(SourceId, LayerId)> {
+    journal.moments().map(|(source, moment)| (source, moment.run)).collect()
 }
 
 #[cfg(test)]

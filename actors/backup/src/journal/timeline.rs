@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use zoneward_consensus::continuous::{FoldedRun, MomentBase, TimeSpan};
 use zoneward_consensus::model::{Checkpoint, State, Task};
+use zoneward_consensus::rotation::WholeBackupFinder;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::restore::NoReadableCopy;
@@ -99,6 +100,9 @@ pub struct Timeline {
     holes: Vec<NoReadableCopy>,
     /// How long the daemon knew the last moments to have stayed current, by their ids.
     marks: Vec<(LayerId, TimeSpan)>,
+    /// For a reader: the targets that it can read. A journal then stands in for a fold that they lack. A writer must not
+    /// do that, or it would fold those moments twice.
+    at_hand: Option<BTreeSet<TargetId>>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
     /// The lengths that the targets had confirmed to this device before they were listed.
@@ -116,18 +120,15 @@ impl Timeline {
     pub fn read(zone: &Zone) -> Self {
         // The marks come first, so that their moments are in the journals.
         if zone.state().has_moments() {
-            Self::with_marks(zone, &zone.following())
+            let at_hand = zone.targets().keys().copied().collect();
+            Self::gathered(zone, &zone.following(), &JournalSearch::default(), Some(at_hand))
         } else {
             Self { state: zone.shared_state(), ..Self::default() }
         }
     }
 
     pub(crate) fn with_marks(zone: &Zone, following: &[FollowStatus]) -> Self {
-        let mut timeline = Self::of(zone, &JournalSearch::default());
-        let marks = following.iter().filter_map(|following| following.mark);
-        timeline.marks = marks.map(|mark| (mark.moment, mark.span)).collect();
-        timeline.apply_marks();
-        timeline
+        Self::gathered(zone, following, &JournalSearch::default(), None)
     }
 
     fn apply_marks(&mut self) {
@@ -142,10 +143,21 @@ impl Timeline {
     }
 
     pub(super) fn of(zone: &Zone, search: &JournalSearch<'_>) -> Self {
+        Self::gathered(zone, &[], search, None)
+    }
+
+    fn gathered(
+        zone: &Zone,
+        following: &[FollowStatus],
+        search: &JournalSearch<'_>,
+        at_hand: Option<BTreeSet<TargetId>>,
+    ) -> Self {
+        let marks =
+            following.iter().filter_map(|following| following.mark).map(|mark| (mark.moment, mark.span)).collect();
         let sent = SentLengths::load(zone.home.dir());
         let (journals, mut doubts, listed) = gather(zone, search);
         doubts.extend(journals.iter().filter_map(|journal| journal.doubt.clone()));
-        let mut timeline = Self { journals, doubts, listed, sent, ..Self::default() };
+        let mut timeline = Self { journals, doubts, marks, at_hand, listed, sent, ..Self::default() };
         timeline.join_to(zone.shared_state());
         timeline
     }
@@ -154,8 +166,9 @@ impl Timeline {
     fn join_to(&mut self, state: Arc<State>) {
         self.doubts.retain(|doubt| !self.holes.contains(doubt));
         let mut holes = Vec::new();
+        let at_hand = self.at_hand.as_ref();
         let sources = state.sources.keys().chain(state.former.keys());
-        self.runs = sources.flat_map(|source| runs_of(&state, &self.journals, *source, &mut holes)).collect();
+        self.runs = sources.flat_map(|source| runs_of(&state, &self.journals, *source, at_hand, &mut holes)).collect();
         self.doubts.extend(holes.iter().cloned());
         self.holes = holes;
         self.state = state;
@@ -253,7 +266,7 @@ impl Timeline {
 
 /// The times of a source that checkpoints cover, without any journal.
 pub fn stored_times(state: &State, source: SourceId) -> Vec<TimeSpan> {
-    covered_by(state, source, runs_of(state, &[], source, &mut Vec::new()).iter())
+    covered_by(state, source, runs_of(state, &[], source, None, &mut Vec::new()).iter())
 }
 
 /// A time whose backup has lost a sector is not covered.
@@ -338,11 +351,22 @@ fn runs_of(
     state: &State,
     journals: &[StoredJournal],
     source: SourceId,
+    at_hand: Option<&BTreeSet<TargetId>>,
     doubts: &mut Vec<NoReadableCopy>,
 ) -> Vec<MomentRun> {
     let mut joiner = RunJoiner::new(state, source);
-    for fold in state.complete().into_iter().flat_map(|c| &c.folds).filter(|fold| fold.source == source) {
+    // A target that never got a fold has kept the journal.
+    let is_in_journal = |folded: &FoldedRun| {
+        let mut moments = journals.iter().flat_map(StoredJournal::moments);
+        moments.any(|(_, moment)| moment.run == folded.run && moment.number == folded.first)
+    };
+    let mut within = at_hand.map(|targets| WholeBackupFinder::on(state, |id| targets.contains(&id)));
+    for fold in state.history().flat_map(|c| &c.folds).filter(|fold| fold.source == source) {
+        let is_out_of_reach = within.as_mut().is_some_and(|within| !within.holds(&fold.layers));
         for more in &fold.runs {
+            if is_out_of_reach && is_in_journal(more) {
+                continue;
+            }
             if let Some(run) = joiner.join(more, None) {
                 run.folds.push(fold.layers.clone());
             }

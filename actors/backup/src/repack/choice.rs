@@ -15,15 +15,20 @@ use zoneward_sectors::pack::LiveContent;
 use zoneward_zone::archived;
 use zoneward_zone::errors::ZoneError;
 
+use super::awaited::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
 use super::{PrunePreview, RepackView, SectorUsage, needs_any, small, staying};
 
 /// Measures the sectors that these runs need, and chooses the ones to empty.
-pub(super) fn choose_sectors(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePreview, ZoneError> {
+pub(super) fn choose_sectors(
+    view: &RepackView,
+    runs: &LayerRuns,
+    max_waste: u8,
+    unavailable: &UnavailableTargets,
+) -> Result<PrunePreview, ZoneError> {
     let state = &view.state;
     let closed = view.closed(runs);
-    let mut fixed_layers = view.layers_fixed_for_targets(runs);
-    let spares_target = !fixed_layers.is_empty();
+    let (mut fixed_layers, _) = view.layers_fixed_for_targets(runs, unavailable);
     fixed_layers.extend(view.held_layers());
     let (fixed_runs, free_runs): (Vec<&LayerRun>, Vec<&LayerRun>) =
         runs.runs.iter().partition(|run| closed.contains(&run.source) || run.has_any_of(&fixed_layers));
@@ -41,7 +46,14 @@ pub(super) fn choose_sectors(view: &RepackView, runs: &LayerRuns, max_waste: u8)
     let measured = Measured { view, free_runs, fixed_sectors, all_known, listed, live_bytes };
 
     let over = retention_rules::over(state).len();
-    let mut outlook = PrunePreview { over, closed, spares_target, held: held_bytes(view), ..PrunePreview::default() };
+    let mut outlook = PrunePreview {
+        over,
+        closed,
+        held: held_bytes(view),
+        unavailable: unavailable.clone(),
+        room: view.room(runs),
+        ..PrunePreview::default()
+    };
     measured.add_sectors(&mut outlook);
     // Whoever allows no waste wants the dead data gone, whatever that costs.
     let billed = if max_waste == 0 { BTreeSet::new() } else { still_billed(state) };

@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{CheckpointState, State};
 use zoneward_consensus::retention_rules::over;
+use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
 
+use super::awaited::UnavailableTargets;
 use super::{MAX_WASTE, outlook, small, staying};
 
 /// A prune is due if it frees 1/20 of all bytes. With less it would run after each backup.
@@ -41,6 +43,13 @@ pub struct DeadData {
     mixed_alone: u64,
     /// The sectors that a prune empties without the owner. `None` unless small sectors had piled up.
     emptied: Option<usize>,
+    /// A target without which no prune can do the work that is due.
+    pub blocked_by: Option<TargetId>,
+}
+
+/// True if freeing so many of all bytes is worth a prune.
+pub(super) fn is_worth(freed: u64, bytes: u64) -> bool {
+    freed >= (bytes / WORTH_PART).max(WORTH_LEN_MIN)
 }
 
 /// A prune that is worth its work.
@@ -78,6 +87,10 @@ pub fn is_stale(state: &State, last: Option<DeadData>, now_ms: u64) -> bool {
     }
     let Some(last) = last else { return has_remains(state) || small::have_piled_up(state, now_ms) };
     let has_aged = last.at_ms.abs_diff(now_ms) >= SLOW_EVERY_MS;
+    let may_be_unblocked = last.blocked_by.is_some() && state.newest().is_some_and(|newest| newest.seq != last.seq);
+    if may_be_unblocked && (has_aged || is_quick(state)) {
+        return true;
+    }
     let is_outdated = last.leavers != leavers(state) || last.is_pruned(state);
     if is_outdated && (has_aged || is_quick(state)) && has_remains(state) {
         return true;
@@ -98,7 +111,10 @@ impl DeadData {
         let seq = state.complete().last().map_or(0, |c| c.seq);
         let mixed_alone = preview.freed() - unneeded;
         let emptied = if small::have_piled_up(state, now_ms()) { Some(preview.leave.len()) } else { None };
-        Ok(Self { at_ms: now_ms(), seq, leavers: leavers(state), bytes, unneeded, mixed, mixed_alone, emptied })
+        let is_missed = emptied.is_some() || is_worth(preview.blocked_bytes, bytes);
+        let blocked_by = if is_missed { preview.blocked_by.first().copied() } else { None };
+        let leavers = leavers(state);
+        Ok(Self { at_ms: now_ms(), seq, leavers, bytes, unneeded, mixed, mixed_alone, emptied, blocked_by })
     }
 
     /// The measurement of a home without a daemon. A stale one is renewed if that is quick, or if `may_take_long`.
@@ -106,8 +122,10 @@ impl DeadData {
         let state = zone.state();
         let file = HomeFile::of(&files::DEAD_DATA, zone.home.dir());
         // If the cache cannot be read, the data is measured again.
-        let last = file.load_if_readable();
-        if zone.home.is_guest() || !is_stale(state, last, now_ms()) {
+        let last: Option<Self> = file.load_if_readable();
+        let blocked_by = last.and_then(|last| last.blocked_by);
+        let is_unblocked = blocked_by.is_some_and(|target| !UnavailableTargets::of(zone).contains(target));
+        if zone.home.is_guest() || !(is_unblocked || is_stale(state, last, now_ms())) {
             return Ok(last);
         }
         let has_time = may_take_long || is_quick(state);
@@ -127,7 +145,7 @@ impl DeadData {
     /// The prune that this measurement asks for, unless one was made since.
     pub fn due(&self, state: &State) -> Option<DuePrune> {
         let unneeded = if self.leavers == leavers(state) { self.unneeded } else { 0 };
-        let is_worth = |mixed: u64| mixed.saturating_add(unneeded) >= (self.bytes / WORTH_PART).max(WORTH_LEN_MIN);
+        let is_worth = |mixed: u64| is_worth(mixed.saturating_add(unneeded), self.bytes);
         if !is_worth(self.mixed) || self.is_pruned(state) || !has_remains(state) {
             return None;
         }

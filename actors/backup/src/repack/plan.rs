@@ -17,6 +17,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, files, io_at};
 use zoneward_zone::log::dropped;
 
+use super::awaited::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
 use crate::packing::chunk_index;
 
@@ -31,6 +32,9 @@ pub(super) struct PrunePlan {
     pub backups: BTreeSet<CheckpointId>,
     /// The devices that were absent at first. One that leaves later knows of the prune, and builds on no old chain.
     pub absent: BTreeSet<NodeId>,
+    /// The targets that were unavailable at first. The prune waits at its end for one that leaves later.
+    #[serde(default)]
+    pub unavailable: UnavailableTargets,
     /// The new layer of each run that was begun.
     pub layers: Vec<(LayerRun, LayerId)>,
 }

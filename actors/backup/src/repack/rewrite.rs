@@ -1,7 +1,7 @@
 //! Does the work of a prune, or of a synthetic backup: it writes catalogs anew from stored data, without reading a
 //! source. A prune rewrites each run of layers that needs a sector to be emptied, and moves that content to new
 //! sectors. A synthetic backup only merges the layers of the newest backup. All chains change at once, when the
-//! checkpoint of this work is stored. So work that is interrupted has changed no backup.
+//! checkpoint of this work is stored, after its copies are made. So work that is interrupted has changed no backup.
 //!
 //! An interrupted prune continues each layer after its last sealed line (decision 0416). Backups run meanwhile, and may
 //! name content that it counted as dead. So it rewrites their layers too. Safety does not rest on that: the state frees
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Layer, RebasedChain, Rewrite, State, TaskStats};
+use zoneward_consensus::model::{Checkpoint, Layer, RebasedChain, Rewrite, State, TaskStats};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
@@ -20,17 +20,18 @@ use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{
     ContentMove, LiveContent, Overlaps, PackError, PackProgress, PackSettings, PackTask, Packer,
 };
+use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{Catalogs, above_of, accounts_of};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 
-use super::choice::{choose_sectors, count_run};
+use super::choice::count_run;
 use super::plan::{self, PrunePlan};
 use super::runs::{LayerRun, LayerRuns};
 use super::turns::{TurnFlag, await_packer};
-use super::{RepackView, room, staying};
+use super::{RepackView, choose, staying};
 use crate::copies::target_capacity::target_error;
 use crate::packing::orphans;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
@@ -101,14 +102,9 @@ fn has_sealed_lately(state: &State, prune: CheckpointId) -> bool {
 }
 
 /// The runs of these sources that this device may rewrite now, by their position.
-fn free_runs<'r>(
-    view: &RepackView,
-    runs: &'r LayerRuns,
-    sources: &[SourceId],
-    is_prune: bool,
-) -> BTreeMap<usize, &'r LayerRun> {
+fn free_runs<'r>(view: &RepackView, runs: &'r LayerRuns, sources: &[SourceId]) -> BTreeMap<usize, &'r LayerRun> {
     let closed = view.closed(runs);
-    let mut fixed_layers = if is_prune { view.layers_fixed_for_targets(runs) } else { BTreeSet::new() };
+    let (mut fixed_layers, _) = view.layers_fixed_for_targets(runs, &view.unavailable);
     fixed_layers.extend(view.held_layers());
     let is_free = |run: &LayerRun| {
         sources.contains(&run.source)
@@ -123,7 +119,7 @@ fn free_runs<'r>(
 /// Only the old plan knows the run of each layer, so layers and runs are counted.
 fn would_drop_layers(view: &RepackView, prune: CheckpointId, sources: &[SourceId]) -> bool {
     let runs = LayerRuns::of(staying(&view.state));
-    let free = free_runs(view, &runs, sources, true);
+    let free = free_runs(view, &runs, sources);
     for source in sources {
         for full in [true, false] {
             let is_alike = |run: &LayerRun| run.source == *source && run.full == full;
@@ -139,26 +135,16 @@ fn would_drop_layers(view: &RepackView, prune: CheckpointId, sources: &[SourceId
     false
 }
 
-/// Fails if a sector that the checkpoint has sealed has no whole copy. Such a sector must not replace good ones.
-fn demand_copies(state: &State, checkpoint: CheckpointId) -> Result<(), ZoneError> {
-    for sector in plan::sealed(state, checkpoint) {
-        if !state.copies.of(sector.id).any(|copy| copy.is_stored()) {
-            let why = format!("sector {} of the prune has no whole copy", sector.id);
-            return Err(ZoneError::NoCopy(zoneward_sectors::restore::NoReadableCopy {
-                why,
-                damage: true,
-                owner_only: false,
-            }));
-        }
-    }
-    Ok(())
-}
-
-/// Like [`demand_copies`], and also opens each sector: an interrupted prune may have rested for weeks.
+/// Opens each sector that the checkpoint has sealed and may need: an interrupted prune may have rested for weeks.
 pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
-    demand_copies(zone.state(), checkpoint)?;
     let opener = zone.opener();
-    for sector in plan::sealed(zone.state(), checkpoint) {
+    let (needed, _) = zone.state().needed_by(zone.state().layers.of(checkpoint).map(|layer| &layer.id));
+    let is_packed = zone.state().checkpoints.get(&checkpoint).is_some_and(Checkpoint::has_finished_tasks);
+    for sector in plan::sealed(zone.state(), checkpoint).filter(|sector| !is_packed || needed.contains(&sector.id)) {
+        if !zone.state().copies.of(sector.id).any(|copy| copy.is_stored()) {
+            let why = format!("sector {} of the prune has no whole copy", sector.id);
+            return Err(ZoneError::NoCopy(NoReadableCopy { why, damage: true, owner_only: false }));
+        }
         opener.sector(zone.table().number(sector.id)).map_err(ZoneError::NoCopy)?;
     }
     Ok(())
@@ -199,12 +185,21 @@ fn new_plan(
     plan::discard(&zone.home);
     let backups = view.state.newest().iter().map(|c| c.id).collect();
     let absent = view.held.iter().map(|(device, _)| *device).chain(zone.absent_nodes()).collect();
-    let mut plan =
-        PrunePlan { checkpoint, leave: BTreeSet::new(), is_part: false, backups, absent, layers: Vec::new() };
+    let unavailable = view.unavailable.clone();
+    let mut plan = PrunePlan {
+        checkpoint,
+        leave: BTreeSet::new(),
+        is_part: false,
+        backups,
+        absent,
+        unavailable,
+        layers: Vec::new(),
+    };
     let Some(max_waste) = wish.max_waste else { return Ok((plan, Some(Overlaps::default()))) };
     plan.backups = staying(&view.state).map(|c| c.id).collect();
-    let mut outlook = choose_sectors(view, &plan.runs(&view.state), max_waste)?;
-    plan.is_part = outlook.limit(wish.much, room(zone));
+    let mut outlook = choose(view, &plan.runs(&view.state), max_waste)?;
+    plan.is_part = outlook.limit(wish.much, outlook.room);
+    plan.unavailable = outlook.unavailable;
     plan.leave = outlook.leave;
     Ok((plan, Some(outlook.overlaps)))
 }
@@ -257,7 +252,6 @@ fn rewrite(
             let view = RepackView::of(zone);
             chains = rewriter.pass(zone, view)?;
         }
-        demand_copies(zone.state(), checkpoint)?;
     }
     for batch in chains.chunks(CHAINS_EACH) {
         zone.propose(Command::Rebase { checkpoint, chains: batch.to_vec() })?;
@@ -280,6 +274,7 @@ impl Rewriter<'_> {
     /// Writes the runs of the planned backups, as far as they are not written yet. Returns the chains to replace.
     fn pass(&mut self, zone: &mut Zone, mut view: RepackView) -> Result<Vec<RebasedChain>, ZoneError> {
         view.held.retain(|(device, _)| self.plan.absent.contains(device));
+        view.unavailable = self.plan.unavailable.clone();
         let runs = self.plan.runs(&view.state);
         let chosen = self.choose(&view, &runs);
         // The zone drops a layer that has no part when its lease ends.
@@ -335,7 +330,7 @@ impl Rewriter<'_> {
 
     /// The runs to rewrite, by their position.
     fn choose<'r>(&self, view: &RepackView, runs: &'r LayerRuns) -> BTreeMap<usize, &'r LayerRun> {
-        let mut chosen = free_runs(view, runs, self.sources, self.is_prune);
+        let mut chosen = free_runs(view, runs, self.sources);
         chosen.retain(|_, run| {
             let mut layers = run.layers.iter().filter_map(|id| view.state.layers.get(id));
             let has_content_to_move = layers.any(|layer| may_need_any(layer, &self.plan.leave));

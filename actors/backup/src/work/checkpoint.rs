@@ -1,4 +1,4 @@
-//! A whole backup or prune in one command, where no daemon's leader opens and closes the checkpoint.
+//! A whole backup in one command, where no daemon's leader opens and closes the checkpoint.
 //!
 //! A backup checks the targets' heads, cleans up after an interrupted run, and surveys its sources. Then it opens a
 //! checkpoint or resumes the interrupted one, has the executor pack it, and stores it. Copies, heads and retention
@@ -8,11 +8,9 @@
 //! checkpoint is opened, so that a backup whose sources are all refused leaves none behind.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState, TaskStats};
-use zoneward_consensus::owner::OwnerWord;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{self, DeviceFitness};
 use zoneward_sectors::fsx;
@@ -34,7 +32,6 @@ use crate::packing::reachable_base::ReachableBase;
 use crate::packing::source_report::unpacked;
 use crate::packing::{PackEvent, PackOutcome, SourceReport};
 use crate::repack::plan::unfinished;
-use crate::repack::rewrite::{self, RewriteReport};
 use crate::retention;
 
 /// The sources and options of a backup.
@@ -356,90 +353,6 @@ fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// The result of a synthetic checkpoint.
-#[derive(Debug)]
-pub struct SyntheticReport {
-    pub checkpoint: CheckpointId,
-    pub seq: u64,
-    pub rewritten: RewriteReport,
-    pub settled: SettleReport,
-}
-
-/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it. `None`: a prune has given way to a
-/// backup, and can be resumed.
-pub fn synthesize(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    max_waste: Option<u8>,
-    owner: Option<OwnerWord>,
-    threads: usize,
-    progress: &Arc<PackProgress>,
-) -> Result<Option<SyntheticReport>, ZoneError> {
-    TargetHeads::read(zone).refuse_older_home(zone, false)?;
-    give_up_cut(zone)?;
-    foreground::credit_time(zone)?;
-    adoption::without_daemon(zone)?;
-    fsx::point("open-rewrite:before");
-    zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
-    fsx::point("open-rewrite:after");
-    finish_synthetic(zone, checkpoint, threads, progress)
-}
-
-/// Continues a prune that was cut. The result is like that of [`synthesize`].
-pub fn resume_prune(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    threads: usize,
-    progress: &Arc<PackProgress>,
-) -> Result<Option<SyntheticReport>, ZoneError> {
-    TargetHeads::read(zone).refuse_older_home(zone, false)?;
-    zone.propose(Command::ResumeCheckpoint { checkpoint })?;
-    foreground::tidy(zone)?;
-    foreground::credit_time(zone)?;
-    adoption::without_daemon(zone)?;
-    finish_synthetic(zone, checkpoint, threads, progress)
-}
-
-fn finish_synthetic(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    threads: usize,
-    progress: &Arc<PackProgress>,
-) -> Result<Option<SyntheticReport>, ZoneError> {
-    let tasks = zone.state().checkpoints.get(&checkpoint).into_iter().flat_map(|c| &c.tasks);
-    let open = tasks.filter(|t| t.state == TaskState::Running);
-    let work: Vec<Work> = open.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
-    if work.is_empty() {
-        // It was cut just before it was stored.
-        rewrite::demand_sectors(zone, checkpoint).map_err(|e| rewrite::after_failure(zone, checkpoint, e))?;
-    }
-    let done = match foreground::run(zone, &work, SurveyedSources::new(), threads, progress, &mut |_| {}) {
-        Ok(done) => done,
-        Err(e) if unfinished(zone.state()).is_none() => {
-            // If even this cannot be recorded, the next run gives the checkpoint up.
-            dropped("give up a backup", give_up_cut(zone));
-            return Err(e);
-        }
-        // Nobody stopped it, so it has given way to a backup.
-        Err(ZoneError::Interrupted) if !progress.stop.load(Ordering::Relaxed) => return Ok(None),
-        Err(e) => return Err(e),
-    };
-    fsx::point("store-rewrite:before");
-    zone.propose(Command::StoreCheckpoint { checkpoint })?;
-    fsx::point("store-rewrite:after");
-    let settled = foreground::settle(zone, threads, progress)?;
-    crate::copies::keyless::forget_pieces(&zone.home, zone.state());
-    let rewritten = done.unwrap_or_default().rewritten;
-    Ok(Some(SyntheticReport { checkpoint, seq: seq_of(zone, checkpoint), rewritten, settled }))
-}
-
-fn give_up_cut(zone: &mut Zone) -> Result<(), ZoneError> {
-    while let Some(checkpoint) = zone.cut_checkpoint().map(|c| c.id) {
-        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
-    }
-    foreground::tidy(zone)
-}
-
-fn seq_of(zone: &Zone, checkpoint: CheckpointId) -> u64 {
+pub(super) fn seq_of(zone: &Zone, checkpoint: CheckpointId) -> u64 {
     zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq)
 }

@@ -412,7 +412,7 @@ fn without_a_copy(state: &State) -> BTreeSet<SectorId> {
 }
 
 /// Whether an error is the fault of one target. Such an error stops no work on the others.
-fn is_fault_of_target(e: &ZoneError) -> bool {
+pub(super) fn is_fault_of_target(e: &ZoneError) -> bool {
     use ZoneError::{Catalogs, NoCopy, NoTarget, Read, Sector, Target, Write};
     match e {
         Target(_) | NoTarget(_) | Sector(_) | Read(_) | Write(_) => true,
@@ -477,7 +477,7 @@ fn short(sector: SectorId) -> String {
     sector.to_string().chars().take(8).collect()
 }
 
-fn describe(zone: &Zone, work: &Work) -> String {
+pub(super) fn describe(zone: &Zone, work: &Work) -> String {
     match *work {
         Work::Copy { sector, target } => format!("copying sector {} to {}", short(sector), name(zone, target)),
         Work::Publish { target } => format!("publishing the head on {}", name(zone, target)),

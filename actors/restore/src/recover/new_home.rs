@@ -17,6 +17,7 @@ use zoneward_backup::heads::alone::{self, AloneStart};
 use zoneward_backup::heads::headchain::HeadPayload;
 use zoneward_backup::journal::survey;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::deletion::keeps_replaced_sectors;
 use zoneward_consensus::model::{Head, State, TargetRecord, ZoneRecord};
 use zoneward_consensus::store::{Store, taken_over};
 use zoneward_consensus::{quorum, roster};
@@ -159,8 +160,15 @@ pub fn take_over(
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
     admission::adopt(ReadingDevice { home: dir, state: store.state(), node }, &consent.readable)?;
     let start = if may_be_behind { Some(AloneStart::of(store.state(), generation)) } else { None };
-    if store.state().has_moments() {
-        survey::after_recovery(&mut zoneward_zone::Zone::unfinished(home.clone(), store, found.targets)?, owner)?;
+    let has_replaced_sectors = found.targets.keys().any(|id| keeps_replaced_sectors(store.state(), *id));
+    if has_replaced_sectors || store.state().has_moments() {
+        let mut zone = zoneward_zone::Zone::unfinished(home.clone(), store, found.targets)?;
+        if has_replaced_sectors {
+            super::revert::after_recovery(&mut zone, owner)?;
+        }
+        if zone.state().has_moments() {
+            survey::after_recovery(&mut zone, owner)?;
+        }
     } else {
         drop(store);
     }

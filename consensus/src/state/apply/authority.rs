@@ -64,7 +64,7 @@ table! {
             RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, Pause, SetLimits,
             SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
-            RemovedCopies, OpenMerge, FinishMerge,
+            RemovedCopies, RevertPrune, OpenMerge, FinishMerge,
             RaiseCopies, FinishTask, PassTask, Verified, Audited, CountAudits, SetStripes, SpendStripes, HandOver,
             PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled,
             SetNodeDomain, MapBucket, Continuous, KeepMoments, Drills, Journals];

@@ -19,6 +19,7 @@ use crate::model::{
 };
 use crate::parallel::CheckpointObstacle;
 use crate::planted::{Bug, planted};
+use crate::redundancy;
 
 pub fn open(
     change: &mut StateChange<'_>,
@@ -293,6 +294,10 @@ pub fn store(change: &mut StateChange<'_>, id: CheckpointId) -> ApplyResult {
         return Err(Refusal::State("the checkpoint"));
     }
     if change.state.sectors.unsettled().any(|s| s.checkpoint == id && s.state == SectorState::Open) {
+        return Err(Refusal::State("a sector of the checkpoint"));
+    }
+    let checks_copies = change.state.feature_level() >= redundancy::LEVEL;
+    if checks_copies && !redundancy::missing_copies(change.state, checkpoint).is_empty() {
         return Err(Refusal::State("a sector of the checkpoint"));
     }
     if change.state.is_parallel() {

@@ -15,6 +15,7 @@ use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use crate::model::Forgotten;
 use crate::owner::{OwnerAct, OwnerWord};
 use crate::policy::AUTO_PRUNE_LEVEL;
+use crate::redundancy;
 use crate::retention_rules::{self, RetentionRules};
 
 /// Marks checkpoints as forgotten. With `skips_grace`, they leave with the next garbage collection.
@@ -136,8 +137,10 @@ pub fn set_grace(change: &mut StateChange<'_>, grace_s: u32, owner: Option<&Owne
 /// the layers, former sources and sectors that nothing needs.
 pub(super) fn collect(change: &mut StateChange<'_>, stored: CheckpointId) {
     let Some(seq) = change.state.checkpoints.get(&stored).map(|checkpoint| checkpoint.seq) else { return };
-    // A prune reads from all checkpoints. It collects when it is stored itself.
-    if change.state.rewriting().is_some() {
+    // A prune reads from all checkpoints. It collects when it is stored itself, unless it only waits for copies.
+    if let Some(rewrite) = change.state.rewriting()
+        && (!rewrite.has_finished_tasks() || change.state.feature_level() < redundancy::LEVEL)
+    {
         return;
     }
     // A rollback may be reading a checkpoint whose grace ends meanwhile.
@@ -186,12 +189,14 @@ pub(super) fn collect_systems(change: &mut StateChange<'_>, published: Checkpoin
 
 /// Gives up sectors. Each file stays until its target shows the head of checkpoint `seq`, or a later one.
 fn release(change: &mut StateChange<'_>, unneeded: BTreeSet<SectorId>, seq: u64) {
+    let is_checked = change.state.feature_level() >= redundancy::LEVEL;
     for sector in unneeded {
         let copies = sectors::copies_in_use(change.state, sector);
         sectors::give_up(change, sector);
         for id in copies {
             if let Some(copy) = change.state.copies.get_mut(&id) {
                 copy.unneeded = Some(seq);
+                copy.is_release_checked = is_checked;
             }
         }
     }

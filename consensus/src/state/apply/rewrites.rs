@@ -11,9 +11,11 @@ use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
 use super::authority::{check_owner_word, use_owner_word};
 use super::checkpoints::begin;
-use super::{ApplyResult, Refusal, StateChange, StateRow, leases};
-use crate::model::{Checkpoint, CheckpointKind, RebasedChain, Rewrite, State, Task, TaskPool, TaskState};
+use super::{ApplyResult, Refusal, StateChange, StateRow, leases, sectors};
+use crate::command::Command;
+use crate::model::{Checkpoint, CheckpointKind, Copy, RebasedChain, Rewrite, State, Task, TaskPool, TaskState};
 use crate::owner::{OwnerAct, OwnerWord};
+use crate::redundancy;
 
 /// Begins a synthetic checkpoint. It holds the same as the newest one, and may write the content of all checkpoints
 /// again. Each source that any checkpoint holds gets a task, so that its chains can be examined.
@@ -89,7 +91,62 @@ pub(super) fn replace_chains(change: &mut StateChange<'_>, id: CheckpointId) {
     let Some(stored) = change.state.checkpoints.get_mut(&id) else { return };
     let Some(rewrite) = &mut stored.rewrite else { return };
     let chains = std::mem::take(&mut rewrite.chains);
-    let new_chains = NewChains::new(&chains, change.state.is_parallel());
+    use_chains(change, &chains, Some(id));
+    // A source that the newest checkpoint did not hold does not belong in this one.
+    if let Some(stored) = change.state.checkpoints.get_mut(&id) {
+        stored.tasks.retain(|task| !task.layers.is_empty() || change.state.sources.contains_key(&task.source));
+    }
+}
+
+/// Brings back chains that a prune has replaced, and whose replacements are lost. Their sectors are adopted before.
+pub fn revert(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
+    let Command::RevertPrune { layers, chains, targets, is_last } = command else {
+        return Err(Refusal::Unknown("the command"));
+    };
+    let state = &*change.state;
+    if state.feature_level() < redundancy::LEVEL || state.rewriting().is_some() {
+        return Err(Refusal::State("the zone"));
+    }
+    let brought = BTreeMap::from_iter(layers.iter().map(|layer| (layer.id, layer)));
+    let mut needed = BTreeSet::new();
+    for rebased in chains {
+        for (at, id) in rebased.new.iter().enumerate() {
+            let layer = state.layers.get(id).or(brought.get(id).copied()).ok_or(Refusal::Unknown("a layer"))?;
+            if layer.source != rebased.source || (at == 0 && !layer.full) {
+                return Err(Refusal::Differs("a chain"));
+            }
+            needed.extend(layer.parts.iter().map(|part| part.sector).chain(layer.refs.iter().flatten().copied()));
+        }
+    }
+    if chains.iter().any(|rebased| rebased.old.is_empty() || rebased.new.is_empty()) {
+        return Err(Refusal::Differs("a chain"));
+    }
+    if !needed.iter().all(|sector| sectors::is_sealed(state, *sector)) {
+        return Err(Refusal::Unknown("a sector that holds content"));
+    }
+    for layer in layers {
+        change.state.layers.insert_new(layer.id, layer.clone());
+        change.rows.insert(StateRow::Layer(layer.id));
+    }
+    if let Some(zone) = &mut change.state.zone {
+        zone.awaited.retain(|sector| !needed.contains(sector));
+        change.rows.insert(StateRow::Zone);
+    }
+    use_chains(change, chains, None);
+    // The old system data stays until a head describes these chains.
+    let next_seq = change.state.next_seq.saturating_add(1);
+    let is_released = |copy: &Copy| copy.unneeded.is_some() && targets.contains(&copy.target);
+    change.state.copies.edit_unsettled(is_released, |copy| {
+        copy.unneeded = Some(next_seq);
+        copy.is_release_checked = *is_last;
+        change.rows.insert(StateRow::Copy(copy.id));
+    });
+    Ok(())
+}
+
+/// Replaces chains in all checkpoints that no packer works on, and in the one that is `being_stored`.
+fn use_chains(change: &mut StateChange<'_>, chains: &[RebasedChain], being_stored: Option<CheckpointId>) {
+    let new_chains = NewChains::new(chains, change.state.is_parallel());
     // New layers that were empty are no longer in the state.
     let exists = |layer: &LayerId| change.state.layers.contains_key(layer);
     // A packer that is at work keeps the chain that it compares with.
@@ -103,7 +160,7 @@ pub(super) fn replace_chains(change: &mut StateChange<'_>, id: CheckpointId) {
             || checkpoint.folds.iter().any(|fold| first_layers.contains(&fold.layers.first()))
     };
     let is_affected = |checkpoint: &Checkpoint| {
-        let may_change = checkpoint.id == id || checkpoint.is_complete() || is_idle(checkpoint);
+        let may_change = Some(checkpoint.id) == being_stored || checkpoint.is_complete() || is_idle(checkpoint);
         may_change && may_have_old_chain(checkpoint)
     };
     let mut pool = TaskPool::default();
@@ -121,10 +178,6 @@ pub(super) fn replace_chains(change: &mut StateChange<'_>, id: CheckpointId) {
                 change.rows.insert(StateRow::Checkpoint(checkpoint.id));
             }
         }
-    }
-    // A source that the newest checkpoint did not hold does not belong in this one.
-    if let Some(stored) = change.state.checkpoints.get_mut(&id) {
-        stored.tasks.retain(|task| !task.layers.is_empty() || change.state.sources.contains_key(&task.source));
     }
 }
 

@@ -52,6 +52,7 @@ impl Command {
             Self::ForgetKeys { .. } => "forget_keys",
             Self::SetWriteOnly { .. } => "set_write_only",
             Self::AbandonCopy { .. } => "abandon_copy",
+            Self::RevertPrune { .. } => "revert_prune",
             Self::RemovedCopies { .. } => "removed_copies",
             Self::MarkCopy { .. } => "mark_copy",
             Self::Verified { .. } => "verified",

@@ -74,6 +74,7 @@ impl Command {
             Self::FinishTask { stats, .. } if stats.finding.is_some() => crate::alarms::LEVEL,
             Self::FinishTask { stats, .. } if stats.is_part() => crate::parts::LEVEL,
             Self::OpenMerge { .. } | Self::FinishMerge { .. } => crate::apply::merges::LEVEL,
+            Self::RevertPrune { .. } => crate::redundancy::LEVEL,
             Self::RemovedCopies { .. } => crate::state::compact::LEVEL,
             Self::Journals { .. } => crate::journals::LEVEL,
             Self::Upgrade { level, .. } => crate::journals::LEVEL.max(*level),

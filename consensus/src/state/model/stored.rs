@@ -152,6 +152,9 @@ pub struct Copy {
     /// head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unneeded: Option<u64>,
+    /// The copy became unneeded at a feature level that checks [the redundancy](crate::redundancy) of each prune.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_release_checked: bool,
 }
 
 impl TableRecord for Copy {
@@ -191,6 +194,7 @@ impl Copy {
             stripes: None,
             lease: None,
             unneeded: None,
+            is_release_checked: false,
         }
     }
 

@@ -11,6 +11,7 @@ use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::publishing::{is_shown, is_shown_on};
 use super::{TargetCapacities, Work, newest_system, stored_len};
+use crate::deletion::keeps_replaced_sectors;
 use crate::model::{Checkpoint, State, TargetRecord, Task};
 use crate::rotation::WholeBackupFinder;
 use crate::shown::{LEVEL, ShownBackups, with_folds};
@@ -78,7 +79,7 @@ fn goals(
     if for_newest.is_empty() {
         return goals;
     }
-    // After a prune or damage, no head comes until the present head's backup is whole again.
+    // After damage, no head comes until the present head's backup is whole again.
     if let Some(shown) = task_at(state, task.source, present.seq_of(task.source)) {
         goals.push(within.lacks(&shown.layers));
     }
@@ -143,10 +144,7 @@ fn restores_less(state: &State, target: &TargetRecord, present: &ShownBackups, n
     if is_present_unknown {
         return !next.behind.is_empty();
     }
-    // A recovery forgets which head a target shows. That head restores no more than is whole on the target, unless a
-    // prune has replaced sectors.
-    let may_lose = target.pointer.is_some() || has_pruned_sectors(state, target.id);
-    if !may_lose {
+    if target.pointer.is_none() {
         return false;
     }
     for (source, next_seq) in &next.behind {
@@ -182,15 +180,6 @@ fn restores_more(
         }
     }
     false
-}
-
-/// True if a target may still have sectors that a prune has replaced. Only an older head leads to them.
-fn has_pruned_sectors(state: &State, target: TargetId) -> bool {
-    let mut releases = state.copies.unsettled().filter(|copy| copy.target == target).filter_map(|copy| copy.unneeded);
-    releases.any(|seq| match state.checkpoints.of(seq).next() {
-        Some(releasing) => releasing.is_prune(),
-        None => true,
-    })
 }
 
 /// The decisions about heads for targets with a backlog.
@@ -244,7 +233,7 @@ impl EarlyHeads {
                 // New system data of the same checkpoint has changed settings.
                 let has_new_settings = target.shown().is_some_and(|shown| shown.seq == described.seq);
                 let is_news = effect == HeadEffect::Gains || has_new_settings;
-                if effect == HeadEffect::Loses {
+                if effect == HeadEffect::Loses || keeps_replaced_sectors(state, target.id) {
                     out.barred.insert(target.id);
                 } else if has_backlog && is_news && !is_outdated {
                     out.ahead.insert(target.id);

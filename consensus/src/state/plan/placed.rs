@@ -108,15 +108,6 @@ impl<'a> PlacementView<'a> {
         chosen.any(|target| staying.iter().all(|old| self.state.is_further_place(target.id, *old)))
     }
 
-    /// The sectors with fewer copies than they want, and than they have targets that answer.
-    pub fn short_of_copies(&self) -> BTreeSet<SectorId> {
-        self.state.sectors_placed(|placement| {
-            let chosen = self.targets.iter().filter(|t| self.state.is_chosen(&placement.targets, t.id));
-            let at_hand = chosen.filter(|t| self.answers(t.id)).count();
-            self.lacks_copies(placement) && self.state.count_places(self.staying(placement).into_iter()) < at_hand
-        })
-    }
-
     fn lacks_copies(&self, placement: &SectorPlacement) -> bool {
         self.state.count_places(self.staying(placement).into_iter()) < usize::from(placement.copies_wanted)
     }
@@ -158,11 +149,5 @@ impl<'a> PlacementView<'a> {
         let Some(free) = self.takes.free.get(&target) else { return false };
         let len = |sector: &&RawSector| self.of(sector).iter().map(|copy| copy.stored_len).max().unwrap_or(0);
         sectors.iter().map(len).sum::<u64>() <= crate::rotation::spare_room(*free)
-    }
-
-    /// True if a target has a copy of the sector, or could take one.
-    pub fn has_place(&self, sector: &RawSector, target: TargetId) -> bool {
-        self.takes(sector, target)
-            || self.of(sector).iter().any(|c| c.target == target && c.is_stored() && self.state.stays(c))
     }
 }

@@ -433,5 +433,5 @@ fn a_sector_that_wants_more_copies_than_there_are_targets_is_not_planned_for() {
     assert_eq!(PlacementView::new(&state, &takes).unfinished().len(), 1);
     state.targets.retain(|id, _| *id == s::target(1));
     let placed = PlacementView::new(&state, &takes);
-    assert!(placed.unfinished().is_empty() && placed.short_of_copies().is_empty());
+    assert!(placed.unfinished().is_empty());
 }

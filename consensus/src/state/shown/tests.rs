@@ -153,7 +153,7 @@ fn no_head_comes_that_would_restore_less() {
 }
 
 #[test]
-fn rules_and_prunes_keep_the_older_backup_unless_the_target_is_full() {
+fn rules_keep_the_older_backup_unless_the_target_is_full() {
     for is_full in [false, true] {
         let mut house = with_backlog(LEVEL);
         house.send(1);
@@ -163,7 +163,6 @@ fn rules_and_prunes_keep_the_older_backup_unless_the_target_is_full() {
         }
         assert_eq!(house.restores(), [5, 2]);
         assert_eq!(held(&house.state).contains(&s::checkpoint(2)), !is_full);
-        assert_eq!(fixed_for_backlogs(&house.state).contains(&vec![s::layer(2)]), !is_full);
         house.forget(2, false);
         house.back_up(6, LETTERS, false);
         assert_eq!(house.state.checkpoints.contains_key(&s::checkpoint(2)), !is_full);

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_backup::packing::PackEvent;
+use zoneward_backup::repack::awaited::{waiting_message, waits_as_planned};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::gate::AwaitedWork;
 use zoneward_consensus::levels::SILENT_MS;
@@ -451,6 +452,9 @@ fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<String> {
     let Some(checkpoint) = state.checkpoints.get(&id) else { return Vec::new() };
     let up: BTreeSet<NodeId> = status.reports.values().filter(is_fresh).map(|r| r.node).collect();
     let mut all = Vec::new();
+    if checkpoint.rewrite.is_some() && checkpoint.is_running() && waits_as_planned(state) {
+        return all;
+    }
     if checkpoint.state == CheckpointState::Running {
         for task in checkpoint.tasks.iter().filter(|task| task.state == TaskState::Running) {
             if let Some(source) = state.sources.get(&task.source) {
@@ -459,7 +463,8 @@ fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<String> {
         }
         let actor = if checkpoint.is_prune() { "pruner" } else { "packer" };
         if all.is_empty() {
-            all.push("the backup is about to be closed".into());
+            let waiting = if checkpoint.rewrite.is_some() { waiting_message(state) } else { None };
+            all.push(waiting.unwrap_or_else(|| "the backup is about to be closed".into()));
         } else if let Some(health) = status.actors.get(actor)
             && health.state == "waiting"
             && let Some(why) = &health.last_error

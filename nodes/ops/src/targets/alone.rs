@@ -124,17 +124,8 @@ pub fn lines(state: &State, target: &TargetRecord, is_away: bool) -> Vec<String>
 fn summary(state: &State, target: &TargetRecord, found: &SoleTargetBackups<'_>, is_away: bool) -> Option<String> {
     let name = &target.name;
     let lacks = lacking(state, found);
-    let is_prune = |seq| state.checkpoints.of(seq).any(Checkpoint::is_prune);
-    let is_outdated =
-        is_away && state.copies.values().any(|c| c.target == target.id && c.unneeded.is_some_and(is_prune));
     let said = match found.as_of {
         None if lacks.is_empty() => return None,
-        // The target still has its old sectors and its own head, which the state no longer describes.
-        _ if is_outdated && !lacks.is_empty() => {
-            let written = state.copies.values().filter(|c| c.target == target.id).map(|c| c.stored_ms).max();
-            let time = local_time(written.unwrap_or(target.added_ms));
-            format!("target {name} is as it was on {time}, and gets the changes of a prune when it is back")
-        }
         None if state.is_head_unknown(target) => {
             format!("what target {name} restores alone is not known until it gets its next backup")
         }

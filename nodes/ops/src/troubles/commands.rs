@@ -60,6 +60,7 @@ impl Trouble {
             TroubleKind::TransfersPaused { .. } => "zoneward resume".into(),
             TroubleKind::WorkHeld { metered: true, .. } => "zoneward schedule conditions --metered run".into(),
             TroubleKind::WorkHeld { .. } => "zoneward schedule conditions --battery run".into(),
+            TroubleKind::ReplacedDataKept { is_needed: true } => "zoneward check --with-owner-key".into(),
             TroubleKind::PruneCut {} => prune_command(false).into(),
             TroubleKind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             TroubleKind::TargetFails { has_credentials: true, .. } => {
@@ -73,7 +74,10 @@ impl Trouble {
             }
             TroubleKind::NotBack { part, name } => super::not_back::command(*part, name),
             // Their sentences say what to do.
-            TroubleKind::ZoneUnopened { .. } | TroubleKind::HomeUnchecked { .. } => return Vec::new(),
+            TroubleKind::ZoneUnopened { .. }
+            | TroubleKind::HomeUnchecked { .. }
+            | TroubleKind::PruneWaits {}
+            | TroubleKind::ReplacedDataKept { .. } => return Vec::new(),
             TroubleKind::BackupCut {} | TroubleKind::BackupFailed { .. } | TroubleKind::FilesUnsteady { .. } => {
                 "zoneward backup".into()
             }

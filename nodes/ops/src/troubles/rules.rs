@@ -16,10 +16,10 @@ use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_consensus::model::{Source, Standing, TargetRecord, TaskState};
 use zoneward_consensus::policy::Schedule;
 use zoneward_consensus::retention_rules::{RetentionHold, SuddenChange, sudden};
-use zoneward_consensus::roster;
 use zoneward_consensus::secrets::keepers;
 use zoneward_consensus::terms::TargetOutlook;
 use zoneward_consensus::time::{self, SLACK_MS};
+use zoneward_consensus::{deletion, redundancy, roster};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::database::log_archive::NEEDS_ROWS;
 use zoneward_sources::remote::{is_excluded, too_wide_excludes};
@@ -194,7 +194,9 @@ impl TroubleInputs<'_> {
                 return;
             }
             let prune = zoneward_backup::repack::plan::unfinished(self.state);
-            all.extend(prune.map(|c| here(TroubleKind::PruneCut {}).since(c.started_ms)));
+            if redundancy::awaited_targets(self.state).is_empty() {
+                all.extend(prune.map(|c| here(TroubleKind::PruneCut {}).since(c.started_ms)));
+            }
             let backups = self.state.running_on(self.here.me).filter(|c| prune.is_none() || !c.is_prune());
             let cut = backups.map(|c| c.started_ms).min();
             return all.extend(cut.map(|ms| here(TroubleKind::BackupCut {}).since(ms)));
@@ -487,9 +489,26 @@ impl TroubleInputs<'_> {
             all.push(Trouble::new(TroubleKind::BackupsPushedOut { checkpoints }, Subject::Zone));
         }
         let measured = self.reports.values().filter_map(|r| r.dead_data).chain(self.here.dead_data);
-        if let Some(due) = measured.max_by_key(|d| d.at_ms).and_then(|d| d.left_to_a_person(self.state)) {
+        let measured = measured.max_by_key(|d| d.at_ms);
+        let due = measured.and_then(|d| d.left_to_a_person(self.state));
+        if let Some(due) = due {
             let kind = TroubleKind::PruneDue { bytes: due.freed, of: due.bytes, needs_owner: due.is_much };
             all.push(Trouble::new(kind, Subject::Zone));
+        }
+        let mut awaited = redundancy::awaited_targets(self.state);
+        awaited.extend(measured.and_then(|d| d.blocked_by));
+        let to_revert_to = deletion::targets_to_revert_to(self.state);
+        for target in self.state.targets.values() {
+            let about = |kind| Trouble::new(kind, Subject::Target(target.name.clone()));
+            // The dead data may have been measured before the target left.
+            let has_left = target.paused || (self.here.unusable.contains_key(&target.id) && !target.is_swapped());
+            let blocks_due_prune = due.is_some() && has_left && self.state.count_stored_on(target.id) > 0;
+            if deletion::keeps_replaced_sectors(self.state, target.id) {
+                let is_needed = to_revert_to.contains(&target.id);
+                all.push(about(TroubleKind::ReplacedDataKept { is_needed }).rated_if(is_needed, Severity::Error));
+            } else if awaited.contains(&target.id) || blocks_due_prune {
+                all.push(about(TroubleKind::PruneWaits {}));
+            }
         }
         let missed = zoneward_backup::packing::patches::missed(self.state, &self.here.tracked);
         all.extend(missed.map(|bytes| Trouble::new(TroubleKind::PatchesOff { bytes }, Subject::Zone)));

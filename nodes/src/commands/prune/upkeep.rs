@@ -7,7 +7,8 @@ use zoneward_backup::repack::plan::unfinished;
 use zoneward_backup::repack::turns::TurnFlag;
 use zoneward_backup::repack::{own_max_waste, readers};
 use zoneward_backup::retention::unkept;
-use zoneward_backup::work::checkpoint::{resume_prune, synthesize};
+use zoneward_backup::work::synthetic::{resume_prune, synthesize};
+use zoneward_consensus::model::Checkpoint;
 use zoneward_ops::backups::waiting_for_room;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, plural};
@@ -29,6 +30,7 @@ pub fn after_backup(g: &GlobalArgs, out: Out, zone: &mut Zone, failure: Option<&
     if failure.is_some_and(|f| !f.is(table::TARGET_FULL)) {
         return;
     }
+    super::revert_if_due(g, zone);
     if let Some((count, hold)) = unkept(zone.state()).waits {
         let count = plural(count as u64, "backup", "backups");
         let why = hold_text(zone.state(), &hold);
@@ -48,8 +50,9 @@ fn prune(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
     }
     let max_waste = Some(own_max_waste(zone.state()));
     let cut = unfinished(zone.state());
-    if !zone.state().policy.auto_prune && cut.and_then(|c| c.rewrite.as_ref()).is_some_and(|r| r.max_waste != max_waste)
-    {
+    let is_manual = cut.and_then(|c| c.rewrite.as_ref()).is_some_and(|r| r.max_waste != max_waste);
+    let only_lacks_copies = cut.is_some_and(Checkpoint::has_finished_tasks);
+    if is_manual && !only_lacks_copies && !zone.state().policy.auto_prune {
         out.say("a prune was cut, and no room is freed until it ends: zoneward prune --apply");
         return Ok(());
     }
@@ -58,7 +61,7 @@ fn prune(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
     if (cut.is_some() || dead.calls_for_prune(zone.state())) && !readers::any(&zone.home) {
         let _pruning = turns::announce(g, zone);
         let before = stored(zone);
-        let frees = zone.state().policy.auto_prune && dead.due(zone.state()).is_some();
+        let frees = is_manual || (zone.state().policy.auto_prune && dead.due(zone.state()).is_some());
         let mut run = |p: &Arc<PackProgress>| match cut {
             Some(checkpoint) => resume_prune(zone, checkpoint, threads(), p),
             None => synthesize(zone, CheckpointId::random(), max_waste, None, threads(), p),
@@ -72,6 +75,9 @@ fn prune(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
         let Some(made) = made else { return Ok(()) };
         for f in &made.settled.failed {
             out.warn(f);
+        }
+        if made.is_waiting {
+            return Ok(());
         }
         if let Some(why) = &made.rewritten.unmoved_why {
             out.warn(format!(

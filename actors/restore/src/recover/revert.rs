@@ -1,0 +1,194 @@
+//! A prune of release 0.5.0 or earlier replaced chains before all targets had the moved data. If that data is lost, a
+//! target may still keep the replaced sectors ([`keeps_replaced_sectors`]). This module gives the checkpoints their
+//! former chains back.
+//!
+//! The zone has dropped those chains and the keys of their sectors. The owner's key opens the sectors, and the older
+//! system data among them has the chains.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::deletion::keeps_replaced_sectors;
+use zoneward_consensus::limits::ADOPT_MAX;
+use zoneward_consensus::model::{Checkpoint, Copy, CopyState, RebasedChain, State};
+use zoneward_consensus::redundancy;
+use zoneward_consensus::rotation::WholeBackupFinder;
+use zoneward_consensus::side::adoption::AdoptionParcel;
+use zoneward_sectors::ids::{CopyId, LayerId, SectorId, SourceId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::sector_reader::ExpectedSector;
+use zoneward_zone::Zone;
+use zoneward_zone::errors::ZoneError;
+
+use super::system::{OpenTarget, RecoveryTargets, any_sector, open_sector, system_in};
+
+/// Chains in one command. Each may bring layers.
+const CHAINS_EACH: usize = 16;
+
+/// The replaced sectors that some targets have kept.
+#[derive(Default)]
+struct KeptSectors {
+    /// The records that their copies of content get.
+    content: BTreeMap<SectorId, Vec<Copy>>,
+    /// The copies of system data, with the time at which each was written.
+    systems: Vec<(u64, TargetId, CopyId)>,
+}
+
+/// Reverts the chains that are not complete on the `usable` targets. Returns how many checkpoints are complete again.
+/// The zone must have the feature level of [`Command::RevertPrune`].
+pub fn revert_prunes(zone: &mut Zone, owner: &OwnerKeys, usable: &BTreeSet<TargetId>) -> Result<usize, ZoneError> {
+    let mut opened = RecoveryTargets::new();
+    for (id, target) in zone.targets().iter().filter(|(id, _)| keeps_replaced_sectors(zone.state(), **id)) {
+        opened.insert(*id, OpenTarget::new(target.describe(), zone.keys().alias(*id), target.clone()));
+    }
+    let targets = Vec::from_iter(opened.keys().copied());
+    let incomplete_before = count_incomplete(zone.state(), usable);
+    let mut kept = open_kept_sectors(zone, &opened, owner)?;
+    kept.systems.sort_by_key(|system| Reverse(*system));
+    let mut has_read_all = true;
+    for (_, target, copy) in &kept.systems {
+        let Some(open) = opened.get(target) else { continue };
+        let sector = any_sector(open, *copy, owner, true);
+        match sector.map(|(header, _, reader)| system_in(&header, &reader, open, &opened, owner)) {
+            Some(Ok(system)) => revert_to(zone, &system.state, &kept, usable, &targets)?,
+            Some(Err(_)) | None => has_read_all = false,
+        }
+    }
+    // Otherwise the sectors stay for another try.
+    if has_read_all {
+        zone.propose(Command::RevertPrune { layers: Vec::new(), chains: Vec::new(), targets, is_last: true })?;
+    }
+    Ok(incomplete_before.saturating_sub(count_incomplete(zone.state(), usable)))
+}
+
+/// Reverts the chains that the targets at hand cannot restore, in a zone that has one node again.
+pub(super) fn after_recovery(zone: &mut Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
+    let at_hand = zone.targets().keys().copied().collect();
+    if count_incomplete(zone.state(), &at_hand) == 0 {
+        return Ok(());
+    }
+    if zone.state().feature_level() < redundancy::LEVEL {
+        zone.propose(zone.state().upgrade(redundancy::LEVEL))?;
+    }
+    revert_prunes(zone, owner, &at_hand).map(drop)
+}
+
+fn count_incomplete(state: &State, usable: &BTreeSet<TargetId>) -> usize {
+    let mut within = WholeBackupFinder::on(state, |target| usable.contains(&target));
+    state.history().filter(|checkpoint| !checkpoint.chains().all(|(_, chain)| within.holds(chain))).count()
+}
+
+/// Opens each released copy on these targets. One that is damaged or gone is left out.
+fn open_kept_sectors(zone: &Zone, opened: &RecoveryTargets, owner: &OwnerKeys) -> Result<KeptSectors, ZoneError> {
+    let mut kept = KeptSectors::default();
+    for (target, open) in opened {
+        let listed = BTreeMap::from_iter(open.target.list(open.alias)?.sectors);
+        for copy in zone.state().copies.values().filter(|copy| copy.target == *target && copy.unneeded.is_some()) {
+            if listed.get(&copy.id) != Some(&copy.stored_len) {
+                continue;
+            }
+            let expected =
+                ExpectedSector { sector: Some(copy.sector), header_hash: Some(copy.header_hash), raw_id: None };
+            let (_, dek, reader) = match open_sector(open, copy.id, owner, &expected, false) {
+                Err(e) if e.is_damage() => continue,
+                opened => opened?,
+            };
+            if reader.trailer().system {
+                kept.systems.push((reader.trailer().created_ms, *target, copy.id));
+            } else {
+                let sealed_dek = STANDARD.encode(zone.keys().seal_dek(copy.id, &dek));
+                let record = Copy { state: CopyState::Stored, sealed_dek, ..copy.clone() };
+                kept.content.entry(copy.sector).or_default().push(record);
+            }
+        }
+    }
+    Ok(kept)
+}
+
+/// Gives incomplete chains the form that they have in a `former` state, as far as the kept sectors complete that.
+fn revert_to(
+    zone: &mut Zone,
+    former: &State,
+    kept: &KeptSectors,
+    usable: &BTreeSet<TargetId>,
+    targets: &[TargetId],
+) -> Result<(), ZoneError> {
+    let chains = chains_to_revert(zone.state(), former, kept, usable);
+    let (needed, is_known) = former.needed_by(chains.iter().flat_map(|rebased| &rebased.new));
+    let mut sectors = Vec::from_iter(kept.content.keys().filter_map(|id| former.sectors.get(id)));
+    sectors.retain(|sector| sector.is_sealed() && (!is_known || needed.contains(&sector.id)));
+    for some in sectors.chunks(ADOPT_MAX) {
+        let mut parcel = AdoptionParcel::default();
+        for sector in some {
+            for copy in kept.content.get(&sector.id).into_iter().flatten() {
+                let is_keyless = sector.write_only && copy.stored_id.is_some();
+                let sealed_dek = if is_keyless { String::new() } else { copy.sealed_dek.clone() };
+                parcel.copies.push(Copy { sealed_dek, ..copy.clone() });
+            }
+            parcel.sectors.push((*sector).clone());
+        }
+        zone.propose(Command::Adopt { parcel: Box::new(parcel) })?;
+    }
+    for some in chains.chunks(CHAINS_EACH) {
+        let mut ids = BTreeSet::from_iter(some.iter().flat_map(|rebased| &rebased.new));
+        ids.retain(|id| !zone.state().layers.contains_key(id));
+        let layers = ids.into_iter().filter_map(|id| former.layers.get(id)).cloned().collect();
+        zone.propose(Command::RevertPrune {
+            layers,
+            chains: some.to_vec(),
+            targets: targets.to_vec(),
+            is_last: false,
+        })?;
+    }
+    Ok(())
+}
+
+/// The longest come first, because a replacement also applies to each chain that begins with the replaced one.
+fn chains_to_revert(
+    state: &State,
+    former: &State,
+    kept: &KeptSectors,
+    usable: &BTreeSet<TargetId>,
+) -> Vec<RebasedChain> {
+    let mut sectors = state.sectors_on(|target| usable.contains(&target));
+    let mut at_present = WholeBackupFinder::new(state, sectors.clone());
+    sectors.extend(kept.content.keys());
+    let mut with_kept = WholeBackupFinder::new(former, sectors);
+    let mut found = BTreeMap::new();
+    for checkpoint in state.history() {
+        let Some(before) = former.checkpoints.get(&checkpoint.id).filter(|it| it.is_complete()) else { continue };
+        for (source, present, earlier) in chain_pairs(checkpoint, before) {
+            if !at_present.holds(present) && with_kept.holds(earlier) {
+                found.insert((Reverse(present.len()), source, present), earlier);
+            }
+        }
+    }
+    let rebased = |((_, source, old), new): ((_, _, &Vec<_>), &Vec<_>)| RebasedChain {
+        source,
+        old: old.clone(),
+        new: new.clone(),
+    };
+    found.into_iter().map(rebased).collect()
+}
+
+/// Each chain of a checkpoint, with the one that had the same content `before`.
+fn chain_pairs<'a>(
+    checkpoint: &'a Checkpoint,
+    before: &'a Checkpoint,
+) -> Vec<(SourceId, &'a Vec<LayerId>, &'a Vec<LayerId>)> {
+    let mut pairs = Vec::new();
+    for task in &checkpoint.tasks {
+        if let Some(earlier) = before.task(task.source) {
+            pairs.push((task.source, &task.layers, &earlier.layers));
+        }
+    }
+    for fold in &checkpoint.folds {
+        if let Some(earlier) = before.folds.iter().find(|it| it.source == fold.source && it.runs == fold.runs) {
+            pairs.push((fold.source, &fold.layers, &earlier.layers));
+        }
+    }
+    pairs
+}
