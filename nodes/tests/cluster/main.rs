@@ -22,6 +22,7 @@ mod doctor;
 mod failing_disks;
 mod fire;
 mod friends;
+mod frozen;
 mod full_home;
 mod gate;
 mod heads;
