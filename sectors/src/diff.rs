@@ -64,6 +64,8 @@ pub struct Differ<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry,
     why_unlisted: Option<WhyUnlisted>,
     /// See [`Self::doubting_sizes`].
     doubts_sizes: bool,
+    /// See [`Self::completing_forms`].
+    completes_forms: bool,
     /// Devices whose file systems make up inode numbers with each mount.
     renumbering: BTreeSet<u64>,
     /// The outermost folder above the scan's position that has another inode than in the base.
@@ -141,6 +143,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
             kept: Vec::new(),
             why_unlisted: None,
             doubts_sizes: false,
+            completes_forms: false,
             renumbering: BTreeSet::new(),
             linked: None,
             exchanged: None,
@@ -171,6 +174,15 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
     /// So a file that is listed as before counts as unchanged, whatever length was stored.
     pub fn doubting_sizes(self) -> Self {
         Self { doubts_sizes: true, ..self }
+    }
+
+    /// If set, an unchanged file that [lacks its form](Entry::lacks_form) becomes a change that only records the form.
+    pub fn completing_forms(self, completes_forms: bool) -> Self {
+        Self { completes_forms, ..self }
+    }
+
+    fn needs_form(&self, stored: &Entry) -> bool {
+        self.completes_forms && stored.lacks_form()
     }
 
     /// Whether another file is at this path now, though its times may be the same. Renaming a file changes its ctime.
@@ -295,8 +307,9 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         if is_marked || seen.in_use.is_some() || self.is_in_lost_sector(stored) {
             return true;
         }
-        // An earlier release may have cut it into more extents than a part of the new full layer may hold.
-        self.whole && !stored.extents.is_split && stored.extents.sums().catalog_len > EXTENTS_LEN_MAX
+        // An earlier release may have cut it into more extents than a part of the new layer may hold.
+        let is_repeated = self.whole || self.needs_form(stored);
+        is_repeated && !stored.extents.is_split && stored.extents.sums().catalog_len > EXTENTS_LEN_MAX
     }
 
     /// The stored entry that a full layer repeats if the new version cannot be read.
@@ -336,6 +349,9 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         let looks_unchanged = self.looks_unchanged(&seen, &stored, holder.as_deref());
         let is_exchanged = self.is_exchanged(&seen, &stored.meta);
         if looks_unchanged && !is_exchanged && !self.must_read_again(&seen, &stored) {
+            if self.needs_form(&stored) {
+                return Some(self.put_form(seen, stored));
+            }
             return self.stays(stored);
         }
         if looks_unchanged {
@@ -372,6 +388,21 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
                 self.counts.very_large += 1;
             }
         }
+        EntryChange::Put(seen)
+    }
+
+    /// The change that repeats an unchanged file's entry with its form.
+    fn put_form(&mut self, mut seen: ScannedEntry, stored: Entry) -> EntryChange {
+        self.counts.again += 1;
+        if is_large(&stored) {
+            self.large_kept.push(stored.extents.mark());
+        }
+        let stored = Arc::new(stored);
+        if self.whole {
+            seen.line = Some(stored.clone());
+        }
+        seen.formless = Some(stored);
+        seen.data = seen.data.min(seen.len_to_read());
         EntryChange::Put(seen)
     }
 

@@ -79,6 +79,16 @@ impl Entry {
             && (self.meta.size == 0 || matches!(self.form, ContentForm::Garbled | ContentForm::Unclear))
     }
 
+    /// Whether it is a file with content whose form was never recorded, because it was stored below feature level 5.
+    pub fn lacks_form(&self) -> bool {
+        self.meta.kind == EntryKind::File && self.meta.size > 0 && self.form == ContentForm::Unknown
+    }
+
+    /// The same entry with the form that the file's first bytes show. `None` if there are no bytes.
+    pub fn with_form(&self, name: &[u8], head: &[u8]) -> Option<Entry> {
+        if head.is_empty() { None } else { Some(Entry { form: ContentForm::of(name, head), ..self.clone() }) }
+    }
+
     /// Turns a hard link into the entry that it links to, for when `holder` is not there to be linked to.
     pub fn take_over(&mut self, holder: Entry) {
         // Every field is taken: a catalog keeps no device numbers with a hard link, and the size must be that of the

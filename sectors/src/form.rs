@@ -21,7 +21,7 @@ const NOISE_CHI2_MAX: usize = 420;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ContentForm {
-    /// Nobody has looked: it is no file, it is empty, or it was stored below feature level 5.
+    /// Nobody has looked: it is no file, it is empty, or no backup has seen it at feature level 5 or above.
     #[default]
     Unknown,
     /// Text, a known format, or other data with a structure.

@@ -12,7 +12,9 @@ pub use self::address::{AddressError, RemoteAddress};
 pub use self::resume::{OVERLAP_LEN, ReadBookmark, VersionedSink};
 use crate::Credentials;
 pub use crate::remote_client::reach::ConnectFailure;
-pub use crate::remote_client::{Caveats, ItemKind, PIECE_LEN, RemoteFault, RemoteItem, RemoteTime, RemoteVersion};
+pub use crate::remote_client::{
+    Caveats, ItemKind, PIECE_LEN, RemoteFault, RemoteHead, RemoteItem, RemoteTime, RemoteVersion,
+};
 use crate::remote_client::{RemoteClient, below};
 
 type Names = HashSet<Vec<u8>>;
@@ -121,6 +123,11 @@ impl Remote {
                 done => return done.map_err(|fault| self.unless_listed(path, fault)),
             }
         }
+    }
+
+    /// Reads up to `len` bytes at the start of a file that had `size` bytes.
+    pub fn read_head(&self, path: &[u8], size: u64, len: u32) -> Result<RemoteHead, RemoteFault> {
+        self.with(|client| client.read_head(path, size, len))
     }
 
     /// The protocol and its protection, for a report.

@@ -75,6 +75,14 @@ pub struct RemoteVersion {
     pub changed: RemoteTime,
 }
 
+/// The first bytes of a file.
+#[derive(Debug)]
+pub struct RemoteHead {
+    pub bytes: Vec<u8>,
+    /// The file's modification time after they were read, if the server has told it.
+    pub modified: Option<RemoteTime>,
+}
+
 /// Properties of a server that no listing shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Caveats {
@@ -103,6 +111,9 @@ pub(crate) trait RemoteClient: Send + Sync {
         start: ReadStart<'_>,
         sink: PieceSink<'_>,
     ) -> Result<bool, RemoteFault>;
+
+    /// Reads up to `len` bytes at the start of a file that had `size` bytes, and fetches nothing ahead.
+    fn read_head(&self, path: &[u8], size: u64, len: u32) -> Result<RemoteHead, RemoteFault>;
 
     /// The protocol and its protection, for a report.
     fn describe(&self) -> String;

@@ -38,7 +38,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::pack::{PackProgress, PackReport, PackSettings, Packer};
 use zoneward_sources::ready::SourceChanges;
 use zoneward_sources::source_path;
-use zoneward_sources::survey::{CompareMode, Survey, SurveyBase};
+use zoneward_sources::survey::{CompareMode, Survey};
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
@@ -385,7 +385,7 @@ fn pack_group(
             Some(kept) if planned.compare != CompareMode::WholeCatalog => (Box::new(kept.into_iter().map(Ok)), None),
             _ => {
                 let entries = zone.catalogs(&opener).entries(&planned.base)?;
-                let base = SurveyBase { entries, gone: planned.gone.clone(), compare: planned.compare };
+                let base = planned.survey_base(entries);
                 let (changes, found) = planned.ready.scan_again(base, request.threads)?;
                 (changes, Some(found))
             }

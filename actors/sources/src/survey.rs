@@ -30,6 +30,15 @@ pub struct SurveyBase {
     /// Numbers of the sectors that have no copy left. Their content is read again.
     pub gone: Arc<BTreeSet<u32>>,
     pub compare: CompareMode,
+    /// Whether unchanged files that were stored without their form get it now. The ransomware check needs it.
+    pub completes_forms: bool,
+}
+
+impl SurveyBase {
+    /// A base for a comparison that is not packed into a backup.
+    pub fn for_comparison(entries: MergedEntries, compare: CompareMode) -> Self {
+        Self { entries, gone: Arc::default(), compare, completes_forms: false }
+    }
 }
 
 /// The findings of a scan, besides changes.

@@ -214,3 +214,25 @@ fn wrong_keys_a_name_in_use_and_a_target_in_the_bucket_are_refused() {
     );
     b.says(2, &["restore", "1", "dfs://photos", "--in-place", "--delete"], "overlaps the target inside");
 }
+
+#[test]
+fn unchanged_objects_from_before_the_upgrade_are_judged_by_their_content() {
+    let b = Bench::new();
+    let Some(garage) = Garage::start(&b.path("")) else { return };
+    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    b.expect(0, &["dfs", "map", "photos", &url(&garage), "--credentials-file", "keys.json"]);
+    b.expect(0, &["source", "add", "dfs://photos"]);
+    for n in 0..20 {
+        garage.bucket.put(&format!("mail{n}"), &"letter\n".repeat(1 + 300 * n));
+    }
+    outlast_a_tick();
+    b.expect(0, &["backup"]);
+    b.expect(0, &["zone", "upgrade"]);
+    b.expect(0, &["backup"]);
+    assert_eq!(b.json(&["backup"])["sectors"], 0);
+    b.write("noise", noise(1, 600));
+    for n in 0..5 {
+        garage.bucket.ask(&format!("mail{n}"), &["-T", &b.arg("noise")]).unwrap();
+    }
+    b.says(0, &["backup"], "look ruined");
+}

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use crate::support::{Bench, daemon, exits, files_below, kept_folders, names, rescue_script, set_mode, text, until};
+use crate::support::{
+    Bench, daemon, exits, files_below, kept_folders, names, noise, rescue_script, set_mode, settled, text, until,
+};
 
 const WARNING: &str = "look ruined";
 
@@ -169,6 +171,47 @@ fn files_from_before_the_upgrade_and_write_only_ones_are_judged() {
     b.says(0, &["backup"], WARNING);
     b.expect(0, &["undo", "--apply", "--with-owner-key"]);
     assert_whole(&b, 0..30);
+}
+
+#[test]
+fn unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
+    let b = Bench::new();
+    // No name tells what these files hold, or it tells something wrong.
+    for n in 0..30 {
+        b.write(&format!("src/mail{n}"), letter(n));
+        b.write(&format!("src/encrypted{n}.jpg"), noise(n.into(), 600));
+    }
+    let archive = letter(0).repeat(5000);
+    b.write("src/archive", &archive);
+    fs::hard_link(b.path("src/mail29"), b.path("src/second-name")).unwrap();
+    settled(&b.path("src/mail29"));
+    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["zone", "upgrade"]);
+
+    // One backup records the forms and stores no content. The next one has nothing to do.
+    let first = b.json(&["backup"]);
+    assert_eq!((&first["sources"][0]["changed"], &first["sources"][0]["new_bytes"]), (&0.into(), &0.into()), "{first}");
+    assert_eq!(b.json(&["backup"])["sectors"], 0);
+    b.restores("out", &[]);
+    assert_eq!(b.json(&["versions", "src/mail0"])["versions"], 1);
+
+    for n in 0..9 {
+        b.write(&format!("src/encrypted{n}.jpg"), noise(100 + n, 600));
+    }
+    assert!(!b.expect(0, &["backup"]).contains(WARNING));
+    for n in 0..9 {
+        b.write(&format!("src/mail{n}"), noise(200 + n, 600));
+    }
+    b.write("src/archive", noise(300, archive.len()));
+    b.says(0, &["backup"], WARNING);
+    // As in a new zone, the files that were always encrypted are only named.
+    b.says(3, &["undo", "--apply"], "not all files could be judged");
+    for n in 0..9 {
+        assert_eq!(fs::read(b.path(&format!("src/mail{n}"))).unwrap(), letter(n).as_bytes());
+        assert_eq!(fs::read(b.path(&format!("src/encrypted{n}.jpg"))).unwrap(), noise(100 + u64::from(n), 600));
+    }
+    assert!(fs::read(b.path("src/archive")).unwrap() == archive.as_bytes());
 }
 
 #[ignore = "slow"]

@@ -36,6 +36,10 @@ struct Watched<'b> {
 impl<'b> Watched<'b> {
     fn new(b: &'b Bench, source: &[&str]) -> Self {
         b.init();
+        Self::in_existing_zone(b, source)
+    }
+
+    fn in_existing_zone(b: &'b Bench, source: &[&str]) -> Self {
         b.expect(0, &[&["source", "add", "--continuous"], source].concat());
         let (zone, mut watches) = (Zone::open(&b.path("zone")).unwrap(), FolderWatches::default());
         watches.keep(zone.state(), zone.node());
@@ -333,4 +337,19 @@ fn another_folder_or_mount_hints_at_everything_and_is_watched_from_then_on() {
     let Some(_share) = Disk::share(&b.path("old"), &b.path("two/share")) else { return };
     assert!(hints.take().is_all() && hints.take().is_all());
     assert!(hints.blind().unwrap().contains("can change without telling"));
+}
+
+#[test]
+fn the_first_backup_after_an_upgrade_records_the_forms_of_files_without_events() {
+    let b = Bench::new();
+    b.write("src/mail", "Subject: the roof");
+    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    let mut watched = Watched::in_existing_zone(&b, &["src"]);
+    watched.back_up(false);
+    assert_eq!(watched.back_up(true).counts.again, 0);
+    let upgrade = watched.zone.state().upgrade(5);
+    watched.zone.propose(upgrade).unwrap();
+    let first = watched.back_up(true);
+    assert_eq!((first.counts.again, changes(&first), missed(&first)), (1, 0, None));
+    assert_eq!(watched.back_up(false).counts.again, 0);
 }

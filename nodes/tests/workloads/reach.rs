@@ -40,6 +40,7 @@ scripted! {
         a_daemon_knocks_and_begins_when_it_is_answered,
         a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
         ruined_files_come_back_as_a_folder,
+        unchanged_files_from_before_the_upgrade_are_judged_by_their_content,
         a_share_that_wants_encryption_gets_it,
         a_second_client_holds_locks_renames_and_saves_files,
         a_wrong_login_is_refused_and_a_trial_names_no_file,
@@ -52,6 +53,7 @@ scripted! {
         a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
         a_file_that_is_held_locked_and_replaced_meanwhile_comes_whole,
         a_file_that_is_saved_while_it_is_read_is_named,
+        unchanged_files_from_before_the_upgrade_are_judged_by_their_content,
         the_console_adds_one_and_a_member_finds_their_files,
     }
     first_smb in "first_contact" with "smbd smbpasswd avahi-daemon nft" after "kind=smb" {
@@ -68,6 +70,7 @@ scripted! {
         the_first_command_says_what_is_in_the_way,
     }
     rclone in "drives" with "rclone apache2 pgrep" after "serve_drive" {
+        unchanged_files_from_before_the_upgrade_are_judged_by_their_content,
         a_drive_is_a_target_also_after_a_fire,
         a_killed_rclone_and_a_failing_drive_cost_no_copy,
         a_drive_is_a_source_and_what_cannot_be_fetched_is_not_gone,

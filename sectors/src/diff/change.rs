@@ -80,7 +80,10 @@ impl EntryChange {
 
     /// The memory that it takes, as a multiple of a plain change.
     pub fn weight(&self) -> usize {
-        let Self::Put(ScannedEntry { former: Some(former), .. }) = self else { return 1 };
-        1 + former.extents.len() / 4
+        match self {
+            Self::Put(ScannedEntry { former: Some(former), .. }) => 1 + former.extents.len() / 4,
+            Self::Put(ScannedEntry { formless: Some(stored), .. }) => 2 + stored.extents.len() / 4,
+            _ => 1,
+        }
     }
 }

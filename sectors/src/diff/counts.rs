@@ -25,7 +25,8 @@ pub struct DiffCounts {
     /// Files with another inode and a later time than the stored ones, as a copy that keeps no times makes them.
     pub remade: u64,
     /// Files that seem unchanged and are read again, for example because their sectors are lost, or because they were
-    /// stored so soon after a change that a second one may have the same timestamp.
+    /// stored so soon after a change that a second one may have the same timestamp. Of those that lack their form,
+    /// only the first bytes are read.
     pub again: u64,
     pub gone: u64,
     /// Bytes of new and changed files, which have to be read.

@@ -174,7 +174,7 @@ impl Feed<'_> {
 
     fn file(&mut self, change: EntryChange) -> Result<(), PipelineClosed> {
         match change {
-            EntryChange::Put(seen) if seen.meta.kind == EntryKind::File && seen.meta.size >= SMALL_FILE_MAX => {
+            EntryChange::Put(seen) if seen.meta.kind == EntryKind::File && seen.len_to_read() >= SMALL_FILE_MAX => {
                 self.large(seen)
             }
             change => self.small(change),
@@ -201,7 +201,7 @@ impl Feed<'_> {
 
     fn small(&mut self, change: EntryChange) -> Result<(), PipelineClosed> {
         if let EntryChange::Put(seen) = &change {
-            self.batch_bytes += seen.meta.size;
+            self.batch_bytes += seen.len_to_read();
         }
         self.batch.push(change);
         if self.batch_bytes >= BATCH_BYTES || self.batch.len() >= BATCH_ENTRIES {

@@ -55,7 +55,9 @@ pub(super) struct PrefetchedChanges<I, F> {
 /// The weight of a change. `None` for an error, and for content that a program or a server is waiting to hand over.
 fn weight(item: &Item) -> Option<u64> {
     match item.as_ref().ok()? {
-        change @ EntryChange::Put(seen) => Some(seen.meta.size.saturating_add(ENTRY_WEIGHT * change.weight() as u64)),
+        change @ EntryChange::Put(seen) => {
+            Some(seen.len_to_read().saturating_add(ENTRY_WEIGHT * change.weight() as u64))
+        }
         EntryChange::Keep(entry) => Some(ENTRY_WEIGHT * (1 + entry.extents.len() as u64 / 4)),
         EntryChange::Link { .. } | EntryChange::Gone(_) => Some(ENTRY_WEIGHT),
         EntryChange::Made(_) | EntryChange::Disk(_) | EntryChange::Fetched(_) => None,
@@ -177,8 +179,8 @@ impl Fetcher for DiskFetcher<'_> {
         match self.medium(seen) {
             Medium::Quick => false,
             // On flash, the kernel's own read-ahead is quicker for a large file.
-            Medium::Unsure | Medium::Zfs => seen.meta.size < SMALL_FILE_MAX,
-            Medium::Spinning => seen.meta.size <= FILE_MAX,
+            Medium::Unsure | Medium::Zfs => seen.len_to_read() < SMALL_FILE_MAX,
+            Medium::Spinning => seen.len_to_read() <= FILE_MAX,
         }
     }
 
@@ -196,7 +198,7 @@ impl Fetcher for DiskFetcher<'_> {
             self.cached = 0;
             return;
         }
-        seen.prefetched = page_cache::fetched_by(|| page_cache::prefetch(&file, 0..seen.meta.size)).1;
+        seen.prefetched = page_cache::fetched_by(|| page_cache::prefetch(&file, 0..seen.len_to_read())).1;
         if seen.prefetched > 0 || !self.counts_fetches {
             self.cached = 0;
         }

@@ -300,6 +300,10 @@ impl PackWorker<'_> {
                         form: ContentForm::default(),
                     })
                 }
+                EntryChange::Put(seen) if seen.formless.is_some() => {
+                    let Some(entry) = self.with_form(&seen).or_else(|| seen.line.as_deref().cloned()) else { continue };
+                    UnitNews::Kept(entry)
+                }
                 EntryChange::Put(seen) | EntryChange::Link { seen, .. } if is_too_deep(self.task, &seen) => {
                     failed(&seen, io::Error::other(format!("its path is longer than {WHOLE_PATH_LEN_MAX} bytes")))
                 }
@@ -329,6 +333,21 @@ impl PackWorker<'_> {
             unsteady: false,
             form: Default::default(),
         }
+    }
+
+    /// The stored entry of an unchanged file, with its form. `None` if the file cannot be read, or has changed since the
+    /// scan. That is no failure, because the backup has its content. The next backup tries again.
+    fn with_form(&self, seen: &ScannedEntry) -> Option<Entry> {
+        let stored = seen.formless.as_ref()?;
+        self.shared.progress.current.tell(&seen.path);
+        let file = seen.open().ok()?;
+        let mut head = vec![0; seen.len_to_read() as usize];
+        let len = read_small(&file, seen, &mut head).ok()?;
+        // Content that was encrypted just now must not be taken for the stored one.
+        if !attrs::meta_of(&file).ok()?.has_size_and_times_of(&seen.meta) {
+            return None;
+        }
+        stored.with_form(judged_name(&self.task.prefix, &seen.path), &head[..len])
     }
 
     fn link(&self, tar: &mut Vec<u8>, seen: &ScannedEntry, holder: Vec<u8>) -> UnitNews {

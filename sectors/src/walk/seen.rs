@@ -47,6 +47,9 @@ pub struct ScannedEntry {
     pub line: Option<Arc<Entry>>,
     /// The content in the last backup, if the file was and is large enough for block hashes.
     pub former: Option<Box<FormerContent>>,
+    /// The entry of the last backup, if the file is unchanged and [lacks its form](Entry::lacks_form). Only the first
+    /// bytes are read then, and the stored content is kept.
+    pub formless: Option<Arc<Entry>>,
     pub in_use: Option<InUse>,
     /// Bytes of it that a prefetch has brought into the page cache.
     pub(crate) prefetched: u64,
@@ -163,6 +166,7 @@ impl ScannedEntry {
             had_base: false,
             line: None,
             former: None,
+            formless: None,
             in_use: None,
             prefetched: 0,
             dev,
@@ -264,6 +268,11 @@ impl ScannedEntry {
         let is_same_inode = now.ino == self.meta.ino;
         let has_hard_links = now.nlink != 1 || self.meta.nlink != 1;
         now.kind == self.meta.kind && (is_same_inode || !has_hard_links)
+    }
+
+    /// The number of bytes that a backup reads of it.
+    pub fn len_to_read(&self) -> u64 {
+        if self.formless.is_some() { self.meta.size.min(crate::form::HEAD_LEN as u64) } else { self.meta.size }
     }
 
     /// The version that the checkpoint keeps if this entry cannot be read.

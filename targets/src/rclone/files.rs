@@ -18,7 +18,7 @@ use super::log::without_queries;
 use super::{Rclone, UNKNOWN_REMOTE};
 use crate::limits::NAMES_MAX;
 use crate::remote_client::{
-    ItemKind, PIECE_LEN, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteItem, RemoteVersion, below,
+    ItemKind, PIECE_LEN, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteVersion, below,
 };
 use crate::runtime::runtime;
 use crate::said::after_colon;
@@ -351,6 +351,29 @@ impl RemoteClient for RcloneFiles {
             length => self.read_to_real_end(path, offset, &piece, length, sink)?,
         };
         Ok(is_read && self.version(path, size)? == before)
+    }
+
+    fn read_head(&self, path: &[u8], size: u64, len: u32) -> Result<RemoteHead, RemoteFault> {
+        let path = &self.path(path);
+        let whole = format!("[{}]/{path}", self.url.top());
+        let get = self.client.get(format!("http://rclone/{}", percent_encode(whole.as_bytes(), IN_PATH)));
+        let mut response = send(get.header("range", format!("bytes=0-{}", len - 1)))?;
+        match response.status() {
+            StatusCode::OK | StatusCode::PARTIAL_CONTENT => {}
+            StatusCode::NOT_FOUND => return Err(RemoteFault::Gone),
+            _ => return Err(self.unfetched()),
+        }
+        let mut bytes = Vec::new();
+        // A file of unknown length comes without regard to the range.
+        while bytes.len() <= len as usize {
+            match wait(async { Ok(response.chunk().await) })? {
+                Ok(Some(part)) => bytes.extend_from_slice(&part),
+                Ok(None) => break,
+                Err(_) => return Err(broke_off()),
+            }
+        }
+        bytes.truncate(len as usize);
+        Ok(RemoteHead { bytes, modified: self.version(path, size)?.map(|item| item.modified) })
     }
 
     fn describe(&self) -> String {

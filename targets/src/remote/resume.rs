@@ -75,7 +75,7 @@ impl ReadBookmark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote_client::{PieceSink, ReadStart, RemoteItem};
+    use crate::remote_client::{PieceSink, ReadStart, RemoteHead, RemoteItem};
 
     /// One file, behind a connection that breaks at an offset.
     struct Server {
@@ -111,6 +111,10 @@ mod tests {
                 }
             }
             Ok(true)
+        }
+
+        fn read_head(&self, _: &[u8], _: u64, _: u32) -> Result<RemoteHead, RemoteFault> {
+            Err(RemoteFault::Denied)
         }
 
         fn describe(&self) -> String {

@@ -30,7 +30,8 @@ use crate::Credentials;
 use crate::limits::NAMES_MAX;
 use crate::net::request_ms;
 use crate::remote_client::{
-    Caveats, ItemKind, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteItem, RemoteTime, RemoteVersion, below,
+    Caveats, ItemKind, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteTime,
+    RemoteVersion, below,
 };
 use crate::runtime::runtime;
 
@@ -378,6 +379,21 @@ impl RemoteClient for Smb {
             return Ok(is_steady);
         }
         self.read_long(path, start, sink).map_err(fault)
+    }
+
+    fn read_head(&self, path: &[u8], _: u64, len: u32) -> Result<RemoteHead, RemoteFault> {
+        check_name(path)?;
+        let read = || {
+            let open = self.open_request(path, AS_FILE);
+            let opened: CreateResponse = parsed(block_on(self.ask(&[(Command::Create, &open, 0)]))?.next())?;
+            let file = opened.file_id;
+            let len = opened.end_of_file.min(len.into()) as u32;
+            let bytes = self.or_close(file, block_on(self.read_piece(file, 0, len)))?;
+            let closed = block_on(self.close(file))?;
+            let modified = if is_steady(&opened, &closed) { opened.last_write_time } else { closed.last_write_time };
+            Ok(RemoteHead { bytes, modified: Some(time(modified)) })
+        };
+        read().map_err(fault)
     }
 
     fn caveats(&self) -> Caveats {

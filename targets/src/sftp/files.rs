@@ -8,7 +8,7 @@ use crate::errors::Op;
 use crate::limits::NAMES_MAX;
 use crate::remote_client::reach::{CONNECT_TIME, ConnectFailure, is_mdns_name, reach};
 use crate::remote_client::{
-    ItemKind, PIECE_LEN, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteItem, RemoteVersion, below,
+    ItemKind, PIECE_LEN, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteVersion, below,
 };
 use crate::said::after_colon;
 use crate::{Credentials, SftpUrl, TargetError};
@@ -156,6 +156,15 @@ impl RemoteClient for SftpFiles {
             return self.session.read_link(&path).wait().map(sink).map_err(|e| self.fault(e));
         }
         self.with_open(self.session.open(&path, READ).wait(), |handle| self.read_open(handle, start, sink))
+    }
+
+    fn read_head(&self, path: &[u8], size: u64, len: u32) -> Result<RemoteHead, RemoteFault> {
+        self.with_open(self.session.open(&below(&self.folder, path), READ).wait(), |handle| {
+            let mut bytes = vec![0; size.min(len.into()) as usize];
+            self.session.read(handle, 0, &mut bytes)?;
+            let after = self.session.stat_open(handle).wait()?;
+            Ok(RemoteHead { bytes, modified: Some((after.modified.into(), 0)) })
+        })
     }
 
     fn describe(&self) -> String {

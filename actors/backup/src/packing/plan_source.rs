@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_consensus::parts::RemainingFiles;
+use zoneward_sectors::catalog::MergedEntries;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 use zoneward_sources::folder::tree::FolderTree;
@@ -30,6 +31,7 @@ use super::compaction::{self, LayerMerge};
 use crate::copies::first_target::lacks_target;
 use crate::packing::reachable_base::{BaseReach, ReachableBase};
 use crate::packing::sector_provider::SectorGroup;
+use crate::ruin;
 
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
@@ -69,6 +71,8 @@ pub struct PlannedSource {
     pub(super) gone: Arc<BTreeSet<u32>>,
     pub(super) reach: BaseReach,
     pub(super) compare: CompareMode,
+    /// See [`SurveyBase::completes_forms`].
+    pub(super) completes_forms: bool,
     pub(super) merge: Option<LayerMerge>,
     pub(super) group: SectorGroup,
     /// Files that its last backup holds.
@@ -77,6 +81,13 @@ pub struct PlannedSource {
     pub(super) round: Option<WatchRound>,
     /// The new files that are left to a later part.
     pub(super) rest: Arc<Mutex<RemainingFiles>>,
+}
+
+impl PlannedSource {
+    /// The base for a further scan. `entries` are those of its layers.
+    pub(super) fn survey_base(&self, entries: MergedEntries) -> SurveyBase {
+        SurveyBase { entries, gone: self.gone.clone(), compare: self.compare, completes_forms: self.completes_forms }
+    }
 }
 
 /// The layers that a source is usually compared with. A resumed checkpoint adds those that it has stored so far.
@@ -250,7 +261,8 @@ pub(crate) fn plan_source(
         recall_newest(zone, source.id, &base, &mut ready);
     }
     check_arrival(pass, &source, &base, &mut ready, request.threads)?;
-    let stored = SurveyBase { entries, gone: Arc::clone(&gone), compare };
+    let completes_forms = ruin::notes_forms(zone.state()) && ruin::has_files(&source);
+    let stored = SurveyBase { entries, gone: Arc::clone(&gone), compare, completes_forms };
     let needs_compaction = compaction::is_due(zone.state(), &base);
     let survey = match round.as_mut().zip(FolderTree::of_ready(&mut ready)) {
         // Only a scan tells which sectors are still in use.
@@ -282,6 +294,7 @@ pub(crate) fn plan_source(
         gone,
         reach,
         compare,
+        completes_forms,
         merge,
         group,
         files_before,
@@ -309,7 +322,7 @@ fn check_arrival(
         return Ok(());
     }
     let surveyed = catalogs.entries(&newest).map_err(ZoneError::from).and_then(|entries| {
-        ready.survey(SurveyBase { entries, gone: Arc::default(), compare: CompareMode::Changes }, threads, pass.stop)
+        ready.survey(SurveyBase::for_comparison(entries, CompareMode::Changes), threads, pass.stop)
     });
     match surveyed {
         Ok(survey) => zoneward_sources::check_scan(pass, source, &survey),
@@ -335,8 +348,8 @@ pub(super) fn plan_second_pass(
     let compare = CompareMode::Changes;
     let entries = zone.catalogs(&opener).entries(&base)?;
     let begun_ms = now_ms();
-    let mut survey =
-        first.ready.survey(SurveyBase { entries, gone: first.gone.clone(), compare }, request.threads, stop)?;
+    let stored = SurveyBase { compare, ..first.survey_base(entries) };
+    let mut survey = first.ready.survey(stored, request.threads, stop)?;
     survey.scanned.counts.dropped = first.survey.scanned.counts.dropped;
     // The index knows the chunks of the base by now.
     first.reach.moves = false;

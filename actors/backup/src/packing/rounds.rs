@@ -7,7 +7,6 @@ use zoneward_consensus::command::Command;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::pack::{PackError, PackProgress, PackReport, Packer, SectorSupply};
 use zoneward_sources::ready::SourceChanges;
-use zoneward_sources::survey::SurveyBase;
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
@@ -31,7 +30,7 @@ impl LaterRounds {
             let layer = LayerId::random();
             zone.propose(Command::OpenLayer { layer, checkpoint, source: planned.source.id, full: false })?;
             let entries = zone.catalogs(opener).entries(&planned.base)?;
-            let base = SurveyBase { entries, gone: planned.gone.clone(), compare: planned.compare };
+            let base = planned.survey_base(entries);
             all.push((layer, planned.ready.scan_later_round(round, base)));
         }
         Ok(Self(all))

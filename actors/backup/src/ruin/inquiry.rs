@@ -132,7 +132,8 @@ pub fn may_be_ruin(line: &CatalogLine) -> bool {
     entry.looks_odd() && (entry.form == ContentForm::Garbled || has_known_ending(&entry.path))
 }
 
-/// A file whose form was never noted counts as sound if its name has a known ending.
+/// A version without a form counts as sound if its name has a known ending. Only versions that were replaced before the
+/// first backup at feature level 5 have none.
 fn is_sound(entry: &Entry) -> bool {
     !entry.looks_odd() && (entry.form == ContentForm::Sound || has_known_ending(&entry.path))
 }
@@ -256,7 +257,9 @@ impl RuinInquiry {
             earlier.gone = None;
             // A file that changed while it was read may be half encrypted.
             let is_doubtful = entry.looks_odd() || entry.unsteady;
-            if is_doubtful && !earlier.entry.looks_odd() {
+            // A backup has recorded the form of the same version, which replaces the guess by its name.
+            let is_same_version = earlier.entry.lacks_form() && super::is_same(&earlier.entry, &entry);
+            if is_doubtful && !earlier.entry.looks_odd() && !is_same_version {
                 earlier.ended.get_or_insert(at);
                 return;
             }

@@ -51,7 +51,7 @@ impl LiveFolder {
     pub fn scan(zone: &Zone, source: &Admitted, base: &[LayerId], stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
         let mut folder = prepare(Pass { zone, purpose: PassPurpose::Backlog, allow_empty: false, stop }, source)?;
         let entries = zone.catalogs(&zone.opener()).entries(base)?;
-        let base = SurveyBase { entries, gone: Arc::default(), compare: CompareMode::WholeCatalog };
+        let base = SurveyBase::for_comparison(entries, CompareMode::WholeCatalog);
         let (changes, scanned) = folder.scan_again(base, SCAN_THREADS)?;
         Ok(Self {
             source_path: source.path.clone(),

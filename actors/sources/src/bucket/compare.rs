@@ -17,6 +17,8 @@ use crate::survey::{CompareMode, SurveyBase};
 pub(super) enum BucketStep {
     Known(Box<EntryChange>),
     Fetch(ListingRow, FallbackEntry),
+    /// An unchanged object whose stored entry lacks its form.
+    FetchHead(ListingRow, Box<Entry>),
 }
 
 pub(super) struct BucketComparison {
@@ -41,7 +43,7 @@ impl BucketComparison {
         }
     }
 
-    fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.base.compare != CompareMode::Changes
     }
 
@@ -86,6 +88,10 @@ impl BucketComparison {
                     || old.extents.sectors().any(|n| self.base.gone.contains(&n)) =>
             {
                 counts.again += 1
+            }
+            Some(stored) if self.base.completes_forms && stored.lacks_form() => {
+                counts.again += 1;
+                return old.map(|old| BucketStep::FetchHead(row, old.into()));
             }
             Some(_) if is_whole => return old.map(|old| BucketStep::Known(EntryChange::Keep(old).into())),
             Some(_) => return None,

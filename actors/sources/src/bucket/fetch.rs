@@ -7,7 +7,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::diff::{EntryChange, FetchedBody, FetchedEntry};
+use zoneward_sectors::entry::Entry;
+use zoneward_sectors::form::HEAD_LEN;
 use zoneward_sectors::limits::SMALL_FILE_MAX;
+use zoneward_sectors::walk::FallbackEntry;
 use zoneward_targets::objects::{Object, ObjectDownload, Objects, PIECE_LEN, PendingRequest};
 use zoneward_zone::errors::WorkloadError;
 use zoneward_zone::log::chain;
@@ -23,18 +26,28 @@ const AHEAD_LEN: u64 = 16 << 20;
 pub(super) struct ObjectFetcher {
     steps: BucketComparison,
     objects: Objects,
-    ahead: VecDeque<(BucketStep, Option<PendingRequest<ObjectDownload>>)>,
+    ahead: VecDeque<(BucketStep, Option<Request>)>,
     weight: u64,
     failure: Arc<Mutex<Option<WorkloadError>>>,
 }
 
+/// What was requested for a step.
+enum Request {
+    Content(PendingRequest<ObjectDownload>),
+    Head(PendingRequest<(Object, Vec<u8>)>),
+}
+
 impl BucketStep {
     fn object(&self) -> Option<&Object> {
-        if let Self::Fetch(row, _) = self { row.object.as_ref() } else { None }
+        if let Self::Fetch(row, _) | Self::FetchHead(row, _) = self { row.object.as_ref() } else { None }
     }
 
     fn weight(&self) -> u64 {
-        self.object().map_or(AHEAD_LEN / 1024, |object| object.size.clamp(AHEAD_LEN / 32, PIECE_LEN))
+        match (self, self.object()) {
+            (_, None) => AHEAD_LEN / 1024,
+            (Self::FetchHead(..), Some(_)) => AHEAD_LEN / 32,
+            (_, Some(object)) => object.size.clamp(AHEAD_LEN / 32, PIECE_LEN),
+        }
     }
 }
 
@@ -47,20 +60,59 @@ impl ObjectFetcher {
         object.is_some_and(|object| matches!(self.objects.lists(&object.key), Ok(false)))
     }
 
-    fn change(&mut self) -> Result<Option<EntryChange>, CatalogError> {
-        while self.weight < AHEAD_LEN
-            && let Some(step) = self.steps.next().transpose()?
-        {
-            let asked = step.object().map(|object| self.objects.get(&object.key, object.size));
-            self.weight += step.weight();
-            self.ahead.push_back((step, asked));
+    fn ask(&self, step: &BucketStep) -> Option<Request> {
+        let object = step.object()?;
+        match step {
+            BucketStep::FetchHead(..) => Some(Request::Head(self.objects.get_head(&object.key, HEAD_LEN as u64))),
+            _ => Some(Request::Content(self.objects.get(&object.key, object.size))),
         }
-        let Some((step, asked)) = self.ahead.pop_front() else { return Ok(None) };
-        self.weight -= step.weight();
-        let (ListingRow { path, is_folder, object: listed }, fallback) = match step {
-            BucketStep::Known(change) => return Ok(Some(*change)),
-            BucketStep::Fetch(row, fallback) => (row, fallback),
-        };
+    }
+
+    fn change(&mut self) -> Result<Option<EntryChange>, CatalogError> {
+        loop {
+            while self.weight < AHEAD_LEN
+                && let Some(step) = self.steps.next().transpose()?
+            {
+                let request = self.ask(&step);
+                self.weight += step.weight();
+                self.ahead.push_back((step, request));
+            }
+            let Some((step, request)) = self.ahead.pop_front() else { return Ok(None) };
+            self.weight -= step.weight();
+            match (step, request) {
+                (BucketStep::Known(change), _) => return Ok(Some(*change)),
+                (BucketStep::Fetch(row, fallback), Some(Request::Content(asked))) => {
+                    return Ok(self.fetched(row, fallback, Some(asked)));
+                }
+                (BucketStep::Fetch(row, fallback), _) => return Ok(self.fetched(row, fallback, None)),
+                (BucketStep::FetchHead(row, stored), request) => {
+                    let mut entry = None;
+                    if let Some(Request::Head(asked)) = request {
+                        match asked.wait() {
+                            Ok((got, head)) => entry = with_form(&row, &stored, &got, &head),
+                            Err(e) if is_down(&self.objects) => {
+                                *self.failure.lock() = Some(failed(&self.objects, &e));
+                                return Ok(None);
+                            }
+                            // The backup has the object's content, and the next one tries again.
+                            Err(_) => {}
+                        }
+                    }
+                    if entry.is_some() || self.steps.is_whole() {
+                        return Ok(Some(EntryChange::Keep(entry.unwrap_or(*stored))));
+                    }
+                }
+            }
+        }
+    }
+
+    /// `None` if the server is down, which ends the backup.
+    fn fetched(
+        &self,
+        ListingRow { path, is_folder, object: listed }: ListingRow,
+        fallback: FallbackEntry,
+        asked: Option<PendingRequest<ObjectDownload>>,
+    ) -> Option<EntryChange> {
         let (object, body) = match asked.map(PendingRequest::wait) {
             // A proxy that rewrites keys says 404 of objects that are there. No backup would ever have them, or say so.
             Some(Err(e)) if e.is_not_found() && !is_folder && self.is_deleted(listed.as_ref()) => {
@@ -68,7 +120,7 @@ impl ObjectFetcher {
             }
             Some(Err(e)) if is_down(&self.objects) => {
                 *self.failure.lock() = Some(failed(&self.objects, &e));
-                return Ok(None);
+                return None;
             }
             // The objects below a folder need it, also if its mark cannot be read.
             Some(Err(_)) if is_folder => (listed, FetchedBody::Short(Vec::new())),
@@ -86,10 +138,16 @@ impl ObjectFetcher {
                 (object, if is_folder { FetchedBody::Short(Vec::new()) } else { body_of(download) })
             }
         };
-        Ok(Some(EntryChange::Fetched(
+        Some(EntryChange::Fetched(
             FetchedEntry { entry: entry_of(path, object.as_ref(), is_folder), body, fallback }.into(),
-        )))
+        ))
     }
+}
+
+/// The stored entry with the form of these first bytes. `None` if they are not those of the listed object.
+fn with_form(row: &ListingRow, stored: &Entry, got: &Object, head: &[u8]) -> Option<Entry> {
+    let listed = row.object.as_ref()?;
+    if got.size == listed.size && got.etag == listed.etag { stored.with_form(&row.path, head) } else { None }
 }
 
 /// Whether an object came with other bytes than it has. Such an answer has a weak ETag, or the same with another length.

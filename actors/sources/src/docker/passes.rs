@@ -304,7 +304,10 @@ impl SourceShape for Passes {
             _ => {}
         }
         let sizes = Arc::new(Mutex::new(RootSizes::default()));
-        let begin = |entries| Ok(self.scan(entries, base.gone, base.compare, threads, sizes.clone()));
+        let begin = |entries| {
+            let scan = self.scan(entries, base.gone, base.compare, threads, sizes.clone());
+            Ok(scan.completing_forms(base.completes_forms))
+        };
         let (mut survey, _) = survey_by(begin, base.entries, stop)?;
         self.facts = Some(sizes.lock().facts(&self.project.roots));
         let changes = survey
@@ -325,7 +328,7 @@ impl SourceShape for Passes {
         threads: usize,
     ) -> Result<(SourceChanges, Arc<OnceLock<ScanFindings>>), ZoneError> {
         let scan = self.scan(Box::new(base.entries), base.gone, base.compare, threads, Arc::default());
-        let (changes, found) = with_findings(scan);
+        let (changes, found) = with_findings(scan.completing_forms(base.completes_forms));
         Ok((self.with_made(changes), found))
     }
 

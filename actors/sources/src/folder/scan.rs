@@ -84,7 +84,10 @@ pub(super) fn survey(
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
     ground.below.sort_unstable();
     ground.below.truncate(MOUNTS_MAX);
-    let begin = |entries| scan(rules, live, root, entries, &base.gone, base.compare, threads);
+    let begin = |entries| {
+        let scan = scan(rules, live, root, entries, &base.gone, base.compare, threads)?;
+        Ok(scan.completing_forms(base.completes_forms))
+    };
     let (survey, server) = survey_by(begin, base.entries, stop)?;
     Ok((Survey { live: live.to_owned(), ground, left_out: rules.weights(), ..survey }, server))
 }

@@ -151,8 +151,9 @@ impl SourceShape for FolderTree {
         base: SurveyBase,
         threads: usize,
     ) -> Result<(SourceChanges, Arc<OnceLock<ScanFindings>>), ZoneError> {
-        let SurveyBase { entries, gone, compare } = base;
-        scan(&self.rules, &self.live, &self.prepared.root, entries, &gone, compare, threads).map(with_findings)
+        let SurveyBase { entries, gone, compare, completes_forms } = base;
+        let scan = scan(&self.rules, &self.live, &self.prepared.root, entries, &gone, compare, threads)?;
+        Ok(with_findings(scan.completing_forms(completes_forms)))
     }
 
     fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> PackTask {

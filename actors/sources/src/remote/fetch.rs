@@ -11,7 +11,7 @@ use zoneward_sectors::walk::ScannedEntry;
 use zoneward_targets::remote::{ItemKind, RemoteFault};
 
 use super::download::{RemoteDownload, RemoteDownloads, io_error};
-use super::line::{AHEAD_LEN, RemotePiece};
+use super::line::{AHEAD_LEN, RemoteAnswer, RemotePiece};
 use super::patterns::is_session_file;
 use crate::ready::SourceChanges;
 
@@ -23,13 +23,20 @@ pub(super) struct RemoteFetcher {
     downloads: Arc<RemoteDownloads>,
     /// The next change, if it did not fit beside the others.
     waiting: Option<EntryChange>,
-    ahead: VecDeque<(EntryChange, Option<RemoteDownload>)>,
+    ahead: VecDeque<(EntryChange, Option<Request>)>,
     weight: u64,
+}
+
+/// What was requested for a change.
+enum Request {
+    Content(Box<RemoteDownload>),
+    /// The first bytes of an unchanged file that lacks its form.
+    Head(RemoteAnswer<Vec<u8>>),
 }
 
 /// A long file is fetched alone, so that no open one waits for it.
 fn weight(change: &EntryChange) -> u64 {
-    if let EntryChange::Put(seen) = change { seen.meta.size.clamp(WEIGHT_MIN, AHEAD_LEN) } else { WEIGHT_MIN }
+    if let EntryChange::Put(seen) = change { seen.len_to_read().clamp(WEIGHT_MIN, AHEAD_LEN) } else { WEIGHT_MIN }
 }
 
 fn body(entry: &mut Entry, mut download: RemoteDownload) -> Result<FetchedBody, RemoteFault> {
@@ -63,14 +70,28 @@ impl RemoteFetcher {
         Self { changes: changes.fuse(), downloads, waiting: None, ahead: VecDeque::new(), weight: 0 }
     }
 
-    fn ask(&self, change: &EntryChange) -> Option<RemoteDownload> {
+    fn ask(&self, change: &EntryChange) -> Option<Request> {
         let EntryChange::Put(seen) = change else { return None };
+        if seen.formless.is_some() {
+            return Some(Request::Head(self.downloads.line.read_head(seen.remote_path()?.to_vec(), seen.meta)));
+        }
         let kind = match seen.meta.kind {
             EntryKind::File => ItemKind::File,
             EntryKind::Symlink => ItemKind::Link,
             _ => return None,
         };
-        Some(RemoteDownload::begin(&self.downloads, seen, seen.remote_path()?, kind))
+        Some(Request::Content(Box::new(RemoteDownload::begin(&self.downloads, seen, seen.remote_path()?, kind))))
+    }
+
+    /// Repeats the entry of an unchanged file with its form. If the file cannot be read, the backup still has its
+    /// content, and the next one tries again.
+    fn with_form(&self, seen: ScannedEntry, head: &RemoteAnswer<Vec<u8>>) -> Option<EntryChange> {
+        if let Ok(head) = self.downloads.line.wait(head)
+            && let Some(entry) = seen.formless.as_ref()?.with_form(&seen.path, &head)
+        {
+            return Some(EntryChange::Keep(entry));
+        }
+        seen.line.map(|line| EntryChange::Keep(Arc::unwrap_or_clone(line)))
     }
 
     /// Counts a file as left out. It keeps its last version, which a whole catalog must repeat.
@@ -109,8 +130,8 @@ impl RemoteFetcher {
                 break;
             }
             self.weight += weight(&change);
-            let download = self.ask(&change);
-            self.ahead.push_back((change, download));
+            let request = self.ask(&change);
+            self.ahead.push_back((change, request));
         }
         Ok(())
     }
@@ -124,10 +145,15 @@ impl Iterator for RemoteFetcher {
             if let Err(e) = self.ask_ahead() {
                 return Some(Err(e));
             }
-            let (change, download) = self.ahead.pop_front()?;
+            let (change, request) = self.ahead.pop_front()?;
             self.weight -= weight(&change);
             let EntryChange::Put(seen) = change else { return Some(Ok(change)) };
-            if let Some(fetched) = self.fetched(seen, download) {
+            let fetched = match request {
+                Some(Request::Head(head)) => self.with_form(seen, &head),
+                Some(Request::Content(download)) => self.fetched(seen, Some(*download)),
+                None => self.fetched(seen, None),
+            };
+            if let Some(fetched) = fetched {
                 return Some(Ok(fetched));
             }
         }

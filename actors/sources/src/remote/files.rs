@@ -84,10 +84,12 @@ fn differ<S: Stored>(
     entries: S,
     gone: Arc<BTreeSet<u32>>,
     compare: CompareMode,
+    completes_forms: bool,
 ) -> Differ<RemoteWalk, S> {
     Differ::new(walk, entries, compare == CompareMode::All, compare != CompareMode::Changes)
         .without(gone)
         .doubting_sizes()
+        .completing_forms(completes_forms)
 }
 
 impl RemoteFiles {
@@ -201,7 +203,13 @@ impl RemoteFiles {
                 };
                 let mut containers = self.downloads.ledger.lock().containers.clone();
                 let entries = base.entries.map(move |stored| stored.map(|stored| containers.marked(stored)));
-                let mut differ = differ(self.walk(Arc::new(listings.into())), entries, base.gone, base.compare);
+                let mut differ = differ(
+                    self.walk(Arc::new(listings.into())),
+                    entries,
+                    base.gone,
+                    base.compare,
+                    base.completes_forms,
+                );
                 // Only the first round tells what is gone.
                 if round == 0 {
                     differ = self.minding_hidden(differ);
@@ -248,14 +256,20 @@ impl SourceShape for RemoteFiles {
         let mut relies_on = BTreeSet::new();
         let entries = base.entries.map(|stored| stored.map(|stored| ledger.containers.marked(stored)));
         let entries = entries.inspect(|old| relies_on.extend(old.iter().flat_map(|old| old.extents.sectors())));
-        let mut differ = self.minding_hidden(differ(self.walk(listings.clone()), entries, base.gone, base.compare));
+        let mut differ = self.minding_hidden(differ(
+            self.walk(listings.clone()),
+            entries,
+            base.gone,
+            base.compare,
+            base.completes_forms,
+        ));
         let mut changes = Some(Vec::new());
         let mut any_change = false;
         for change in differ.by_ref() {
             let change = change?;
             any_change = true;
             order.count(&change);
-            if matches!(&change, EntryChange::Put(seen) if seen.meta.size >= SPOOLED_LEN_MIN) {
+            if matches!(&change, EntryChange::Put(seen) if seen.len_to_read() >= SPOOLED_LEN_MIN) {
                 unwanted.remove(&file_id(change.path()));
             }
             changes.take_if(|all| all.len() >= KEPT_MAX);

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use parking_lot::Mutex;
+use zoneward_sectors::entry::Meta;
+use zoneward_sectors::form::HEAD_LEN;
 use zoneward_sectors::limits::SMALL_FILE_MAX;
 use zoneward_targets::Credentials;
 use zoneward_targets::remote::{
@@ -140,6 +142,17 @@ impl RemoteLine {
                 tell.send(Ok(RemotePiece::Bytes(piece, version))).is_ok()
             });
             read.map(|is_steady| RemotePiece::End { is_steady })
+        })
+    }
+
+    /// Reads the first bytes of a listed file, which show its form. Fails if the file has changed since the listing.
+    pub fn read_head(&self, path: Vec<u8>, listed: Meta) -> RemoteAnswer<Vec<u8>> {
+        self.begin(0, move |remote, _| {
+            let head = remote.read_head(&path, listed.size, HEAD_LEN as u32)?;
+            match head.modified {
+                Some(modified) if modified != (listed.mtime.secs, listed.mtime.nanos) => Err(RemoteFault::Changed),
+                _ => Ok(head.bytes),
+            }
         })
     }
 

@@ -59,7 +59,11 @@ impl FetchOrder {
         if !matches!(seen.meta.kind, EntryKind::File | EntryKind::Symlink) {
             return None;
         }
-        let size = seen.meta.size;
+        let size = seen.len_to_read();
+        // Its content is stored already, so everything else is more urgent.
+        if seen.formless.is_some() {
+            return Some((Rank::Last, size));
+        }
         let rank = match (self.late.get(&seen.path), is_of_programs(zoneward_sectors::beneath::split(&seen.path).0)) {
             (Some(late), _) => *late,
             (None, false) if size < DOCUMENT_LEN_MAX => Rank::Document,

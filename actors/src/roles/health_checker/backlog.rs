@@ -95,7 +95,7 @@ pub fn look(node: &Arc<RunningNode>, id: SourceId, stop: &Arc<AtomicBool>) -> Re
         return unknown();
     }
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
-    let base = SurveyBase { entries, gone: Arc::default(), compare: CompareMode::Changes };
+    let base = SurveyBase::for_comparison(entries, CompareMode::Changes);
     let pass = Pass { zone: &zone, purpose: PassPurpose::Backlog, allow_empty: true, stop };
     let counts = zoneward_sources::prepare(pass, source)?.survey(base, node.threads_now(), stop)?.scanned.counts;
     let bytes = Some(counts.changed_bytes);

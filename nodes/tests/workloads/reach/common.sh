@@ -45,12 +45,39 @@ post() {
 }
 
 # relay OPTION…: the line from port 4000 to the server on port 4001. `moved` gets a line with its bytes when it ends.
+# shellcheck disable=SC2120 # Other scripts give the options.
 relay() {
     python3 -S "$here/relay.py" 4000 4001 "$@" >>moved 2>relay.log &
     line=$!
     till eval "ss -Htln sport = :4000 | grep -q ."
 }
 end_relay() { kill "$line" 2>/dev/null || true; wait "$line"; rm -f paused go; }
+
+# begin_below_level_5 FOLDER: replaces the zone by one that records no forms, and writes files without an extension.
+begin_below_level_5() {
+    rm -r zone target
+    zoneward -q init --target target --feature-level 4
+    for n in {1..20}; do seq "$n" 500 >"$1/mail$n"; done
+    seq 3000000 >"$1/mail1"
+}
+# judges_after_the_upgrade SOURCE FOLDER: the source is fetched from this folder, through a relay that runs.
+judges_after_the_upgrade() {
+    zoneward -q backup
+    end_relay
+    zoneward -q zone upgrade
+    : >moved
+    relay
+    zoneward -q backup
+    end_relay
+    # Only the beginning of the large file is fetched, and only once.
+    below "$(<moved)" 200000
+    relay
+    same "$(zoneward --json backup | tail -1 | jq .sectors)" 0
+    restores "latest:$1" "$2"
+    for n in {1..5}; do noise 600 >"$2/mail$n"; done
+    zoneward -q backup
+    status '.troubles | any(.facts.ruined == true)'
+}
 
 # comes_back_to_a_share SOURCE FOLDER: the source is fetched from this folder. The NAS serves its restore as `daemon`.
 comes_back_to_a_share() {

@@ -321,6 +321,14 @@ ruined_files_come_back_as_a_folder() {
     not has_trouble sudden-change
 }
 
+unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
+    begin_below_level_5 $files
+    settle
+    add
+    relay
+    judges_after_the_upgrade "$source" $files
+}
+
 a_restore_is_served_by_a_share_and_has_no_1970() {
     add
     relay

@@ -158,3 +158,11 @@ a_restore_is_served_by_a_share_and_has_no_1970() {
     zoneward -q source add rclone://drive --from drive:Documents
     comes_back_to_a_share rclone://drive live/Documents
 }
+
+unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
+    begin_below_level_5 live/Documents
+    chown -R nobody live
+    find live -exec touch -d '2024-05-01 03:04:05' {} +
+    zoneward -q source add rclone://documents --from drive:Documents
+    judges_after_the_upgrade rclone://documents live/Documents
+}

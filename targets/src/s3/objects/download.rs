@@ -40,12 +40,24 @@ impl Objects {
         })
     }
 
+    /// Begins to read the first `len` bytes of an object that is not empty.
+    pub fn get_head(&self, key: &str, len: u64) -> PendingRequest<(Object, Vec<u8>)> {
+        self.begin(Op::Read, key, move |from, key| async move {
+            let (object, head) = from.range(&key, Some(0), len).await?;
+            Ok((object, head.to_vec()))
+        })
+    }
+
     /// The piece at an offset, or the whole of a short object.
     async fn piece(&self, key: &str, at: Option<u64>) -> Result<(Object, Bytes), WireError> {
+        self.range(key, at, PIECE_LEN).await
+    }
+
+    async fn range(&self, key: &str, at: Option<u64>, len_max: u64) -> Result<(Object, Bytes), WireError> {
         let mut request = self.about(Method::GET, key, "")?;
         request.answer_max = PIECE_LEN;
         if let Some(at) = at {
-            let range = HeaderValue::try_from(format!("bytes={at}-{}", at + PIECE_LEN - 1)).map_err(|_| unclear())?;
+            let range = HeaderValue::try_from(format!("bytes={at}-{}", at + len_max - 1)).map_err(|_| unclear())?;
             request.headers.insert(header::RANGE, range);
         }
         let answer = self.ask(request).await?;
@@ -55,7 +67,7 @@ impl Objects {
             "" => (at == 0 && answer.status == StatusCode::OK).then_some(len),
             range => range.strip_prefix(&format!("bytes {at}-")).and_then(|rest| rest.split_once('/')?.1.parse().ok()),
         };
-        let size = size.filter(|size| len == size.saturating_sub(at).min(PIECE_LEN)).ok_or_else(unclear)?;
+        let size = size.filter(|size| len == size.saturating_sub(at).min(len_max)).ok_or_else(unclear)?;
         Ok((described(key.to_owned(), size, &answer.headers), answer.body))
     }
 }

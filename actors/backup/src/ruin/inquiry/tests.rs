@@ -52,6 +52,20 @@ fn judged(history: &str) -> String {
 }
 
 #[test]
+fn a_form_that_is_recorded_later_replaces_the_guess_by_name() {
+    for (name, form, is_ruin) in [("a.jpg", ContentForm::Garbled, false), ("a", ContentForm::Sound, true)] {
+        let stored = file(&format!("{name}?10"));
+        let now = file(&format!("{name}!20"));
+        let mut inquiry = RuinInquiry::new(&mut [Ok(stored.clone())].into_iter(), &mut [Ok(now)].into_iter()).unwrap();
+        for (backup, entry) in [stored.clone(), Entry { form, ..stored }].into_iter().enumerate() {
+            inquiry.see(HistoryPoint { backup, moment_ms: None }, CatalogLine::Entry(entry));
+        }
+        let ruin = inquiry.finish(HistoryPoint { backup: 2, moment_ms: None });
+        assert_eq!(ruin.files.len(), usize::from(is_ruin), "{name}");
+    }
+}
+
+#[test]
 fn a_ruined_file_gets_its_newest_good_version() {
     for (history, expected) in [
         ("a.txt:10 | a.txt:20 | a.txt!20 | a.txt!36", "a.txt:20"),

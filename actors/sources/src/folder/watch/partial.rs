@@ -97,7 +97,7 @@ fn is_same_folder(then: Meta, now: Meta) -> bool {
 }
 
 fn base(entries: MergedEntries) -> SurveyBase {
-    SurveyBase { entries, gone: Arc::default(), compare: CompareMode::Changes }
+    SurveyBase::for_comparison(entries, CompareMode::Changes)
 }
 
 impl StoredCatalog<'_> {

@@ -40,6 +40,8 @@ pub(super) struct WatchLedger {
     settings: Option<Source>,
     /// Whether the live folder was read. In a snapshot, databases are stored with their logs.
     is_live: bool,
+    /// Whether the last scan recorded missing forms. No event names the files that lack one.
+    completes_forms: bool,
     begun_ms: u64,
     /// When the last whole scan began, by the steady clock.
     scanned_ms: u64,
@@ -111,7 +113,10 @@ impl WatchRound {
         self.next.is_live = tree.is_live();
         self.next.silent = self.last.as_ref().map(|last| last.silent.clone()).unwrap_or_default();
         let is_plain = base.compare == CompareMode::Changes && !tree.keeps_lost();
-        let last = self.last.take().filter(|last| is_plain && last.layers == layers && last.is_live == tree.is_live());
+        self.next.completes_forms = base.completes_forms;
+        let is_read_alike =
+            |last: &WatchLedger| last.is_live == tree.is_live() && last.completes_forms == base.completes_forms;
+        let last = self.last.take().filter(|last| is_plain && last.layers == layers && is_read_alike(last));
         let trusted = last.as_ref().filter(|last| {
             let is_recent = self.next.scanned_ms.saturating_sub(last.scanned_ms) < SCAN_EVERY_MS;
             self.is_routine && !must_scan && is_recent && last.silent.len() <= SILENT_MAX
@@ -203,7 +208,8 @@ impl WatchRound {
         let Some(partial) = self.partial(zone, tree, last, threads)? else { return Ok(()) };
         // The time of a known folder only follows its names, which count themselves.
         let is_time = |change: &EntryChange| matches!(change, EntryChange::Put(seen) if seen.had_base && seen.meta.kind == EntryKind::Dir);
-        let changes = whole.changes.iter().flatten().filter(|change| !is_time(change));
+        let is_form = |change: &EntryChange| matches!(change, EntryChange::Put(seen) if seen.formless.is_some());
+        let changes = whole.changes.iter().flatten().filter(|change| !is_time(change) && !is_form(change));
         let paths: Vec<&[u8]> = changes.map(EntryChange::path).filter(|path| !partial.only.holds(path)).collect();
         let sum = |counts: &DiffCounts| counts.new + counts.changed + counts.gone;
         let missed = match whole.changes {
