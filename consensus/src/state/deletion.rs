@@ -13,6 +13,7 @@ use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use crate::continuous::SourceFold;
 use crate::model::{Checkpoint, Copy, CopyState, State, TargetRecord};
+use crate::plan::stored_len;
 use crate::rotation::WholeBackupFinder;
 
 /// The rule for deleting copies, for one state.
@@ -44,49 +45,67 @@ impl<'a> DeletionRule<'a> {
     }
 }
 
-/// True if a target keeps all its released copies, because a prune that nobody checked may have replaced some of them
-/// too early: of some kept chain, the target lacks only what that prune has moved, and that has too few copies.
+/// True if a target keeps all its released copies, until it has its [`owed_sectors`].
 pub fn keeps_replaced_sectors(state: &State, target: TargetId) -> bool {
-    let is_unchecked = |copy: &&Copy| copy.target == target && copy.unneeded.is_some() && !copy.is_release_checked;
-    let Some(oldest_ms) = state.copies.unsettled().filter(is_unchecked).map(|copy| copy.opened_ms).min() else {
-        return false;
-    };
-    let mut short = state.sectors_placed(|placement| {
-        let is_further_place = placement.stored_on.iter().all(|other| state.is_further_place(target, *other));
-        let count = state.count_places(placement.stored_on.iter().copied());
-        placement.is_content && is_further_place && count < usize::from(placement.copies_wanted)
-    });
-    let may_be_moved = |id: SectorId| {
-        let Some(sector) = state.sectors.get(&id) else { return false };
-        // The checkpoint of a prune may have been forgotten since.
-        let is_of_rewrite = state.checkpoints.get(&sector.checkpoint).is_none_or(|writer| writer.rewrite.is_some());
-        is_of_rewrite && sector.created_ms >= oldest_ms
-    };
-    short.retain(|id| may_be_moved(*id) && state.stays_on(*id, target) && !state.has_lost(target, *id));
-    if short.is_empty() {
-        return false;
-    }
-    let mut present = state.sectors_on(|id| id == target);
-    let mut as_it_is = WholeBackupFinder::new(state, present.clone());
-    present.extend(state.sectors.keys().copied().filter(|id| may_be_moved(*id)));
-    let mut with_moved = WholeBackupFinder::new(state, present);
-    let mut chains = state.history().flat_map(Checkpoint::chains);
-    chains.any(|(_, chain)| {
-        !as_it_is.holds(chain) && with_moved.holds(chain) && !as_it_is.lacks(chain).is_disjoint(&short)
-    })
+    !owed_sectors(state, target).is_empty()
 }
 
-/// The targets for which [`keeps_replaced_sectors`] holds, if a checkpoint has lost a sector. Only the replaced sectors
-/// can bring it back.
+/// The sectors that a target must get, because a prune that nobody checked may have replaced its copies too early: of
+/// some kept chain, the target lacks only what that prune has moved.
+///
+/// The state no longer says which chains the target had. So moved sectors that have enough copies elsewhere are owed only
+/// if its released files are large enough to hold that data.
+pub fn owed_sectors(state: &State, target: TargetId) -> BTreeSet<SectorId> {
+    let is_unchecked = |copy: &&Copy| copy.target == target && copy.unneeded.is_some() && !copy.is_release_checked;
+    let released = || state.copies.unsettled().filter(is_unchecked);
+    let Some(oldest_ms) = released().map(|copy| copy.opened_ms).min() else { return BTreeSet::new() };
+    let mut moved = state.sectors_placed(|placement| placement.is_content && !placement.stored_on.contains(&target));
+    moved.retain(|id| {
+        let Some(sector) = state.sectors.get(id) else { return false };
+        // The checkpoint of a prune may have been forgotten since.
+        let is_of_rewrite = state.checkpoints.get(&sector.checkpoint).is_none_or(|writer| writer.rewrite.is_some());
+        is_of_rewrite && sector.created_ms >= oldest_ms && !state.has_lost(target, *id)
+    });
+    if moved.is_empty() {
+        return moved;
+    }
+    let mut with_moved = WholeBackupFinder::new(state, &state.sectors_on(|id| id == target) | &moved);
+    let chains = state.history().flat_map(Checkpoint::chains).filter(|(_, chain)| with_moved.holds(chain));
+    let layers = BTreeSet::from_iter(chains.flat_map(|(_, chain)| chain));
+    let mut owed = &state.needed_by(layers).0 & &moved;
+    owed.retain(|sector| can_get(state, target, *sector));
+    let released_len: u64 = released().map(|copy| copy.stored_len).sum();
+    let owed_len: u64 = owed.iter().map(|sector| stored_len(state, *sector)).sum();
+    if released_len < owed_len / 2 {
+        owed.retain(|sector| lacks_copies(state, *sector));
+    }
+    owed
+}
+
+/// The targets of the stored copies of a sector that count towards its goal.
+fn staying_targets(state: &State, sector: SectorId) -> Vec<TargetId> {
+    state.copies.of(sector).filter(|copy| copy.is_stored() && state.stays(copy)).map(|copy| copy.target).collect()
+}
+
+/// False if a sector may not be stored on a target, or is only on rotating disks that never meet it.
+fn can_get(state: &State, target: TargetId, sector: SectorId) -> bool {
+    let others = staying_targets(state, sector);
+    let is_allowed = state.stays_on(sector, target) && others.iter().all(|it| !state.exclude_each_other(target, *it));
+    is_allowed && (others.is_empty() || others.iter().any(|other| state.is_further_place(target, *other)))
+}
+
+fn lacks_copies(state: &State, sector: SectorId) -> bool {
+    let count = state.count_places(staying_targets(state, sector).into_iter());
+    state.sectors.get(&sector).is_some_and(|record| count < usize::from(record.copies_wanted))
+}
+
+/// The targets that are owed a sector which is lost. Only their replaced sectors can bring its checkpoints back.
 pub fn targets_to_revert_to(state: &State) -> BTreeSet<TargetId> {
-    let is_moved = |id: &SectorId| {
-        let writer = state.sectors.get(id).and_then(|sector| state.checkpoints.get(&sector.checkpoint));
-        writer.is_none_or(|writer| writer.rewrite.is_some() && writer.is_complete())
-    };
-    if !state.gone().iter().any(is_moved) {
+    let gone = state.gone();
+    if gone.is_empty() {
         return BTreeSet::new();
     }
-    state.targets.keys().copied().filter(|target| keeps_replaced_sectors(state, *target)).collect()
+    state.targets.keys().copied().filter(|target| !owed_sectors(state, *target).is_disjoint(&gone)).collect()
 }
 
 /// True if a target's copy of a journal may be deleted, once checkpoints have taken over its moments. `runs` are the

@@ -15,7 +15,7 @@ use zoneward_base::ids::{SectorId, SourceId, TargetId};
 
 use self::backlog::EarlyHeads;
 use self::placed::PlacementView;
-use crate::deletion::DeletionRule;
+use crate::deletion::{DeletionRule, owed_sectors};
 use crate::hosts::{SharedPlace, shared};
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX};
 use crate::model::{Checkpoint, Copy, CopyState, RawSector, State, TargetRecord, TaskState};
@@ -75,6 +75,7 @@ pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
     let mut busy = copies(state, content, &placed, &BTreeSet::new(), &mut out);
     let standing_in = stand_in::copies(state, &placed, &mut out);
     busy.extend(&standing_in);
+    busy.extend(owed_copies(state, &placed, &mut out));
     let mut early_heads = EarlyHeads::of(state, &busy, &out, takes);
     // Only for a swapped disk can a head record that it still lacks its copies as a stand-in.
     for disk in &standing_in {
@@ -132,6 +133,25 @@ fn awaited_copies(state: &State, awaited: &[MissingCopy], placed: &PlacementView
             out.push(Work::Copy { sector: *sector, target });
         }
     }
+}
+
+/// Plans the copies that a prune of an earlier release has left out. Returns the targets that can get some now.
+fn owed_copies(state: &State, placed: &PlacementView<'_>, out: &mut Vec<Work>) -> BTreeSet<TargetId> {
+    let mut lacking = BTreeSet::new();
+    let mut shares = TargetShares::of(PLAN_COPY_MAX, placed.targets.len());
+    for target in placed.targets.iter().map(|target| target.id) {
+        for sector in owed_sectors(state, target).iter().filter_map(|id| state.sectors.get(id)) {
+            if !placed.is_readable(sector) || !placed.takes(sector, target) {
+                continue;
+            }
+            lacking.insert(target);
+            let work = Work::Copy { sector: sector.id, target };
+            if !out.contains(&work) && shares.take(target) {
+                out.push(work);
+            }
+        }
+    }
+    lacking
 }
 
 /// The sectors whose copies come last. No head needs the sectors of a running checkpoint, which may run for days.

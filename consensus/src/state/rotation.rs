@@ -279,7 +279,7 @@ pub fn out_of_reach(state: &State, absent: &BTreeSet<TargetId>, first: &TargetRe
     for id in state.only_among(absent) {
         let stored = state.copies.of(id).filter(|copy| copy.is_stored());
         let holders: Vec<&TargetRecord> = stored.filter_map(|copy| state.targets.get(&copy.target)).collect();
-        let places = state.count_places(holders.iter().filter(|target| !target.leaving).map(|target| target.id));
+        let places = state.count_places(holders.iter().map(|it| it.id).filter(|target| state.stays_on(id, *target)));
         let lacks_copies = state.sectors.get(&id).is_some_and(|sector| places < usize::from(sector.copies_wanted));
         let replaces_their_disk = first.is_disk() && holders.iter().any(|target| target.is_disk());
         if lacks_copies || replaces_their_disk {

@@ -134,7 +134,7 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         TroubleKind::TokenExpires { label, .. } => {
             say!(v, "the access of the program {label} runs out", "程序 {label} 的访问权限到期")
         }
-        TroubleKind::PruneDue { .. } | TroubleKind::PruneCut {} | TroubleKind::PruneWaits {} => {
+        TroubleKind::PruneDue { .. } | TroubleKind::PruneCut {} | TroubleKind::PruneWaits { .. } => {
             say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放")
         }
         TroubleKind::UpgradeReady { .. } => {

@@ -72,7 +72,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     if !seen.blocked_by.is_empty() {
         let names = zone.state().target_names(&seen.blocked_by).join(", ");
         let len = bytes(seen.blocked_bytes);
-        out.say(format!("about {len} more can be freed once target {names} is connected and up to date"));
+        out.say(format!("about {len} more can be freed once target {names} can take new data again"));
     }
     for (device, len) in &seen.held {
         let device = zone.state().label(*device);

@@ -43,6 +43,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::MoveReason::Takeover },
         Command::OpenMerge { layer: s::layer(9), checkpoint, source: s::source(1) },
         Command::FinishMerge { layer: s::layer(9), replaces: vec![s::layer(2)] },
+        Command::RevertPrune { layers: Vec::new(), chains: Vec::new(), targets: vec![s::target(1)], is_last: true },
         Command::RemovedCopies { copies: vec![s::copy(1)] },
         Command::AnswerAlarm { source: s::source(1), until_seq: 1, is_undone: false, owner: None },
         Command::SetAutoPrune { on: true },

@@ -137,6 +137,11 @@ pub fn set_grace(change: &mut StateChange<'_>, grace_s: u32, owner: Option<&Owne
 /// the layers, former sources and sectors that nothing needs.
 pub(super) fn collect(change: &mut StateChange<'_>, stored: CheckpointId) {
     let Some(seq) = change.state.checkpoints.get(&stored).map(|checkpoint| checkpoint.seq) else { return };
+    collect_for_head(change, seq);
+}
+
+/// Like [`collect`]. The files stay until their target shows the head of checkpoint `seq`.
+pub(super) fn collect_for_head(change: &mut StateChange<'_>, seq: u64) {
     // A prune reads from all checkpoints. It collects when it is stored itself, unless it only waits for copies.
     if let Some(rewrite) = change.state.rewriting()
         && (!rewrite.has_finished_tasks() || change.state.feature_level() < redundancy::LEVEL)

@@ -141,6 +141,10 @@ pub fn revert(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         copy.is_release_checked = *is_last;
         change.rows.insert(StateRow::Copy(copy.id));
     });
+    if *is_last {
+        // The lost sectors that nothing needs now must not count as damage.
+        super::forget::collect_for_head(change, next_seq);
+    }
     Ok(())
 }
 

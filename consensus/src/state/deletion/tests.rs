@@ -1,7 +1,8 @@
 use super::*;
 use crate::command::Command;
 use crate::continuous::FoldedRun;
-use crate::model::CheckpointKind;
+use crate::model::{CheckpointKind, Source};
+use crate::plan::{Work, plan};
 use crate::redundancy::LEVEL;
 use crate::redundancy::tests::{PRUNE, copy_to, repack, zone};
 use crate::samples::{self as s, all_done};
@@ -58,6 +59,16 @@ fn sectors_that_an_early_prune_replaced_stay_until_the_moved_data_has_its_copies
     all_done(&mut state, &s::backup(10, CheckpointKind::Full, 1, true));
     publish(&mut state, 2, 10, &[1, SECOND]);
     assert!(deletable(&state).is_empty() && targets_to_revert_to(&state).is_empty());
+
+    let mut chosen = state.clone();
+    let source = Source { targets: [s::target(SECOND)].into(), ..state.sources[&s::source(1)].clone() };
+    all_done(&mut chosen, &[Command::PutSource { source }]);
+    assert!(deletable(&chosen).is_empty(), "the one copy that it wants now is not on the chosen target");
+
+    let mut with_third = state.clone();
+    copy_to(&mut with_third, PRUNE, 3);
+    assert!(deletable(&with_third).is_empty(), "two copies elsewhere do not make up for this one");
+    assert!(plan(&with_third).contains(&Work::Copy { sector: s::sector(PRUNE), target: s::target(SECOND) }));
 
     let mut after_loss = state.clone();
     all_done(&mut after_loss, &[Command::RemoveTarget { target: s::target(1), lose: true }]);

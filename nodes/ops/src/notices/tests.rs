@@ -441,7 +441,8 @@ fn many_troubles_fit_into_one_push_message_and_the_book_stays_small() {
 fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
     // These name sources, devices, targets, accounts, tokens, or things of Zoneward itself.
     let harmless = "path node target device off targets devices actor chore version schedule channel standing phase showed \
-                    account address option aside disk bucket found tested part name id label scopes checkpoints";
+                    account address option aside disk bucket found tested part name id label scopes checkpoints \
+                    same_place_as";
     for kind in kinds() {
         let trouble = Trouble::new(kind, Subject::Zone).without_details("");
         let is_in_the_list = !include_str!("../../../../docs/dev/troubles.md")

@@ -198,7 +198,7 @@ fn asks(sight: TroubleInputs<'_>, trouble: &Trouble) -> bool {
         | TroubleKind::BacklogGrows { .. }
         | TroubleKind::DeletingWaits { .. }
         | TroubleKind::PruneDue { .. }
-        | TroubleKind::PruneWaits {}
+        | TroubleKind::PruneWaits { .. }
         | TroubleKind::UpgradeReady { .. } => true,
         _ => trouble.severity > Severity::Info,
     }

@@ -76,7 +76,7 @@ impl Trouble {
             // Their sentences say what to do.
             TroubleKind::ZoneUnopened { .. }
             | TroubleKind::HomeUnchecked { .. }
-            | TroubleKind::PruneWaits {}
+            | TroubleKind::PruneWaits { .. }
             | TroubleKind::ReplacedDataKept { .. } => return Vec::new(),
             TroubleKind::BackupCut {} | TroubleKind::BackupFailed { .. } | TroubleKind::FilesUnsteady { .. } => {
                 "zoneward backup".into()

@@ -84,7 +84,7 @@ kinds! {
     WorkHeld { metered: bool, checkpoints: Vec<u64>, targets: Vec<String> } = "work-held", Info, Devices;
     PruneCut {} = "prune-cut", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
-    PruneWaits {} = "prune-waits", Info, Target;
+    PruneWaits { same_place_as: Option<String> } = "prune-waits", Info, Target;
     ReplacedDataKept { is_needed: bool } = "replaced-data-kept", Warning, Target;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;

@@ -507,7 +507,9 @@ impl TroubleInputs<'_> {
                 let is_needed = to_revert_to.contains(&target.id);
                 all.push(about(TroubleKind::ReplacedDataKept { is_needed }).rated_if(is_needed, Severity::Error));
             } else if awaited.contains(&target.id) || blocks_due_prune {
-                all.push(about(TroubleKind::PruneWaits {}));
+                let mut others = self.state.targets.values().filter(|other| other.id != target.id && !other.leaving);
+                let twin = others.find(|other| self.state.exclude_each_other(other.id, target.id));
+                all.push(about(TroubleKind::PruneWaits { same_place_as: twin.map(|other| other.name.clone()) }));
             }
         }
         let missed = zoneward_backup::packing::patches::missed(self.state, &self.here.tracked);

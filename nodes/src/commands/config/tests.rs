@@ -134,7 +134,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
     has_fields::<model::TargetRecord>(
         "target",
         "name url domain paused=pause credentials=credentials-file swap_s=swap-every",
-        "id alias added_ms leaving owner_key_hash pointer shown misshown reached_by terms audit_ledger",
+        "id alias added_ms leaving owner_key_hash pointer shown misshown reached_by terms audit_ledger unreferenced",
     );
     has_fields::<terms::Terms>(
         "target",

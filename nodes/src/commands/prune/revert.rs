@@ -9,7 +9,7 @@ use zoneward_zone::Zone;
 use crate::cli::GlobalArgs;
 use crate::commands::{keys, operate};
 
-const ADVICE: &str = "some checkpoints have lost data that a target still has in its older form. To repair them: \
+const ADVICE: &str = "some backups have lost data that a target still has in its older form. To repair them: \
     zoneward check --with-owner-key";
 
 /// Does that if it is due, and the passphrase was given. Otherwise it tells the user. A failure is only a warning.
@@ -21,7 +21,7 @@ pub fn revert_if_due(g: &GlobalArgs, zone: &mut Zone) {
     if !has_passphrase && zone.owner_keys().is_none() {
         g.out().warn(ADVICE);
     } else if let Err(failure) = revert(g, zone) {
-        g.out().warn(format!("the checkpoints could not be repaired from older sectors: {}", failure.what));
+        g.out().warn(format!("the backups could not be repaired from older sectors: {}", failure.what));
     }
 }
 
@@ -31,10 +31,11 @@ fn revert(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
         None => keys::unlock(g, zone)?.keys.into(),
     };
     if zone.state().feature_level() < redundancy::LEVEL {
-        operate(g, zone, zoneward_ops::level::raise)?;
+        let level = operate(g, zone, zoneward_ops::level::raise)?;
+        g.out().say(format!("the repair needs a newer feature level. The zone now has level {level}"));
     }
     let targets = zone.state().targets.keys().copied().collect();
     let repaired = revert_prunes(zone, &owner, &targets)?;
-    g.out().say(format!("checkpoints repaired from the sectors that a prune had replaced: {repaired}"));
+    g.out().say(format!("backups repaired from the sectors that a prune had replaced: {repaired}"));
     Ok(())
 }

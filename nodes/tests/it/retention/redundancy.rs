@@ -94,7 +94,7 @@ fn a_prune_leaves_alone_what_an_absent_or_paused_target_has_and_names_that_targe
         } else {
             unplug(&b, "b");
         }
-        assert!(text(&b.run(&PRUNE)).contains("once target b is connected"));
+        assert!(text(&b.run(&PRUNE)).contains("once target b can take"));
         assert_eq!(photos_on(&b, "a"), 12);
         assert!(awaited(&b).unwrap().contains("\"b\""));
         if is_paused {
@@ -174,7 +174,9 @@ fn a_synthetic_backup_keeps_the_catalogs_of_an_absent_target() {
     unplug(&b, "b");
     b.run(&["backup", "--synthetic"]);
     lose(&b, "a", "b");
-    b.expect(0, &["restore", "3", "--to", "out"]);
+    // The zone's own state directory has a cache of the catalogs.
+    b.run(&["--home", "new", "recover", "--target", "b", "--only-this-target", "--state-only"]);
+    b.expect(0, &["--home", "new", "restore", "3", "--to", "out"]);
 }
 
 #[test]
@@ -249,7 +251,9 @@ fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back
 
     let found = trouble(&b, "replaced-data-kept").unwrap();
     assert_eq!(found["commands"][0].as_str().unwrap().rsplit_once(" check ").unwrap().1, "--with-owner-key");
-    assert!(text(&b.run(&["check", "--with-owner-key"])).contains("checkpoints repaired"));
+    assert!(text(&b.run(&["check", "--with-owner-key"])).contains("backups repaired"));
+    let state = zoneward_zone::Zone::open(&b.path("zone")).unwrap().state().clone();
+    assert!(state.gone().iter().all(|lost| state.checkpoints[&state.sectors[lost].checkpoint].seq == 5));
     // Only the dead disk had the backup that followed the prune.
     b.expect(0, &["forget", "5", "--apply", "--now"]);
     assert_eq!((thesis(&b, "zone").as_slice(), trouble(&b, "replaced-data-kept")), (THESIS, None));

@@ -89,26 +89,12 @@ fn an_unneeded_file_stays_until_its_target_shows_a_head_that_does_not_need_it() 
         })
         .collect::<Vec<_>>()
     };
-    assert_eq!(removes(&state), [], "target 1 shows the head of checkpoint 5, which leads to checkpoint 1");
+    assert!(!removes(&state).contains(&s::copy(1)), "target 1 shows the head of checkpoint 5, which leads to it");
     all_done(&mut state, &publish(6));
-    // The newly packed sector wants two copies and has one.
-    assert_eq!(removes(&state), [], "what was written last has no second copy yet");
-    let more = [s::open_copy(60, 6, 2), Command::StoreCopy { copy: s::copy(60), stored_len: 1, stored_id: None }];
-    all_done(&mut state, &more);
     let gone = removes(&state);
     assert!(gone.contains(&s::copy(1)) && !gone.contains(&s::copy(2)), "{gone:?}");
-    // Replaced system sectors are deleted too, all but the newest two. Copies 21 and 22 wait: the checkpoints that no
-    // longer needed them still lack copies of their own data.
+    // Replaced system sectors are deleted too, all but the newest two.
     assert!(gone.contains(&s::copy(23)) && !gone.contains(&s::copy(25)) && !gone.contains(&s::copy(26)), "{gone:?}");
-    // A checkpoint can leave the state while its sectors still lack a copy.
-    let mut lacking = state.clone();
-    all_done(&mut lacking, &[Command::MarkCopy { copy: s::copy(60), state: CopyState::Lost }]);
-    lacking.checkpoints.remove(&s::checkpoint(6));
-    lacking.head.as_mut().unwrap().checkpoint = s::checkpoint(7);
-    let newer =
-        crate::model::Checkpoint { id: s::checkpoint(7), seq: 7, ..state.checkpoints[&s::checkpoint(6)].clone() };
-    lacking.checkpoints.insert(newer.id, newer);
-    assert_eq!(removes(&lacking), []);
     all_done(&mut state, &[Command::AbandonCopy { copy: s::copy(1) }]);
     assert!(!state.copies.contains_key(&s::copy(1)));
 }

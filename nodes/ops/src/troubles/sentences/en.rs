@@ -130,16 +130,21 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::TokenExpires { label, until_ms, .. } => {
             format!("the token {label} is valid only until {}: give its program a new one, or revoke it", day(*until_ms))
         }
-        TroubleKind::PruneWaits {} => format!(
+        TroubleKind::PruneWaits { same_place_as: Some(other) } => format!(
+            "a prune cannot copy repacked data to target {name}, because target {other} has the same place and gets \
+             that copy. Give one of them another place with zoneward target set --domain, or remove one"
+        ),
+        TroubleKind::PruneWaits { same_place_as: None } => format!(
             "a prune waits for target {name}: space is freed only after that target has the repacked data. Connect or \
              resume the target, or remove it if it is gone for good"
         ),
         TroubleKind::ReplacedDataKept { is_needed: false } => format!(
             "target {name} lacks data that an earlier prune has repacked. It keeps the old data, and frees no space, \
-             until it has the new data"
+             until it has the new data. If the target with the new data is lost, remove that one: the backups are then \
+             repaired from the old data"
         ),
         TroubleKind::ReplacedDataKept { is_needed: true } => {
-            format!("some checkpoints have lost data that target {name} still has in its older form, and can be repaired")
+            format!("some backups have lost data that target {name} still has in its older form, and can be repaired")
         }
         TroubleKind::PruneDue { bytes: len, of, .. } => {
             format!("a prune is due: about {} of {} belong to forgotten backups", bytes(*len), bytes(*of))
