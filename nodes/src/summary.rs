@@ -195,6 +195,9 @@ impl BackupSummary {
                 Some(seq) => out.say(format!("backup {seq} is unfinished, and goes on by itself when it can")),
                 None => out.say("nothing was backed up now"),
             },
+            Some(id) if self.unfinished == Some(self.seq) && state.pruning().is_some_and(|prune| prune.id == id) => {
+                out.say("the prune is unfinished. The daemon or a later backup finishes it")
+            }
             Some(_) if self.unfinished == Some(self.seq) => {
                 out.say(format!("backup {} is unfinished, and goes on by itself when it can", self.seq))
             }

@@ -64,11 +64,13 @@ fn may_be_intact(copy: &Copy) -> bool {
 pub struct ChainCopies<'a> {
     state: &'a State,
     layers: BTreeMap<LayerId, CommonCopies>,
+    /// Sectors that do not count.
+    ignored: BTreeSet<SectorId>,
 }
 
 impl<'a> ChainCopies<'a> {
     pub fn new(state: &'a State) -> Self {
-        Self { state, layers: BTreeMap::new() }
+        Self { state, layers: BTreeMap::new(), ignored: BTreeSet::new() }
     }
 
     /// The copies that a replacement of this chain needs. The user ends a target's claim by emptying it, or by taking it
@@ -78,6 +80,9 @@ impl<'a> ChainCopies<'a> {
         let mut common = CommonCopies::of_no_sector(state);
         for layer in chain {
             common.narrow(self.of_layer(*layer));
+        }
+        if common.count == usize::MAX {
+            return RequiredCopies::default();
         }
         if let Some(source) = state.source_ever(source) {
             common.targets.retain(|target| state.is_chosen(&source.targets, *target));
@@ -93,8 +98,8 @@ impl<'a> ChainCopies<'a> {
         let state = self.state;
         self.layers.entry(id).or_insert_with(|| {
             let mut common = CommonCopies::of_no_sector(state);
-            for sector in state.needed_by([&id]).0 {
-                common.narrow(&CommonCopies::of_sector(state, sector));
+            for sector in state.needed_by([&id]).0.difference(&self.ignored) {
+                common.narrow(&CommonCopies::of_sector(state, *sector));
             }
             common
         })
@@ -144,10 +149,17 @@ fn required_of_new_sectors(state: &State, checkpoint: &Checkpoint) -> BTreeMap<S
         sum.targets.extend(&more.targets);
         sum.count = sum.count.max(more.count);
     };
+    let chains = || checkpoint.rewrite.iter().flat_map(|rewrite| &rewrite.chains);
     let mut old_copies = ChainCopies::new(state);
+    let (still_needed, _) = state.needed_by(BTreeSet::from_iter(chains().flat_map(|rebased| &rebased.new)));
+    let mut dropped_copies = ChainCopies { ignored: still_needed, ..ChainCopies::new(state) };
     let mut of_layers: BTreeMap<LayerId, RequiredCopies> = BTreeMap::new();
-    for rebased in checkpoint.rewrite.iter().flat_map(|rewrite| &rewrite.chains) {
-        let required = old_copies.required(rebased.source, &rebased.old);
+    for rebased in chains() {
+        let mut required = old_copies.required(rebased.source, &rebased.old);
+        // A target with all dropped sectors may still get the others, and then has the old chain under its old head. A
+        // rotating disk gets no history.
+        let with_dropped = dropped_copies.required(rebased.source, &rebased.old).targets;
+        required.targets.extend(with_dropped.into_iter().filter(|id| !state.targets[id].is_swapped()));
         for layer in &rebased.new {
             add(of_layers.entry(*layer).or_default(), &required);
         }

@@ -162,3 +162,15 @@ fn forgotten_checkpoints_leave_while_a_prune_only_waits() {
         assert_eq!(awaited(&state), [2]);
     }
 }
+
+#[test]
+fn a_target_that_has_all_dropped_sectors_of_a_chain_gets_their_replacement() {
+    let mut state = zone(LEVEL, &[2], &[]);
+    repack(&mut state);
+    let chains = &mut state.checkpoints.get_mut(&s::checkpoint(PRUNE)).unwrap().rewrite.as_mut().unwrap().chains;
+    chains.retain(|rebased| rebased.old.len() == 2);
+    assert!(awaited(&state).is_empty(), "it can never have this chain");
+    let chains = &mut state.checkpoints.get_mut(&s::checkpoint(PRUNE)).unwrap().rewrite.as_mut().unwrap().chains;
+    chains[0].new.push(s::layer(2));
+    assert_eq!(awaited(&state), [2], "the sector of the second layer can still arrive");
+}

@@ -60,7 +60,7 @@ impl Trouble {
             TroubleKind::TransfersPaused { .. } => "zoneward resume".into(),
             TroubleKind::WorkHeld { metered: true, .. } => "zoneward schedule conditions --metered run".into(),
             TroubleKind::WorkHeld { .. } => "zoneward schedule conditions --battery run".into(),
-            TroubleKind::ReplacedDataKept { is_needed: true } => "zoneward check --with-owner-key".into(),
+            TroubleKind::ReplacedDataKept { is_needed: true, .. } => "zoneward check --with-owner-key".into(),
             TroubleKind::PruneCut {} => prune_command(false).into(),
             TroubleKind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
             TroubleKind::TargetFails { has_credentials: true, .. } => {

@@ -85,7 +85,7 @@ kinds! {
     PruneCut {} = "prune-cut", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     PruneWaits { same_place_as: Option<String> } = "prune-waits", Info, Target;
-    ReplacedDataKept { is_needed: bool } = "replaced-data-kept", Warning, Target;
+    ReplacedDataKept { is_needed: bool, devices: Vec<String> } = "replaced-data-kept", Warning, Target;
     UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
     Rollback { checkpoint: u64, phase: RollbackPhase } = "rollback", Info, Zone;

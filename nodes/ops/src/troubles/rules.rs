@@ -505,7 +505,12 @@ impl TroubleInputs<'_> {
             let blocks_due_prune = due.is_some() && has_left && self.state.count_stored_on(target.id) > 0;
             if deletion::keeps_replaced_sectors(self.state, target.id) {
                 let is_needed = to_revert_to.contains(&target.id);
-                all.push(about(TroubleKind::ReplacedDataKept { is_needed }).rated_if(is_needed, Severity::Error));
+                let older = self.reports.values().filter(|report| report.level < redundancy::LEVEL);
+                let devices = Vec::from_iter(older.map(|report| device_name(self.state, report.node)));
+                let is_urgent = is_needed || !devices.is_empty();
+                all.push(
+                    about(TroubleKind::ReplacedDataKept { is_needed, devices }).rated_if(is_urgent, Severity::Error),
+                );
             } else if awaited.contains(&target.id) || blocks_due_prune {
                 let mut others = self.state.targets.values().filter(|other| other.id != target.id && !other.leaving);
                 let twin = others.find(|other| self.state.exclude_each_other(other.id, target.id));

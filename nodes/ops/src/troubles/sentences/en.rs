@@ -136,14 +136,20 @@ pub fn text(t: &Trouble) -> String {
         ),
         TroubleKind::PruneWaits { same_place_as: None } => format!(
             "a prune waits for target {name}: space is freed only after that target has the repacked data. Connect or \
-             resume the target, or remove it if it is gone for good"
+             resume the target, or remove it if it is gone for good. Rotating disks without a permanent target must be \
+             connected together"
         ),
-        TroubleKind::ReplacedDataKept { is_needed: false } => format!(
+        TroubleKind::ReplacedDataKept { devices, .. } if !devices.is_empty() => format!(
+            "target {name} has old data that backups may still need, and the older release on {} can delete it. Update \
+             or stop that device now",
+            devices.join(", ")
+        ),
+        TroubleKind::ReplacedDataKept { is_needed: false, .. } => format!(
             "target {name} lacks data that an earlier prune has repacked. It keeps the old data, and frees no space, \
              until it has the new data. If the target with the new data is lost, remove that one: the backups are then \
              repaired from the old data"
         ),
-        TroubleKind::ReplacedDataKept { is_needed: true } => {
+        TroubleKind::ReplacedDataKept { is_needed: true, .. } => {
             format!("some backups have lost data that target {name} still has in its older form, and can be repaired")
         }
         TroubleKind::PruneDue { bytes: len, of, .. } => {

@@ -126,14 +126,18 @@ pub fn text(t: &Trouble) -> String {
             "清理无法把重新打包的数据复制到备份目标 {name}，因为备份目标 {other} 与它位置相同，副本已存放在那里。请用 zoneward target set --domain 给其中一个指定别的位置，或者移除其中一个"
         ),
         TroubleKind::PruneWaits { same_place_as: None } => format!(
-            "清理正在等待备份目标 {name}：该目标得到重新打包的数据之后才会释放空间。请连接或恢复该目标；如果它已永久丢失，请将其移除"
+            "清理正在等待备份目标 {name}：该目标得到重新打包的数据之后才会释放空间。请连接或恢复该目标；如果它已永久丢失，请将其移除。没有常驻备份目标时，轮换的磁盘必须同时连接"
         ),
-        TroubleKind::ReplacedDataKept { is_needed: false } => {
+        TroubleKind::ReplacedDataKept { devices, .. } if !devices.is_empty() => format!(
+            "备份目标 {name} 上有备份可能仍需要的旧数据，而 {} 上的旧版本可能会删除它。请立即更新或停止该设备",
+            devices.join("、")
+        ),
+        TroubleKind::ReplacedDataKept { is_needed: false, .. } => {
             format!(
                 "备份目标 {name} 还缺少早先的清理重新打包的数据。得到新数据之前，它会保留旧数据，不释放空间。如果存有新数据的备份目标已丢失，请将其移除，之后即可用旧数据修复备份"
             )
         }
-        TroubleKind::ReplacedDataKept { is_needed: true } => {
+        TroubleKind::ReplacedDataKept { is_needed: true, .. } => {
             format!("有些备份丢失了数据，但备份目标 {name} 上仍有这些数据的旧形式，可以修复")
         }
         TroubleKind::PruneDue { bytes: len, of, .. } => {
