@@ -5,12 +5,15 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use zoneward_consensus::sim::{Bug, Plan, Report, planted, regressions, simulate};
+use zoneward_consensus::sim::{Bug, Plan, Report, Story, planted, regressions, simulate};
 
 const USAGE: &str =
     "usage: chaos-tests simulate [--hours H] [--seed S] [--nodes N] [--minutes M] [--cores C] [--twice] [--quiet]
+                            [--from S] [--story NAME] [--seconds T]
        chaos-tests simulate --planted [--bug NAME]
   --hours H    go on until so many simulated hours have passed [default: 100]
+  --seconds T  instead, begin new seeds for so many real seconds
+  --story NAME give every seed this story, as sim.rs names it, such as Outages [default: by the seed]
   --seed S     only this seed
   --from S     the first of the seeds [default: 0]; seeds that once failed come before it
   --nodes N    3 to 7 nodes at the beginning [default: by the seed]
@@ -27,6 +30,8 @@ const TWICE_OF: u64 = 40;
 
 struct Options {
     hours: f64,
+    seconds: Option<u64>,
+    story: Option<Story>,
     seed: Option<u64>,
     from: u64,
     nodes: Option<u64>,
@@ -42,6 +47,8 @@ fn options(args: &[String]) -> Result<Options> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut o = Options {
         hours: 100.0,
+        seconds: None,
+        story: None,
         seed: None,
         from: 0,
         nodes: None,
@@ -57,6 +64,11 @@ fn options(args: &[String]) -> Result<Options> {
         let mut number = || args.next().and_then(|v| v.parse::<u64>().ok()).context(USAGE);
         match arg.as_str() {
             "--hours" => o.hours = number()? as f64,
+            "--seconds" => o.seconds = Some(number()?),
+            "--story" => {
+                let name = args.next().context(USAGE)?;
+                o.story = Some(Story::ALL.into_iter().find(|story| format!("{story:?}") == *name).context(USAGE)?);
+            }
             "--seed" => o.seed = Some(number()?),
             "--from" => o.from = number()?,
             "--nodes" => o.nodes = Some(number()?).filter(|n| (3..=7).contains(n)),
@@ -105,6 +117,7 @@ fn hours(o: &Options) -> Result<bool> {
 }
 
 fn core(o: &Options, next: &AtomicU64, enough: &AtomicBool, sums: &Mutex<Sums>) {
+    let started = Instant::now();
     while !enough.load(Ordering::Relaxed) {
         let nth = next.fetch_add(1, Ordering::Relaxed);
         let known = regressions().len() as u64;
@@ -116,9 +129,13 @@ fn core(o: &Options, next: &AtomicU64, enough: &AtomicBool, sums: &Mutex<Sums>) 
             None => o.from + nth,
         };
         let plan = Plan::of(seed);
+        let plan = match o.story {
+            Some(story) if story != plan.story => Plan { story, minutes: 10, ..plan },
+            _ => plan,
+        };
         let plan = Plan { nodes: o.nodes, minutes: o.minutes.unwrap_or(plan.minutes), ..plan };
         let begun = Instant::now();
-        let mut report = simulate(plan);
+        let report = simulate(plan);
         let took = begun.elapsed();
         let twice = o.twice || o.seed.is_some() || [0, 21].contains(&(seed % TWICE_OF));
         let differs = twice && simulate(plan) != report;
@@ -129,16 +146,20 @@ fn core(o: &Options, next: &AtomicU64, enough: &AtomicBool, sums: &Mutex<Sums>) 
         if report.broken.is_some() || differs {
             sums.bad.push(seed);
         }
-        if sums.all.hours() >= o.hours || sums.bad.len() > 20 {
+        let is_over = match o.seconds {
+            Some(seconds) => started.elapsed().as_secs() >= seconds,
+            None => sums.all.hours() >= o.hours,
+        };
+        if is_over || sums.bad.len() > 20 {
             enough.store(true, Ordering::Relaxed);
         }
         if !o.quiet || report.broken.is_some() || differs {
-            print_run(&mut report, took, twice, differs);
+            print_run(&report, plan.story, took, twice, differs);
         }
     }
 }
 
-fn print_run(r: &mut Report, took: Duration, twice: bool, differs: bool) {
+fn print_run(r: &Report, story: Story, took: Duration, twice: bool, differs: bool) {
     let (state, speed) = (r.state.map(|d| d.to_string()).unwrap_or_default(), speed(r.virtual_ms, took));
     let again = match (twice, differs) {
         (false, _) => "",
@@ -159,7 +180,7 @@ fn print_run(r: &mut Report, took: Duration, twice: bool, differs: bool) {
     );
     if let Some(b) = &r.broken {
         println!("  BROKEN {} at {:.2} s: {}", b.invariant, b.at_ms as f64 / 1e3, b.what);
-        println!("  again: chaos-tests simulate --seed {}", r.seed);
+        println!("  again: chaos-tests simulate --story {story:?} --seed {}", r.seed);
     }
 }
 

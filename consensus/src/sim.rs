@@ -27,8 +27,10 @@ mod newcomers;
 mod nights;
 mod operator;
 mod order;
+mod outages;
 mod promises;
 mod reach;
+mod redundancy;
 pub(crate) mod refetches;
 mod releases;
 mod report;
@@ -115,6 +117,25 @@ pub enum Story {
     Refetches,
     Apart,
     Mirrors,
+    Outages,
+}
+
+impl Story {
+    pub const ALL: [Self; 13] = [
+        Self::Faults,
+        Self::SlowDisks,
+        Self::Nights,
+        Self::Clocks,
+        Self::Moves,
+        Self::Releases,
+        Self::Household,
+        Self::Rogues,
+        Self::Newcomers,
+        Self::Refetches,
+        Self::Apart,
+        Self::Mirrors,
+        Self::Outages,
+    ];
 }
 
 /// The settings of one run.
@@ -145,6 +166,7 @@ impl Plan {
             29 => Story::Refetches,
             21 => Story::Apart,
             20 => Story::Mirrors,
+            10 | 25 => Story::Outages,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
@@ -296,6 +318,9 @@ async fn run(plan: Plan) -> Report {
     if plan.story == Story::Mirrors {
         return mirrors::run(plan).await;
     }
+    if plan.story == Story::Outages {
+        return outages::run(plan);
+    }
     let mut world = World::new(plan).await;
     eyes::with(|e| e.systems.rises = plan.has_differences());
     let clients = world.clients();
@@ -311,7 +336,7 @@ async fn run(plan: Plan) -> Report {
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
             Story::Refetches => world.refetch_round().await,
-            Story::Rogues | Story::Newcomers | Story::Apart | Story::Mirrors => break,
+            Story::Rogues | Story::Newcomers | Story::Apart | Story::Mirrors | Story::Outages => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,
         }

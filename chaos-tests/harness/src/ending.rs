@@ -21,6 +21,9 @@ pub fn run(world: &'static World) -> Result<()> {
     }
     let devices = world.devices();
     let first = *devices.first().context("no device is left")?;
+    if world.zone().outage {
+        return workload::probes::end(first);
+    }
     if world.job.schedule.has("clock") {
         schedules_go_on(first)?;
     }

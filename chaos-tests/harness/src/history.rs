@@ -201,6 +201,16 @@ pub enum Op {
     Alone {
         promise: usize,
     },
+    /// Restores from a copy of one target, after a recovery from that copy alone. `backup` is a checkpoint's id, or the
+    /// arguments of `restore` for a point in time.
+    Probe {
+        target: String,
+        backup: String,
+    },
+    /// The zone restores a `backup` that was probed.
+    RestoreOld {
+        backup: String,
+    },
     Switch {
         to: String,
     },

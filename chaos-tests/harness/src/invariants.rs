@@ -15,6 +15,7 @@ mod moments;
 mod objects;
 mod one_side;
 mod reads;
+mod redundancy;
 mod removed;
 mod safe;
 mod switch;
@@ -23,7 +24,7 @@ mod tests;
 
 use crate::history::{History, Op, Outcome};
 
-pub const ALL: [Invariant; 15] = [
+pub const ALL: [Invariant; 16] = [
     changes::IT,
     reads::IT,
     removed::IT,
@@ -31,6 +32,7 @@ pub const ALL: [Invariant; 15] = [
     moments::IT,
     kept::IT,
     safe::IT,
+    redundancy::IT,
     costs::IT,
     fire::IT,
     honesty::IT,

@@ -116,6 +116,9 @@ struct Run {
     /// Let each seed draw a zone's life: lost devices and disks, new keys, weeks, trips and a fire
     #[arg(long, conflicts_with = "schedule")]
     lives: bool,
+    /// Let each seed draw a double fault: one target is away or behind during some work, and the other one dies
+    #[arg(long, conflicts_with_all = ["schedule", "lives", "years"])]
+    outages: bool,
     /// Let each seed draw so many years of one house, which begins on a release and is upgraded through the others
     #[arg(long, value_name = "N", requires = "releases", conflicts_with_all = ["schedule", "suite", "lives"],
         value_parser = clap::value_parser!(u64).range(seeds::years::YEARS_MIN..=30))]
@@ -203,7 +206,10 @@ impl Run {
     }
 
     fn run(&self) -> Result<u8> {
-        ensure!(!self.lives || self.suite != Some(SuiteName::Smoke), "the suite smoke has no seeds, and so no lives");
+        ensure!(
+            !(self.lives || self.outages) || self.suite != Some(SuiteName::Smoke),
+            "the suite smoke has no seeds, and so no lives or outages"
+        );
         let files = self.files()?;
         self.common.with_suite(|mut suite| {
             if let Some(bug) = prove::BUGS.iter().find(|bug| self.bug.as_deref() == Some(bug.name)) {
@@ -227,6 +233,7 @@ impl Run {
                     (format!("years-{seed}"), schedule)
                 }
                 None if self.lives => (format!("life-{seed}"), seeds::lives::schedule(seed)),
+                None if self.outages => (format!("outage-{seed}"), seeds::outages::schedule(seed)),
                 None => (format!("seed-{seed}"), seeds::schedule(seed, &releases)),
             };
             suite.run(seeds.map(draw), self.strict)

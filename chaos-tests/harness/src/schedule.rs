@@ -55,6 +55,9 @@ pub struct Zone {
     /// second device's folder is continuous.
     #[serde(skip_serializing_if = "is_default")]
     pub house: bool,
+    /// A target may die for good. The run ends with probes of the other one, instead of a fire.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outage: bool,
     /// A PostgreSQL server, which the first device backs up.
     #[serde(skip_serializing_if = "is_default")]
     pub database: Option<Database>,
@@ -75,6 +78,7 @@ impl Default for Zone {
             day: None,
             life: false,
             house: false,
+            outage: false,
             database: None,
             clients: vec![
                 Client::Files,
@@ -187,6 +191,10 @@ impl Schedule {
             "a house is a life with 3 devices, the `dumps` of a database, one disk on nas, a bucket and no server"
         );
         ensure!(!zone.house || !schedule.has("weeks"), "in a house, time passes by `night` and not by `weeks`");
+        ensure!(
+            !zone.outage || (is_plain && zone.clients.is_empty() && zone.targets().len() == 2 && !zone.bucket),
+            "an outage needs own paths, `\"clients\": []`, and two targets that are disks or servers"
+        );
         schedule.validate(&schedule.steps)?;
         Ok(schedule)
     }
@@ -200,6 +208,14 @@ impl Schedule {
             ensure!(self.zone.devices >= kind.devices, "`{}` needs {} devices", kind.name, kind.devices);
             ensure!(self.zone.life || !kind.needs_life, "`{}` needs a zone with `life`", kind.name);
             ensure!(self.zone.house || !kind.needs_house, "`{}` needs a zone with `house`", kind.name);
+            ensure!(self.zone.outage || !kind.needs_outage, "`{}` needs a zone with `outage`", kind.name);
+            if let Some(when) = &step.when
+                && kind.needs_outage
+            {
+                let phases = steps::outages::PHASES.map(|(name, _)| name);
+                ensure!(kind.is_fault, "`{}` takes no `when`", kind.name);
+                ensure!(phases.contains(&when.as_str()), "`{when}` is none of: {}", phases.join(", "));
+            }
             let on = step.on.as_deref().unwrap_or("all");
             ensure!(names.contains(&on), "`{on}` is none of {}", names.join(", "));
             let is_time = |s: f64| (0.0..=86_400.0).contains(&s);
@@ -227,7 +243,8 @@ impl Schedule {
     }
 
     pub fn sets_clocks(&self) -> bool {
-        self.zone.house || self.has("clock") || self.has("weeks")
+        let merges = self.all_steps().iter().any(|step| step.with.as_deref() == Some("merge"));
+        self.zone.house || self.has("clock") || self.has("weeks") || merges
     }
 
     pub fn save(&self, path: &Path) -> Result<()> {
@@ -254,6 +271,11 @@ mod tests {
             (r#"{"steps": [{"do": "fire"}]}"#, "`fire` needs a zone with `life`"),
             (r#"{"zone": {"life": true}, "steps": []}"#, "clients"),
             (r#"{"zone": {"life": true, "clients": []}, "steps": [{"do": "night"}]}"#, "`house`"),
+            (r#"{"steps": [{"do": "target-dies"}]}"#, "`outage`"),
+            (
+                r#"{"zone": {"outage": true, "clients": []}, "steps": [{"do": "target-dies", "when": "x"}]}"#,
+                "a head is",
+            ),
             (r#"{"zone": {"house": true}, "steps": []}"#, "a house is a life"),
         ] {
             let error = format!("{:#}", Schedule::parse(text).unwrap_err());

@@ -1,6 +1,7 @@
 //! Turns a seed into a schedule.
 
 pub mod lives;
+pub mod outages;
 pub mod years;
 
 use crate::dice::Dice;

@@ -20,6 +20,7 @@ mod members;
 mod memory;
 mod moves;
 mod network;
+pub mod outages;
 mod person;
 mod power;
 mod process;
@@ -74,6 +75,7 @@ pub fn kinds() -> impl Iterator<Item = &'static Kind> {
         losses::KINDS,
         targets::KINDS,
         house::KINDS,
+        outages::KINDS,
     ]
     .into_iter()
     .flatten()
@@ -106,6 +108,7 @@ pub struct Kind {
     pub suits_mirrors: bool,
     pub needs_life: bool,
     pub needs_house: bool,
+    pub needs_outage: bool,
 }
 
 impl Kind {
@@ -126,6 +129,7 @@ impl Kind {
             suits_mirrors: true,
             needs_life: false,
             needs_house: false,
+            needs_outage: false,
         }
     }
 
@@ -254,7 +258,7 @@ fn take(world: &'static World, step: &Step, number: usize, outer: &[String]) -> 
         }
         Err(e) => Ok(Answer::new(Outcome::Refused, format!("{e:#}"))),
     });
-    if kind.is_fault && world.zone().release == "new" {
+    if kind.is_fault && !kind.needs_outage && world.zone().release == "new" {
         // A wrong state after a restart may soon be written over.
         std::thread::spawn(move || {
             world.until(|| world.devices().iter().all(|host| host.is_up()).then_some(()).context("a device is off"))?;
@@ -298,6 +302,8 @@ fn prepare(act: &mut Act, kind: &Kind, outer: &[String]) -> Result<()> {
     }
     let begun = Instant::now();
     match step.when.as_deref() {
+        // These steps wait for their phase while their inner steps run.
+        _ if kind.needs_outage => {}
         Some(SECTOR_WRITE) => {
             act.disks().iter().for_each(|disk| disk.state().trap = Trap::Set);
             let writer = world.until(|| world.any_device())?;

@@ -26,7 +26,7 @@ pub struct Verdict {
 #[derive(Default)]
 pub struct Tally(pub BTreeMap<&'static str, u64>);
 
-const COUNTS: [&str; 12] = [
+const COUNTS: [&str; 13] = [
     "seconds",
     "faults",
     "power cuts",
@@ -36,6 +36,7 @@ const COUNTS: [&str; 12] = [
     "nights",
     "backups",
     "recoveries",
+    "backups probed",
     "objects",
     "claims counted",
     "bytes verified",
@@ -65,6 +66,7 @@ impl Tally {
                 (Op::Backup { .. }, Outcome::Ok) => tally.add("backups", 1),
                 _ => tally.add("bytes verified", o.answer.bytes),
             }
+            tally.add("backups probed", (matches!(o.op, Op::Probe { .. }) && o.answer.is_ok()).into());
             tally.add("recoveries", (matches!(o.op, Op::Alone { .. }) && o.answer.is_ok()).into());
         }
         for event in history.events {

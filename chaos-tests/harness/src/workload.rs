@@ -8,6 +8,7 @@ pub mod life;
 pub mod mirror;
 pub mod nights;
 pub mod objects;
+pub mod probes;
 pub mod promises;
 pub mod register;
 pub mod rescue;
@@ -44,6 +45,7 @@ pub struct Workload {
     followers: Mutex<BTreeMap<String, events::Follower>>,
     pub life: life::Life,
     pub nights: nights::Nights,
+    pub probes: probes::Probes,
 }
 
 /// Starts the clients of one device. Their failures are answers, which the history keeps.

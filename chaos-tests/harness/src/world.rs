@@ -9,10 +9,11 @@ pub mod host;
 pub mod image;
 pub mod setup;
 pub mod store;
+pub mod tripwires;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -62,6 +63,7 @@ pub struct World {
     pub claimed: Mutex<BTreeSet<String>>,
     /// The names of the files that steps have destroyed on targets.
     pub harmed: Mutex<BTreeSet<String>>,
+    pub tripwires: Arc<tripwires::Tripwires>,
     hosts: Mutex<Vec<&'static Host>>,
 }
 
@@ -80,8 +82,9 @@ impl World {
         }
         let disks = DISKS[..job.schedule.zone.disks].iter().map(|name| Disk::new(name, Image::default()));
         let disks = Mutex::new(disks.map(|disk| Ok(&*Box::leak(Box::new(disk?)))).collect::<Result<_>>()?);
-        let (token, words, days, names, workload, store, claimed, harmed, hosts) = Default::default();
-        let world = Self { job, history, disks, token, words, days, names, workload, store, claimed, harmed, hosts };
+        let (token, words, days, names, workload, store, claimed, harmed, tripwires, hosts) = Default::default();
+        let world =
+            Self { job, history, disks, token, words, days, names, workload, store, claimed, harmed, tripwires, hosts };
         Ok(Box::leak(Box::new(world)))
     }
 

@@ -14,6 +14,7 @@ use super::fencing::Fencing;
 use super::levels::Levels;
 use super::members::Members;
 use super::reach::Reach;
+use super::redundancy::{Redundancy, Verdict};
 use super::segments::Segments;
 use super::slots::Slots;
 use super::sources::Sources;
@@ -27,7 +28,7 @@ use crate::system_data::SystemForm;
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its name: `A1` … `A4`, `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L5`, `S1`, `S2`, `T1`, `T2`, `X4` … `X9`.
+    /// Its name: `A1` … `A4`, `C1` … `C8`, `D3`, `D5` … `D7`, `L1` … `L6`, `S1`, `S2`, `T1`, `T2`, `X4` … `X9`.
     pub invariant: &'static str,
     pub what: String,
     /// Simulated milliseconds since the run began.
@@ -77,6 +78,7 @@ pub struct Eyes {
     sources: Sources,
     copies: Copies,
     pub reach: Reach,
+    pub redundancy: Redundancy,
     pub systems: Systems,
     pub levels: Levels,
     replies: BTreeMap<u64, EntryResult>,
@@ -105,6 +107,7 @@ pub fn open() {
         sources: Sources::default(),
         copies: Copies,
         reach: Reach::default(),
+        redundancy: Redundancy::default(),
         systems: Systems::default(),
         levels: Levels::default(),
         replies: BTreeMap::new(),
@@ -132,6 +135,13 @@ pub fn broken() -> Option<Broken> {
 /// Records a broken invariant.
 pub fn broke(invariant: &'static str, what: String) {
     with(|e| e.found.broke(invariant, what));
+}
+
+/// Changes a target's files or head, and records it if that breaks D7.
+pub fn change_target(change: impl FnOnce(&mut Redundancy) -> Verdict) {
+    if let Some(Err(loss)) = with(|e| change(&mut e.redundancy)) {
+        broke("D7", loss);
+    }
 }
 
 /// Called when a node has applied entries. `state` is the state after the last one.
@@ -187,6 +197,15 @@ impl Eyes {
         self.levels.command(&first, found);
         self.copies.entry(&first, &self.segments, found);
         self.reach.entry(&first, found);
+        self.redundancy.command(inner(&command).1, state);
+        if let Command::Audited { results } = inner(&command).1 {
+            // A simulated audit draws its result. The damage that it reports happens at this moment.
+            for copy in results.iter().filter_map(|result| state.copies.get(&result.copy)) {
+                if copy.is_damaged_or_lost() {
+                    self.redundancy.damage_file(copy.target, copy.id);
+                }
+            }
+        }
         self.members.entry(&first, found);
         self.sources.entry(&first, found);
         self.slots.entry(&first, found);
@@ -203,7 +222,7 @@ pub fn inner(command: &Command) -> (Option<u64>, &Command) {
     }
 }
 
-fn kind(command: &Command) -> &'static str {
+pub fn kind(command: &Command) -> &'static str {
     match inner(command).1 {
         Command::Claim { .. } => "claims",
         Command::EndLease { .. } => "leases ended",

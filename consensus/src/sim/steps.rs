@@ -12,9 +12,10 @@ use super::voice::{Lost, Voice};
 use crate::RefusalCode;
 use crate::audits::{AuditDepth, AuditResult, AuditedCopy, due_on};
 use crate::command::Command;
+use crate::deletion::DeletionRule;
 use crate::model::{CheckpointKind, Copy, CopyState, LayerPart, RebasedChain, State, TaskStats};
 use crate::plan::{Work, newest_system};
-use crate::system_data::LEVEL;
+use crate::system_data::{LEVEL, SystemForm};
 
 /// Sectors of one source in one checkpoint.
 const SLICES: u64 = 2;
@@ -32,7 +33,7 @@ pub async fn step(voice: &Voice, epoch: u64, work: &Work) -> Result<(), Lost> {
         Work::WriteSystem { checkpoint } => step.system(checkpoint).await,
         Work::Audit { copy, .. } => step.audit(copy).await,
         Work::Publish { target } => step.publish(target).await,
-        Work::RemoveCopy { copy, .. } => step.remove(copy).await,
+        Work::RemoveCopy { target, copy } => step.remove(target, copy).await,
         Work::ResumeCheckpoint { .. } | Work::StoreCheckpoint { .. } | Work::FinishCheckpoint { .. } => Ok(()),
     }
 }
@@ -100,16 +101,18 @@ impl Step<'_> {
 
     /// Writes the missing segments of a copy, and seals it.
     async fn upload(&self, copy: CopyId, raw: &Digest) -> Result<(), Lost> {
+        let record = self.voice.state().copies.get(&copy).cloned().ok_or(Lost::Gone)?;
         let from = eyes::with(|e| e.segments.len(copy)).ok_or(Lost::Gone)?;
         for segment in from..SEGMENTS {
             self.work().await;
             eyes::with(|e| e.segments.write(copy, segment, plain(raw, segment), &mut e.found));
         }
         self.voice.pause(5, 50).await;
-        match eyes::with(|e| e.segments.seal(copy)) {
-            Some(true) => Ok(()),
-            _ => Err(Lost::Gone),
+        if eyes::with(|e| e.segments.seal(copy)) != Some(true) {
+            return Err(Lost::Gone);
         }
+        eyes::with(|e| e.redundancy.store_file(record.target, copy, record.sector));
+        Ok(())
     }
 
     /// Makes a sector with its first copy, on `first` or any target. `parts` is empty for system data.
@@ -148,21 +151,7 @@ impl Step<'_> {
         }
         self.upload(copy, &raw).await?;
         let parts = parts.into_iter().map(|(layer, part)| (layer, LayerPart { sector, ..part })).collect();
-        let seal = Command::SealSector {
-            sector,
-            raw_id: raw,
-            raw_len: 900,
-            tar_len: 1000,
-            index: (800, 100),
-            seek_table: (850, 50),
-            entries: 7,
-            parts,
-            refs,
-            copy,
-            stored_len: STORED_LEN,
-            stored_id: None,
-        };
-        self.say(seal).await
+        self.say(seal_sector(sector, raw, copy, STORED_LEN, parts, refs)).await
     }
 
     async fn pack(&self, checkpoint: CheckpointId, source: SourceId) -> Result<(), Lost> {
@@ -218,7 +207,8 @@ impl Step<'_> {
             rebased.push(RebasedChain { source, old, new: vec![layer] });
         }
         if !rebased.is_empty() {
-            self.sector(open_sector(sector, checkpoint, false, 2, 0), sector, None, parts, refs).await?;
+            let copies = state.sources.get(&source).map_or(1, |source| state.copies_wanted(source));
+            self.sector(open_sector(sector, checkpoint, false, copies, 0), sector, None, parts, refs).await?;
             self.say(Command::Rebase { checkpoint, chains: rebased }).await?;
         }
         let (stats, warnings) = (TaskStats::default(), Vec::new());
@@ -252,6 +242,7 @@ impl Step<'_> {
         let sector = SectorId(self.voice.fresh());
         let mut open = open_sector(sector, checkpoint, true, 3, 50);
         let mut first = None;
+        let mut base = None;
         if eyes::with(|e| e.systems.rises) == Some(true)
             && let Command::OpenSector { form, .. } = &mut open
         {
@@ -263,23 +254,35 @@ impl Step<'_> {
             let target = self.target(&state)?;
             *form = eyes::with(|e| e.systems.write(&state, sector, target.0, &mut e.found)).flatten();
             first = Some(target);
+            if let Some(SystemForm::Difference { base: whole }) = form {
+                base = Some(*whole);
+            }
         }
+        eyes::with(|e| e.redundancy.write_system(sector, base, &self.voice.state()));
         self.sector(open, sector, first, Vec::new(), BTreeMap::new()).await
     }
 
     async fn publish(&self, target: TargetId) -> Result<(), Lost> {
         let state = self.voice.state();
         let newest = newest_system(&state).ok_or(Lost::Gone)?;
+        if !state.has_system(target, newest.id) {
+            return Err(Lost::Gone);
+        }
         if state.head.as_ref().is_none_or(|h| h.sector != newest.id) {
             let n = state.head.as_ref().map_or(0, |h| h.n) + 1;
             let (payload_hash, checkpoint) = (sha256(&[&self.voice.fresh()]), newest.checkpoint);
             self.say(Command::PublishHead { n, payload: "{}".into(), payload_hash, sector: newest.id, checkpoint })
                 .await?;
         }
-        self.work().await;
         let state = self.voice.state();
-        let head = state.head.as_ref().ok_or(Lost::Gone)?;
+        let head = state.head.as_ref().filter(|head| head.sector == newest.id).ok_or(Lost::Gone)?;
         let shown = state.shown_with(head, target, &Default::default());
+        self.work().await;
+        // Like the product, it reads the target's head first, and never replaces a newer one.
+        if eyes::with(|e| e.redundancy.head(target)).flatten() > Some(head.n) {
+            return Err(Lost::Gone);
+        }
+        eyes::change_target(|targets| targets.write_head(target, head.n, head.sector));
         self.say(Command::PublishedPointer { target, n: head.n, hash: head.payload_hash, shown }).await
     }
 
@@ -303,28 +306,30 @@ impl Step<'_> {
         self.say(Command::Audited { results: vec![AuditedCopy { copy, found }] }).await
     }
 
-    async fn remove(&self, copy: CopyId) -> Result<(), Lost> {
+    async fn remove(&self, target: TargetId, copy: CopyId) -> Result<(), Lost> {
         self.work().await;
         // A holder that fell behind must not delete anything. The product, too, checks its lease before each effect.
         let state = self.voice.state();
-        if !state.leases.contains_key(&self.epoch) {
+        let may_delete = state.copies.get(&copy).is_some_and(|copy| DeletionRule::new(&state).may_delete(copy));
+        if !state.leases.contains_key(&self.epoch) || !may_delete {
             return Err(Lost::Gone);
         }
         eyes::with(|e| {
             e.reach.removes(&state, copy, &mut e.found);
             e.segments.remove(copy);
         });
+        eyes::change_target(|targets| targets.delete_file(target, copy));
         self.say(Command::AbandonCopy { copy }).await
     }
 }
 
 /// The sectors that a chain's layers lie in or name.
-fn of_chain(state: &State, chain: &[LayerId]) -> BTreeSet<SectorId> {
+pub fn of_chain(state: &State, chain: &[LayerId]) -> BTreeSet<SectorId> {
     let layers = chain.iter().filter_map(|l| state.layers.get(l));
     layers.flat_map(|l| l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied())).collect()
 }
 
-fn open_sector(sector: SectorId, checkpoint: CheckpointId, system: bool, copies: u8, min_priority: i32) -> Command {
+pub fn open_sector(sector: SectorId, checkpoint: CheckpointId, system: bool, copies: u8, min_priority: i32) -> Command {
     Command::OpenSector {
         sector,
         checkpoint,
@@ -335,5 +340,29 @@ fn open_sector(sector: SectorId, checkpoint: CheckpointId, system: bool, copies:
         min_priority,
         write_only: false,
         form: None,
+    }
+}
+
+pub fn seal_sector(
+    sector: SectorId,
+    raw_id: Digest,
+    copy: CopyId,
+    stored_len: u64,
+    parts: Vec<(LayerId, LayerPart)>,
+    refs: BTreeMap<LayerId, BTreeSet<SectorId>>,
+) -> Command {
+    Command::SealSector {
+        sector,
+        raw_id,
+        raw_len: 900,
+        tar_len: 1000,
+        index: (800, 100),
+        seek_table: (850, 50),
+        entries: 7,
+        parts,
+        refs,
+        copy,
+        stored_len,
+        stored_id: None,
     }
 }

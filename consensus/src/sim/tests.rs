@@ -84,6 +84,40 @@ fn zones_go_on_in_each_story_of_real_devices() {
 
 #[ignore = "slow"]
 #[test]
+fn no_target_loses_a_backup_while_others_are_away_or_dead() {
+    let mut total = Report::default();
+    for seed in 0..100 {
+        let report = simulate(Plan { story: Story::Outages, minutes: 10, ..Plan::of(seed) });
+        assert_eq!(report.broken, None, "chaos-tests simulate --story Outages --seed {seed}");
+        total.add(&report);
+    }
+    for fault in [
+        "disks swapped",
+        "file lost on a target",
+        "silent target counted as lost",
+        "target away",
+        "target dead",
+        "target evacuated",
+        "target full",
+        "target paused",
+        "target slow",
+    ] {
+        assert!(total.faults.contains_key(fault), "no {fault}");
+    }
+    for work in [
+        "backups confirmed on a target",
+        "backups that stored content again",
+        "leftovers removed",
+        "rewrites abandoned for a target",
+        "rewrites stored",
+        "sources lowered",
+    ] {
+        assert!(total.work.get(work).is_some_and(|n| *n > 0), "no {work}");
+    }
+}
+
+#[ignore = "slow"]
+#[test]
 fn seeds_that_once_failed_do_not_fail_again() {
     for seed in regressions() {
         assert_eq!(simulate(Plan::of(*seed)).broken, None, "seed {seed}");

@@ -321,6 +321,7 @@ impl World {
                 ("acknowledged to clients", acknowledged),
                 ("unknown to clients", unknown),
                 ("linearizable reads", e.acknowledged.reads),
+                ("backups confirmed on a target", e.redundancy.confirmed),
                 ("segments written", e.segments.written()),
                 ("terms", self.terms),
                 ("leaders", self.leaders.count()),

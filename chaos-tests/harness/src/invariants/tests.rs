@@ -72,12 +72,22 @@ green {"event":"harmed","ms":74000}
 mac {"event":"saved","ms":74000}
 mac {"event":"unsaved","ms":74000}
 nas {"op":"latest","folder":"mac","ms":75000} => {"ms":75000,"folders":{"mac":{"letter":"second"}},"bytes":3}
+prober {"op":"probe","target":"grey","backup":"old","ms":76000} => {"folders":{"mac":{"letter":"probed"}},"ms":76000}
+prober {"op":"probe","target":"grey","backup":"expired","ms":76000} => {"ms":76000}
+prober {"op":"probe","target":"pink","backup":"lost","ms":76000} => {"ms":76000}
+prober {"op":"probe","target":"pink","backup":"old","ms":76000} => {"outcome":"refused","ms":76000}
+nas {"op":"forget","checkpoints":["expired"],"ms":76000} => {"ms":76000}
+pink {"event":"harmed","ms":76000}
+prober {"op":"probe","target":"grey","backup":"expired","ms":77000} => {"outcome":"refused","ms":77000}
+nas {"op":"restore-old","backup":"lost","ms":77000} => {"outcome":"refused","ms":77000}
+prober {"op":"probe","target":"grey","backup":"old","ms":77000} => {"bytes":4,"folders":{"mac":{"letter":"probed"}},"ms":77000}
+nas {"op":"restore-old","backup":"old","ms":77000} => {"bytes":5,"folders":{"mac":{"letter":"probed"}},"ms":77000}
 MANY {"event":"night","day":400,"memory_bytes":50,"cpu_ms":10,"sent_bytes":30,"home_bytes":70,"ms":80000}
 MANY {"event":"night","day":900,"memory_bytes":999,"cpu_ms":999,"sent_bytes":999,"home_bytes":999,"ms":80000}
 MANY {"event":"night","day":3400,"memory_bytes":100,"cpu_ms":20,"sent_bytes":60,"home_bytes":140,"ms":80000}
  {"event":"aged","ms":80000}"#;
 
-const FORGERIES: [(&str, &str, &str); 47] = [
+const FORGERIES: [(&str, &str, &str); 52] = [
     ("changes", r#""from":3,"to":5"#, r#""from":0,"to":5"#),
     ("changes", r#""to":3} => {"outcome":"unknown""#, r#""to":3} => {"outcome":"refused""#),
     ("changes", r#""value":3"#, r#""value":77"#),
@@ -104,6 +114,11 @@ const FORGERIES: [(&str, &str, &str); 47] = [
     ("safe", r#""bytes":2"#, r#""outcome":"refused""#),
     ("safe", r#""second"}},"bytes":3"#, r#""first"}},"bytes":3"#),
     ("safe", r#"green {"event":"harmed""#, r#"red {"event":"harmed""#),
+    ("redundancy", r#""bytes":4"#, r#""outcome":"refused""#),
+    ("redundancy", r#""bytes":5"#, r#""outcome":"refused""#),
+    ("redundancy", r#"5,"folders":{"mac":{"letter":"probed""#, r#"5,"folders":{"mac":{"letter":"other""#),
+    ("redundancy", r#"["expired"]"#, r#"["another"]"#),
+    ("redundancy", r#"pink {"event":"harmed""#, r#"red {"event":"harmed""#),
     ("costs", r#""memory_bytes":100"#, r#""memory_bytes":101"#),
     ("costs", r#""cpu_ms":20"#, r#""cpu_ms":21"#),
     ("costs", r#""sent_bytes":60"#, r#""sent_bytes":61"#),

@@ -40,7 +40,7 @@ pub(super) fn take_away(world: &World, disk: &Disk) -> Result<()> {
     world.hosts().iter().filter(|host| host.has(disk)).try_for_each(|host| host.unplug(disk))
 }
 
-fn attach(world: &World, disk: &Disk) -> Result<()> {
+pub(super) fn attach(world: &World, disk: &Disk) -> Result<()> {
     if world.zone().disks_on.is_some() {
         return life::first(world)?.plug(disk);
     }

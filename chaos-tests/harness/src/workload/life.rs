@@ -95,6 +95,12 @@ pub fn mark(host: &Host, folder: &str, is_sent: bool) -> Result<()> {
     Ok(())
 }
 
+/// The arguments of `restore` for each marked second, the oldest first.
+pub fn points_in_time(world: &World) -> Vec<String> {
+    let marks = lock(&world.workload.life.marks);
+    marks.iter().map(|mark| format!("latest:{} --at {}", source(&mark.folder), mark.time)).collect()
+}
+
 pub fn write_note(host: &Host, work: &str) -> Result<()> {
     files::write(host.world, host.world.folder_of(&host.name), NOTE, Some(work.as_bytes()))
 }

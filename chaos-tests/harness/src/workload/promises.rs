@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
 
 use anyhow::{Context, Result, ensure};
-use fuser::FileType;
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -150,16 +149,7 @@ fn copy(world: &World, target: &str) -> Result<&'static Host> {
     if top.exists() {
         fs::remove_dir_all(&top)?;
     }
-    fs::create_dir(&top)?;
-    let state = world.disk(target)?.state();
-    for entry in state.image.walk() {
-        let inode = &state.image.inodes[&entry.inode];
-        if inode.kind == FileType::Directory {
-            fs::create_dir(top.join(&entry.path))?;
-        } else {
-            fs::write(top.join(&entry.path), inode.content.read(0, inode.content.len))?;
-        }
-    }
+    world.disk(target)?.copy_to(&top)?;
     Ok(finder)
 }
 

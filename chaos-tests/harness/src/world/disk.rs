@@ -5,6 +5,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -17,6 +18,7 @@ use fuser::{
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::image::{Image, Inode, ROOT, now};
+use super::tripwires::{Milestone, Tripwires};
 use crate::dice::Dice;
 use crate::util::{lock, pause};
 
@@ -43,6 +45,8 @@ pub struct State {
     pub trap: Trap,
     /// No sync ends before this.
     pub held_until: Option<Instant>,
+    /// The disk's name, and the tripwires that watch it.
+    watchers: Option<(String, Arc<Tripwires>)>,
     /// Counts the mounts. An earlier one fails each call.
     mounts: u64,
 }
@@ -85,6 +89,26 @@ impl Disk {
 
     pub fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    /// Reports the disk's changes to the tripwires, and stops it while one has tripped.
+    pub fn watch(&self, tripwires: &Arc<Tripwires>) {
+        self.state().watchers = Some((self.name.clone(), tripwires.clone()));
+    }
+
+    /// Writes its files, as they are at this instant, into a new folder that is on no such disk.
+    pub fn copy_to(&self, top: &Path) -> anyhow::Result<()> {
+        std::fs::create_dir(top)?;
+        let state = self.state();
+        for entry in state.image.walk() {
+            let inode = &state.image.inodes[&entry.inode];
+            if inode.kind == FileType::Directory {
+                std::fs::create_dir(top.join(&entry.path))?;
+            } else {
+                std::fs::write(top.join(&entry.path), inode.content.read(0, inode.content.len))?;
+            }
+        }
+        Ok(())
     }
 
     fn mount(&self) -> anyhow::Result<()> {
@@ -159,7 +183,23 @@ impl State {
     fn make(&mut self, folder: INodeNo, name: &OsStr, kind: FileType, mode: u32) -> Result<FileAttr, Errno> {
         let inode = self.image.add(kind, (mode & 0o7777) as u16);
         self.image.name(vec![(folder.0, name.into(), Some(inode))]);
+        if kind == FileType::RegularFile {
+            self.pass(Milestone::of_new_file(name));
+        }
         self.attr(inode)
+    }
+
+    fn pass(&self, milestone: Option<Milestone>) {
+        if let Some((name, tripwires)) = &self.watchers
+            && let Some(milestone) = milestone
+        {
+            tripwires.pass(name, milestone);
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        let has_tripped = self.watchers.as_ref().is_some_and(|(_, tripwires)| tripwires.stop_disks());
+        self.hangs || self.trap == Trap::Sprung || has_tripped
     }
 
     fn need_empty(&mut self, number: u64) -> Result<(), Errno> {
@@ -177,7 +217,7 @@ impl Mount {
         let mut state = lock(&self.state);
         state.hits += u64::from(state.hangs);
         while state.mounts == self.number {
-            if !state.hangs && state.trap != Trap::Sprung {
+            if !state.is_stopped() {
                 return work(&mut state);
             }
             drop(state);
@@ -275,6 +315,7 @@ impl Filesystem for Mount {
     fn link(&self, _: &Request, inode: INodeNo, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
         self.entry(reply, |s| {
             s.image.name(vec![(folder.0, name.into(), Some(inode.0))]);
+            s.pass(Milestone::of_new_file(name));
             s.attr(inode.0)
         });
     }
@@ -283,6 +324,7 @@ impl Filesystem for Mount {
         self.empty(reply, |s| {
             s.child(folder, name).and_then(|inode| s.need_empty(inode))?;
             s.image.name(vec![(folder.0, name.into(), None)]);
+            s.pass(Milestone::of_deleted_file(name));
             Ok(())
         });
     }
@@ -308,6 +350,9 @@ impl Filesystem for Mount {
                 s.need_empty(gone)?;
             }
             s.image.name(vec![(from.0, old.into(), replaced), (to.0, new.into(), Some(moved))]);
+            // A server deletes a sector by moving it aside.
+            let arrival = Milestone::of_new_file(new).filter(|milestone| *milestone != Milestone::SectorBegun);
+            s.pass(Milestone::of_deleted_file(old).or(arrival));
             Ok(())
         });
     }

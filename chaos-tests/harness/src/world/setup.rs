@@ -12,7 +12,7 @@ use super::{BUCKET_KEY, Host, PASSPHRASE, Role, WORK, World, cloud, place};
 use crate::history::What;
 use crate::schedule::{BUCKET, DEVICES, SERVERS, Sources};
 use crate::util::{lock, text};
-use crate::workload::{files, life, mirror, nights, register};
+use crate::workload::{files, life, mirror, nights, probes, register};
 
 pub fn found(world: &'static World) -> Result<()> {
     let zone = world.zone();
@@ -75,6 +75,9 @@ pub fn found(world: &'static World) -> Result<()> {
     }
     if zone.house {
         nights::set_up(nas)?;
+    }
+    if zone.outage {
+        probes::set_up(world)?;
     }
     // The zone has stood for a while when the first fault comes.
     world
