@@ -18,6 +18,7 @@ use crate::command::Command;
 use crate::continuous::{RunEnd, TimeSpan};
 use crate::model::{Checkpoint, Forgotten, Source, State, TargetRecord, Task};
 use crate::planted::{Bug, planted};
+use crate::rotation::WholeBackupFinder;
 
 /// The feature level of these records.
 pub const LEVEL: u32 = 4;
@@ -331,7 +332,9 @@ pub fn findings(state: &State, mut found: JournalRecords, listed: &BTreeSet<Targ
         }
     }
     found.retain(|_, journal| {
-        let is_needed = journal.runs.iter().any(|run| run.waits || is_on_newest_base(state, run));
+        let is_needed =
+            |run: &RunRecord| run.waits || is_on_newest_base(state, run) || replaces_fold(state, run, &journal.on);
+        let is_needed = journal.runs.iter().any(is_needed);
         is_needed && !state.has_ended_journals(journal.node) && !planted(Bug::UnknownJournalPassed)
     });
     records.extend(found);
@@ -362,6 +365,16 @@ fn searched(state: &State, listed: &BTreeSet<TargetId>) -> SearchedTargets {
 
 fn is_on_newest_base(state: &State, run: &RunRecord) -> bool {
     state.bases(run.source).last().is_some_and(|(_, _, newest)| newest.id == run.base)
+}
+
+/// True if one of these targets lacks a fold of the run, so that it can restore those moments only from the journal.
+fn replaces_fold(state: &State, run: &RunRecord, targets: &BTreeSet<TargetId>) -> bool {
+    let folds = state.history().flat_map(|checkpoint| &checkpoint.folds).filter(|fold| fold.source == run.source);
+    let folds = Vec::from_iter(folds.filter(|fold| fold.runs.iter().any(|folded| folded.base == run.base)));
+    targets.iter().any(|target| {
+        let mut on_target = WholeBackupFinder::target(state, *target);
+        folds.iter().any(|fold| !on_target.holds(&fold.layers))
+    })
 }
 
 /// Updates a `known` record with what was `found` on the `listed` targets. Other targets are assumed to be unchanged.

@@ -89,6 +89,39 @@ fn saved(b: &Bench, path: &str, content: &str) -> String {
 }
 
 #[test]
+fn a_disk_that_missed_a_compaction_restores_from_its_journal_after_the_other_has_died() {
+    let b = Bench::with_zone();
+    b.expect(0, &["target", "add", "second", "--name", "second"]);
+    b.write("src/note", "stored");
+    b.expect(0, &["source", "add", "src", "--continuous"]);
+    b.expect(0, &["backup"]);
+    let up = daemon(&b);
+    let times = ["one", "two"].map(|content| saved(&b, "src/note", content));
+    let journals = |dir| files_below(&b.path(dir)).into_iter().filter(|f| f.extension().is_some_and(|e| e == "zwj"));
+    let len = |dir| journals(dir).map(|file| file.metadata().unwrap().len()).sum::<u64>();
+    until("the second disk has all", || (len("zone") == len("second")).then_some(()));
+    fs::rename(b.path("second"), b.path("away")).unwrap();
+    b.run(&["backup"]);
+    drop(up);
+    fs::remove_dir_all(b.path("target")).unwrap();
+    fs::rename(b.path("away"), b.path("second")).unwrap();
+    b.expect(0, &["target", "remove", "first", "--lose-copies"]);
+    for round in 0..3 {
+        b.run(&["backup"]);
+        let home = format!("new{round}");
+        let mut recover = b.command(&["--home", &home, "recover", "--target", "second", "--state-only"]);
+        let recovered = recover.env("ZONEWARD_PASSPHRASE", b.words()).output().unwrap();
+        for home in ["zone", &home] {
+            let note_at = |time| b.run(&["--home", home, "cat", "latest", &b.arg("src/note"), "--at", time]);
+            for (time, content) in times.iter().zip(["one", "two"]) {
+                let read = note_at(time);
+                assert_eq!(read.stdout, content.as_bytes(), "{round}, {home}: {}{}", text(&read), text(&recovered));
+            }
+        }
+    }
+}
+
+#[test]
 fn the_advice_for_a_deleted_file_and_for_a_gap_works_and_damage_is_told() {
     let b = Bench::with_zone();
     ["src/work", "plain"].iter().for_each(|folder| fs::create_dir(b.path(folder)).unwrap());

@@ -48,18 +48,19 @@ pub fn revert_prunes(zone: &mut Zone, owner: &OwnerKeys, usable: &BTreeSet<Targe
     let incomplete_before = count_incomplete(zone.state(), usable);
     let mut kept = open_kept_sectors(zone, &opened, owner)?;
     kept.systems.sort_by_key(|system| Reverse(*system));
-    let mut has_read_all = true;
     for (_, target, copy) in &kept.systems {
         let Some(open) = opened.get(target) else { continue };
-        let sector = any_sector(open, *copy, owner, true);
-        match sector.map(|(header, _, reader)| system_in(&header, &reader, open, &opened, owner)) {
-            Some(Ok(system)) => revert_to(zone, &system.state, &kept, usable, &targets)?,
-            Some(Err(_)) | None => has_read_all = false,
+        let Some((header, _, reader)) = any_sector(open, *copy, owner, true) else { continue };
+        if let Ok(system) = system_in(&header, &reader, open, &opened, owner)
+            && system.is_by_member()
+        {
+            revert_to(zone, &system.state, &kept, usable, &targets)?;
         }
     }
-    // Otherwise the sectors stay for another try.
-    if has_read_all {
-        zone.propose(Command::RevertPrune { layers: Vec::new(), chains: Vec::new(), targets, is_last: true })?;
+    // A target that still lacks moved data keeps its old sectors for another try.
+    let done = Vec::from_iter(targets.into_iter().filter(|target| !keeps_replaced_sectors(zone.state(), *target)));
+    if !done.is_empty() {
+        zone.propose(Command::RevertPrune { layers: Vec::new(), chains: Vec::new(), targets: done, is_last: true })?;
     }
     Ok(incomplete_before.saturating_sub(count_incomplete(zone.state(), usable)))
 }
@@ -81,25 +82,29 @@ fn count_incomplete(state: &State, usable: &BTreeSet<TargetId>) -> usize {
     state.history().filter(|checkpoint| !checkpoint.chains().all(|(_, chain)| within.holds(chain))).count()
 }
 
-/// Opens each released copy on these targets. One that is damaged or gone is left out.
+/// Opens the released content and all system data on these targets. A copy that is damaged or gone is left out.
 fn open_kept_sectors(zone: &Zone, opened: &RecoveryTargets, owner: &OwnerKeys) -> Result<KeptSectors, ZoneError> {
+    let state = zone.state();
     let mut kept = KeptSectors::default();
     for (target, open) in opened {
-        let listed = BTreeMap::from_iter(open.target.list(open.alias)?.sectors);
-        for copy in zone.state().copies.values().filter(|copy| copy.target == *target && copy.unneeded.is_some()) {
-            if listed.get(&copy.id) != Some(&copy.stored_len) {
+        for (id, len) in open.target.list(open.alias)?.sectors {
+            let known = state.copies.get(&id).filter(|copy| copy.target == *target);
+            let released = known.filter(|copy| copy.unneeded.is_some() && copy.stored_len == len);
+            // The system data from before the prune may still be in use, or no longer be on record.
+            let is_content = known.and_then(|copy| state.sectors.get(&copy.sector)).is_some_and(|it| !it.system);
+            if is_content && released.is_none() {
                 continue;
             }
-            let expected =
-                ExpectedSector { sector: Some(copy.sector), header_hash: Some(copy.header_hash), raw_id: None };
-            let (_, dek, reader) = match open_sector(open, copy.id, owner, &expected, false) {
-                Err(e) if e.is_damage() => continue,
+            let header_hash = released.map(|copy| copy.header_hash);
+            let expected = ExpectedSector { sector: released.map(|copy| copy.sector), header_hash, raw_id: None };
+            let (_, dek, reader) = match open_sector(open, id, owner, &expected, false) {
+                Err(e) if e.is_damage() || released.is_none() => continue,
                 opened => opened?,
             };
             if reader.trailer().system {
-                kept.systems.push((reader.trailer().created_ms, *target, copy.id));
-            } else {
-                let sealed_dek = STANDARD.encode(zone.keys().seal_dek(copy.id, &dek));
+                kept.systems.push((reader.trailer().created_ms, *target, id));
+            } else if let Some(copy) = released {
+                let sealed_dek = STANDARD.encode(zone.keys().seal_dek(id, &dek));
                 let record = Copy { state: CopyState::Stored, sealed_dek, ..copy.clone() };
                 kept.content.entry(copy.sector).or_default().push(record);
             }

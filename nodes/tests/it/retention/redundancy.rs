@@ -220,7 +220,7 @@ fn a_prune_frees_a_target_that_a_source_no_longer_needs() {
 }
 
 /// A node of release 0.5.0 has stored a prune whose sector is on the first of these targets alone.
-fn after_an_early_prune() -> (Bench, &'static str, &'static str) {
+fn just_after_an_early_prune() -> (Bench, &'static str, &'static str) {
     let b = with_waste(&["--feature-level", "5"]);
     let (first, second) = interrupted_prune(&b);
     b.expect(3, &PRUNE);
@@ -228,6 +228,11 @@ fn after_an_early_prune() -> (Bench, &'static str, &'static str) {
     let checkpoint = zone.state().pruning().unwrap().id;
     zone.propose(Command::StoreCheckpoint { checkpoint }).unwrap();
     drop(zone);
+    (b, first, second)
+}
+
+fn after_an_early_prune() -> (Bench, &'static str, &'static str) {
+    let (b, first, second) = just_after_an_early_prune();
     b.expect(3, &["backup"]);
     assert_eq!(trouble(&b, "replaced-data-kept").unwrap()["severity"], "warning");
     (b, first, second)
@@ -264,4 +269,25 @@ fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back
     assert!(kept(&b).contains(&2) && photos_on(&b, second) <= 12);
     b.expect(0, &["check", "--read-data"]);
     assert_restores_alone(&b, second);
+}
+
+#[test]
+fn a_repair_finds_the_old_chains_however_few_backups_followed_the_loss() {
+    for (backups, is_recovered) in [(0, false), (1, false), (1, true)] {
+        let (b, first, second) = just_after_an_early_prune();
+        b.run(&PRUNE);
+        fs::remove_dir_all(b.path(first)).unwrap();
+        plug_in(&b, second);
+        let without_passphrase = |args: &[&str]| b.command(args).env_remove("ZONEWARD_PASSPHRASE").output().unwrap();
+        without_passphrase(&["target", "remove", first, "--lose-copies"]);
+        (0..backups).for_each(|_| drop(without_passphrase(&["backup"])));
+        let home = if is_recovered { "new" } else { "zone" };
+        if is_recovered {
+            b.run(&["--home", home, "recover", "--target", second, "--state-only"]);
+        } else {
+            b.run(&["check", "--with-owner-key"]);
+        }
+        (0..3).for_each(|_| drop(b.run(&["--home", home, "backup"])));
+        assert_eq!(thesis(&b, home), THESIS, "{backups} backups, in {home}");
+    }
 }
