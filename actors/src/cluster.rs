@@ -16,6 +16,7 @@ pub(super) mod probe;
 pub mod refetch;
 mod search;
 mod tasks;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -97,6 +98,7 @@ pub(crate) struct ClusterParts {
     doubled: Mutex<BTreeMap<NodeId, Instant>>,
     /// The number of this start, until another node has said whether it is new.
     unchecked_start: tokio::sync::Mutex<Option<u64>>,
+    upgrade: upgrade::Upgrade,
     wait: Duration,
     clock: ZoneClock,
     /// Of the cluster's tasks, and of the node's services.
@@ -190,6 +192,7 @@ impl Cluster {
             doubled: Mutex::default(),
             unchecked_start: tokio::sync::Mutex::new(Some(settings.incarnation)),
             home: settings.home,
+            upgrade: upgrade::Upgrade::default(),
             wait,
             clock: ZoneClock::default(),
             health: Arc::default(),
@@ -198,6 +201,7 @@ impl Cluster {
         forward::serve(&services, &parts);
         parts.endpoint.set_door(Arc::new(door::Porter(Arc::downgrade(&parts))));
         tasks::keep(&parts, "cluster-refusals", door::watch_refusals);
+        tokio::spawn(upgrade::follow(Arc::downgrade(&parts)));
         tasks::keep(&parts, "cluster-known", door::keep_known);
         tasks::keep(&parts, "cluster-members", move |parts| peers::follow(parts, view.clone(), begun.clone()));
         tasks::keep(&parts, "cluster-address", forward::announce);

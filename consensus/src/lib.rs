@@ -42,9 +42,9 @@ pub(crate) use state::samples;
 pub use crate::state::{bucket_store, deletion, redundancy, rotation, shown};
 pub use state::{
     alarms, already_done, apply, audits, choose, chosen, command, continuous, credit, decide, devices, edit_check,
-    export, former_rules, gate, habit, heads, hosts, importance, journals, keyless, levels, mandate, mirrors, model,
-    names, owner, parallel, parts, pause, plan, policy, reading, retention_rules, reunion, roster, secrets, side,
-    sizes, stripes, system_data, table, terms, time, turns, unreferenced, users, work, workloads,
+    export, former_rules, gate, habit, heads, hosts, importance, journals, keyless, levels, mandate, migrate, mirrors,
+    model, names, owner, parallel, parts, pause, plan, policy, reading, retention_rules, reunion, roster, secrets,
+    side, sizes, stripes, system_data, table, terms, time, turns, unreferenced, users, work, workloads,
 };
 
 #[cfg(test)]

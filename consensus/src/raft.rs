@@ -20,6 +20,7 @@ mod rest;
 mod roll_call;
 mod storage;
 mod stranded;
+mod upgrade;
 pub(crate) mod wire;
 mod writes;
 mod zone_clock;
@@ -29,6 +30,7 @@ pub use network::{PeerAnswer, PeerNetwork, SendError};
 pub use node::{Consensus, ConsensusMetrics, OwnClock, ProposeError, RaftRole, RaftSettings, StartError};
 pub use note_pace::NotePace;
 pub use refetch::{Refetch, RefetchError};
+pub use upgrade::{UpgradeObstacle, UpgradeStatus};
 pub use wire::RaftWireError;
 pub use zone_clock::ZoneClock;
 

@@ -32,6 +32,7 @@ pub mod journals;
 pub mod keyless;
 pub mod levels;
 pub mod mandate;
+pub mod migrate;
 pub mod mirrors;
 pub mod model;
 pub mod names;

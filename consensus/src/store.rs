@@ -3,6 +3,7 @@
 mod backend;
 pub mod events;
 pub(crate) mod ledger;
+mod migration;
 mod read_only;
 pub(crate) mod rows;
 pub(crate) mod seal;
@@ -30,6 +31,7 @@ use ledger::StoreLedger;
 use tables::SCHEMA;
 
 pub use backend::FileBackend;
+pub use migration::LogPosition;
 pub use seed::taken_over;
 
 /// Bytes of page cache. Most pages are read only once, at the start, where fresh memory for each would cost more.
@@ -63,6 +65,8 @@ pub enum StoreError {
     Foreign { owner: NodeId, node: NodeId },
     #[error("this zone has {0} devices, which decide together: run `zoneward up`, then run the command again")]
     Clustered(usize),
+    #[error("the zone's state is from an earlier release, and cannot change until the zone is upgraded")]
+    AwaitsUpgrade,
     #[error("raft asked for {0}, which must never happen: the daemon has stopped; report this")]
     Disorder(String),
     #[error("the snapshot {path} cannot be {what}: free some space or repair the disk, then start the daemon again")]
@@ -186,6 +190,7 @@ impl Store {
         if self.ledger.poisoned {
             return Err(StoreError::Poisoned);
         }
+        self.migrate_alone()?;
         let mut lead = self.lead(node)?;
         let entry = CommandEntry::new(time_ms, node, &command)?;
         let index = lead.last.map_or(0, |id| id.index + 1);
@@ -223,6 +228,7 @@ impl Store {
 
     /// Applies all logged entries, even those that may not be committed.
     pub(crate) fn apply_all(&mut self) -> Result<(), StoreError> {
+        self.migrate(0)?;
         let last = self.ledger.head.last;
         self.ledger.replay(Arc::make_mut(&mut self.state), last)
     }

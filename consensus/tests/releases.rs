@@ -1,5 +1,6 @@
-//! The log of a released program gives the records that this program made of it. If it did not, an old node and a new
-//! one would drift apart without a word. `consensus/tests/make_golden_release.sh` makes the files.
+//! The log of the previous release gives the records that this release made of it. If it did not, an old node and a new
+//! one would drift apart without a word. The logs of earlier releases are applied only by a migration, which must keep
+//! their checkpoints. `consensus/tests/make_golden_release.sh` makes the files.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -48,22 +49,36 @@ fn replay(file: &Path, last: u64) -> (State, BTreeSet<&'static str>) {
     (state, kinds)
 }
 
+/// The state in a release's file, and the one that its log gives.
+fn stored_and_replayed(release: &str) -> (State, State) {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/releases").join(release);
+    let work = tempfile::tempdir().unwrap();
+    let file = work.path().join("zone.redb");
+    std::fs::write(&file, std::fs::read(golden.join("zone.redb")).unwrap()).unwrap();
+    let stored = Store::open(&file).unwrap().state().clone();
+    let (replayed, kinds) = replay(&file, stored.revision);
+    assert!(kinds.len() >= 40, "the log of {release} has only {kinds:?}");
+    (stored, replayed)
+}
+
 #[test]
-fn the_log_of_each_release_gives_the_records_of_that_release() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sectors/tests/golden/releases");
-    let releases: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(!releases.is_empty());
-    for release in releases {
-        let work = tempfile::tempdir().unwrap();
-        let file = work.path().join("zone.redb");
-        std::fs::write(&file, std::fs::read(release.join("zone.redb")).unwrap()).unwrap();
-        let stored = Store::open(&file).unwrap().state().clone();
-        let (replayed, kinds) = replay(&file, stored.revision);
-        println!("{}: {} entries, {} kinds of commands", release.display(), stored.revision, kinds.len());
-        assert!(kinds.len() >= 40, "the log has only {kinds:?}");
-        let (want, got) = (serde_json::to_value(&stored).unwrap(), serde_json::to_value(&replayed).unwrap());
-        for (table, records) in want.as_object().unwrap() {
-            assert_eq!(&got[table], records, "{}: {table}", release.display());
+fn the_log_of_the_previous_release_gives_the_records_of_that_release() {
+    let (stored, replayed) = stored_and_replayed("0.5.0");
+    let (want, got) = (serde_json::to_value(&stored).unwrap(), serde_json::to_value(&replayed).unwrap());
+    for (table, records) in want.as_object().unwrap() {
+        assert_eq!(&got[table], records, "{table}");
+    }
+}
+
+#[test]
+fn the_logs_of_earlier_releases_lose_no_checkpoint_by_the_present_rules() {
+    for release in ["0.1.0", "0.3.0", "0.4.0"] {
+        let (stored, replayed) = stored_and_replayed(release);
+        assert!(!stored.complete().is_empty(), "{release}");
+        for checkpoint in stored.complete() {
+            let found = replayed.checkpoints.get(&checkpoint.id);
+            assert_eq!(found.map(|found| &found.tasks), Some(&checkpoint.tasks), "{release}: {}", checkpoint.seq);
         }
+        assert!(stored.sectors.keys().all(|id| replayed.sectors.contains_key(id)), "{release}");
     }
 }

@@ -467,9 +467,12 @@ pub enum ZoneCommand {
         #[arg(long)]
         apply: bool,
     },
-    /// Switch on the features of this release, such as small backups of large files. Older releases cannot open the
-    /// zone afterwards
-    Upgrade,
+    /// Finish the update of a zone whose nodes are below feature level 5. Run it once, on any node, after all are updated
+    Upgrade {
+        /// Go on without nodes that are offline or not updated. They follow once they run this release
+        #[arg(long)]
+        without_absent: bool,
+    },
 }
 
 #[derive(Debug, Subcommand)]

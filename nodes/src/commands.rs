@@ -46,6 +46,7 @@ pub(crate) mod trial;
 mod ui;
 mod undo;
 mod up;
+mod upgrade;
 pub(crate) mod usage;
 mod user;
 mod workloads;

@@ -83,7 +83,14 @@ impl Daemon {
     pub fn start(dir: &Path, settings: &DaemonSettings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(Home::open(dir)?);
         let awake = UptimeRecord::open(home.dir(), day::length_ms(day::OF_HABITS)?);
-        let store = refetch::open_store(&home, stop)?;
+        let mut store = refetch::open_store(&home, stop)?;
+        if let Some(me) = store.node()
+            && store.membership().voter_ids().eq([me])
+            && let Some(rise) = zoneward_zone::level::rise_alone(store.state(), me)
+        {
+            // The zone's own time, because this node has not checked its clock yet.
+            store.propose(store.state().last_time_ms, me, rise).map_err(ZoneError::from)?;
+        }
         let introduction = Introduction::read(home.dir())?;
         let (zone, owner) = match (&store.state().zone, &introduction) {
             (Some(z), _) => {

@@ -50,7 +50,14 @@ impl DoorHandler for Porter {
             let p = alive(&self.0)?;
             let knock = question::<Knock>(&body, "the question at the door")?;
             let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
-            let answer = p.consensus.answer_door(KnockingPeer { peer, member: visitor.member }, knock, p.stamp()).await;
+            let knocking = KnockingPeer { peer, member: visitor.member };
+            let answer = if let Some(member) = p.consensus.member_at_door(&knocking)
+                && let Some(answer) = p.answer_upgrade(member, &knock).await
+            {
+                answer
+            } else {
+                p.consensus.answer_door(knocking, knock, p.stamp()).await
+            };
             match (&answer, visitor.member) {
                 (KnockAnswer::Welcome, None) => info!(at = %visitor.from, "a node that joined meanwhile is let in"),
                 (KnockAnswer::Offer(_), Some(id)) => {

@@ -144,13 +144,17 @@ pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&RefetchWait)) -
             let members = store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect();
             KnownZone::of(store.state(), store.node()?, members)
         }),
+        Ok(store) if store.is_unfinished_join() => KnownZone::read(dir),
         // A daemon has claimed the store before it writes `known.json`, so this one was emptied.
         Ok(store) if store.node().is_none() => KnownZone::kept(dir),
         Ok(_) => None,
     };
     let Some(known) = known else { return Ok(opened?) };
     let damage = opened.as_ref().err().map(|e| chain(e));
-    error!(error = damage, "this node's state is damaged or old: it asks the other nodes for theirs");
+    // A node that joins has had no state yet.
+    if damage.is_some() || KnownZone::kept(dir).is_some() || opened.as_ref().is_ok_and(|s| s.state().zone.is_some()) {
+        error!(error = damage, "this node's state is damaged or old: it asks the other nodes for theirs");
+    }
     let old = match &opened {
         Ok(store) if !yields => store.view(),
         _ => Arc::default(),

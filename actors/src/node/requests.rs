@@ -10,8 +10,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use tracing::Span;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::{CommandError, ZoneError};
 
@@ -75,6 +77,10 @@ impl RunningNode {
     }
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
+        if self.cluster.view().awaits_upgrade() {
+            let text = StoreError::AwaitsUpgrade.to_string();
+            return Err(CommandError::Refused { code: RefusalCode::Upgrade, text }.into());
+        }
         if fork_lasts(self.cluster.electorate().0.len(), OUTVOTED, || self.cluster.is_forked()) {
             return Err(ZoneError::Forked);
         }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_zone::cache::{self, TrimEffort};
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log;
+use zoneward_zone::{Authority, failure_log, level};
 
 use crate::calls::{device_records, keyfile, secrets};
 use crate::node::RunningNode;
@@ -41,8 +41,9 @@ struct Chore {
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be
 /// slow.
-const ROUND: [Chore; 18] = [
+const ROUND: [Chore; 19] = [
     each_round("hear the other nodes", |node| infallible(node, RunningNode::hear_others)),
+    Chore { name: "raise the feature level", is_due: may_raise_level, run: raise_level },
     each_round("check this node's membership", |node| node.look_for_removal()),
     each_round("measure the machine's load", |node| infallible(node, RunningNode::look_around)),
     each_round("look at the targets", |node| infallible(node, RunningNode::look_at_targets)),
@@ -72,6 +73,22 @@ const fn each_round(name: &'static str, run: ChoreFn) -> Chore {
 
 fn infallible(node: &RunningNode, run: fn(&RunningNode)) -> Result<(), ZoneError> {
     run(node);
+    Ok(())
+}
+
+/// True on the leader of a zone below the newest level, once every node that is not marked faulty runs this release.
+fn may_raise_level(node: &RunningNode) -> bool {
+    let Some(rise) = level::rise(&node.cluster.view()) else { return false };
+    node.cluster.leads() && node.cluster.takes_part() && node.cluster.all_speak(rise.level())
+}
+
+fn raise_level(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
+    // The command names the number of nodes that were asked, so the state is read first.
+    if let Some(rise) = level::rise(&node.cluster.view())
+        && node.cluster.all_speak(rise.level())
+    {
+        node.offer(rise)?;
+    }
     Ok(())
 }
 

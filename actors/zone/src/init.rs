@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::{Command, FIRST_LEVEL};
+use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::FirstVoterVoucher;
 use zoneward_consensus::quorum;
 use zoneward_sectors::crypto::{Signer as _, sha256};
@@ -125,10 +125,10 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let signature = owner.signing_key().sign(&quorum::message(zone_id, 0, node));
     let word = FirstVoterVoucher { generation: 0, node, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, Command::Vouch { word })?;
-    let mut zone = Zone::with(home, store)?;
-    if new.feature_level > FIRST_LEVEL {
-        zone.propose(zone.state().upgrade(new.feature_level))?;
+    if let Some(rise) = crate::level::rise(store.state()) {
+        store.propose(now_ms(), node, rise)?;
     }
+    let mut zone = Zone::with(home, store)?;
     let keys = ZoneKeys::derive(zone_id, secret, 1);
     for target in &mut made {
         target.used_by(&keys);

@@ -14,7 +14,7 @@
 //! | `places`, `distance` | the disks and sites of targets and sources |
 //! | `errors`, `failure_log` | errors, and their log lines |
 //! | `at_rest`, `device_records` | a device's secrets and its own settings |
-//! | `following`, `borrowed_targets`, `authority`, `local_authority` | the keepers of the state |
+//! | `following`, `borrowed_targets`, `level`, `authority`, `local_authority` | the keepers of the state |
 //! | `credited_time`, `speed_limits` | time that passed for certain; limits on bandwidth and cores |
 //! | `copy_reader` | reads a sector from any of its copies |
 //! | `handle` | [`Zone`] itself |
@@ -46,6 +46,7 @@ pub mod frozen_zone;
 mod handle;
 pub mod home;
 pub mod init;
+pub mod level;
 mod local_authority;
 pub mod log;
 pub mod lru;

@@ -1,21 +1,23 @@
 //! The authority of a home that no daemon serves: its store, opened by this process.
 //!
-//! A clock that was once far ahead leaves future dates in the state. A zone of one node then shows a corrected view at
-//! once, but stores the correction only with its first command. So reading alone never changes the store.
+//! A zone of one node may be below the newest feature level, or have future dates from a clock that was far ahead. It
+//! then shows a corrected view at once, but stores the correction only with its first command. So reading alone never
+//! changes the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zoneward_consensus::apply::apply;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::store::Store;
 use zoneward_consensus::time;
 use zoneward_sectors::ids::NodeId;
 
-use crate::Authority;
 use crate::clock::now_ms;
 use crate::errors::ZoneError;
+use crate::{Authority, level};
 
 pub(super) struct LocalAuthority {
     node: NodeId,
@@ -26,6 +28,8 @@ struct Inner {
     store: Store,
     /// The corrected view of a zone that was ahead of this clock. The first command corrects the store too.
     redated: Option<Redated>,
+    /// The view at the newest feature level, until the first command raises the store too.
+    raised: Option<Arc<State>>,
 }
 
 /// A state whose dates are set back.
@@ -49,8 +53,13 @@ impl Redated {
 
 impl LocalAuthority {
     pub fn new(store: Store, node: NodeId) -> Self {
-        let redated = Redated::of(store.state(), node);
-        Self { node, inner: Mutex::new(Inner { store, redated }) }
+        let raised = level::rise_alone(store.state(), node).map(|rise| {
+            let mut state = store.state().clone();
+            apply(&mut state, store.state().revision, 0, node, &rise);
+            Arc::new(state)
+        });
+        let redated = Redated::of(raised.as_deref().unwrap_or(store.state()), node);
+        Self { node, inner: Mutex::new(Inner { store, redated, raised }) }
     }
 }
 
@@ -59,12 +68,17 @@ impl Authority for LocalAuthority {
         let inner = self.inner.lock();
         match &inner.redated {
             Some(redated) => redated.state.clone(),
-            None => inner.store.view(),
+            None => inner.raised.clone().unwrap_or_else(|| inner.store.view()),
         }
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
-        let Inner { store, redated } = &mut *self.inner.lock();
+        let Inner { store, redated, raised } = &mut *self.inner.lock();
+        if raised.take().is_some()
+            && let Some(rise) = level::rise(store.state())
+        {
+            store.propose(now_ms(), self.node, rise)?;
+        }
         if let Some(Redated { to_ms, .. }) = redated.take() {
             store.propose(now_ms(), self.node, Command::Redate { to_ms })?;
         }
@@ -102,6 +116,7 @@ impl Authority for LocalAuthority {
     fn recover_quorum(&self, command: Command) -> Result<Arc<State>, ZoneError> {
         let mut inner = self.inner.lock();
         inner.redated = None;
+        inner.raised = None;
         zoneward_consensus::quorum::recover(&mut inner.store, now_ms(), self.node, command)?;
         Ok(inner.store.view())
     }

@@ -30,6 +30,9 @@ impl Zone {
 
     /// Fails if other nodes vote. Without a daemon, this home's state may then be behind the targets for a good reason.
     pub fn must_decide_alone(&self) -> Result<(), ZoneError> {
+        if self.state.awaits_upgrade() {
+            return Err(StoreError::AwaitsUpgrade.into());
+        }
         let Some(members) = self.members()? else { return Ok(()) };
         let others_vote = members.iter().any(|(id, votes)| *votes && *id != self.node());
         if others_vote {

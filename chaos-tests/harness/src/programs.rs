@@ -1,4 +1,4 @@
-//! The programs under test. Versions do not tell releases apart, so each is asked which commands it has.
+//! The programs under test, and the feature level of each.
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
@@ -26,9 +26,10 @@ impl Program {
         let path = path.canonicalize().with_context(|| format!("the program {}", path.display()))?;
         let version = output(Command::new(&path).arg("--version"))?.trim().to_owned();
         ensure!(version.starts_with("zoneward "), "{} is no zoneward", path.display());
-        let has = |command: &str| u8::from(output(Command::new(&path).args(command.split(' ')).arg("--help")).is_ok());
-        let signs = ["doctor", "mirror", "source import", "init --feature-level 5", "init --feature-level 6"];
-        let level = 1 + signs.into_iter().map(has).sum::<u8>();
+        // Release 0.N has level N. Two are called 0.1.0, and only the one of level 2 has `doctor`.
+        let minor = version.split('.').nth(1).and_then(|minor| minor.parse::<u8>().ok());
+        let has_doctor = output(Command::new(&path).args(["doctor", "--help"])).is_ok();
+        let level = minor.with_context(|| format!("the version {version}"))?.max(1 + u8::from(has_doctor));
         Ok(Self { name: name.into(), level, rank: 0, version, path })
     }
 

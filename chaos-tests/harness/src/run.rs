@@ -38,7 +38,12 @@ impl Job {
 
     pub fn program(&self, name: &str) -> Result<Program> {
         let name = if name == "first" { &self.schedule.zone.release } else { name };
-        let found = self.programs.iter().find(|p| p.name == name || (name == "oldest" && p.name != "new"));
+        let mut releases = self.programs.iter().filter(|p| p.name != "new");
+        let found = match name {
+            "oldest" => releases.next(),
+            "previous" => releases.next_back(),
+            _ => self.programs.iter().find(|p| p.name == name),
+        };
         found.cloned().with_context(|| {
             format!("the schedule needs the release `{name}`: name its folder's parent with --releases")
         })

@@ -23,7 +23,7 @@ fn moments(kind: &str, on: &str, zone: &Zone) -> &'static [&'static str] {
     }
 }
 
-/// Of ten seeds in a row, one has a mirror, and two upgrade if there are `releases` (the oldest first). Two kinds of
+/// Of ten seeds in a row, one has a mirror, and two upgrade from the last of `releases`, if there is one. Two kinds of
 /// fault come in turn, so that few seeds bring all. The third is drawn, and the fourth is a power cut.
 pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
     let dice = &mut Dice(seed);
@@ -48,17 +48,13 @@ pub fn schedule(seed: u64, releases: &[&str]) -> Schedule {
     let mut schedule = Schedule { seed, zone, ..Schedule::default() };
     let plain = |kind: &str, on: &str| Step { kind: kind.into(), on: Some(on.into()), after: 1.0, ..Step::default() };
     if upgrades {
-        // Each release straight to the new program, and then the chain through all.
-        let way = (seed / 5 % (releases.len() as u64 + 1)) as usize;
-        let way = way.checked_sub(1).map_or(releases, |one| &releases[one..=one]);
-        schedule.zone.release = way[0].into();
-        for to in way[1..].iter().chain(&["new"]) {
-            let mut devices = DEVICES[..schedule.zone.devices].to_vec();
-            devices.rotate_left(dice.below(schedule.zone.devices));
-            for on in std::iter::once("servers").chain(devices) {
-                let kind = if dice.one_in(3) { "upgrade-by-cut" } else { "upgrade" };
-                schedule.steps.push(Step { with: Some((*to).into()), ..plain(kind, on) });
-            }
+        // Only the previous release runs beside the new program.
+        schedule.zone.release = "previous".into();
+        let mut devices = DEVICES[..schedule.zone.devices].to_vec();
+        devices.rotate_left(dice.below(schedule.zone.devices));
+        for on in std::iter::once("servers").chain(devices) {
+            let kind = if dice.one_in(3) { "upgrade-by-cut" } else { "upgrade" };
+            schedule.steps.push(Step { with: Some("new".into()), ..plain(kind, on) });
         }
     }
     if mirror {
@@ -102,14 +98,11 @@ mod tests {
     }
 
     #[test]
-    fn the_full_suite_has_every_fault_and_every_way_of_upgrading() {
+    fn the_full_suite_has_every_fault_and_an_upgrade() {
         let all: Vec<Schedule> = (1..=50).map(|seed| schedule(seed, &["a", "b", "c"])).collect();
         for kind in steps::kinds().filter(|k| k.is_drawn) {
             assert!(all.iter().any(|s| s.has(kind.name)), "{}", kind.name);
         }
-        let passes_b = |s: &Schedule| s.steps.iter().any(|step| step.with.as_deref() == Some("b"));
-        for way in [("a", false), ("b", false), ("c", false), ("a", true)] {
-            assert!(all.iter().any(|s| (s.zone.release.as_str(), passes_b(s)) == way), "{way:?}");
-        }
+        assert!(all.iter().any(|s| s.zone.release == "previous" && s.has("upgrade-by-cut")));
     }
 }

@@ -20,7 +20,10 @@ impl Consensus {
                 RaftResponse::Refused(format!("the device {from} does not belong to this zone"))
             }
             Ok(_) if self.has_forgotten() => RaftResponse::Failed("its state is older than it was".into()),
-            Ok(request) => self.answer(from, request).await,
+            Ok(request) => match self.refuse_old_history(from, &request) {
+                Some(refusal) => refusal,
+                None => self.answer(from, request).await,
+            },
         };
         // No answer can grow too long. If one still cannot be encoded, an empty answer says enough.
         wire::encode(&response).unwrap_or_default()

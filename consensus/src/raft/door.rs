@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
 
 use super::node::Consensus;
+use super::upgrade::{UpgradeObstacle, UpgradeStatus};
 use super::wire::Base64Bytes;
 use crate::model::State;
 use crate::raft_types::{LogId, Peer, SnapshotMeta};
@@ -34,6 +35,14 @@ pub enum Knock {
     Double,
     /// Asks for a piece of the snapshot that was offered.
     Read { snapshot: String, offset: u64 },
+    /// Asks where the node stands in an upgrade.
+    UpgradeStatus,
+    /// Asks the node with the newest log to carry out `zone upgrade`.
+    Upgrade { without_absent: bool },
+    /// Asks for the promise to wait for the visitor's store, whose log ends with `last`.
+    Promise { last: Option<LogId> },
+    /// Asks for a snapshot of all that the node has applied. The visitor has forgotten nothing.
+    Snapshot,
 }
 
 /// An answer at the door.
@@ -58,6 +67,9 @@ pub enum KnockAnswer {
     },
     /// Only the last piece of a snapshot is short.
     Piece(Base64Bytes),
+    UpgradeStatus(UpgradeStatus),
+    /// The outcome of [`Knock::Upgrade`].
+    Upgrade(Result<(), UpgradeObstacle>),
     /// The question should be asked again, from the beginning.
     Later,
 }
@@ -81,10 +93,14 @@ impl Consensus {
         Some(Knock::Meet { roster: self.0.storage.admission().roster()?, generation: generation(&self.view()) })
     }
 
+    /// The member that knocks. A newcomer counts as none until this node's own log has it.
+    pub fn member_at_door(&self, visitor: &KnockingPeer) -> Option<NodeId> {
+        visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id))
+    }
+
     /// Answers a visitor. `time_ms` is the time for a command.
     pub async fn answer_door(&self, visitor: KnockingPeer, knock: Knock, time_ms: u64) -> KnockAnswer {
-        // A newcomer gets no state until this node's own log has it.
-        let member = visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id));
+        let member = self.member_at_door(&visitor);
         match (knock, member) {
             (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
             (_, None) => KnockAnswer::Stranger,
@@ -93,6 +109,10 @@ impl Consensus {
                 Some(known) if known.incarnation >= incarnation => KnockAnswer::Counted,
                 _ => KnockAnswer::Welcome,
             },
+            // The election of an upgrade needs the state directory, so the caller answers those questions.
+            (Knock::UpgradeStatus | Knock::Upgrade { .. } | Knock::Promise { .. }, Some(_)) => KnockAnswer::Later,
+            (Knock::Snapshot, Some(_)) if self.0.waits_at.is_some() => KnockAnswer::Later,
+            (Knock::Snapshot, Some(_)) => self.offer_applied().await,
             (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
             (Knock::Read { snapshot, offset }, Some(_)) => {
                 let piece = self.0.storage.snapshot_piece(snapshot, offset).await;

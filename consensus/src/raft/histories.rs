@@ -255,7 +255,7 @@ async fn judge(storage: &RaftStorage, vote: Vote, marks: &HistoryMarks) -> Optio
 }
 
 impl super::contacts::Contacts {
-    fn yield_to_reunion(&self) {
+    pub(super) fn yield_to_reunion(&self) {
         if !planted(Bug::ReunionIgnored) {
             self.histories.known().yields = true;
             self.forgot();

@@ -23,7 +23,7 @@ use crate::limits;
 use crate::model::State;
 use crate::planted::{Bug, planted};
 use crate::raft_types::{DOZE, Doze, EntryResult, LogId, Membership, Peer, RaftTypes};
-use crate::store::{Store, StoreError};
+use crate::store::{LogPosition, Store, StoreError};
 
 /// A node's own measure of time, which no leader can change.
 pub trait OwnClock: std::fmt::Debug + Send + Sync {
@@ -179,6 +179,8 @@ pub(crate) struct Inner {
     pub changing: Mutex<()>,
     /// Held while a state is prepared for a node that lost its own.
     pub offering: Mutex<()>,
+    /// Set while the node stays out of raft, because it waits for `zone upgrade`.
+    pub waits_at: Option<LogPosition>,
     guard: JoinHandle<()>,
     pulse: JoinHandle<()>,
 }
@@ -206,6 +208,12 @@ impl Consensus {
         peers: Arc<dyn PeerNetwork>,
     ) -> Result<Self, StartError> {
         let config = settings.config()?;
+        let (store, waits_at) = if store.state().awaits_upgrade() {
+            let (standby, position) = store.into_standby()?;
+            (standby, Some(position))
+        } else {
+            (store, None)
+        };
         let storage = RaftStorage::new(store, me, &settings.snapshots, settings.inline)?;
         if let Some(clock) = &settings.clock {
             storage.use_clock(clock);
@@ -244,7 +252,13 @@ impl Consensus {
             places: Semaphore::new(limits::PROPOSALS_MAX),
             changing: Mutex::new(()),
             offering: Mutex::new(()),
-            guard: tokio::spawn(watchdog.run()),
+            waits_at,
+            // Only the watchdog begins elections.
+            guard: tokio::spawn(async move {
+                if waits_at.is_none() {
+                    watchdog.run().await;
+                }
+            }),
             pulse: tokio::spawn(pulse.run()),
         };
         Ok(Self(Arc::new(inner)))

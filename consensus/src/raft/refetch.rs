@@ -22,7 +22,7 @@ use crate::planted::{Bug, planted};
 use crate::raft_types::{SnapshotMeta, Vote};
 use crate::roster::{Anchor, Forgery};
 use crate::store::snapshot::Snapshots;
-use crate::store::{Store, StoreError};
+use crate::store::{LogPosition, Store, StoreError};
 
 /// How often a leader looks whether its snapshot is made.
 const LOOK: Duration = Duration::from_millis(100);
@@ -82,7 +82,7 @@ impl Consensus {
     }
 
     /// Makes a snapshot that has this revision.
-    async fn snapshot_from(&self, revision: u64) -> Option<SnapshotMeta> {
+    pub(super) async fn snapshot_from(&self, revision: u64) -> Option<SnapshotMeta> {
         let made = async {
             loop {
                 let meta = self.0.storage.snapshot().await;
@@ -133,12 +133,39 @@ impl Refetch<'_> {
     /// Otherwise it is durable, and this returns the number of the node's last start.
     pub async fn fill(
         &self,
-        mut store: Store,
+        store: Store,
         meta: &SnapshotMeta,
         knock: impl AsyncFn(Knock) -> Option<KnockAnswer>,
     ) -> Result<u64, RefetchError> {
         // A node never leads by another one's word.
         let last = meta.last_log_id.filter(|id| id.leader_id.node_id != self.me).ok_or(RefetchError::Cut)?;
+        // No earlier leader can commit any more, and this node must not help one.
+        let vote = Vote::new_committed(last.leader_id.term, last.leader_id.node_id);
+        self.install(store, meta, vote, knock).await
+    }
+
+    /// Like [`Self::fill`], for a node that waits for an upgrade at `own`. It keeps its vote, and a snapshot that is at
+    /// least as new as its log has every committed entry of that. So the snapshot need not come from a leader.
+    pub async fn catch_up(
+        &self,
+        store: Store,
+        meta: &SnapshotMeta,
+        own: LogPosition,
+        knock: impl AsyncFn(Knock) -> Option<KnockAnswer>,
+    ) -> Result<u64, RefetchError> {
+        let last = meta.last_log_id.filter(|id| Some(*id) >= own.last).ok_or(RefetchError::Forged(Forgery::Behind))?;
+        let voted_for = own.vote.map_or(last.leader_id, |vote| last.leader_id.max(*vote.leader_id()));
+        self.install(store, meta, Vote::new(voted_for.term, voted_for.node_id), knock).await
+    }
+
+    async fn install(
+        &self,
+        mut store: Store,
+        meta: &SnapshotMeta,
+        vote: Vote,
+        knock: impl AsyncFn(Knock) -> Option<KnockAnswer>,
+    ) -> Result<u64, RefetchError> {
+        let last = meta.last_log_id.ok_or(RefetchError::Cut)?;
         if last.index < self.old.revision {
             return Err(RefetchError::Forged(Forgery::Behind));
         }
@@ -146,8 +173,7 @@ impl Refetch<'_> {
         let file = self.download(snapshots.incoming(0)?, meta, knock).await?;
         let ledger = &mut store.ledger;
         ledger.claim(self.me)?;
-        // No earlier leader can commit any more, and this node must not help one.
-        ledger.save_vote(Vote::new_committed(last.leader_id.term, last.leader_id.node_id))?;
+        ledger.save_vote(vote)?;
         let credit_max_ms = self.settings.clock.as_ref().and_then(|clock| clock.credit_max_ms());
         let state = snapshots.install(ledger, meta, file, self.old, credit_max_ms)?;
         self.anchor.admits(&state).map_err(RefetchError::Forged)?;

@@ -28,6 +28,9 @@ impl Consensus {
     pub async fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
         self.0.contacts.doze.rouse();
         let members = self.members_now();
+        if self.0.waits_at.is_some() {
+            return Err(members.voter_ids().collect());
+        }
         let mut there = BTreeSet::from([self.0.me]);
         let mut asked = JoinSet::new();
         // Learners are asked too: one of them may lead by now.

@@ -111,10 +111,18 @@ fn write_failed(e: StoreError) -> RaftStorageError {
 impl RaftStorage {
     /// Takes over a store. `inline` runs every call in place, for simulations. Otherwise calls run on tokio's threads,
     /// so that a slow disk does not delay heartbeats.
-    pub(crate) fn new(store: Store, node: NodeId, snapshots: &Path, inline: bool) -> Result<Self, StoreError> {
+    pub(crate) fn new(mut store: Store, node: NodeId, snapshots: &Path, inline: bool) -> Result<Self, StoreError> {
+        let is_standby = store.state.awaits_upgrade();
+        if !is_standby {
+            store.migrate_alone()?;
+        }
         let Store { mut ledger, state } = store;
         ledger.claim(node)?;
-        let snapshots = Snapshots::open(snapshots, ledger.head.snapshot.as_ref())?;
+        let snapshots = if is_standby {
+            Snapshots::untouched(snapshots)
+        } else {
+            Snapshots::open(snapshots, ledger.head.snapshot.as_ref())?
+        };
         let repaired = snapshots.repair(&mut ledger)?;
         let db = Arc::clone(&ledger.db);
         let members = Mutex::new(Arc::new(ledger.head.membership.clone()));

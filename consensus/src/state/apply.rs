@@ -24,7 +24,7 @@ pub(crate) mod leases;
 pub(crate) mod merges;
 mod mirrors;
 mod nodes;
-mod parallel;
+pub(crate) mod parallel;
 mod policy;
 mod rewrites;
 mod secrets;

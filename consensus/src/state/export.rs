@@ -12,9 +12,10 @@ use std::io::{self, Write};
 
 use serde::{Deserialize, Serialize};
 
-use super::compact::{self, ReadCheckpoints, compact};
+use super::compact::{ReadCheckpoints, compact};
+use super::migrate::{OLDEST_LEVEL, migrate};
 use crate::apply::StateRow;
-use crate::command::{FIRST_LEVEL, LEVEL};
+use crate::command::LEVEL;
 use crate::limits::EXPORT_LEN_MAX;
 use crate::model::{
     Checkpoint, CheckpointId, Copy, CopyId, Head, Layer, LayerId, Node, RawSector, SectorId, Source, State,
@@ -25,7 +26,7 @@ use crate::table::{RecordTable, TableKey, TableRecord};
 use crate::users::User;
 
 /// The highest `format` of a document. Saved copies of `rescue.py` refuse a higher one, so it rises only if they would
-/// misread a backup. Up to this number it equals the zone's feature level.
+/// misread a backup. Earlier releases wrote the zone's feature level.
 const FORMAT: u32 = 5;
 
 /// The field `last_time_ms`.
@@ -139,9 +140,6 @@ struct Listed<'a, V> {
 
 impl Serialize for Listed<'_, Checkpoint> {
     fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        if self.state.feature_level() < compact::LEVEL {
-            return self.records.serialize(s);
-        }
         s.collect_seq(self.records.iter().map(|checkpoint| compact(checkpoint, &self.state.checkpoints)))
     }
 }
@@ -167,7 +165,7 @@ impl<'a> Borrowed<'a> {
             zone_time_ms = Some(state.last_time_ms);
         }
         Self {
-            format: level.min(FORMAT),
+            format: FORMAT,
             last_time_ms,
             zone_time_ms,
             zone: &state.zone,
@@ -245,13 +243,13 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     let doc: Document = serde_json::from_slice(json)?;
-    if !(FIRST_LEVEL..=FORMAT).contains(&doc.format) {
+    if !(OLDEST_LEVEL..=FORMAT).contains(&doc.format) {
         return Err(io::Error::other(format!(
             "the state has format {}, this program knows up to {FORMAT}",
             doc.format
         )));
     }
-    let level = doc.zone.as_ref().map_or(FIRST_LEVEL, |zone| zone.feature_level);
+    let level = doc.zone.as_ref().map_or(OLDEST_LEVEL, |zone| zone.feature_level);
     if level > LEVEL {
         return Err(io::Error::other(format!("the zone has feature level {level}: use a newer zoneward")));
     }
@@ -299,6 +297,7 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         rest.sectors.apply(&mut state.sectors)?;
         rest.copies.apply(&mut state.copies)?;
     }
+    migrate(&mut state);
     Ok(state)
 }
 
@@ -346,7 +345,7 @@ mod tests {
         for key in ["sources", "checkpoints", "layers", "sectors", "copies", "targets", "nodes"] {
             assert!(json[key].as_array().is_some_and(|a| !a.is_empty()), "{key}");
         }
-        assert_eq!(json["format"], 1);
+        assert_eq!(json["format"], FORMAT);
         assert_eq!(json["zone"]["id"], samples::zone().to_string());
         assert_eq!(json["head"]["n"], 1);
         assert_eq!(json["sources"][0]["path"], "/home/ann");
@@ -371,7 +370,7 @@ mod tests {
     #[test]
     fn importing_other_formats_cut_documents_and_doubled_records_is_refused() {
         let good = text(&samples::state());
-        let newer = good.replace("\"format\":1", &format!("\"format\":{}", FORMAT + 1));
+        let newer = good.replace("\"format\":5", &format!("\"format\":{}", FORMAT + 1));
         assert!(import_state(newer.as_bytes()).is_err());
         for cut in (0..good.len()).step_by(97) {
             assert!(import_state(&good.as_bytes()[..cut]).is_err(), "cut at {cut}");

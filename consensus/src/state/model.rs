@@ -97,6 +97,9 @@ pub struct ZoneRecord {
     pub zstd_level: i32,
     /// The level that a program needs to understand the records.
     pub feature_level: u32,
+    /// See [`State::awaits_upgrade`]. It is set in memory only, and sent to the command line.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_upgrade: bool,
     /// The epoch of the secret that is in use.
     pub secret_epoch: u32,
     /// A hash that identifies that secret; `None` for the zone's first one.

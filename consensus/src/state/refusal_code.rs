@@ -67,6 +67,8 @@ codes! {
     Owner = "owner",
     /// Only a full member may give the command.
     Member = "member",
+    /// The node waits for `zone upgrade`.
+    Upgrade = "upgrade",
     /// The zone is in maintenance.
     Maintenance = "maintenance",
     /// The zone's members cannot be changed in this way.

@@ -113,6 +113,7 @@ pub fn depart(zone: &State, me: NodeId) -> State {
         record.separate = true;
         record.parallel = true;
         record.departure = Some(departure);
+        record.awaits_upgrade = false;
     }
     state.changes = Default::default();
     state.checkpoints.retain(|_, c| c.is_complete());

@@ -9,7 +9,7 @@ use zoneward_base::ids::NodeId;
 
 use super::events::{self, AppliedEntry};
 use super::tables::{self, LoadedStore, StoreBatch, StoreHeader};
-use super::{StoreError, rows, unreadable};
+use super::{StoreError, migration, rows, unreadable};
 use crate::apply::{StateRow, apply};
 use crate::command::Command;
 use crate::model::State;
@@ -22,6 +22,8 @@ pub struct StoreLedger {
     pub db: Arc<Database>,
     pub head: StoreHeader,
     pub poisoned: bool,
+    /// The file is from an earlier release, and `head` is that of its conversion in memory. Nothing may be written.
+    pub is_old: bool,
 }
 
 /// The changes on disk after applying some entries.
@@ -35,12 +37,17 @@ pub struct Changes {
 impl Changes {
     /// Adds the changes to a transaction.
     pub fn put(self, batch: &mut StoreBatch) -> Result<(), StoreError> {
-        batch.put_records(&self.state, self.rows)?;
-        batch.head.applied = self.last.or(batch.head.applied);
-        if let Some(m) = self.membership {
-            batch.head.membership = m;
-        }
+        batch.put_records(&self.state, self.rows.iter().copied())?;
+        self.advance(&mut batch.head);
         Ok(())
+    }
+
+    /// Counts the entries as applied.
+    pub fn advance(self, head: &mut StoreHeader) {
+        head.applied = self.last.or(head.applied);
+        if let Some(m) = self.membership {
+            head.membership = m;
+        }
     }
 }
 
@@ -115,26 +122,39 @@ impl StoreLedger {
     /// Reads an open file. Applies entries that only this node can have committed.
     pub fn load(db: Database) -> Result<(Self, State), StoreError> {
         let LoadedStore { head, mut state, effective } = tables::load(&db)?.unwrap_or_default();
-        let mut ledger = Self { db: Arc::new(db), head, poisoned: false };
+        let mut ledger = Self { db: Arc::new(db), head, poisoned: false, is_old: false };
         if planted(Bug::AppliedTwice) {
             ledger.forget_applied(20)?;
         }
         let alone = ledger.head.node.is_some_and(|node| effective.voter_ids().eq([node]));
         let committed = if alone { ledger.head.last } else { ledger.head.committed };
-        ledger.replay(&mut state, committed)?;
+        if !migration::is_old(&ledger, &state)? {
+            ledger.replay(&mut state, committed)?;
+            return Ok((ledger, state));
+        }
+        migration::convert(&mut ledger, &mut state, committed)?;
+        let decides_alone = migration::decides_alone(&state, &effective, ledger.head.node);
+        if let Some(zone) = &mut state.zone {
+            zone.awaits_upgrade = !decides_alone;
+        }
         Ok((ledger, state))
+    }
+
+    /// The next batch of entries up to `committed` that are logged and not applied; `None` if there are none.
+    pub fn unapplied(&self, committed: Option<LogId>) -> Result<Option<Vec<LogEntry>>, StoreError> {
+        if self.head.applied >= committed || self.head.last <= self.head.applied {
+            return Ok(None);
+        }
+        let from = self.head.applied.map_or(0, |id| id.index + 1);
+        let to = committed.map_or(0, |id| id.index);
+        let entries = self.entries(from..=to, crate::limits::BATCH_LEN_MAX)?;
+        Ok(if entries.is_empty() { None } else { Some(entries) })
     }
 
     /// Applies entries that are logged and committed, but not in the state yet: the state is not synced with each
     /// entry.
     pub fn replay(&mut self, state: &mut State, committed: Option<LogId>) -> Result<(), StoreError> {
-        while self.head.applied < committed && self.head.last > self.head.applied {
-            let from = self.head.applied.map_or(0, |id| id.index + 1);
-            let to = committed.map_or(0, |id| id.index);
-            let entries = self.entries(from..=to, crate::limits::BATCH_LEN_MAX)?;
-            if entries.is_empty() {
-                return Ok(());
-            }
+        while let Some(entries) = self.unapplied(committed)? {
             let (_, changes) = run(self.head.node, state, &entries)?;
             self.write(Durability::Immediate, |batch| changes.put(batch))?;
         }
@@ -157,6 +177,9 @@ impl StoreLedger {
     ) -> Result<(), StoreError> {
         if self.poisoned {
             return Err(StoreError::Poisoned);
+        }
+        if self.is_old {
+            return Err(StoreError::AwaitsUpgrade);
         }
         self.poisoned = true;
         let mut batch = StoreBatch::begin(&self.db, &self.head, durability)?;

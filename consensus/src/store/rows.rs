@@ -9,7 +9,7 @@ use crate::apply::StateRow;
 use crate::model::{
     Checkpoint, CheckpointId, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, TargetRecord, Token,
 };
-use crate::state::compact::{self, ReadCheckpoints, WrittenTasks, compact};
+use crate::state::compact::{ReadCheckpoints, WrittenTasks, compact};
 use crate::system_data::changes::ChangedRecord;
 use crate::table::RecordTable;
 use crate::users::User;
@@ -39,10 +39,6 @@ pub fn key(row: &StateRow) -> String {
 
 /// A record's JSON; `None` if it is gone.
 pub fn value(state: &State, row: &StateRow) -> serde_json::Result<Option<Vec<u8>>> {
-    value_at_level(state, row, state.feature_level())
-}
-
-pub fn value_at_level(state: &State, row: &StateRow, level: u32) -> serde_json::Result<Option<Vec<u8>>> {
     fn json<T: serde::Serialize>(v: Option<&T>) -> serde_json::Result<Option<Vec<u8>>> {
         v.map(serde_json::to_vec).transpose()
     }
@@ -53,7 +49,6 @@ pub fn value_at_level(state: &State, row: &StateRow, level: u32) -> serde_json::
         StateRow::Target(id) => json(state.targets.get(id)),
         StateRow::Source(id) => json(state.sources.get(id)),
         StateRow::Former(id) => json(state.former.get(id)),
-        StateRow::Checkpoint(id) if level < compact::LEVEL => json(state.checkpoints.get(id)),
         StateRow::Checkpoint(id) => json(state.checkpoints.get(id).map(|c| compact(c, &state.checkpoints)).as_ref()),
         StateRow::Layer(id) => json(state.layers.get(id)),
         StateRow::Sector(id) => json(state.sectors.get(id)),

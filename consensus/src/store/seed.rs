@@ -111,7 +111,10 @@ impl Store {
     pub fn seeded(self, state: State, node: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Result<Self, StoreError> {
         let mut store = self;
         // The state was changed without commands, so no difference may build on its system data.
-        let state = State { changes: Default::default(), ..state };
+        let mut state = State { changes: Default::default(), ..state };
+        if let Some(zone) = &mut state.zone {
+            zone.awaits_upgrade = false;
+        }
         let at = |index| LogId::new(CommittedLeaderId::new(1, node), index);
         members.entry(node).or_default();
         let alone = openraft::Membership::new(vec![BTreeSet::from([node])], members);

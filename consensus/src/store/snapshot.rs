@@ -13,8 +13,9 @@ use zoneward_base::ids::hex;
 
 use super::ledger::StoreLedger;
 use super::{StoreError, rows, tables, unreadable};
-use crate::command::{FIRST_LEVEL, LEVEL};
+use crate::command::{LEVEL, PREVIOUS_LEVEL};
 use crate::limits::{CHUNK_LEN_MAX, SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
+use crate::migrate::OLDEST_LEVEL;
 use crate::model::State;
 use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, SnapshotMeta};
@@ -29,6 +30,12 @@ struct Begin {
     membership: Membership,
     next_seq: u64,
     last_time_ms: u64,
+}
+
+/// True if these first bytes of a snapshot show a feature level below the previous one.
+pub fn is_old(beginning: &[u8]) -> bool {
+    let line = beginning.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    serde_json::from_slice::<Begin>(line).is_ok_and(|begin| begin.format < u64::from(PREVIOUS_LEVEL))
 }
 
 /// The last line of a snapshot.
@@ -48,6 +55,11 @@ fn failed(what: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Sto
 }
 
 impl Snapshots {
+    /// The directory as it is, for a node that must leave it alone.
+    pub fn untouched(dir: &Path) -> Self {
+        Self(dir.to_owned())
+    }
+
     /// Opens the directory, and deletes files that the store does not name. A crash left them.
     pub fn open(dir: &Path, named: Option<&SnapshotMeta>) -> Result<Self, StoreError> {
         fsx::create_dir_all(dir, 0o700).map_err(failed("kept", dir))?;
@@ -183,7 +195,6 @@ impl Snapshots {
         fsx::sync_dir(&self.0).map_err(fail("kept"))?;
         let old = ledger.head.snapshot.clone();
         ledger.write(Durability::Immediate, |batch| {
-            batch.raise_schema(&state)?;
             batch.clear_rows()?;
             check(&mut file, &path, |line| {
                 let (key, value) = row(line, &path)?;
@@ -273,7 +284,7 @@ fn check(
         format: u64,
     }
     match serde_json::from_slice::<Format>(&first).map_err(|e| damaged(path, e))?.format {
-        known if (u64::from(FIRST_LEVEL)..=u64::from(LEVEL)).contains(&known) => {}
+        known if (u64::from(OLDEST_LEVEL)..=u64::from(LEVEL)).contains(&known) => {}
         other => return Err(StoreError::SnapshotNewer(other)),
     }
     let begin: Begin = serde_json::from_slice(&first).map_err(|e| damaged(path, e))?;

@@ -16,11 +16,10 @@ use super::{StoreError, rows, unreadable, write_error};
 use crate::apply::StateRow;
 use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, SnapshotMeta, Vote};
-use crate::state::compact;
 
-/// The version of the file until its zone reaches the level of [compact] checkpoints.
+/// The version of files that earlier releases wrote below feature level 5. The first write raises it.
 pub const FIRST_SCHEMA: u64 = 2;
-/// The version from then on. Any other one is refused.
+/// The version that is written. Any other one is refused.
 pub const SCHEMA: u64 = 5;
 
 /// Rows whose JSON is in memory together while they are written.
@@ -57,7 +56,7 @@ pub struct StoreHeader {
     pub last_time_ms: u64,
     pub rows: TableChecksum,
     pub log: TableChecksum,
-    /// The file has the version [`SCHEMA`]. It never goes back.
+    /// The file has the version [`SCHEMA`]. Release 0.5.0 reads this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_compact: bool,
 }
@@ -279,34 +278,21 @@ impl StoreBatch {
     pub fn begin(db: &Database, head: &StoreHeader, durability: Durability) -> Result<Self, StoreError> {
         let mut tx = db.begin_write().map_err(write_error)?;
         tx.set_durability(durability).map_err(write_error)?;
-        Ok(Self { tx, head: head.clone() })
-    }
-
-    fn method(&self) -> ChecksumMethod {
-        if self.head.is_compact { ChecksumMethod::Xxh3 } else { ChecksumMethod::Sha256 }
-    }
-
-    /// Gives the file the version that a state needs. True if that is a new one.
-    pub fn raise_schema(&mut self, state: &State) -> Result<bool, StoreError> {
-        if self.head.is_compact || state.feature_level() < compact::LEVEL {
-            return Ok(false);
+        let mut batch = Self { tx, head: head.clone() };
+        if !head.is_compact {
+            batch.head.is_compact = true;
+            batch.put_meta("schema", SCHEMA.to_string().as_bytes())?;
         }
-        self.head.is_compact = true;
-        self.put_meta("schema", SCHEMA.to_string().as_bytes())?;
-        Ok(true)
+        Ok(batch)
     }
 
-    /// Writes these rows of a state. If the file needs a new version, this one transaction writes all rows anew.
+    /// Writes these rows of a state.
     pub fn put_records(
         &mut self,
         state: &State,
         changed: impl IntoIterator<Item = StateRow>,
     ) -> Result<(), StoreError> {
-        let mut changed = Vec::from_iter(changed);
-        if self.raise_schema(state)? {
-            self.clear_rows()?;
-            changed = rows::all(state);
-        }
+        let changed = Vec::from_iter(changed);
         for some in changed.chunks(ROWS_AT_ONCE) {
             let values = some.iter().map(|row| Ok((rows::key(row), rows::value(state, row)?)));
             self.put_rows(values.collect::<serde_json::Result<Vec<_>>>().map_err(write_error)?)?;
@@ -322,7 +308,7 @@ impl StoreBatch {
         for (key, value) in rows {
             let old = match value {
                 Some(value) => {
-                    let (row, sum) = seal(self.method(), "rows", key.as_bytes(), &value);
+                    let (row, sum) = seal(ChecksumMethod::Xxh3, "rows", key.as_bytes(), &value);
                     self.head.rows.add(sum);
                     table.insert(&key[..], &row[..]).map_err(write_error)?
                 }
@@ -351,7 +337,7 @@ impl StoreBatch {
                 return Err(StoreError::Disorder(format!("an entry {id} after {:?}", self.head.last)));
             }
             let value = serde_json::to_vec(entry).map_err(write_error)?;
-            let (row, sum) = seal(self.method(), "log", &id.index.to_be_bytes(), &value);
+            let (row, sum) = seal(ChecksumMethod::Xxh3, "log", &id.index.to_be_bytes(), &value);
             self.head.log.add(sum);
             if self.head.last.is_none_or(|last| last.index <= id.index) {
                 self.head.last = Some(id);
@@ -385,10 +371,6 @@ impl StoreBatch {
 
     /// Commits the transaction. Returns the store's new values.
     pub fn commit(self) -> Result<StoreHeader, StoreError> {
-        let is_new = self.tx.open_table(META).map_err(write_error)?.get("schema").map_err(write_error)?.is_none();
-        if is_new {
-            self.put_meta("schema", FIRST_SCHEMA.to_string().as_bytes())?;
-        }
         self.put_meta("head", &serde_json::to_vec(&self.head).map_err(write_error)?)?;
         self.tx.commit().map_err(write_error)?;
         Ok(self.head)

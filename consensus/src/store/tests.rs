@@ -101,7 +101,7 @@ fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> Result<Store, Store
 
 /// A row as the store would write it.
 fn row(table: &str, key: &str, value: &[u8]) -> Vec<u8> {
-    seal(seal::ChecksumMethod::Sha256, table, key.as_bytes(), value).0
+    seal(seal::ChecksumMethod::Xxh3, table, key.as_bytes(), value).0
 }
 
 #[test]

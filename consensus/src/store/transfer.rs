@@ -7,7 +7,6 @@ use std::io::{self, BufRead, Write};
 use super::rows::{self, StateLoader};
 use crate::limits::SNAPSHOT_LINE_LEN_MAX;
 use crate::model::State;
-use crate::state::compact;
 
 const END: &str = "end";
 
@@ -21,7 +20,7 @@ struct End {
 /// Writes the rows that turn `known` into `state`.
 pub fn send(known: &State, state: &State, out: &mut dyn Write) -> io::Result<()> {
     for row in rows::between(known, state) {
-        write_line(out, &rows::key(&row), rows::value_at_level(state, &row, compact::LEVEL)?)?;
+        write_line(out, &rows::key(&row), rows::value(state, &row)?)?;
     }
     let end = End { revision: state.revision, next_seq: state.next_seq, last_time_ms: state.last_time_ms };
     write_line(out, END, Some(serde_json::to_vec(&end)?))?;

@@ -137,9 +137,8 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         TroubleKind::PruneDue { .. } | TroubleKind::PruneCut {} | TroubleKind::PruneWaits { .. } => {
             say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放")
         }
-        TroubleKind::UpgradeReady { .. } => {
-            say!(v, "the features of the new release can be switched on", "可以启用新版本的功能")
-        }
+        TroubleKind::UpgradeNeeded {} => say!(v, "the update is not finished", "更新尚未完成"),
+        TroubleKind::UpgradeBlocked { .. } => say!(v, "another computer needs the update too", "另一台电脑也需要更新"),
         TroubleKind::DeviceRemoved { .. } => say!(v, "this computer is no longer backed up", "这台电脑已不再备份"),
         TroubleKind::RecoveryUnfinished {} | TroubleKind::Rollback { .. } | TroubleKind::RollbackUnreported {} => {
             say!(

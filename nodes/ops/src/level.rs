@@ -1,18 +1,15 @@
-//! The devices of a zone may run different releases, and an older one stops at a command that it does not know.
+//! A zone stays at the previous feature level while one of its nodes runs the previous release.
 //!
-//! So each command has a feature level. Before one raises the zone's level, every device must have reported that it
-//! understands the new one. Silence counts as "no", except from this device and from those marked as faulty. The level
-//! cannot be lowered again.
+//! The level rises only after every node has reported that it supports the new one. Silence counts as "no", except from
+//! this node and from those marked faulty. The level cannot be lowered again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_backup::heads::system::NEW_RESCUE_SCRIPT_LEVEL;
 use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::devices;
-use zoneward_consensus::keyless::PATCHES_LEVEL;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::NodeId;
 
@@ -23,42 +20,21 @@ use crate::{OpContext, OpOutcome};
 const ASKS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Raises the zone to the newest level that all devices speak. Returns that level.
+/// Raises the zone now, if all nodes support that. Otherwise it warns which ones do not. Returns the zone's level.
 pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     let state = cx.state();
-    let before = state.feature_level();
-    let (level, advice) = common_level(cx, &state)?;
-    if before < level {
-        cx.propose(state.upgrade(level))?;
+    if let Some(advice) = obstacle_to(LEVEL, &state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
+        && state.feature_level() < LEVEL
+    {
+        let warning = format!("the zone rises to feature level {LEVEL} once all nodes run this release: {advice}");
+        return Ok(OpOutcome::with_warnings(state.feature_level(), vec![warning]));
     }
-    let mut warnings = Vec::new();
-    if level < LEVEL {
-        warnings.push(format!("feature level {LEVEL} waits until all devices are on and run this release"));
-        warnings.extend(advice);
+    // A zone of one node already shows the new level, which only a write stores.
+    if state.feature_level() < LEVEL || state.nodes.values().all(|n| n.id == cx.me() || n.standing == Standing::Faulty)
+    {
+        cx.propose(state.upgrade(LEVEL))?;
     }
-    if before < NEW_RESCUE_SCRIPT_LEVEL && level >= NEW_RESCUE_SCRIPT_LEVEL {
-        warnings.push(
-            "replace your copies of rescue.py with that of this release: older ones cannot read new backups".into(),
-        );
-    }
-    Ok(OpOutcome::with_warnings(level, warnings))
-}
-
-/// The highest level that all devices are known to speak, and advice on reaching the newest. Fails if that is below
-/// level 3, because no command raises the zone to a lower one.
-fn common_level(cx: &OpContext, state: &State) -> Result<(u32, Option<String>), Failure> {
-    let mut level = LEVEL;
-    let mut advice = None;
-    while let Err(failure) = demand_level(cx, state, &state.upgrade(level), "the zone cannot be upgraded yet") {
-        if level == PATCHES_LEVEL {
-            return Err(failure);
-        }
-        if level == LEVEL {
-            advice = failure.help;
-        }
-        level -= 1;
-    }
-    Ok((level, advice))
+    Ok(OpOutcome::with_warnings(cx.state().feature_level(), Vec::new()))
 }
 
 /// Why the zone cannot rise to the level that keeps devices apart, as advice. `ask` gets the last report of each node,
@@ -106,9 +82,14 @@ fn obstacle_to(
     behind(needed, state, me, &levels)
 }
 
-/// True if these reports show that every device speaks `level`.
-pub(crate) fn all_speak(level: u32, state: &State, me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> bool {
-    behind(level, state, me, &reported_levels(state, reports)).is_none()
+/// The names of the nodes that keep the zone at its level: they run an earlier release, or have not reported.
+pub(crate) fn holding_back(state: &State, me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<String> {
+    let levels = reported_levels(state, reports);
+    let others = state.nodes.values().filter(|node| node.id != me && node.standing != Standing::Faulty);
+    let behind = others.filter(|node| levels.get(&node.id).is_none_or(|level| *level < LEVEL));
+    let mut names = Vec::from_iter(behind.map(|node| node.name.clone()));
+    names.sort();
+    names
 }
 
 fn reported_levels(state: &State, reports: &BTreeMap<NodeId, NodeReport>) -> BTreeMap<NodeId, u32> {

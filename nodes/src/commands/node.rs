@@ -127,7 +127,7 @@ fn ls(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || matches!(r.code, RefusalCode::Member | RefusalCode::Forked))
+    if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || matches!(r.code, RefusalCode::Member | RefusalCode::Forked | RefusalCode::Upgrade))
         || matches!(e, ClientError::Interrupted)
     {
         return zoneward_zone::errors::ZoneError::from(e).into();

@@ -20,12 +20,7 @@ use crate::output::Out;
 pub fn zone(g: &GlobalArgs, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
     match command {
         ZoneCommand::Reunite { apply } => super::reunite::reunite(g, out, apply),
-        ZoneCommand::Upgrade => {
-            let level = super::operate(g, &mut open(g)?, zoneward_ops::level::raise)?;
-            out.json(&serde_json::json!({"schema": "zoneward.upgrade/1", "feature_level": level}));
-            out.say(format!("the zone has feature level {level}"));
-            Ok(0)
-        }
+        ZoneCommand::Upgrade { without_absent } => super::upgrade::upgrade(g, out, without_absent),
         ZoneCommand::RecoverQuorum { confirm, allow_older_home, drop_own_backups } => {
             let history = match (allow_older_home, drop_own_backups) {
                 (true, _) => HistoryChoice::Own,

@@ -21,7 +21,7 @@ pub(super) fn may_change(command: &CliCommand) -> bool {
         | CliCommand::Rollback(_)
         | CliCommand::Undelete(_) => false,
         CliCommand::Key(_) | CliCommand::Token(_) => false,
-        CliCommand::Source(SourceCommand::Allow { .. }) | CliCommand::Zone(ZoneCommand::Upgrade) => true,
+        CliCommand::Source(SourceCommand::Allow { .. }) | CliCommand::Zone(ZoneCommand::Upgrade { .. }) => true,
         CliCommand::Notify(a) => !matches!(a.command, NotifyCommand::Ls | NotifyCommand::Test { .. }),
         command => changes_the_zone(command),
     }

@@ -87,16 +87,16 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             TroubleKind::SourceUnfollowed { .. }
                 | TroubleKind::MomentsStopped { .. }
                 | TroubleKind::MomentsUnsent { .. }
-        ) || matches!(
-            kind,
-            TroubleKind::SourceUnfed { .. } | TroubleKind::UpgradeReady { .. } | TroubleKind::BackupsPushedOut { .. }
-        ) || matches!(
-            kind,
-            TroubleKind::SourcePolled { .. } | TroubleKind::ChangesMissed { .. } | TroubleKind::FilesLate { .. }
-        ) || matches!(
-            kind,
-            TroubleKind::DrillNotRun { .. } | TroubleKind::NotBack { .. } | TroubleKind::TargetMended { .. }
-        ) || matches!(kind, TroubleKind::DeletingWaits { .. } | TroubleKind::StateLarge { .. })
+        ) || matches!(kind, TroubleKind::SourceUnfed { .. } | TroubleKind::BackupsPushedOut { .. })
+            || matches!(
+                kind,
+                TroubleKind::SourcePolled { .. } | TroubleKind::ChangesMissed { .. } | TroubleKind::FilesLate { .. }
+            )
+            || matches!(
+                kind,
+                TroubleKind::DrillNotRun { .. } | TroubleKind::NotBack { .. } | TroubleKind::TargetMended { .. }
+            )
+            || matches!(kind, TroubleKind::DeletingWaits { .. } | TroubleKind::StateLarge { .. })
             || matches!(kind, TroubleKind::FileStuck { .. } | TroubleKind::PatternsWide { .. })
             || matches!(kind, TroubleKind::HandoversMany {} | TroubleKind::TokenExpires { .. })
             || matches!(kind.area(), TroubleArea::Notices | TroubleArea::Store)

@@ -80,7 +80,7 @@ enum Ended {
         told: bool,
         left: Vec<PathBuf>,
     },
-    /// Its state is older than it was. The next start fetches a new one.
+    /// Its state is older than it was, and the next start fetches a new one. Or `zone upgrade` has replaced it.
     Outdated {
         api: Option<SocketAddr>,
     },
@@ -108,14 +108,21 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
     let mut again = None::<Instant>;
+    let mut is_first = true;
     let begun = Instant::now();
     let may_wait = |since: Instant| since.elapsed() < LET_GO && !stop.load(Ordering::Relaxed);
     let is_held = |f: &Failure| f.is(table::HOME_BUSY) && DaemonClient::connect(&dir).is_err();
     loop {
-        let ended = match run(&dir, &settings, place.as_deref(), a, out, &stop, again.is_none()) {
+        let ended = match run(&dir, &settings, place.as_deref(), a, out, &stop, is_first) {
             // It could not even begin.
             Err(f) if again.is_some() && disk_full::is_full(&dir) => {
                 Ended::Full { api: place.as_deref().and_then(|p| p.parse().ok()), why: f.to_string() }
+            }
+            // A node that joins has found that it needs a snapshot. The next start fetches one.
+            Err(f) if f.is(table::STATE_AWAITED) && !stop.load(Ordering::Relaxed) => {
+                again = Some(Instant::now());
+                std::thread::sleep(Duration::from_millis(LOOK_MS));
+                continue;
             }
             // The previous run, or a command that was typed in between, may take a moment to release the home.
             Err(f) if again.is_some_and(may_wait) || (may_wait(begun) && is_held(&f)) => {
@@ -141,6 +148,7 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
             }
             Ended::Outdated { api } => api,
         };
+        is_first = false;
         place = api.map(|a| a.to_string()).or(place);
         again = Some(Instant::now());
     }
@@ -221,7 +229,7 @@ fn run(
     }
     drop(view);
     while !stop.load(Ordering::Relaxed) && !node.stopping() {
-        if node.cluster.gives_up_store()? {
+        if node.cluster.has_new_store() || node.cluster.gives_up_store()? {
             return Ok(Ended::Outdated { api: api.places.local });
         }
         if let Some(why) = daemon.ended() {

@@ -25,6 +25,7 @@ use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
+use zoneward_consensus::raft::UpgradeObstacle;
 use zoneward_consensus::store::transfer::StateReceiver;
 use zoneward_ops::request_id::{REQUEST_ID, request_id};
 use zoneward_ops::status::NodeStatus;
@@ -283,7 +284,7 @@ impl DaemonClient {
     }
 
     /// The state with every command that is committed so far.
-    fn confirmed_state(&self) -> Result<State, ClientError> {
+    pub fn confirmed_state(&self) -> Result<State, ClientError> {
         self.ask_for_state(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)
     }
 
@@ -442,6 +443,12 @@ impl DaemonClient {
             Err(ClientError::NotFound) => Ok(Vec::new()),
             answer => serde_json::from_slice(&answer?.unwrap_or_default()).map_err(|_| ClientError::Answer),
         }
+    }
+
+    /// Has the daemons convert the state of an earlier release.
+    pub fn upgrade(&self, without_absent: bool) -> Result<Result<(), UpgradeObstacle>, ClientError> {
+        let answer = self.send(Method::POST, "/local/upgrade", &without_absent)?;
+        serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| ClientError::Answer)
     }
 
     pub fn status(&self) -> Result<NodeStatus, ClientError> {

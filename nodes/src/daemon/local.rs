@@ -94,6 +94,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/requests", web::post().to(ask_for))
         .route("/local/majority", web::get().to(majority))
         .route("/local/adoptions", web::post().to(adoptions))
+        .route("/local/upgrade", web::post().to(upgrade))
         .route("/local/members", web::post().to(members))
         .route("/local/mandates", web::post().to(mandates))
         .route("/local/notices", web::post().to(notices))
@@ -291,6 +292,11 @@ async fn majority(shared: web::Data<LocalContext>) -> HttpResponse {
 
 async fn adoptions(shared: web::Data<LocalContext>) -> HttpResponse {
     on_node(&shared, RunningNode::adopt_now).await.map_or_else(|e| e, |away| HttpResponse::Ok().json(away))
+}
+
+async fn upgrade(shared: web::Data<LocalContext>, without_absent: web::Json<bool>) -> HttpResponse {
+    let outcome = on_node(&shared, move |node| Ok(node.cluster.upgrade(*without_absent))).await;
+    outcome.map_or_else(|e| e, |outcome| HttpResponse::Ok().json(outcome))
 }
 
 async fn members(shared: web::Data<LocalContext>, change: web::Json<MemberChange>) -> HttpResponse {

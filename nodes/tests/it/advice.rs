@@ -227,7 +227,7 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 16] = [
+const LEFT_OUT: [(&str, &str); 17] = [
     ("`recover/older_copies.rs` has the fire that this needs, and types its advice", "maybe-older"),
     ("`fire.rs` has the zones that this needs, and types its advice", "not-back"),
     (
@@ -251,8 +251,9 @@ const LEFT_OUT: [(&str, &str); 16] = [
     ),
     (
         "`retention.rs`, `patches.rs` and `feature_level.rs` have the zones that these need, and type their advice",
-        "no-room rules-wait backups-pushed-out prune-due prune-waits replaced-data-kept target-full patches-off upgrade-ready",
+        "no-room rules-wait backups-pushed-out prune-due prune-waits replaced-data-kept target-full patches-off",
     ),
+    ("`cluster/frozen.rs` and the unit tests have the zones that these need", "upgrade-needed upgrade-blocked"),
     (
         "the commands only show more, or time ends the trouble",
         "actor-waits chore-fails searching release-older dates-stuck target-rolled-back target-server-older backlog-grows \

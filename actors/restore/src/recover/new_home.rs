@@ -158,6 +158,9 @@ pub fn take_over(
     }
     let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
+    if let Some(rise) = zoneward_zone::level::rise(store.state()) {
+        store.propose(now_ms(), node, rise).map_err(ZoneError::from)?;
+    }
     admission::adopt(ReadingDevice { home: dir, state: store.state(), node }, &consent.readable)?;
     let start = if may_be_behind { Some(AloneStart::of(store.state(), generation)) } else { None };
     let has_replaced_sectors = found.targets.keys().any(|id| keeps_replaced_sectors(store.state(), *id));

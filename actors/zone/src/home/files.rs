@@ -278,6 +278,8 @@ table! {
     REFETCHING = "refetching.json", Last, len_max(64 * KIB), synced();
     /// Marks a node whose history is not its leader's.
     FORKED = "forked", Last, synced();
+    /// The node whose store this one waits for in `zone upgrade`.
+    UPGRADE_PROMISE = "upgrade-promise.json", Last, len_max(KIB), synced();
     /// When this home last turned out to be an old copy.
     PUT_BACK = "put-back.json", Last, len_max(KIB), synced(), unreadable(Empty);
     /// The number of this node's starts.

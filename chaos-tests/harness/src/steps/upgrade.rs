@@ -21,8 +21,21 @@ pub const KINDS: &[Kind] = &[
     )),
     to_release(Kind::action("upgrade-by-cut", |act| upgrade(act, true), "the same, with a power cut")),
     Kind {
+        claims: true,
+        ..Kind::action(
+            "returns-updated",
+            returns_updated,
+            "the device is off and marked faulty during the inner steps, and returns with the new program",
+        )
+    },
+    Kind {
         with: &["5"],
         ..Kind::action("raise-level", raise_level, "`zone upgrade`, until the zone has this feature level")
+    },
+    Kind {
+        with: &["6"],
+        claims: true,
+        ..Kind::action("level-rises", level_rises, "the zone reaches this feature level by itself")
     },
     Kind {
         claims: true,
@@ -85,6 +98,24 @@ fn upgrade(act: &Act, by_cut: bool) -> Result<String> {
     Ok(format!("{} runs in place of {}", to.name, from.name))
 }
 
+fn returns_updated(act: &Act) -> Result<String> {
+    let world = act.world;
+    let host = act.host()?;
+    host.state().role = Role::Outsider;
+    let end = host.stop(Signal::TERM)?;
+    let mark = |option: &str| {
+        let line = format!("node mark-faulty {} {option}", host.name);
+        world.demand("healing", "", &line, || world.any_device()?.run(&line))
+    };
+    mark("")?;
+    act.hold();
+    host.state().program = world.job.program("new")?;
+    host.start()?;
+    mark("--undo")?;
+    host.state().role = Role::Device;
+    Ok(end)
+}
+
 /// The number of a device's last start, by its own state.
 fn starts(host: &Host) -> Result<u64> {
     let state = host.zone_state()?;
@@ -99,6 +130,16 @@ fn raise_level(act: &Act) -> Result<String> {
     act.world.demand("healing", &host.name, "the zone rises to the level of its programs", || {
         let answer = host.run("zone upgrade")?;
         ensure!(answer["feature_level"] == level, "{answer}");
+        Ok(format!("level {level}"))
+    })
+}
+
+fn level_rises(act: &Act) -> Result<String> {
+    let host = act.host()?;
+    let level = act.amount()?;
+    act.world.demand("healing", &host.name, "the zone rises by itself", || {
+        let found = &host.zone_state()?["zone"]["feature_level"];
+        ensure!(*found == level, "its level is {found}");
         Ok(format!("level {level}"))
     })
 }

@@ -26,6 +26,9 @@ pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> Ap
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     zone.feature_level = zone.feature_level.max(level);
     change.rows.insert(StateRow::Zone);
+    if level > crate::command::PREVIOUS_LEVEL {
+        super::parallel::switch_on(change);
+    }
     Ok(())
 }
 

@@ -7,23 +7,28 @@
 use zoneward_base::ids::{CheckpointId, SourceId};
 
 use super::checkpoints::{carried, next_seq};
-use super::{ApplyResult, Refusal, StateChange, StateRow, devices};
+use super::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::model::{Checkpoint, TaskState};
 use crate::planted::{Bug, planted};
 
 /// Switches the zone to parallel checkpoints, for good.
 pub fn separate(change: &mut StateChange<'_>) -> ApplyResult {
-    devices::separate(change, &[])?;
-    if let Some(zone) = &mut change.state.zone {
-        zone.parallel = true;
-    }
+    change.state.zone.as_ref().ok_or(Refusal::NoZone)?;
+    switch_on(change);
+    Ok(())
+}
+
+pub(crate) fn switch_on(change: &mut StateChange<'_>) {
+    let Some(zone) = &mut change.state.zone else { return };
+    zone.separate = true;
+    zone.parallel = true;
+    change.rows.insert(StateRow::Zone);
     // An open checkpoint must not keep the old content of other devices from being freed.
     let is_running_backup = |checkpoint: &Checkpoint| checkpoint.is_running() && checkpoint.rewrite.is_none();
     for checkpoint in change.state.checkpoints.select_mut(is_running_backup) {
         checkpoint.tasks.retain(|task| task.state != TaskState::Carried);
         change.rows.insert(StateRow::Checkpoint(checkpoint.id));
     }
-    Ok(())
 }
 
 /// Runs when these sources are begun. A running checkpoint that put them off may end up with the higher number, and

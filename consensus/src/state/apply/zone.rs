@@ -1,4 +1,4 @@
-//! Creates the zone's own record and changes its settings. A zone always begins at the first feature level.
+//! Creates the zone's own record and changes its settings. A zone begins at the previous feature level.
 
 use std::collections::BTreeSet;
 
@@ -39,8 +39,9 @@ pub fn create(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         sector_min_log2: *sector_min_log2,
         sector_max_log2: *sector_max_log2,
         zstd_level: *zstd_level,
-        // A constant, not this program's own level: the same log must give the same state in every release.
-        feature_level: crate::command::FIRST_LEVEL,
+        // Earlier releases began at level 1. No replica applies their entry (`migrate::begins_old_log`).
+        feature_level: crate::command::PREVIOUS_LEVEL,
+        awaits_upgrade: false,
         secret_epoch: *secret_epoch,
         secret_check: None,
         secret_stale: false,

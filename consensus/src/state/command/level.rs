@@ -10,6 +10,8 @@ use crate::{chosen, continuous, mirrors};
 
 /// The highest feature level that this release speaks. Each entry carries the level that its command needs.
 pub const LEVEL: u32 = 6;
+/// The level of the release before. A zone stays there until all its nodes are updated. Lower ones are migrated.
+pub const PREVIOUS_LEVEL: u32 = 5;
 /// The feature level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 
@@ -30,6 +32,7 @@ impl Command {
     /// The feature level that a program needs to apply this command.
     pub fn level(&self) -> u32 {
         match self {
+            Self::CreateZone { .. } => PREVIOUS_LEVEL,
             Self::SeparateBackups {} if zoneward_base::planted::is("NewCommandAtOldLevel") => FIRST_LEVEL,
             Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
             Self::ByOwner { .. } | Self::VouchAnew { .. } | Self::GiveMandate { .. } => crate::roster::LEVEL,

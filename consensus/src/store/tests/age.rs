@@ -4,9 +4,7 @@ use super::*;
 use crate::export::{export_difference, export_state, import_difference, import_state};
 use crate::model::{CheckpointKind, Task, TaskState};
 
-const UPGRADE: Command = Command::Upgrade { level: 5, devices: 1 };
-
-/// A zone of level 1 whose backups read its sources in turn.
+/// A zone whose backups read its sources in turn.
 fn aged(disk: &Trial, sources: u8, backups: u8) -> Store {
     let mut commands = s::begin();
     commands.extend((3..=sources).map(|n| s::put_source(n, format!("/{n}").as_bytes(), 0)));
@@ -34,8 +32,7 @@ fn received(known: &State, bytes: &[u8]) -> std::io::Result<State> {
 #[test]
 fn a_stored_checkpoint_does_not_grow_with_the_sources_that_it_carries() {
     let row_len = |sources| {
-        let mut store = aged(&Trial::default(), sources, 24);
-        propose(&mut store, &UPGRADE).unwrap();
+        let store = aged(&Trial::default(), sources, 24);
         let table = store.ledger.db.begin_read().unwrap().open_table(ROWS).unwrap();
         table.get(&*rows::key(&StateRow::Checkpoint(s::checkpoint(24)))).unwrap().unwrap().value().len()
     };
@@ -43,49 +40,20 @@ fn a_stored_checkpoint_does_not_grow_with_the_sources_that_it_carries() {
 }
 
 #[test]
-fn carried_tasks_share_their_memory_at_each_level_and_after_a_restart() {
+fn carried_tasks_share_their_memory_also_after_a_restart() {
     let contents = |store: &Store| {
         let tasks = store.state().history().flat_map(|c| &c.tasks);
         BTreeSet::from_iter(tasks.map(|task| Arc::as_ptr(&task.content))).len()
     };
     let disk = Trial::default();
-    let mut store = aged(&disk, 6, 20);
+    let store = aged(&disk, 6, 20);
     assert_eq!([contents(&store), contents(&open_again(&disk))], [20, 20]);
-    propose(&mut store, &UPGRADE).unwrap();
-    assert_eq!(contents(&open_again(&disk)), 20);
-}
-
-#[test]
-fn a_rise_to_level_5_that_is_cut_at_any_call_leaves_the_whole_history_in_one_version() {
-    let first = Trial::default();
-    let old = aged(&first, 3, 6).view();
-    let mut levels = BTreeSet::new();
-    for n in 1.. {
-        let disk = Trial::of(first.disk().live.clone());
-        let mut store = Store::open_on(disk.clone()).unwrap();
-        let calls = disk.disk().calls;
-        disk.disk().fail_at = Some(calls + n);
-        disk.disk().record = true;
-        let is_done = propose(&mut store, &UPGRADE).is_ok();
-        let mut images = std::mem::take(&mut disk.disk().images);
-        images.push(disk.disk().live.clone());
-        for image in images {
-            let found = Store::open_on(Trial::of(image)).unwrap();
-            assert_eq!(found.state().checkpoints, old.checkpoints, "call {n}");
-            levels.insert((found.state().feature_level(), found.ledger.head.is_compact));
-        }
-        if is_done {
-            break;
-        }
-    }
-    assert_eq!(levels, BTreeSet::from([(1, false), (5, true)]));
 }
 
 #[test]
 fn a_checkpoint_without_the_one_that_it_builds_on_is_damage() {
     let disk = Trial::default();
     let mut store = aged(&disk, 2, 4);
-    propose(&mut store, &UPGRADE).unwrap();
     let key = rows::key(&StateRow::Checkpoint(s::checkpoint(2)));
     store.ledger.write(Durability::Immediate, |batch| batch.put_rows([(key, None)])).unwrap();
     let opened = Store::open_on(Trial::of(disk.disk().live.clone()));
@@ -127,7 +95,6 @@ proptest! {
     fn each_written_form_follows_any_edit_of_the_history(edits in prop::collection::vec((0..9u8, 1..11u8, 0..12u8), 1..12)) {
         let disk = Trial::default();
         let mut store = aged(&disk, 4, 10);
-        propose(&mut store, &UPGRADE).unwrap();
         let first = store.state().clone();
         let mut state = first.clone();
         for (kind, checkpoint, n) in edits {
@@ -152,7 +119,7 @@ proptest! {
         let disk = Trial::default();
         let mut store = Store::open_on(disk.clone()).unwrap();
         let mut guest = State::default();
-        for command in [s::create_zone(), UPGRADE].iter().chain(&story) {
+        for command in [s::create_zone()].iter().chain(&story) {
             let before = store.view();
             if propose(&mut store, command).is_ok() {
                 guest = received(&guest, &sent(&before, store.state())).unwrap();

@@ -276,6 +276,7 @@ impl Problem {
                     )
                     .why(text),
                 ),
+                RefusalCode::Upgrade => Self::unavailable(zoneward_ops::errors::convert::awaits_upgrade()),
                 _ => Self::refused(text),
             },
             CommandError::NoLeader => {

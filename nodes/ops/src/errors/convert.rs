@@ -94,6 +94,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Store(StoreError::Busy) => {
                 Failure::new(table::HOME_BUSY, text).help("wait until the other process is done")
             }
+            ZoneError::Store(StoreError::AwaitsUpgrade) => awaits_upgrade(),
             ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
                 .help("its devices decide together: start zoneward up, then run this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
@@ -237,6 +238,12 @@ pub fn no_majority(text: String, sent: bool) -> Failure {
     }
 }
 
+/// A change on a node that waits for `zone upgrade`. It has no leader until then.
+pub fn awaits_upgrade() -> Failure {
+    Failure::new(table::NO_LEADER, StoreError::AwaitsUpgrade.to_string())
+        .help("update and start all nodes, then run on one of them: zoneward zone upgrade")
+}
+
 /// A command that did not come through.
 fn of_command(e: &CommandError) -> Failure {
     let text = chain(e);
@@ -246,6 +253,7 @@ fn of_command(e: &CommandError) -> Failure {
             .help_elsewhere(
                 "zoneward node ls on another device lists the zone. To come back, join again with an empty home",
             ),
+        CommandError::Refused { code: RefusalCode::Upgrade, .. } => awaits_upgrade(),
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),

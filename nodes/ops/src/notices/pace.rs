@@ -14,6 +14,10 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         TroubleKind::ReleaseOlder { .. } | TroubleKind::RosterMissing {} => (2 * WEEK_MS, Monthly),
         _ if t.severity == Severity::Info => return None,
 
+        // Both pass while somebody updates one node after the other.
+        TroubleKind::UpgradeNeeded {} => (10 * MINUTE_MS, Often),
+        TroubleKind::UpgradeBlocked { .. } => (DAY_MS, Often),
+
         // A laptop that has left the house hears no majority either.
         Level(LevelCause::NoMajority { node, .. }) if sleeps(me) || sleeps(node) => (DAY_MS, Often),
         Level(LevelCause::NoMajority { .. }) => (10 * MINUTE_MS, Often),

@@ -122,10 +122,7 @@ pub fn brief(sight: TroubleInputs<'_>, troubles: &[Trouble]) -> Brief {
     let cause = deepest.map(|cause| asked.iter().copied().find(|t| repeats(cause, t)).unwrap_or(cause));
 
     // The list is sorted by severity. The cure for a bad level is the first of its part.
-    asked.sort_by_key(|t| {
-        let is_upgrade = matches!(t.kind, TroubleKind::UpgradeReady { .. });
-        (cause != Some(*t), t.kind.is_advice(), !(is_reason(t) && level > 3), is_upgrade)
-    });
+    asked.sort_by_key(|t| (cause != Some(*t), t.kind.is_advice(), !(is_reason(t) && level > 3)));
     let mut to_do: Vec<Trouble> = Vec::new();
     for trouble in asked {
         if to_do.len() < TO_DO_MAX && !to_do.iter().any(|earlier| repeats(trouble, earlier)) {
@@ -198,8 +195,7 @@ fn asks(sight: TroubleInputs<'_>, trouble: &Trouble) -> bool {
         | TroubleKind::BacklogGrows { .. }
         | TroubleKind::DeletingWaits { .. }
         | TroubleKind::PruneDue { .. }
-        | TroubleKind::PruneWaits { .. }
-        | TroubleKind::UpgradeReady { .. } => true,
+        | TroubleKind::PruneWaits { .. } => true,
         _ => trouble.severity > Severity::Info,
     }
 }

@@ -42,7 +42,8 @@ impl Trouble {
             TroubleKind::BackupsPushedOut { checkpoints } => {
                 format!("zoneward undelete {}", Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" "))
             }
-            TroubleKind::PatchesOff { .. } | TroubleKind::UpgradeReady { .. } => "zoneward zone upgrade".into(),
+            TroubleKind::PatchesOff { .. } | TroubleKind::UpgradeNeeded {} => "zoneward zone upgrade".into(),
+            TroubleKind::UpgradeBlocked { .. } => "zoneward node ls".into(),
             TroubleKind::DeletingWaits { device, can_excuse: true } => {
                 format!("zoneward node excuse {}", typed(device))
             }

@@ -86,7 +86,8 @@ kinds! {
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     PruneWaits { same_place_as: Option<String> } = "prune-waits", Info, Target;
     ReplacedDataKept { is_needed: bool, devices: Vec<String> } = "replaced-data-kept", Warning, Target;
-    UpgradeReady { level: u32 } = "upgrade-ready", Info, Zone;
+    UpgradeNeeded {} = "upgrade-needed", Error, Zone;
+    UpgradeBlocked { devices: Vec<String> } = "upgrade-blocked", Warning, Zone;
     PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
     Rollback { checkpoint: u64, phase: RollbackPhase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
@@ -218,7 +219,6 @@ impl TroubleKind {
             self,
             Self::RosterMissing {}
                 | Self::PruneDue { .. }
-                | Self::UpgradeReady { .. }
                 | Self::PatchesOff { .. }
                 | Self::ReleaseOlder { .. }
                 | Self::TargetServerOlder {}

@@ -254,11 +254,14 @@ impl TroubleInputs<'_> {
     }
 
     fn of_feature_level(&self) -> Option<Trouble> {
-        let zone = self.state.zone.as_ref()?;
-        if zone.feature_level >= LEVEL || !level::all_speak(LEVEL, self.state, self.here.me, self.reports) {
+        if self.state.awaits_upgrade() {
+            return Some(Trouble::new(TroubleKind::UpgradeNeeded {}, Subject::Zone));
+        }
+        if self.state.zone.as_ref()?.feature_level >= LEVEL {
             return None;
         }
-        Some(Trouble::new(TroubleKind::UpgradeReady { level: LEVEL }, Subject::Zone))
+        let devices = level::holding_back(self.state, self.here.me, self.reports);
+        (!devices.is_empty()).then(|| Trouble::new(TroubleKind::UpgradeBlocked { devices }, Subject::Zone))
     }
 
     fn of_rollbacks(&self, all: &mut Vec<Trouble>) {

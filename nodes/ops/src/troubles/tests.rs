@@ -275,19 +275,28 @@ fn zone_of_level_1() -> Option<zoneward_consensus::model::ZoneRecord> {
 }
 
 #[test]
-fn an_upgrade_is_advised_only_while_all_devices_speak_the_newest_level_and_the_zone_lacks_it() {
-    use zoneward_consensus::command::LEVEL;
+fn the_nodes_that_block_the_upgrade_are_named_until_they_are_updated_or_faulty() {
+    use zoneward_consensus::command::{LEVEL, PREVIOUS_LEVEL};
     let mut h = House::new();
     h.state.zone = zone_of_level_1();
-    let is_advised = |h: &mut House| h.at(HOUR_MS).iter().any(|t| t.kind == TroubleKind::UpgradeReady { level: LEVEL });
+    h.state.zone.as_mut().unwrap().feature_level = PREVIOUS_LEVEL;
+    let blocking = |h: &mut House| {
+        h.at(HOUR_MS).into_iter().find_map(|t| match t.kind {
+            TroubleKind::UpgradeBlocked { devices } => Some(devices),
+            _ => None,
+        })
+    };
     h.report(0).level = LEVEL;
     h.report(1).level = LEVEL;
-    h.report(2).level = LEVEL - 1;
-    assert!(!is_advised(&mut h));
+    h.report(2).level = PREVIOUS_LEVEL;
+    let older = h.report(2).node;
+    assert_eq!(blocking(&mut h), Some(vec![h.state.nodes[&older].name.clone()]));
     h.report(2).level = LEVEL;
-    assert!(is_advised(&mut h));
-    h.state.zone.as_mut().unwrap().feature_level = LEVEL;
-    assert!(!is_advised(&mut h));
+    assert_eq!(blocking(&mut h), None);
+    h.reports.remove(&older);
+    assert!(blocking(&mut h).is_some(), "a node that has not reported may run any release");
+    h.state.nodes.get_mut(&older).unwrap().standing = zoneward_consensus::model::Standing::Faulty;
+    assert_eq!(blocking(&mut h), None);
 }
 
 #[test]

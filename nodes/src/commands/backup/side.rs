@@ -14,6 +14,7 @@ use crate::output::Out;
 /// The zone, if it can decide. Otherwise its private state, if this device has something to back up on that.
 pub(super) fn unless_majority(g: &GlobalArgs, out: Out, zone: Zone, a: &BackupArgs) -> Result<Zone, Failure> {
     let apart = match via_daemon::need_majority(g, &zone) {
+        Err(f) if zone.state().awaits_upgrade() && f.is(table::NO_LEADER) => f,
         Err(f) if zone.has_workers() && (f.is(table::NO_LEADER) || f.is(table::HISTORIES_DIFFER)) => f,
         decides => return decides.map(|()| zone),
     };

@@ -3,7 +3,7 @@
 # make.sh has frozen.
 #
 #   commands   opens a zone of one node without a daemon
-#   daemons    starts the daemons of all nodes
+#   daemons    starts the daemons of all nodes, and runs `zone upgrade` if they ask for it
 #   recover    has only the target, as the release left it
 set -euo pipefail
 # shellcheck source=/dev/null
@@ -31,12 +31,15 @@ restores_old_checkpoints() {
 
 has_the_setting() { on "$1" retention show | grep -w 7654; }
 
+has_newest_level() { on "$1" --json up --check | jq -e '.feature_level == 6'; }
+
 # Recovers the zone on a new node, which gets the number 9.
 recover() {
   rm -rf home? papers notes laptop interrupted
   # 3 means that there were warnings, such as one about an offline backup.
   ZONEWARD_PASSPHRASE=$(<words) on 9 recover --target /mnt/zone/target --to /mnt/recovered --verify || [ $? = 3 ]
   restores_old_checkpoints 9
+  has_newest_level 9
 }
 
 # recovered SOURCE DESCRIPTION
@@ -53,7 +56,24 @@ fi
 # The sources would let a daemon store again what the journal or the offline backup has, and so hide a loss.
 for source in notes laptop; do echo 'changed since' >$source/file; done
 
-if [ "$mode" = daemons ]; then up "${nodes[@]}"; fi
+if [ "$mode" = commands ]; then
+  # Opening a store changes only the bookkeeping of redb. A migration would write the zone's record with another level.
+  stored_levels() { grep -ao '"feature_level":[0-9]' home1/zone.redb | sort -u; }
+  stored_levels >/mnt/levels
+  for command in status checkpoints 'ls latest' 'up --check'; do
+    # shellcheck disable=SC2086
+    on 1 $command >/dev/null || [ $? = 3 ]
+  done
+  stored_levels | diff /mnt/levels -
+else
+  up "${nodes[@]}"
+  if has_problem "$last" upgrade-needed; then
+    [ "$last" != 1 ]
+    restores_old_checkpoints "$last"
+    on "$last" zone upgrade
+  fi
+  for node in "${nodes[@]}"; do soon has_newest_level "$node"; done
+fi
 for node in "${nodes[@]}"; do
   if [ "$state" = killed ]; then soon has_the_setting "$node"; fi
   restores_old_checkpoints "$node"
@@ -68,6 +88,7 @@ for source in papers interrupted laptop; do
   describe $source >/mnt/$source.now
   soon restores 1 latest $source /mnt/$source.now
 done
+has_newest_level 1
 on 1 check --read-data
 
 if [ "$mode" = daemons ]; then down TERM "${nodes[@]}"; fi

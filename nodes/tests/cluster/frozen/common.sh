@@ -53,6 +53,9 @@ soon() {
   "$@"
 }
 
+# has_problem NODE KIND
+has_problem() { { on "$1" --json status || true; } | jq -e --arg kind "$2" 'any(.troubles[]; .kind == $kind)' >/dev/null; }
+
 # up NODE…
 up() {
   local node

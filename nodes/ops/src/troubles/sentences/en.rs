@@ -168,11 +168,15 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::Searching {} => {
             "this device still looks for the others at new addresses: wait 30 s before you give them up".into()
         }
-        TroubleKind::UpgradeReady { level } => {
-            format!(
-                "all devices are ready for feature level {level}, which older releases cannot open: zoneward zone upgrade"
-            )
-        }
+        TroubleKind::UpgradeNeeded {} => "this device makes only offline backups until the zone is upgraded. Update and \
+            start all devices, then run on one of them: zoneward zone upgrade"
+            .into(),
+        TroubleKind::UpgradeBlocked { devices } => format!(
+            "the upgrade waits for {}: install this release there and start it. Until then, release 0.5.0 may prune \
+             data that a backup still needs, and you cannot repair backups from replaced data or delete unreferenced \
+             files. If a device is lost for good: zoneward node mark-faulty NAME",
+            devices.join(", ")
+        ),
         TroubleKind::ReleaseOlder { version } => {
             format!("{name} runs an older release ({version}) than another device: update it")
         }

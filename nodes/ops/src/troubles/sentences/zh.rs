@@ -162,9 +162,15 @@ pub fn text(t: &Trouble) -> String {
             format!("本设备的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
         }
         TroubleKind::Searching {} => "本设备仍在新地址上寻找其他设备：请先等待 30 秒".into(),
-        TroubleKind::UpgradeReady { level } => {
-            format!("所有设备都已支持功能级别 {level}，升级后旧版本无法再打开区域：zoneward zone upgrade")
+        TroubleKind::UpgradeNeeded {} => {
+            "区域升级之前，本设备只能做离线备份。请更新并启动所有设备，然后在其中一台上运行：zoneward zone upgrade"
+                .into()
         }
+        TroubleKind::UpgradeBlocked { devices } => format!(
+            "升级正在等待 {}：请在那里安装并启动本版本。在此之前，0.5.0 版可能清理掉备份仍然需要的数据，\
+             也无法用被替换的数据修复备份或删除未被引用的文件。如果设备已永久丢失：zoneward node mark-faulty NAME",
+            devices.join("、")
+        ),
         TroubleKind::ReleaseOlder { version } => format!("{name} 的版本（{version}）比其他设备旧：请升级"),
         TroubleKind::DiskFailing { disk, label, why, holds, least_bytes } => {
             let holds = if holds.is_empty() { String::new() } else { format!("。其中存有 {}", holds.join("、")) };

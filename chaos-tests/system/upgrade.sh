@@ -1,0 +1,136 @@
+#!/bin/bash
+# upgrade.sh PROGRAM RELEASE SCENARIO: updates the nodes of a zone that a released program made below feature level 5.
+#
+#   behind    `zone upgrade` is typed on a node that has missed a setting and a backup. Each step of it is killed once
+#   absent    one node stays offline during the upgrade, and returns afterwards
+#   joined    the zone is at level 5 with a log from level 1. An updated node joins 0.5.0, and one returns from level 1
+set -euo pipefail
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../../nodes/tests/cluster/frozen/common.sh"
+[ -n "${FROZEN_ROOT:-}" ] || exec 7<"$2"
+enter_namespaces "$(realpath "$1")" "$2" "$3"
+mkdir /mnt/old
+cat <&7 >/mnt/old/zoneward
+chmod +x /mnt/old/zoneward
+
+# old COMMAND…: runs a command or function with the released program.
+old() { PATH=/mnt/old:$PATH "$@"; }
+fails() { if "$@"; then return 1; fi; }
+has_level() { on "$1" --json up --check | jq -e ".feature_level == $2" >/dev/null; }
+has_the_setting() { on "$1" retention show | grep -qw 7654; }
+has_text() { [ "$(on "$1" cat "latest:/mnt/zone/$2/file")" = "$3" ]; }
+all_vote() { [ "$(on 1 node ls | grep -cE 'leader|leads|voter')" = 3 ]; }
+
+# back_up NODE SOURCE TEXT
+back_up() {
+  mkdir -p "$2"
+  echo "$3" >"$2/file"
+  # 3 means that there were warnings.
+  on "$1" backup "/mnt/zone/$2" || [ $? = 3 ]
+}
+
+# join NODE [old]: node 1 invites with the released program.
+join() {
+  old on 1 node invite --name "node$1" >"/mnt/code$1" &
+  soon test -s "/mnt/code$1"
+  ${2:-} on "$1" join "$(head -1 "/mnt/code$1")"
+  wait $!
+  ${2:-} up "$1"
+}
+
+state_of() { curl -sf --unix-socket "home$1/zoneward.sock" 'http://node/local/state?level=99' | jq -S .; }
+
+# ends_equal NODE…
+ends_equal() {
+  local node
+  for node; do soon has_level "$node" 6; done
+  for node; do has_the_setting "$node"; done
+  back_up 3 laptop 'after the upgrade'
+  soon has_text 1 laptop 'after the upgrade'
+  has_text 3 papers missed
+  on 1 check --read-data
+  soon all_equal "$@"
+}
+all_equal() {
+  local node
+  state_of 1 >/mnt/state && [ -s /mnt/state ] || return
+  for node; do state_of "$node" | diff /mnt/state - || return; done
+}
+
+# dies_at POINT NODE: starts a daemon that is killed at this point.
+dies_at() { ZONEWARD_POINT=$1:1 up "$2"; }
+is_dead() { ! kill -0 "${daemons[$1]}" 2>/dev/null; }
+
+level=()
+if old zoneward init --help | grep -q -e --feature-level; then level=(--feature-level 1); fi
+old on 1 init --target /mnt/zone/target --sector-min 1MiB --kit /mnt/kit.html "${level[@]}"
+old on 1 schedule remove daily
+old back_up 1 papers first
+old up 1
+join 2 old
+join 3 old
+old soon all_vote
+old soon back_up 3 laptop first
+down TERM 3
+old soon on 1 retention set --keep-last 7654
+old soon back_up 1 papers missed
+
+case $3 in
+  behind)
+    down KILL 1 2
+    up 3
+    has_problem 3 upgrade-needed
+    has_text 3 laptop first
+    fails has_the_setting 3
+    fails on 3 retention set --keep-last 5
+    back_up 3 laptop offline
+    fails on 3 zone upgrade
+    dies_at upgrade:elected 1
+    dies_at upgrade:elected 2
+    fails on 3 zone upgrade
+    # Either may have the newest log.
+    if is_dead 1; then newest=1 other=2; else newest=2 other=1; fi
+    soon is_dead $newest
+    dies_at upgrade:converted $newest
+    fails on 3 zone upgrade
+    soon is_dead $newest
+    down KILL $other
+    dies_at upgrade:fetched $other
+    up $newest
+    soon is_dead $other
+    up $other
+    on 3 zone upgrade
+    soon has_text 1 laptop offline
+    ends_equal 1 2 3
+    ;;
+  absent)
+    down TERM 1 2
+    up 1 2
+    { on 1 zone upgrade 2>&1 || true; } | grep 'earlier release: node3'
+    has_problem 1 upgrade-needed
+    on 1 zone upgrade --without-absent
+    soon has_problem 1 upgrade-blocked
+    has_level 1 5
+    soon back_up 1 papers missed
+    up 3
+    ends_equal 1 2 3
+    ;;
+  joined)
+    old on 1 node mark-faulty node3
+    old soon on 1 zone upgrade
+    old has_level 1 5
+    join 4
+    soon has_problem 4 upgrade-blocked
+    up 3
+    soon has_the_setting 3
+    old on 1 node mark-faulty --undo node3
+    for node in 1 2; do
+      has_level 4 5
+      down TERM $node
+      up $node
+    done
+    ends_equal 1 2 3 4
+    ;;
+  *) exit 2 ;;
+esac
+echo "$3: passed"
