@@ -1,6 +1,6 @@
 #!/bin/bash
-# released_rescue.sh PROGRAM COMMIT PACKED: the rescue script of a release restores the zones of its time. From 0.5.0 on
-# it restores the newest zones too, and an older script warns of them. The release itself, packed with xz, refuses them.
+# released_rescue.sh PROGRAM COMMIT PACKED: the rescue script of the previous release restores a new zone. That release
+# itself, packed with xz, refuses the zone.
 set -euo pipefail
 program=$(realpath "$1") packed=$(realpath "$3")
 cd "$(dirname "$(realpath "$0")")/../.."
@@ -19,33 +19,18 @@ cd "$work"
 export ZONEWARD_PASSPHRASE='a passphrase for two releases' ZONEWARD_HOME=$work/home XDG_STATE_HOME=$work/user
 new_zone() {
   rm -rf home target
-  "$program" -q init --target target --sector-min 1MiB "$@" </dev/null
+  "$program" -q init --target target --sector-min 1MiB </dev/null
   grep -oP '<li><span>\d+</span>\K[a-z]+' home/recovery-kit.html | sed -n 1,24p | xargs >words
 }
 back_up() { mkdir -p source; date +%N >source/letter; "$program" -q backup source; }
 rescue() { rm -rf out; python3 -B "$1" --target target --words-file words --to out; }
 restores() { rescue "$1"; diff -r source "out$work/source"; }
-old_one_restores_or_warns() {
-  if grep -q '^LEVEL = 5' old.py; then
-    restores old.py
-    return
-  fi
-  if rescue old.py 2>said; then fail "the old script ends with 0 for $1"; fi
-  grep '^WARNING: .*the index is odd' said || fail "the old script does not warn of $1: $(<said)"
-}
-
-new_zone --feature-level 1
-back_up
-restores old.py
-"$program" -q zone upgrade
-old_one_restores_or_warns "a zone that has just risen"
-back_up
-old_one_restores_or_warns "a zone that rose"
-restores new.py
 
 new_zone
 back_up
-old_one_restores_or_warns "a new zone"
+restores old.py
+back_up
+restores old.py
 restores new.py
 
 xz -dc "$packed" >released

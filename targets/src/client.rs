@@ -151,15 +151,7 @@ impl ServerTarget {
 
     /// Fetches the server's description of itself and of this account.
     pub fn document(&self) -> Result<ServerDocument, TargetError> {
-        let s = &self.shared;
-        let document: ServerDocument =
-            s.ask(Op::Ask, &s.url, LinkRequest::new(Method::GET, format!("{ROOT}/")))?.json(Op::Ask, &s.url)?;
-        if document.target != s.id {
-            let reason = format!("the server keeps the target {}, not {}", document.target, s.id);
-            return Err(TargetError::Unplugged { op: Op::Ask, what: s.url.clone(), reason });
-        }
-        *s.known() = Known { at: Instant::now(), document: document.clone(), answered: true };
-        Ok(document)
+        self.shared.fetch_document()
     }
 
     /// Lists removed sectors that the server still keeps.
@@ -204,6 +196,28 @@ fn writer_id() -> String {
 impl RemoteServer {
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn fetch_document(&self) -> Result<ServerDocument, TargetError> {
+        let document: ServerDocument = self
+            .ask(Op::Ask, &self.url, LinkRequest::new(Method::GET, format!("{ROOT}/")))?
+            .json(Op::Ask, &self.url)?;
+        if document.target != self.id {
+            let reason = format!("the server keeps the target {}, not {}", document.target, self.id);
+            return Err(TargetError::Unplugged { op: Op::Ask, what: self.url.clone(), reason });
+        }
+        *self.known() = Known { at: Instant::now(), document: document.clone(), answered: true };
+        Ok(document)
+    }
+
+    /// Refuses a change on a server of a release before 0.5.0. Such a server is only read from.
+    fn check_writable(&self, op: Op, what: &str) -> Result<(), TargetError> {
+        let is_current = self.known().document.kept;
+        // It may have been updated since it was opened.
+        if is_current || self.fetch_document()?.kept {
+            return Ok(());
+        }
+        Err(TargetError::Outdated { op, what: what.to_owned() })
     }
 
     /// One exchange; a refusal is its error.
@@ -401,6 +415,7 @@ impl Target for ServerTarget {
     }
 
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.shared.check_writable(Op::Remove, &sector(copy))?;
         let ask = LinkRequest::new(Method::DELETE, format!("{ROOT}/zones/{alias}/sectors/{copy}"));
         self.shared.ask(Op::Remove, &sector(copy), ask).map(drop)
     }
@@ -422,12 +437,14 @@ impl Target for ServerTarget {
     }
 
     fn remove_journal(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
+        self.shared.check_writable(Op::Remove, &crate::journal::subject(id))?;
         journals::remove(&self.shared, alias, id)
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
         let what = object(alias, name);
         object_fits(&what, bytes.len() as u64)?;
+        self.shared.check_writable(Op::PutObject, &what)?;
         let path = format!("{ROOT}/zones/{alias}/objects/{}", name.file_name());
         let ask = LinkRequest::new(Method::PUT, path).body(Bytes::copy_from_slice(bytes));
         self.shared.ask(Op::PutObject, &what, ask).map(drop)
@@ -456,13 +473,6 @@ impl Target for ServerTarget {
             return Err(TargetError::TooLarge { op, what, len: bytes.len() as u64, limit });
         }
         Ok(bytes.into())
-    }
-
-    fn keeps(&self, name: ObjectName) -> bool {
-        // It may have been updated since it was opened.
-        self.capabilities();
-        let objects = &self.shared.known().document.objects;
-        matches!(name, ObjectName::Pointer | ObjectName::OwnerKey) || objects.iter().any(|o| o == name.file_name())
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {

@@ -153,6 +153,9 @@ pub enum TargetError {
         "cannot {op} {what}: the target's answer makes no sense ({reason}). Check its URL and the server behind it"
     )]
     Protocol { op: Op, what: String, reason: String },
+    /// The target server runs a release that is only read from.
+    #[error("cannot {op} {what}: its server runs a release older than 0.5.0. Update zoneward on that server")]
+    Outdated { op: Op, what: String },
     /// The server does not hold the pinned key. Nothing secret was sent to it.
     #[error(
         "cannot {op} {what}: another server than the pinned one answers ({reason}). Ask its operator before you \
@@ -249,6 +252,7 @@ impl TargetError {
             | TargetError::Busy { what, .. }
             | TargetError::Full { what, .. }
             | TargetError::TakesLess { what, .. }
+            | TargetError::Outdated { what, .. }
             | TargetError::FilesEnd { what, .. }
             | TargetError::Denied { what, .. }
             | TargetError::Foreign { what, .. }
@@ -290,6 +294,7 @@ impl TargetError {
             | TargetError::BadMarker { .. }
             | TargetError::Full { .. }
             | TargetError::TakesLess { .. }
+            | TargetError::Outdated { .. }
             | TargetError::Denied { .. }
             | TargetError::Auth { .. }
             | TargetError::Clock { .. }

@@ -180,10 +180,6 @@ impl Target for Wrapped {
         self.say(self.inner.get_object(alias, name, limit))
     }
 
-    fn keeps(&self, name: ObjectName) -> bool {
-        self.inner.keeps(name)
-    }
-
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         self.say(self.inner.replaced_objects(alias, name, limit))
     }

@@ -315,11 +315,6 @@ pub trait Target: Send + Sync {
     /// Reads an object of at most `limit` bytes; a longer one is [`TargetError::TooLarge`].
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError>;
 
-    /// Whether it keeps objects of this name: a target server of an older release does not know the newer ones.
-    fn keeps(&self, _name: ObjectName) -> bool {
-        true
-    }
-
     /// The kept earlier versions of an object, the newest first: at most [`crate::limits::REPLACED_MAX`], and none
     /// longer than `limit`.
     fn replaced_objects(&self, _: ZoneAlias, _: ObjectName, _limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {

@@ -105,7 +105,7 @@ fn contents(slots: &[Slot]) -> impl Iterator<Item = &[u8]> {
     slots.iter().filter_map(|slot| slot.bytes.as_deref())
 }
 
-/// Reads the key files of a target. An older server keeps only one.
+/// Reads the key files of a target.
 fn read(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Slot>, TargetError> {
     read_each(target, alias).into_iter().collect()
 }
@@ -117,7 +117,7 @@ fn read_each(target: &dyn Target, alias: ZoneAlias) -> Vec<Result<Slot, TargetEr
         Err(TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => Ok(Slot { name, bytes: Some(Vec::new()) }),
         Err(e) => Err(e),
     };
-    crate::at_once::each(ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)), slot)
+    crate::at_once::each(ObjectName::KEYS, slot)
 }
 
 /// Whether `file` is one of the two files on a target. If it is, the other one may be unreadable.
@@ -333,7 +333,6 @@ pub(crate) fn put_first(zone: &mut Zone, id: TargetId, target: &dyn Target) -> R
     // The newest words must open this target too, whichever they are. So a file that may be newer is copied first.
     if let Ok(file) = OwnerKeyFile::from_bytes(&bytes)
         && let Some(unknown) = of_other_words(zone, &file).pop()
-        && target.keeps(ObjectName::SecondOwnerKey)
     {
         put(zone, id, target, &unknown)?;
     }

@@ -18,7 +18,7 @@ pub struct NodeStatus {
     pub node: NodeId,
     /// Where others reach it.
     pub address: String,
-    /// All its addresses, the best first. Daemons without a network and those of older releases send none.
+    /// All its addresses, the best first. Daemons without a network send none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
     /// It has just lost the other nodes, and has not tried all ways to find them yet.
@@ -36,10 +36,9 @@ pub struct NodeStatus {
     /// Damage that was found and mended when the node started.
     pub repaired: Option<String>,
     pub actors: BTreeMap<String, WorkerHealth>,
-    /// Daemons of older releases send none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, WorkerHealth>,
-    /// The last run of each chore. Daemons of older releases send none.
+    /// The last run of each chore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chores: Vec<ChoreReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -12,13 +12,8 @@ use crate::output::Out;
 
 pub(super) fn invitation(g: &GlobalArgs) -> Result<Invitation, Failure> {
     let client = super::daemon_for(g, "the daemon serves the console")?;
-    let answer = client.send(Method::POST, "/local/console", &());
-    match answer.and_then(|bytes| serde_json::from_slice(&bytes.unwrap_or_default()).map_err(|_| ClientError::Answer)) {
-        Err(ClientError::NotFound) => Err(Failure::new(table::NO_CONSOLE, "the daemon serves no console")
-            .why("it runs an older release")
-            .help("restart it: systemctl restart zoneward, or Ctrl-C and zoneward up")),
-        answer => answer.map_err(client_failed),
-    }
+    let answer = client.send(Method::POST, "/local/console", &()).map_err(client_failed)?;
+    serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| client_failed(ClientError::Answer))
 }
 
 pub(super) fn not_served(phone: bool) -> Failure {

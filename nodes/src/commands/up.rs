@@ -291,9 +291,10 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let version = RELEASE;
     let daemon = serving(g);
     let file = Home::guest(&dir).state();
-    // An upgrade may be the cure for a daemon that hangs.
-    let state = match daemon.as_ref().filter(|client| !client.hangs()) {
-        Some(client) => client.state(None).and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
+    // An upgrade is the cure for a daemon that hangs, or that is too old to answer.
+    let answer = daemon.as_ref().filter(|client| !client.hangs()).map(|client| client.state(None));
+    let state = match answer.filter(|answer| !matches!(answer, Err(ClientError::Outdated))) {
+        Some(answer) => answer.and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
             Failure::new(
                 table::UPGRADE_CHECK_FAILED,
                 format!("zoneward {version} cannot read the running daemon's state"),

@@ -112,8 +112,8 @@ impl DaemonAnswer {
     fn into_state(self) -> Result<Option<State>, ClientError> {
         match self {
             Self::Empty => Ok(None),
-            // The daemon is of an older release.
-            Self::Bytes(json) => serde_json::from_slice(&json).map_err(|_| ClientError::Answer),
+            // From 0.5.0 on, every state comes with a ticket.
+            Self::Bytes(_) => Err(ClientError::Outdated),
             Self::State(received) => Ok(Some(received.state.clone())),
         }
     }
@@ -130,6 +130,8 @@ pub enum ClientError {
     Late,
     #[error("the daemon's answer cannot be read: does it run another release?")]
     Answer,
+    #[error("the daemon runs a release older than 0.5.0: restart it, so that it runs this one")]
+    Outdated,
     #[error("{}", .0.text)]
     Refused(DaemonRefusal),
     #[error("the daemon does not know this")]
@@ -267,8 +269,7 @@ impl DaemonClient {
             // This follows a refusal too, because an earlier try may have come through just before this one.
             match self.state_with(command) {
                 Ok(Some(state)) => return Ok(state),
-                // A daemon of the first release shows its state even while it stops, so it gets time to end.
-                Ok(None) if failed.is_restart() => std::thread::sleep(Duration::from_secs(earlier)),
+                Ok(None) if failed.is_restart() => {}
                 Ok(None) => return Err(failed.into()),
                 Err(ClientError::Interrupted) => return Err(ZoneError::Interrupted),
                 Err(e) => return Err(unknown(&chain(&e))),
@@ -429,20 +430,13 @@ impl DaemonClient {
         if let Some(patience) = &self.patience {
             patience.needs_majority.store(true, Ordering::Relaxed);
         }
-        match self.ask(Method::GET, MAJORITY, Vec::new()) {
-            // A daemon of the first release cannot tell. Its commands wait instead.
-            Ok(_) | Err(ClientError::NotFound) => Ok(()),
-            Err(e) => Err(e),
-        }
+        self.ask(Method::GET, MAJORITY, Vec::new()).map(drop)
     }
 
     /// Has the daemon search its targets for side backups of silent devices. Returns the targets that are away.
     pub fn adopt_now(&self) -> Result<Vec<String>, ClientError> {
-        match self.ask(Method::POST, "/local/adoptions", Vec::new()) {
-            // An older daemon knows no side backups.
-            Err(ClientError::NotFound) => Ok(Vec::new()),
-            answer => serde_json::from_slice(&answer?.unwrap_or_default()).map_err(|_| ClientError::Answer),
-        }
+        let answer = self.ask(Method::POST, "/local/adoptions", Vec::new())?;
+        serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| ClientError::Answer)
     }
 
     /// Has the daemons convert the state of an earlier release.
@@ -517,11 +511,8 @@ impl Authority for Guest {
     }
 
     fn ask_for(&self, request: zoneward_consensus::gate::WorkRequest) -> Result<(), ZoneError> {
-        match self.client.send(Method::POST, "/local/requests", &request) {
-            // An older daemon holds nothing back.
-            Ok(_) | Err(ClientError::NotFound) => Ok(()),
-            Err(e) => Err(e.into()),
-        }
+        self.client.send(Method::POST, "/local/requests", &request)?;
+        Ok(())
     }
 
     fn following(&self) -> Vec<FollowStatus> {

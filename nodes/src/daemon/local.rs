@@ -75,7 +75,7 @@ pub struct SignedCertificate {
 #[derive(Deserialize)]
 struct After {
     after: Option<u64>,
-    /// The feature level of the program that asks. The first release sends none.
+    /// The feature level of the program that asks. A request without it is refused.
     level: Option<u32>,
     /// The state must include every command that is committed so far.
     #[serde(default)]
@@ -270,7 +270,7 @@ async fn status(request: HttpRequest, shared: web::Data<LocalContext>) -> HttpRe
 /// Brings a command through; answers the state with it.
 async fn command(request: HttpRequest, shared: web::Data<LocalContext>, command: web::Json<Command>) -> HttpResponse {
     let propose = move |node: &Arc<RunningNode>| {
-        // Commands of the first release keep no list of allowed sources.
+        // A command on the socket comes from a person on this device.
         if let Some(parts) = &node.parts {
             parts.consent(&node.cluster.view()).note(&command)?;
         }

@@ -21,7 +21,7 @@ use zoneward_consensus::store::transfer;
 use zoneward_ops::request_id::request_id;
 use zoneward_zone::log::dropped;
 
-/// The header with the ticket of the command's state, or of the answer. Older releases know none, and use one JSON object.
+/// The header with the ticket of the command's state, or of the answer. A request without it gets one JSON object.
 pub const TICKET: &str = "zoneward-ticket";
 /// The ticket of a command that has no state yet.
 pub const NO_TICKET: &str = "none";

@@ -45,7 +45,7 @@ impl Lenders for DaemonClient {
     fn find(&self, target: TargetId) -> LenderSearch {
         let why = match self.get(&path(target)) {
             Ok(Some(way)) => return way,
-            Ok(None) | Err(ClientError::NotFound) => "the daemon runs an older release: restart it".to_owned(),
+            Ok(None) => chain(&ClientError::Answer),
             Err(e) => chain(&e),
         };
         LenderSearch::Closed { hint: Some(format!("no other device was asked for it, because {why}")) }

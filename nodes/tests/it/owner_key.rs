@@ -175,7 +175,6 @@ fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     b.expect(0, &["init", "--target", url, "--credentials-file", "credentials", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src"]);
     let (words, folder) = (b.words(), zone_of(&b.path("server")));
-    assert!(!b.expect(0, &["status"]).contains("older zoneward"));
     // Somebody who has the token puts a key of their own in place of both files.
     let parsed: zoneward_targets::Url = url.parse().unwrap();
     let credentials = zoneward_targets::Credentials::of([("token", token.as_str())]);

@@ -1,6 +1,6 @@
 //! A sector on its way to a target server.
 //!
-//! Bytes are gathered into appends. Several short ones are in flight if the server puts them in order; an older server
+//! Bytes are gathered into appends. Several short ones are in flight if the server puts them in order; otherwise it
 //! gets one long one at a time. An append stays in memory until the server acknowledges it. After a broken connection or
 //! a restart of the server, the client asks for the offset and sends the rest.
 
@@ -285,6 +285,7 @@ impl ServerIncoming {
             system,
             is_slow: Arc::default(),
         };
+        shared.check_writable(Op::Open, &way.what)?;
         let (offset, overlaps) = wait(&way, {
             let way = way.clone();
             async move { way.begin(Op::Open).await }

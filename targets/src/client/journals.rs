@@ -13,7 +13,7 @@ use crate::journal::{append_fits, folder, subject};
 use crate::limits::{ANSWER_LEN_MAX, SLOWEST_BYTES_PER_S};
 use crate::protocol::{JournalPage, PARTIAL_UPLOAD, ROOT, UPLOAD_OFFSET};
 
-/// Bytes in one request. A server of an older release gives it two minutes.
+/// Bytes in one request.
 const APPEND_LEN: usize = 1 << 20;
 
 fn about(method: Method, alias: ZoneAlias, id: CopyId) -> LinkRequest {
@@ -28,6 +28,7 @@ pub(super) fn append(
     mut bytes: &[u8],
 ) -> Result<(), TargetError> {
     append_fits(id, bytes)?;
+    s.check_writable(Op::Write, &subject(id))?;
     loop {
         let (piece, rest) = bytes.split_at(bytes.len().min(APPEND_LEN));
         let ask = about(Method::PATCH, alias, id)

@@ -434,11 +434,33 @@ fn sectors_that_a_server_swaps_or_replays_do_not_open() {
 }
 
 #[test]
+fn a_server_before_0_5_0_is_read_but_not_changed() {
+    let document = r#"{"protocol":1,"target":"00112233445566778899aabbccddeeff","fixed_sectors":false,
+        "max_class_log2":36,"resume":true,"proofs":[],"lock_days":7,"writer_hold_s":30,"append_len_max":8388608,
+        "free_bytes":1000000,"used_bytes":0,"roles":["writer","auditor","marker"]}"#;
+    let server = Liar::start(move |asked: &Asked| {
+        let body = if asked.path.contains("/objects/") { "the head" } else { document };
+        vec![ok("200 OK", "", body.as_bytes())]
+    });
+    let target = ServerTarget::open(&server.url, None, Some(&credentials("zts_token"))).unwrap();
+    let (alias, copy) = (ZoneAlias::random(), CopyId::random());
+    assert_eq!(target.get_object(alias, ObjectName::Pointer, 100).unwrap(), b"the head");
+    for change in [
+        target.open(alias, copy).map(drop),
+        target.put_object(alias, ObjectName::Pointer, b"another"),
+        target.append_journal(alias, copy, 0, b"a record"),
+        target.remove(alias, copy),
+        target.remove_journal(alias, copy),
+    ] {
+        assert!(matches!(change, Err(TargetError::Outdated { .. })), "{change:?}");
+    }
+}
+
+#[test]
 fn a_replaced_object_is_kept_until_its_lock_ends() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, name) = (ZoneAlias::random(), ObjectName::OwnerKey);
-    assert!(target.keeps(ObjectName::SecondOwnerKey));
     assert!(target.replaced_objects(alias, name, 100).unwrap().is_empty());
     for bytes in [&b"the owner's"[..], b"a thief's", b"another"] {
         target.put_object(alias, name, bytes).unwrap();

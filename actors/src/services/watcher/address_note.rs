@@ -33,8 +33,6 @@ struct Note {
 /// Why a target did not take this node's line.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoteError {
-    #[error("its server is of an older release: update it")]
-    OldServer,
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error(transparent)]
@@ -56,9 +54,6 @@ impl NoteVisit<'_> {
     pub fn make(&self, target: &dyn Target, found: &mut NodeAddresses) -> Result<(), NoteError> {
         let alias = self.keys.alias(self.target);
         let name = ObjectName::Addresses;
-        if !target.keeps(name) {
-            return Err(NoteError::OldServer);
-        }
         let bytes = match target.get_object(alias, name, LEN_MAX) {
             Err(TargetError::NotFound { .. } | TargetError::TooLarge { .. }) => Vec::new(),
             bytes => bytes?,

@@ -1,6 +1,6 @@
 //! Names and paths that a client takes from an answer and sends back (decision 0067).
 //!
-//! Answers escape paths. Clients of the first release send them as they are, so `a\new` has two readings. The escaped
+//! Answers escape paths. Clients may also send them as they are, so `a\new` has two readings. The escaped
 //! one counts if it names something that exists.
 
 use std::ffi::OsString;

@@ -380,7 +380,9 @@ pub fn from_target(e: &TargetError) -> Failure {
     let kind = match e {
         TargetError::Unplugged { .. } => table::TARGET_UNPLUGGED,
         TargetError::Full { .. } => table::TARGET_FULL,
-        TargetError::Denied { .. } | TargetError::Archived { .. } => table::TARGET_DENIED,
+        TargetError::Denied { .. } | TargetError::Archived { .. } | TargetError::Outdated { .. } => {
+            table::TARGET_DENIED
+        }
         TargetError::Busy { .. } => table::TARGET_BUSY,
         TargetError::Auth { .. } => table::CREDENTIALS_REFUSED,
         TargetError::Clock { .. } => table::CLOCK_WRONG,

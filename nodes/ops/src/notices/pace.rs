@@ -64,8 +64,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | TroubleKind::KitInHome { .. }
         | TroubleKind::DeletingWaits { .. }
         | TroubleKind::HandoversMany {}
-        | TroubleKind::KitOutdated {}
-        | TroubleKind::TargetServerOlder {} => (2 * DAY_MS, Monthly),
+        | TroubleKind::KitOutdated {} => (2 * DAY_MS, Monthly),
         // The list has waited two days already.
         TroubleKind::KitUnproved {} => (0, Monthly),
 

@@ -43,8 +43,6 @@ pub struct LocalObservations {
     pub(super) unusable: BTreeMap<TargetId, String>,
     /// Targets on which parity has mended damage.
     pub(super) suspicions: BTreeMap<TargetId, TargetSuspicion>,
-    /// Target servers that run an older release.
-    pub(super) older_servers: BTreeSet<TargetId>,
     /// How far the zone's dates were ahead of its clock.
     pub(super) dates_ahead_ms: Option<u64>,
     /// The devices that no longer accept its key.
@@ -108,7 +106,6 @@ impl LocalObservations {
                 missed_ports: s.missed_ports.clone(),
             }),
             unusable: zone.unreachable().iter().map(|u| (u.target, chain(&u.error))).collect(),
-            older_servers: older_servers(zone.targets()),
             dates_ahead_ms: zone.ahead_ms(),
             dead_data: if status.is_none() { dead_data(zone) } else { None },
             not_back: super::not_back_rows(zone),
@@ -137,7 +134,6 @@ impl LocalObservations {
                 missed_ports: crate::ports::missed().clone(),
             }),
             unusable: own.away.into_iter().filter(|(id, _)| !is_lent(id)).collect(),
-            older_servers: last_older_servers(node.reached()),
             ..node.parts.as_ref().map(|parts| Self::of_home(&parts.home)).unwrap_or_default()
         }
     }
@@ -178,27 +174,6 @@ fn dead_data(zone: &Zone) -> Option<DeadData> {
         tracing::debug!(error = chain(&e), "the dead data cannot be measured");
         None
     })
-}
-
-/// The last answer of [`older_servers`]. They are asked in the background: a scrape must not wait for a server.
-fn last_older_servers(open: Targets) -> BTreeSet<TargetId> {
-    const ASK_EVERY: Duration = Duration::from_secs(600);
-    static LAST: Mutex<(Option<Instant>, BTreeSet<TargetId>)> = Mutex::new((None, BTreeSet::new()));
-    let lock = || LAST.lock();
-    let mut last = lock();
-    if !open.is_empty() && last.0.is_none_or(|at| at.elapsed() > ASK_EVERY) {
-        last.0 = Some(Instant::now());
-        let asking = std::thread::Builder::new().spawn(move || {
-            let older = older_servers(&open);
-            lock().1 = older;
-        });
-        zoneward_zone::log::dropped("ask target servers for their release", asking);
-    }
-    last.1.clone()
-}
-
-fn older_servers(open: &Targets) -> BTreeSet<TargetId> {
-    open.iter().filter(|(_, target)| !target.keeps(ObjectName::SecondOwnerKey)).map(|(id, _)| *id).collect()
 }
 
 /// The trouble of a zone without a channel for notices. `dir` is the home.

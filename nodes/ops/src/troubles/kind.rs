@@ -110,7 +110,6 @@ kinds! {
     TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
     TargetArchived { sectors: u64 } = "target-archived", Error, Target;
     TargetMended { files: u64 } = "target-mended", Warning, Target;
-    TargetServerOlder {} = "target-server-older", Warning, Target;
     TargetLeaving { sectors: u64 } = "target-leaving", Info, Target;
     TargetExpires { until_ms: u64, days: i64, paid: bool } = "target-expires", Warning, Target;
     TargetFull { free_bytes: u64, days: u64 } = "target-full", Warning, Target;
@@ -221,7 +220,6 @@ impl TroubleKind {
                 | Self::PruneDue { .. }
                 | Self::PatchesOff { .. }
                 | Self::ReleaseOlder { .. }
-                | Self::TargetServerOlder {}
                 | Self::LogUnsafe { .. }
                 | Self::PatternsWide { .. }
                 | Self::SourcePolled { .. }

@@ -11,6 +11,7 @@ pub const FILES: [(&str, &str); 24] = [
     ("consensus.txt", include_str!("catalog/consensus.txt")),
     ("console.txt", include_str!("catalog/console.txt")),
     ("drills.txt", include_str!("catalog/drills.txt")),
+    ("fixed.txt", include_str!("catalog/fixed.txt")),
     ("guards.txt", include_str!("catalog/guards.txt")),
     ("help.txt", include_str!("catalog/help.txt")),
     ("history.txt", include_str!("catalog/history.txt")),
@@ -21,7 +22,6 @@ pub const FILES: [(&str, &str); 24] = [
     ("moments.txt", include_str!("catalog/moments.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
     ("places.txt", include_str!("catalog/places.txt")),
-    ("released.txt", include_str!("catalog/released.txt")),
     ("ruin.txt", include_str!("catalog/ruin.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),
     ("store.txt", include_str!("catalog/store.txt")),
@@ -193,7 +193,7 @@ mod tests {
         assert!(has_word_of_code("two nodes") && !has_word_of_code("zoneward node ls --node NODE, `node invite`"));
         let mut faults = Vec::new();
         for (name, file) in FILES {
-            let is_fixed = |english| name == "released.txt" || READ_BY_SCRIPTS.contains(&english);
+            let is_fixed = |english| name == "fixed.txt" || READ_BY_SCRIPTS.contains(&english);
             let english = entries(file).flatten().map(|entry| entry.english);
             faults.extend(english.filter(|english| has_word_of_code(english) && !is_fixed(english)));
             faults.extend(

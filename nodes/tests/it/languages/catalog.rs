@@ -68,8 +68,8 @@ fn every_entry_is_a_text_of_the_code() {
     let (code, all) = (code(), all());
     let in_code = code.iter().map(|text| text.template.as_str()).collect();
     // The texts of clap are not in our code: a test of the program brings up each of them. The help is made of
-    // comments: a test in cli/tests.rs compares it with its entries. Released nodes send texts that we no longer have.
-    let ours = all.iter().filter(|(file, _)| !["clap.txt", "help.txt", "released.txt"].contains(file));
+    // comments: a test in cli/tests.rs compares it with its entries. Nodes of 0.5.0 send texts that we no longer have.
+    let ours = all.iter().filter(|(file, _)| !["clap.txt", "help.txt", "fixed.txt"].contains(file));
     let is_stale =
         |(_, entry): &&(_, Translation<'_>)| strings_of(entry, &in_code).iter().any(|s| !in_code.contains(s));
     let mut unused: Vec<_> = ours.filter(is_stale).map(|(file, entry)| format!("{file}: {}", entry.english)).collect();

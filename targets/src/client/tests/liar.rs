@@ -39,7 +39,7 @@ pub fn ok(status: &str, fields: &str, body: &[u8]) -> Part {
 pub fn document() -> Vec<Part> {
     let json = r#"{"protocol":1,"target":"00112233445566778899aabbccddeeff","fixed_sectors":false,"max_class_log2":36,
         "resume":true,"proofs":[],"lock_days":7,"writer_hold_s":30,"append_len_max":8388608,"free_bytes":1000000,
-        "used_bytes":0,"roles":["writer","auditor","marker"]}"#;
+        "used_bytes":0,"kept":true,"roles":["writer","auditor","marker"]}"#;
     vec![ok("200 OK", "", json.as_bytes())]
 }
 

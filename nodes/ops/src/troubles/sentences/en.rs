@@ -225,10 +225,6 @@ pub fn text(t: &Trouble) -> String {
              of it, and keep a copy on another one",
             plural(*files, "file", "files")
         ),
-        TroubleKind::TargetServerOlder {} => format!(
-            "target {name} is served by an older zoneward, which keeps one copy of the owner's sealed key and lets any \
-             token replace it: update zoneward on that server"
-        ),
         TroubleKind::TargetLeaving { sectors: 0 } => {
             format!("target {name} is evacuated: zoneward target remove {}", typed(name))
         }

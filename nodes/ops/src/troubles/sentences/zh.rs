@@ -207,9 +207,6 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::TargetMended { files } => format!(
             "备份目标 {name} 的磁盘损坏了 {files} 个文件。Zoneward 已将其修复，但磁盘可能快坏了：请完整检查一遍，并在另一块磁盘上保留副本"
         ),
-        TroubleKind::TargetServerOlder {} => {
-            format!("备份目标 {name} 的服务器版本较旧，只保存一份所有者密钥，且任何令牌都能替换它：请升级")
-        }
         TroubleKind::TargetLeaving { sectors: 0 } => format!("备份目标 {name} 已迁空，可以移除"),
         TroubleKind::TargetLeaving { sectors } => format!("备份目标 {name} 正在迁空：还剩 {sectors} 个扇区"),
         TroubleKind::TargetExpires { until_ms, days, paid } => {

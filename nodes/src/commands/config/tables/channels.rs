@@ -54,11 +54,10 @@ struct ChannelEntry {
 
 /// Has the daemon compare the channels with those of the other devices.
 fn exchange(g: &GlobalArgs) -> Result<(), Failure> {
-    match serving(g).map(|daemon| daemon.send(Method::POST, "/local/notices", &())) {
-        // An older daemon has no channels.
-        None | Some(Ok(_) | Err(ClientError::NotFound)) => Ok(()),
-        Some(Err(e)) => Err(client_failed(e)),
+    if let Some(daemon) = serving(g) {
+        daemon.send(Method::POST, "/local/notices", &()).map_err(client_failed)?;
     }
+    Ok(())
 }
 
 pub fn newest(g: &GlobalArgs, zone: &Zone) -> Result<DeliveryState, Failure> {
