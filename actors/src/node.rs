@@ -203,9 +203,7 @@ impl RunningNode {
     pub(crate) fn credit_is_due(&self) -> bool {
         let view = self.cluster.view();
         let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
-        // An older release doubts a snapshot with more unreported time than that.
-        let may_wait = !is_written && view.older_devices(self.id()).is_empty();
-        let most = if may_wait { Duration::from_millis(IDLE_REPORT_MS) } else { CREDIT_EVERY.1 };
+        let most = if is_written { CREDIT_EVERY.1 } else { Duration::from_millis(IDLE_REPORT_MS) };
         let every = (Duration::from_secs(view.policy.grace_s.into()) / 20).clamp(CREDIT_EVERY.0, most);
         self.credited.lock().is_none_or(|at| at.elapsed() >= every)
     }

@@ -5,7 +5,7 @@ zoneward=$(realpath "$1")
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
 export ZONEWARD_HOME=$work/zone ZONEWARD_PASSPHRASE=no-switches-passphrase ZONEWARD_NO_DISCOVERY=true
-mapfile -t heeded < <(grep -aoE 'ZONEWARD_(PLANTED|FAULT|TEST_CHEAP_KEYS)' "$zoneward" | sort -u)
+mapfile -t heeded < <(grep -aoE 'ZONEWARD_(PLANTED|FAULT|TEST_CHEAP_KEYS|TEST_LEVEL)' "$zoneward" | sort -u)
 
 # A program that reads one of these variables refuses a value that is no number.
 "$zoneward" init --quiet --target "$work/target"

@@ -63,7 +63,7 @@ pub enum Bug {
     CopiesStayAhead,
     /// A node that was never heard counts as one of this release.
     SilentCountsAsNew,
-    /// A command that the first release does not know is marked with its level.
+    /// The rise of the feature level is marked with the previous release's level.
     NewCommandAtOldLevel,
     /// A device reads its own folder as another device's source of the same path.
     ReadsAnySource,

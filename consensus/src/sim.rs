@@ -173,12 +173,6 @@ impl Plan {
         Self { seed, story, nodes: None, minutes, bug: None }
     }
 
-    /// True if the zone rises to the level at which system data may be a difference.
-    fn has_differences(&self) -> bool {
-        let is_chosen = matches!(self.story, Story::Faults | Story::Household) && self.seed % 32 < 16;
-        is_chosen && !self.is_mixed() && self.bug.is_none() && !regressions().contains(&self.seed)
-    }
-
     /// True if two nodes begin with the first release.
     fn is_mixed(&self) -> bool {
         self.story == Story::Releases || (self.story == Story::Faults && self.seed % 4 == 1)
@@ -322,7 +316,6 @@ async fn run(plan: Plan) -> Report {
         return outages::run(plan);
     }
     let mut world = World::new(plan).await;
-    eyes::with(|e| e.systems.rises = plan.has_differences());
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
     let mut nights = nights::Nights::default();

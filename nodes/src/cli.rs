@@ -26,7 +26,6 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use zoneward_consensus::command::LEVEL;
 use zoneward_ops::init;
 
 use crate::log::{LogFormat, LogLevel};
@@ -319,9 +318,6 @@ pub struct InitArgs {
     /// Store the owner's key on targets under the passphrase too. Without this, only the 24 words open it there
     #[arg(long, requires = "target")]
     pub passphrase_on_targets: bool,
-    /// Let older releases join: the feature level of the oldest one, such as 4 for 0.4.0 (docs/upgrades.md)
-    #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = clap::value_parser!(u32).range(1..=i64::from(LEVEL)))]
-    pub feature_level: u32,
 }
 
 #[derive(Debug, Default, Args)]

@@ -29,9 +29,6 @@ use crate::entry::{Entry, EntryKind, Meta, is_at_or_below, path_cmp};
 use crate::limits::EXTENTS_LEN_MAX;
 use crate::walk::{FormerContent, InUse, LOOK_AT, ScannedEntry, SkipReason, WalkItem};
 
-/// A shorter file has its extents in one catalog part, unless it has very many holes. Bytes.
-const VERY_LARGE: u64 = 4 << 30;
-
 /// Returns why a stored entry that the scan did not list may still be there. `None`: it is deleted.
 pub type WhyUnlisted = Box<dyn FnMut(&Entry) -> Option<std::io::Error> + Send + Sync>;
 
@@ -367,9 +364,6 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
             if may_be_patched {
                 seen.former =
                     Some(Box::new(FormerContent { extents: stored.extents.clone(), gone: self.gone.clone() }));
-                if !looks_unchanged {
-                    self.counts.changed_large += seen.data;
-                }
             }
         }
         seen.line = self.fallback_line(stored);
@@ -384,9 +378,6 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         if seen.meta.kind == EntryKind::File {
             self.counts.changed_bytes += seen.meta.size;
             self.counts.changed_data += seen.data;
-            if seen.meta.size >= VERY_LARGE {
-                self.counts.very_large += 1;
-            }
         }
         EntryChange::Put(seen)
     }

@@ -79,7 +79,7 @@ impl Entry {
             && (self.meta.size == 0 || matches!(self.form, ContentForm::Garbled | ContentForm::Unclear))
     }
 
-    /// Whether it is a file with content whose form was never recorded, because it was stored below feature level 5.
+    /// Whether it is a file with content whose form was never recorded, because it was stored by a release before 0.5.0.
     pub fn lacks_form(&self) -> bool {
         self.meta.kind == EntryKind::File && self.meta.size > 0 && self.form == ContentForm::Unknown
     }

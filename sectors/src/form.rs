@@ -21,7 +21,7 @@ const NOISE_CHI2_MAX: usize = 420;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ContentForm {
-    /// Nobody has looked: it is no file, it is empty, or no backup has seen it at feature level 5 or above.
+    /// Nobody has looked: it is no file, it is empty, or only releases before 0.5.0 have seen it.
     #[default]
     Unknown,
     /// Text, a known format, or other data with a structure.

@@ -14,7 +14,6 @@
 //! A file that cannot be read fails no backup: it is reported, and keeps its last version. After any other error the
 //! sealed sectors stay valid, and the open one must be thrown away.
 
-mod budget;
 mod chunks;
 mod cutter;
 mod disk;
@@ -62,7 +61,7 @@ use crate::entry::{Meta, Stamp};
 use crate::header::Header;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::index::ChunkIndex;
-use crate::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX, EXTENTS_LEN_MAX, FRAMES_MAX};
+use crate::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX, FRAMES_MAX};
 use crate::priority::worker;
 use crate::restore::{NoReadableCopy, OpenSectors};
 use crate::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriteError, SkippedHashing};
@@ -125,7 +124,7 @@ pub trait SectorSupply {
     }
     /// Whether the open sector, which has `len` bytes, has taken so long that it should end before it is full.
     fn is_due(&self, len: u64) -> bool;
-    /// Whether the index of a sector gets [`IndexStarts`]. That needs feature level 5.
+    /// Whether the index of a sector gets [`IndexStarts`]. The records of a journal have none.
     fn lists_starts(&self) -> bool {
         false
     }
@@ -160,9 +159,8 @@ pub struct PackTask {
 /// The bounds that keep sectors and catalogs within the limits of their readers.
 #[derive(Clone, Copy, Debug)]
 pub struct PackBounds {
-    /// Bytes of a catalog part, and of the extents of one file in it.
+    /// Bytes of a catalog part.
     part_len: u64,
-    extents_len: u64,
     /// A sector ends when it has so many frames, parts, or other sectors that its layers name.
     frames: usize,
     parts: usize,
@@ -176,7 +174,6 @@ impl PackBounds {
     /// index, and the 2 MiB of the command that records the sector.
     const FORMAT: Self = Self {
         part_len: CATALOG_PART_WRITTEN_MAX,
-        extents_len: EXTENTS_LEN_MAX,
         frames: FRAMES_MAX as usize - 200_000,
         parts: 2000,
         refs: 25_000,
@@ -205,10 +202,9 @@ pub struct PackSettings {
     /// The folder of block hashes, which has a folder for each source. Without it none are kept.
     pub blocks: Option<PathBuf>,
     pub hashing: HashUse,
-    /// Whether an extent may name a part of an older one, and a file's extents may fill several parts. Both need
-    /// feature level 3.
-    pub patches: bool,
-    /// Whether each file that is read gets its [`Form`](crate::form::ContentForm). That needs feature level 5.
+    /// Whether a file's extents may fill several catalog parts. The parts of a moment are read one by one.
+    pub splits_entries: bool,
+    /// Whether each file that is read gets its [`Form`](crate::form::ContentForm).
     pub forms: bool,
 }
 
@@ -227,7 +223,7 @@ impl PackSettings {
             bounds: PackBounds::FORMAT,
             blocks: None,
             hashing: HashUse::Kept,
-            patches: false,
+            splits_entries: true,
             forms: false,
         }
     }
@@ -242,6 +238,8 @@ impl PackSettings {
             racy_after: before(TICK_MS),
             racy_after_coarse: before(TICK_MS + COARSE_TICK_MS),
             fresh_after: before(fresh::waits_ms()),
+            // With this bug, tests get the catalogs of releases before 0.5.0.
+            forms: !crate::planted::is("NoForms"),
             ..Self::of_stored(threads, zstd_level)
         }
     }

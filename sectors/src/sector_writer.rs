@@ -40,7 +40,7 @@ pub struct SectorFacts {
     pub created_ms: u64,
 }
 
-/// The hashing work that a writer skips. By default it skips none, as the first release expects.
+/// The hashing work that a writer skips. By default it skips none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SkippedHashing {
     /// Leaves share the work of fingerprints ([`crate::leaves`]).

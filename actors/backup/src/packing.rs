@@ -284,7 +284,7 @@ fn examine_changes(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRep
 fn size_class(zone: &Zone, planned: &PlannedSource) -> u32 {
     let state = zone.state();
     let has_further_copies = state.targets.len() >= 2 && planned.group.copies >= 2;
-    if state.feature_level() < zoneward_consensus::shown::LEVEL || !has_further_copies {
+    if !has_further_copies {
         return 0;
     }
     (estimate(&planned.survey) / (512 << 10)).max(1).ilog(16)
@@ -351,10 +351,8 @@ fn pack_group(
     let far = group.iter().map(|p| p.reach.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = placement.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
-    let patches = patches::are_allowed(zone, group.iter().map(|p| &p.survey.scanned.counts))?;
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
-    let forms = crate::ruin::notes_forms(zone.state());
-    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, patches, forms, ..live };
+    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, ..live };
     let index = chunk_index::open(zone, request.kind, &group, &far)?;
     let keys = zone.keys().clone();
     let table = zone.table().clone();
@@ -429,10 +427,6 @@ fn pack_group(
             planned.survey.scanned = again;
         }
         if planned.survey.any_change {
-            // Where patches are stored, the error stays for the report.
-            if !patches && let Some(e) = packed.untracked_why.take() {
-                dropped("keep the block hashes of a file", Err::<(), _>(e));
-            }
             tracked.insert(planned.source.id, [&packed.tracked[..], &planned.survey.scanned.large_kept].concat());
         }
         if planned.ready.needs_second_pass() {

@@ -220,7 +220,7 @@ impl RepackView {
         // Without any target no prune runs. Its preview then assumes that all targets are there.
         let has_targets = !zone.targets().is_empty();
         let absent = if has_targets { zone.absent() } else { BTreeSet::new() };
-        let held = held_chains(zone.state(), zone.node(), &zone.absent_nodes());
+        let held = held_chains(zone.state(), &zone.absent_nodes());
         let at_hand = zone.state().usable_targets().filter_map(|known| Some((known.id, zone.target(known.id)?)));
         let free = BTreeMap::from_iter(at_hand.map(|(id, target)| (id, target.capabilities().free_bytes)));
         let least_free = free.values().flatten().min();

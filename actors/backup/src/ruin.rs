@@ -9,7 +9,7 @@ mod inquiry;
 
 use std::collections::HashMap;
 
-use zoneward_consensus::alarms::{self, LastGood};
+use zoneward_consensus::alarms::LastGood;
 use zoneward_consensus::model::{Checkpoint, Source, State, Task};
 use zoneward_consensus::workloads::Workload;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
@@ -26,11 +26,6 @@ use crate::journal::changes::{TimelineSectors, of_catalog};
 
 /// A source in one backup.
 pub type StoredSource<'a> = (&'a Checkpoint, &'a Task);
-
-/// Whether catalogs get the forms of files.
-pub fn notes_forms(state: &State) -> bool {
-    state.feature_level() >= alarms::LEVEL
-}
 
 /// Whether a source is stored as the files that people see. A dump or an image is not.
 pub fn has_files(source: &Source) -> bool {
@@ -51,7 +46,7 @@ pub fn in_moments(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLin
 fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) -> Result<Ruin, ZoneError> {
     let threshold = alarm_threshold(base.stats.files);
     let odd = lines.iter().filter(|line| may_be_ruin(line)).count() as u64;
-    if !notes_forms(zone.state()) || !has_files(source) || odd < threshold {
+    if !has_files(source) || odd < threshold {
         return Ok(Ruin::default());
     }
     let ruin = in_changes(zone, &base.layers, lines)?;
@@ -77,7 +72,7 @@ pub fn in_newest_moment(
     let state = zone.state();
     let has_alarm =
         state.alarm_records().any(|alarm| alarm.source == source.id && alarm.is_of_ruin() && alarm.stands());
-    if has_alarm || !notes_forms(state) {
+    if has_alarm {
         return Ok(None);
     }
     let Some(task) = state.newest().and_then(|newest| newest.content_of(source.id)) else { return Ok(None) };

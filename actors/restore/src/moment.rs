@@ -404,7 +404,6 @@ mod tests {
             zstd_level: 3,
             rsa: RsaSize::Rsa3072,
             passphrase_on_targets: false,
-            feature_level: zoneward_consensus::command::LEVEL,
         };
         init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap()
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::{Command, CommandEntry, FIRST_LEVEL};
+use zoneward_consensus::command::{Command, CommandEntry};
 use zoneward_consensus::raft::{EntryResult, Peer, ProposeError};
 use zoneward_consensus::time::ClockAnswer;
 use zoneward_sectors::ids::NodeId;
@@ -138,7 +138,7 @@ async fn hear_clocks(parts: &ClusterParts) {
         if let Ok(bytes) = answer
             && let Ok(ReportedClock { at_ms, level, incarnation }) = serde_json::from_slice(&bytes)
         {
-            clocks.insert(id, ClockAnswer { clock_ms: at_ms, level: level.unwrap_or(FIRST_LEVEL), incarnation });
+            clocks.insert(id, ClockAnswer { clock_ms: at_ms, level: level.unwrap_or(0), incarnation });
         }
     }
     parts.clock.hear(&clocks, here());

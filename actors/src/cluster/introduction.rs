@@ -21,8 +21,7 @@ pub struct Introduction {
     /// Base64 of the owner's signing key.
     pub owner_sign_public: String,
     pub members: BTreeMap<NodeId, Peer>,
-    /// The zone's feature level, if it is above 1. The first release refuses this field, and shows its name as the
-    /// reason.
+    /// The zone's feature level. Stored introductions of the first release lack it.
     #[serde(rename = "this_zone_needs_a_newer_zoneward", default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
 }

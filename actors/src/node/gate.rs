@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::gate::{AwaitedWork, HoldReason, WorkCost, WorkGate, WorkRequest};
 use zoneward_consensus::model::State;
-use zoneward_consensus::pause::{self, ZonePause};
+use zoneward_consensus::pause::ZonePause;
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::{CheckpointId, TargetId};
 use zoneward_transport::kind;
@@ -148,11 +148,7 @@ impl RunningNode {
             // Their reports may be older than the pause, or than its end.
             others.insert(id, MachineLoad { is_paused: own.is_paused, ..load }.restraints(conditions));
         }
-        let mut requests = self.gate_facts.requests(steady_ms());
-        // An older release does not tell which of its backups a person waits for.
-        for c in state.checkpoints.unsettled().filter(|c| self.speaks_below(c.node, pause::LEVEL)) {
-            requests.push(WorkRequest { wanted: AwaitedWork::Checkpoint(c.id), on: c.node, revision: 0 });
-        }
+        let requests = self.gate_facts.requests(steady_ms());
         Some(WorkGate { state, me: self.id(), own, others, requests })
     }
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
-use zoneward_consensus::command::{Command, FIRST_LEVEL};
+use zoneward_consensus::command::Command;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::fsx;
@@ -74,10 +74,10 @@ pub enum InviteProgress {
         node: NodeId,
         public_key: String,
         from: String,
-        /// The words that the node shows. A daemon of the first release sends none.
+        /// The words that the node shows.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         words: Option<String>,
-        /// The feature level that the node speaks. A daemon of the first release does not know it.
+        /// The feature level that the node speaks.  Commands of 0.5.0 read it.
         #[serde(default)]
         level: u32,
     },
@@ -335,7 +335,7 @@ impl JoinHost for Host {
                     name: zone.name.clone(),
                     owner_sign_public: zone.owner_sign_public.clone(),
                     members,
-                    level: Some(zone.feature_level).filter(|level| *level > FIRST_LEVEL),
+                    level: Some(zone.feature_level),
                 },
                 certificate: record.certificate.clone(),
                 keys,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::{TargetCapacities, Work, plan_for};
-use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
+use zoneward_sectors::ids::{SectorId, TargetId};
 
 use crate::roles::health_checker::pruning::PrunePlanner;
 use crate::roles::scheduler::calendar::FirstSeen;
@@ -30,7 +30,6 @@ pub(crate) struct NodeMemory {
     /// Sectors whose content was stored again because no copy was left.
     repairs: Mutex<Repairs>,
     pruning: Mutex<PrunePlanner>,
-    stalled: Mutex<Stalled>,
     failed: Mutex<Failed>,
     /// The last plan, with all that it was made from.
     planned: Mutex<Option<(State, TargetCapacities, Vec<Work>)>>,
@@ -83,12 +82,6 @@ impl NodeMemory {
         f(&mut self.pruning.lock())
     }
 
-    /// For how long this checkpoint has waited for nothing but absent devices. Pass `None` if no checkpoint does so
-    /// now.
-    pub fn stalled(&self, checkpoint: Option<CheckpointId>) -> Duration {
-        self.stalled.lock().look(checkpoint, Instant::now())
-    }
-
     /// Notes that work failed. `alone`: the fault lies with this work, and not with its target.
     pub fn failed(&self, work: &[Work], alone: bool) {
         self.failed.lock().note(work, alone, Instant::now());
@@ -124,25 +117,6 @@ impl Repairs {
     }
 }
 
-/// Since when the checkpoint that is being made waits for devices alone.
-#[derive(Debug, Default)]
-struct Stalled(Option<(CheckpointId, Instant)>);
-
-impl Stalled {
-    fn look(&mut self, checkpoint: Option<CheckpointId>, now: Instant) -> Duration {
-        let Some(checkpoint) = checkpoint else {
-            self.0 = None;
-            return Duration::ZERO;
-        };
-        let since = match self.0 {
-            Some((known, since)) if known == checkpoint => since,
-            _ => now,
-        };
-        self.0 = Some((checkpoint, since));
-        now.saturating_duration_since(since)
-    }
-}
-
 /// When work failed last, and on which targets.
 #[derive(Debug, Default)]
 struct Failed {
@@ -172,6 +146,8 @@ fn of_late(at: Instant, now: Instant) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use zoneward_sectors::ids::CheckpointId;
+
     use super::*;
 
     #[test]
@@ -189,15 +165,5 @@ mod tests {
         };
         assert_eq!(resting(now), [true, true, true, false, false, true]);
         assert_eq!(resting(now + RESTS), [false; 6]);
-    }
-
-    #[test]
-    fn a_device_that_came_back_once_is_waited_for_anew() {
-        let (start, mut stalled) = (Instant::now(), Stalled::default());
-        let minute = |n: u64| start + Duration::from_secs(60 * n);
-        let (one, two) = (Some(CheckpointId([1; 16])), Some(CheckpointId([2; 16])));
-        let mut look = |checkpoint, n| stalled.look(checkpoint, minute(n)).as_secs() / 60;
-        assert_eq!([look(one, 1), look(one, 4), look(None, 5), look(one, 6), look(one, 8)], [0, 3, 0, 0, 2]);
-        assert_eq!([look(two, 9), look(two, 10)], [0, 1]);
     }
 }

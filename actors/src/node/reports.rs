@@ -17,7 +17,7 @@ use zoneward_backup::copies::bucket_locks::ProtectionStatus;
 use zoneward_backup::health::smart::FailingDisk;
 use zoneward_backup::repack::dead_data::DeadData;
 use zoneward_backup::repack::readers;
-use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
+use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::decide::Habits;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::PlaceFindings;
@@ -74,7 +74,7 @@ pub struct NodeReport {
     #[serde(default)]
     pub clock_ahead_ms: i64,
     /// The highest feature level that it speaks.
-    #[serde(default = "first_level")]
+    #[serde(default)]
     pub level: u32,
     pub role: String,
     pub term: u64,
@@ -82,7 +82,7 @@ pub struct NodeReport {
     pub steps: Vec<StepReport>,
     /// Targets that it cannot use by itself, and why.
     pub away: BTreeMap<TargetId, String>,
-    /// Since when each is away, and its next try. The first release does not say.
+    /// Since when each is away, and its next try.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tries: BTreeMap<TargetId, TargetRetries>,
     /// Those of them that it uses through another node, and that node; `None` while it looks for one.
@@ -91,10 +91,10 @@ pub struct NodeReport {
     /// The other load on its machine.
     #[serde(default, rename = "ambient")]
     pub machine_load: MachineLoad,
-    /// The work that it holds back. Older releases hold none back.
+    /// The work that it holds back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<HeldWork>,
-    /// Whether it stays on. The first release does not say.
+    /// Whether it stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habit: Option<Habit>,
     /// Changes that wait for a backup, in the sources that it looked at.
@@ -121,10 +121,10 @@ pub struct NodeReport {
     /// How targets protect deleted data, as far as it has checked them.
     #[serde(default)]
     pub guards: BTreeMap<TargetId, ProtectionStatus>,
-    /// Free bytes on the disk of its home. The first release and a witness do not say.
+    /// Free bytes on the disk of its home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
-    /// The longest sector that it would stage now. Older releases do not say.
+    /// The longest sector that it would stage now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spool_room_bytes: Option<u64>,
     /// The forks and clones that it has seen.
@@ -138,10 +138,10 @@ pub struct NodeReport {
     /// Its part of the zone's own store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Box<EngineReport>>,
-    /// The sources that it has a mirror of. Release 0.3 does not say.
+    /// The sources that it has a mirror of.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mirrors: BTreeMap<SourceId, Readiness>,
-    /// The digest of its records of devices. Release 0.3 and a witness have none.
+    /// The digest of its records of devices. A witness has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Digest>,
 }
@@ -160,11 +160,6 @@ impl NodeReport {
     pub fn current_level(&self, state: &State) -> Option<u32> {
         self.said().current_level(state, self.node)
     }
-}
-
-/// The feature level of a release that reports none.
-fn first_level() -> u32 {
-    FIRST_LEVEL
 }
 
 /// Raft's roles as people read them.
@@ -254,11 +249,6 @@ impl RunningNode {
     /// No backup is to wait for a node that holds its staging back.
     fn offered_spool_room(&self) -> u64 {
         if self.is_restrained() { 0 } else { self.spool_room() }
-    }
-
-    /// True if a node's last report named a lower feature level. Asks nobody.
-    pub(super) fn speaks_below(&self, id: NodeId, level: u32) -> bool {
-        self.others.heard.lock().get(&id).is_some_and(|r| r.level < level)
     }
 
     /// The room for staging that each node reported last. Asks nobody.

@@ -27,7 +27,7 @@ pub struct StepReport {
     /// Zero: not known yet.
     pub total_bytes: u64,
     pub bytes_per_second: u64,
-    /// Bytes that wait behind a copy for the same target. An older node reports none.
+    /// Bytes that wait behind a copy for the same target.
     #[serde(default)]
     pub waiting_bytes: u64,
     /// For the step and those bytes, at this speed; none while nothing moves or the total is unknown.
@@ -37,7 +37,7 @@ pub struct StepReport {
     pub still_seconds: u64,
     /// Bytes on this node's disks that the step takes while it runs.
     pub temporary_bytes: u64,
-    /// The sources that it has begun to pack, in that order. An older node reports none.
+    /// The sources that it has begun to pack, in that order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceProgress>,
 }

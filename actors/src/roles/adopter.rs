@@ -108,7 +108,7 @@ impl RunningNode {
 
 fn may_adopt(node: &RunningNode, state: &State) -> bool {
     let is_member = node.parts.is_some() && state.takes_records_of(node.id());
-    is_member && state.older_devices(node.id()).is_empty() && !node.hears_of_fork()
+    is_member && !node.hears_of_fork()
 }
 
 /// True if the home has side backups that the zone may lack, and is not making one right now.
@@ -227,8 +227,7 @@ fn back_up(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     look_in(1);
     node.look_for_work();
     let zone = node.zone(None)?;
-    let is_possible = zone.state().older_devices(node.id()).is_empty() && !zone.targets().is_empty();
-    if !is_possible || node.makes_side_backup() || !refused_by(zone.home.dir()).is_empty() {
+    if zone.targets().is_empty() || node.makes_side_backup() || !refused_by(zone.home.dir()).is_empty() {
         return Ok(false);
     }
     let private = side_state::current(&zone.home, zone.state())?.unwrap_or_else(|| depart(zone.state(), node.id()));

@@ -40,7 +40,7 @@ fn schedule_is_due(node: &Arc<RunningNode>) -> bool {
         || handover(node).is_some()
         || retention_is_due(node)
         || redate(node).is_some()
-        || upgrade(node).is_some()
+        || separation(node).is_some()
         || turns::is_due(node)
         || next_part(node).is_some()
         || should_try_schedules(node)
@@ -225,7 +225,7 @@ fn schedule(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
             Err(e) => return Err(e),
         }
     }
-    for command in [handover(node), redate(node), upgrade(node)].into_iter().flatten() {
+    for command in [separation(node), handover(node), redate(node)].into_iter().flatten() {
         did |= try_propose(node, command)?;
     }
     if retention_is_due(node) {
@@ -242,10 +242,6 @@ fn retention_is_due(node: &Arc<RunningNode>) -> bool {
     if !leads(node) {
         return false;
     }
-    let waits_for_backup = !state.is_parallel() && state.running().is_some();
-    if waits_for_backup {
-        return false;
-    }
     // The dates of a clock that was ahead must not decide which checkpoints are old.
     let is_dated_ahead = state.last_time_ms > node.cluster.time().now_ms.saturating_add(SLACK_MS);
     if is_dated_ahead {
@@ -254,27 +250,19 @@ fn retention_is_due(node: &Arc<RunningNode>) -> bool {
     node.memory.retention_scan.find(&state, || retention::unkept(&state).goes.pop()).is_some()
 }
 
-/// On the leader: sets the zone's time back where it was ahead of all clocks, once every node can follow.
+/// On the leader: sets the zone's time back where it was ahead of all clocks.
 fn redate(node: &Arc<RunningNode>) -> Option<Command> {
     let time = node.cluster.time();
     if !time.back || !leads(node) {
         return None;
     }
-    if_all_speak(node, Command::Redate { to_ms: time.now_ms })
+    Some(Command::Redate { to_ms: time.now_ms })
 }
 
-/// On the leader: raises a zone that has a use for level 4, once every node speaks it.
-fn upgrade(node: &Arc<RunningNode>) -> Option<Command> {
-    let command = node.view().own_upgrade()?;
-    if !leads(node) {
-        return None;
-    }
-    if_all_speak(node, command)
-}
-
-/// The command, unless a node's release is too old to apply it.
-fn if_all_speak(node: &RunningNode, command: Command) -> Option<Command> {
-    if node.cluster.all_speak(command.level()) { Some(command) } else { None }
+/// On the leader: ends the serial checkpoints of a zone of the previous release.
+fn separation(node: &Arc<RunningNode>) -> Option<Command> {
+    let command = node.view().separation()?;
+    if leads(node) { Some(command) } else { None }
 }
 
 /// On the leader: the head with which voters that changed hand over to each other.

@@ -18,13 +18,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_backup::follow::BackupNeed;
 use zoneward_backup::journal::spool::JournalSpool;
-use zoneward_consensus::continuous::LEVEL;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
+use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::failure_log::failed;
 use zoneward_zone::following::FollowStatus;
-use zoneward_zone::{Authority, ZoneParts};
 
 use crate::node::RunningNode;
 use crate::services::{Service, ServiceThreads, StopSignal};
@@ -100,9 +99,7 @@ fn receivers(node: &RunningNode, spool: &JournalSpool) -> BTreeSet<TargetId> {
 
 /// Waits until this device needs its journals, and opens them. `None` if the service stops first.
 fn spool(node: &Arc<RunningNode>, stop: &StopSignal) -> Option<Arc<JournalSpool>> {
-    let has_journals =
-        |parts: &ZoneParts| node.view().feature_level() >= LEVEL && JournalSpool::exists(parts.home.dir());
-    let had_journals = node.parts.as_ref().is_some_and(has_journals);
+    let had_journals = node.parts.as_ref().is_some_and(|parts| JournalSpool::exists(parts.home.dir()));
     while node.journaler.spool.get().is_none() {
         let has_source = node.parts.is_some() && node.view().sources.values().any(|source| is_ours(node, source));
         if had_journals || has_source {
@@ -152,7 +149,7 @@ impl Service for Journaler {
             followers.keep(sources.map(|source| source.id));
             senders.keep(receivers(node, &spool));
             folds.keep(one_thread_if(is_member));
-            notes.keep(one_thread_if(is_member && state.knows_journals()));
+            notes.keep(one_thread_if(is_member));
             drop(state);
             if !stop.nap(node, TICK) {
                 break;

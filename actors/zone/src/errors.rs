@@ -41,8 +41,6 @@ pub enum ZoneError {
     OlderHome { target: String, theirs: u64 },
     #[error("the zone has two histories, and this device's is not the one of the device that leads")]
     Forked,
-    #[error("side backups and zone reunite need this release on {}", .0.join(", "))]
-    OlderDevices(Vec<String>),
     #[error("the keys of a zone are here, but its state is gone: {0}")]
     KeysWithoutState(PathBuf),
     #[error("{0} can be read by others: chmod 600 it, and consider who may have read it")]

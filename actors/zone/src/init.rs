@@ -47,8 +47,6 @@ pub struct NewZone {
     pub zstd_level: i32,
     pub rsa: RsaSize,
     pub passphrase_on_targets: bool,
-    /// Releases that support only a lower level cannot open or join the zone.
-    pub feature_level: u32,
 }
 
 /// Creates a zone in a home. After a failure, the new files and folders are removed again. `keep_words` runs before the

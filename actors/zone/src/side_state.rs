@@ -114,10 +114,6 @@ impl Zone {
     pub fn aside(self) -> Result<Self, ZoneError> {
         let home = &self.home;
         let me = self.node();
-        let older: Vec<String> = self.state.older_devices(me).iter().map(|n| n.name.clone()).collect();
-        if !older.is_empty() {
-            return Err(ZoneError::OlderDevices(older));
-        }
         let lock = home.lock_side()?;
         let earlier = read(home)?;
         let is_reusable = earlier.as_ref().is_some_and(|private| continues(private, &self.state));

@@ -64,7 +64,7 @@ const LOST_STATE: &[&str] = &["changes:", "reads:", "ended by itself", "no sched
 const LOST_COPY: &[&str] = &["no step harmed", "fire:"];
 const LOST_SECTOR: &[&str] = &["backups:", "check --read-data", "ended by itself"];
 
-pub const BUGS: [Bug; 18] = [
+pub const BUGS: [Bug; 17] = [
     planted("NodeSyncsLie", cuts_all, LOST_STATE),
     planted("ServerSyncsLie", cuts_target, LOST_COPY),
     planted("ProxyDropsChange", |_| true, &["changes:"]),
@@ -84,7 +84,6 @@ pub const BUGS: [Bug; 18] = [
     ),
     planted("AppliedTwice", |s| is_new(s) && s.zone.devices > 1, LOST_STATE),
     planted("OpenCheckpointFreed", |s| is_new(s) && s.zone.devices > 1, LOST_SECTOR),
-    planted("NewCommandAtOldLevel", |s| !is_new(s), &["ended by itself", "its leader cannot read"]),
     planted("RenameNotSynced", cuts_target, LOST_COPY),
     planted("HeadBeforeSector", cuts_target, LOST_COPY),
     planted("NeededSectorPruned", is_new, LOST_SECTOR),

@@ -118,23 +118,19 @@ impl Consensus {
         let leader = rpc.vote.leader_id().node_id;
         // openraft itself refuses a leader that was deposed.
         let is_current = Some(rpc.vote) >= writing.vote;
-        match promised {
-            Some(promised) if is_current && !contacts.histories.goes_on(rpc.vote, promised) => {
-                // Its log may grow until it steps down, so only a comparison after that counts.
-                if self.has_own_term() {
-                    contacts.led(leader);
-                    let beat =
-                        AppendEntriesRequest { prev_log_id: None, entries: Vec::new(), leader_commit: None, ..rpc };
-                    if let Err(e) = self.0.raft.append_entries(beat).await {
-                        return RaftResponse::Failed(e.to_string());
-                    }
+        if let Some(promised) = promised
+            && is_current
+            && !contacts.histories.goes_on(rpc.vote, promised)
+        {
+            // Its log may grow until it steps down, so only a comparison after that counts.
+            if self.has_own_term() {
+                contacts.led(leader);
+                let beat = AppendEntriesRequest { prev_log_id: None, entries: Vec::new(), leader_commit: None, ..rpc };
+                if let Err(e) = self.0.raft.append_entries(beat).await {
+                    return RaftResponse::Failed(e.to_string());
                 }
-                return RaftResponse::Uncompared;
             }
-            None if is_current && self.has_other_history(leader, &rpc.entries).await => {
-                return RaftResponse::Failed("it has another history".into());
-            }
-            _ => {}
+            return RaftResponse::Uncompared;
         }
         // The core gets to this request only after its write, but the leader is heard now.
         if writing.is_busy() && is_current {

@@ -335,7 +335,7 @@ impl ElectionWatchdog {
     fn scene(&self) -> Option<IdleScene> {
         let last_log =
             Some(&*self.raft.metrics().borrow()).filter(|m| m.current_leader == Some(self.me))?.last_log_index;
-        let is_idle = self.storage.view().leases.is_empty() && !self.contacts.histories.has_older();
+        let is_idle = self.storage.view().leases.is_empty();
         let seen = self.contacts.seen();
         let answering = seen.answers.iter().filter(|(_, at)| at.elapsed() < self.contacts.lease).map(|(id, _)| *id);
         is_idle.then(|| IdleScene { last_log, answering: answering.collect(), calls: seen.calls })

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{Digest, NodeId};
 
-use super::network::{RaftLinks, SendError, ask};
+use super::network::{RaftLinks, ask};
 use super::node::{Consensus, RaftRole};
 use super::storage::RaftStorage;
 use super::wire::{RaftRequest, RaftResponse};
@@ -92,7 +92,7 @@ pub enum HistoryVerdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicationMode {
     Compared,
-    /// The node's release cannot compare.
+    /// Without a comparison. Only a planted bug chooses this.
     Plain,
     Never,
 }
@@ -128,11 +128,6 @@ impl Histories {
     /// Has the next call compare again.
     pub fn doubt(&self, node: NodeId) {
         self.known().followers.retain(|id, (_, manner, _)| *id != node || *manner == ReplicationMode::Never);
-    }
-
-    /// True if a node that answered runs a release which cannot compare, and so cannot rest either.
-    pub fn has_older(&self) -> bool {
-        self.known().followers.values().any(|(_, manner, _)| *manner == ReplicationMode::Plain)
     }
 
     /// True if this leader has compared, and has not been silent since. That then counts for `promised` and a little more.
@@ -203,7 +198,6 @@ impl RaftLinks {
         let question = RaftRequest::Compare(vote, zone.as_ref().and_then(|z| z.reunion.clone()));
         let marks = match ask(self.peers.as_ref(), to, peer, &question).await {
             Ok(RaftResponse::Marks(marks)) => marks,
-            Err(SendError::NotUnderstood(_)) => return Some(ReplicationMode::Plain),
             _ => return None,
         };
         let own = zone.as_ref().and_then(|z| z.reunion.as_ref());
@@ -305,25 +299,6 @@ impl Consensus {
     /// True while this node may add entries to its log by itself.
     pub(super) fn has_own_term(&self) -> bool {
         self.0.storage.writes().now().vote.is_some_and(|v| v.is_committed() && v.leader_id().node_id == self.0.me)
-    }
-
-    /// True if this node must take nothing from a leader that does not compare. Such a release resumes its term after a
-    /// start, so entries that are here already show whether it was put back.
-    pub(super) async fn has_other_history(&self, leader: NodeId, sent: &[LogEntry]) -> bool {
-        let histories = &self.0.contacts.histories;
-        let last = self.0.raft.metrics().borrow().last_log_index;
-        let again: Vec<Mark> = sent.iter().filter(|e| Some(e.log_id.index) <= last).map(Mark::of).collect();
-        if let Some(first) = again.first()
-            && let Some(last) = again.last()
-            && !histories.is_forked()
-        {
-            let Some(own) = marks_of(&self.0.storage, first.id.index, last.id.index).await else { return true };
-            if again.iter().any(|mark| own.get(&mark.id.index).is_some_and(|own| own.is_mistaken_for(mark))) {
-                tracing::error!(node = self.view().label(leader), "the leader runs on an old copy of its disk");
-                histories.known().is_forked = true;
-            }
-        }
-        histories.is_forked()
     }
 
     pub(super) fn take_verdict(&self, leader: Vote, verdict: HistoryVerdict) {

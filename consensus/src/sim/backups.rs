@@ -13,8 +13,7 @@ use crate::turns::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
 
 /// Asks for a backup of these sources.
 pub async fn ask(voice: Voice, sources: Vec<SourceId>, kind: CheckpointKind) {
-    let separate = Command::SeparateBackups {};
-    if voice.may_propose(&separate) && parallel::is_needed(&voice.state(), &sources, Some(voice.me())) {
+    if let Some(separate) = voice.state().separation() {
         let _ = voice.insist(&separate).await;
     }
     let there: Vec<_> = voice.state().nodes.keys().copied().filter(|id| voice.net.answers(voice.me(), *id)).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::voice::Voice;
-use crate::command::{FIRST_LEVEL, LEVEL};
+use crate::command::{LEVEL, PREVIOUS_LEVEL};
 use crate::raft::{Consensus, ZoneClock};
 use crate::time::{ClockAnswer, LocalClocks};
 
@@ -21,7 +21,7 @@ pub struct Device {
     pub begun: Instant,
     /// How far its wall clock is ahead; below zero if it is behind.
     pub ahead_ms: AtomicI64,
-    /// True if it runs the first release.
+    /// True if it runs the previous release.
     pub old: bool,
     /// Number of the start.
     pub life: u64,
@@ -37,13 +37,13 @@ impl Device {
         }
     }
 
-    /// The time for a command. The first release leaves it at `given`.
-    pub fn stamp(&self, node: &Consensus, given: u64) -> u64 {
-        if self.old { given } else { self.clock.stamp(node, self.here()) }
+    /// The time for a command.
+    pub fn stamp(&self, node: &Consensus) -> u64 {
+        self.clock.stamp(node, self.here())
     }
 
     fn report(&self) -> ClockAnswer {
-        let level = if self.old { FIRST_LEVEL } else { LEVEL };
+        let level = if self.old { PREVIOUS_LEVEL } else { LEVEL };
         ClockAnswer { clock_ms: self.here().wall_ms, level, incarnation: self.life }
     }
 }

@@ -17,9 +17,7 @@ impl World {
         let (net, sleeper) = (self.net(), self.any_node());
         let source = zone::own_source(sleeper);
         let Some(voice) = self.voice(sleeper) else { return };
-        // With a second device in the request, the zone switches to checkpoints that run at once.
         let both = vec![source, zone::own_source(sleeper % self.nodes.len() as u64 + 1)];
-        self.watch(super::device::HEAR_EVERY + MOVES / 10, |world| world.newest().is_parallel()).await;
         tokio::spawn(backups::ask(voice, both, CheckpointKind::Incremental));
         let half_done = |state: &State| {
             let id = state.reading(source)?.id;

@@ -14,7 +14,7 @@ use super::device::Device;
 use crate::command::CommandEntry;
 use crate::decide::Habits;
 use crate::raft::{
-    Consensus, EntryResult, Peer, PeerAnswer, PeerNetwork, ProposeError, RaftSettings, SendError, StartError, wire,
+    Consensus, EntryResult, Peer, PeerAnswer, PeerNetwork, ProposeError, RaftSettings, SendError, StartError,
 };
 use crate::store::trial::Trial;
 use crate::store::{Store, StoreError};
@@ -212,7 +212,7 @@ impl Net {
     ) -> Option<Result<EntryResult, ProposeError>> {
         pause(self.way(from, to, entry.body.get().len())?).await;
         let node = self.get(to)?;
-        entry.time_ms = self.device(to)?.stamp(&node, entry.time_ms);
+        entry.time_ms = self.device(to)?.stamp(&node);
         let answer = tokio::spawn(async move { node.propose_entry(entry).await }).await.ok()?;
         pause(self.way(to, from, 0)?).await;
         Some(answer)
@@ -246,14 +246,6 @@ impl Port {
         let node = self.net.inner().nodes.get(&to).cloned()?;
         if !self.on.load(Ordering::SeqCst) {
             return None;
-        }
-        // The first release neither sends these requests nor understands them.
-        let begins =
-            |word: &str| request.strip_prefix(b"{").unwrap_or(&request).starts_with(format!("{word:?}").as_bytes());
-        let is_new =
-            ["Writing", "Lead", "Compare", "Verdict", "Next", "Rest", "Stranded", "Yield"].into_iter().any(begins);
-        if is_new && [self.me, to].iter().any(|id| self.net.device(*id).is_some_and(|device| device.old)) {
-            return wire::encode(&wire::RaftResponse::Refused(wire::NOT_UNDERSTOOD.into())).ok();
         }
         let doubled = {
             let rate = self.net.inner().weather.doubled;

@@ -133,12 +133,10 @@ impl Zone {
         self.must(create)?;
         self.must(s::add_node(1))?;
         self.must(Command::SetAudits { audits: AuditPolicy { silence_s: 20, ..AuditPolicy::default() } })?;
-        let level = self.pick(&[1, 4, 5, 5, LEVEL, LEVEL, LEVEL, LEVEL]).unwrap_or(LEVEL);
-        if level > 1 {
-            self.must(self.state.upgrade(level))?;
-            if self.one_in(2) {
-                self.must(Command::SeparateBackups {})?;
-            }
+        if self.one_in(2) {
+            self.must(self.state.upgrade(LEVEL))?;
+        } else {
+            self.must(Command::SeparateBackups {})?;
         }
         let is_default = self.one_in(2);
         let has_swapped_disks = !is_default && self.one_in(3);

@@ -1,7 +1,7 @@
-//! Mixed releases: two nodes run the first release until they are updated. `levels.rs` has the invariant.
+//! Mixed releases: two nodes run the previous release until they are updated. `levels.rs` has the invariant.
 //!
-//! Such a node runs this release's raft and `apply`. It reports level 1, stamps commands with its own clock, proposes
-//! nothing of a higher level, and lacks the newer requests between nodes.
+//! Such a node runs this release's raft and `apply`. It reports the previous level, and proposes nothing of a higher
+//! one.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use super::clocks::HEALED;
 use super::eyes;
 use super::net::n;
 use super::world::World;
-use crate::command::Command;
+use crate::command::LEVEL;
 
 impl World {
     pub fn old_nodes(&self) -> BTreeSet<u64> {
         eyes::with(|e| e.levels.old.clone()).unwrap_or_default()
     }
 
-    /// Updates one node, if any runs the first release.
+    /// Updates one node, if any runs the previous release.
     pub async fn update_a_node(&mut self) {
         let Some(id) = eyes::with(|e| e.levels.old.pop_first()).flatten() else { return };
         if self.net().get(n(id)).is_some() {
@@ -26,9 +26,8 @@ impl World {
         self.count("node updated");
     }
 
-    /// The zone needs a command of the new level. It has to wait for the last update, also of a device that is off.
+    /// The zone wants to rise. It has to wait for the last update, also of a device that is off.
     pub async fn release_round(&mut self) {
-        self.visit_the_future().await;
         self.update_a_node().await;
         self.backs_up("C8").await;
         if self.net().roll(2) == 0 {
@@ -39,17 +38,21 @@ impl World {
             }
         }
         self.watch(HEALED, |_| false).await;
+        self.ask_for_upgrade();
         self.start_all().await;
         self.backs_up("C8").await;
-        self.ask_for_auto_prune();
+        self.ask_for_upgrade();
         self.update_a_node().await;
-        self.comes_back().await;
-        self.ask_for_auto_prune();
+        self.watch(HEALED, |_| false).await;
+        self.ask_for_upgrade();
+        if !self.watch(HEALED, |world| world.newest().feature_level() == LEVEL).await {
+            eyes::broke("C8", "the zone does not rise, although all nodes are updated".to_owned());
+        }
     }
 
-    /// Raises the zone to level 3, on any node that has heard that all others speak it.
-    fn ask_for_auto_prune(&self) {
-        let command = Command::SetAutoPrune { on: true };
+    /// Raises the zone, on any node that has heard that all others speak it.
+    fn ask_for_upgrade(&self) {
+        let command = self.newest().upgrade(LEVEL);
         let mut voices = self.split().0.into_iter().filter_map(|id| self.voice(id));
         if let Some(voice) = voices.find(|voice| voice.may_propose(&command)) {
             tokio::spawn(async move { drop(voice.insist(&command).await) });

@@ -15,7 +15,7 @@ use crate::command::Command;
 use crate::deletion::DeletionRule;
 use crate::model::{CheckpointKind, Copy, CopyState, LayerPart, RebasedChain, State, TaskStats};
 use crate::plan::{Work, newest_system};
-use crate::system_data::{LEVEL, SystemForm};
+use crate::system_data::SystemForm;
 
 /// Sectors of one source in one checkpoint.
 const SLICES: u64 = 2;
@@ -241,25 +241,17 @@ impl Step<'_> {
     async fn system(&self, checkpoint: CheckpointId) -> Result<(), Lost> {
         let sector = SectorId(self.voice.fresh());
         let mut open = open_sector(sector, checkpoint, true, 3, 50);
-        let mut first = None;
         let mut base = None;
-        if eyes::with(|e| e.systems.rises) == Some(true)
-            && let Command::OpenSector { form, .. } = &mut open
-        {
-            let upgrade = self.voice.state().upgrade(LEVEL);
-            if self.voice.state().feature_level() < LEVEL && self.voice.may_propose(&upgrade) {
-                let _ = self.voice.insist(&upgrade).await;
-            }
-            let state = self.voice.state();
-            let target = self.target(&state)?;
-            *form = eyes::with(|e| e.systems.write(&state, sector, target.0, &mut e.found)).flatten();
-            first = Some(target);
+        let state = self.voice.state();
+        let first = self.target(&state)?;
+        if let Command::OpenSector { form, .. } = &mut open {
+            *form = eyes::with(|e| e.systems.write(&state, sector, first.0, &mut e.found)).flatten();
             if let Some(SystemForm::Difference { base: whole }) = form {
                 base = Some(*whole);
             }
         }
         eyes::with(|e| e.redundancy.write_system(sector, base, &self.voice.state()));
-        self.sector(open, sector, first, Vec::new(), BTreeMap::new()).await
+        self.sector(open, sector, Some(first), Vec::new(), BTreeMap::new()).await
     }
 
     async fn publish(&self, target: TargetId) -> Result<(), Lost> {

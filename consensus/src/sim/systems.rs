@@ -8,21 +8,16 @@ use super::eyes::Found;
 use crate::apply::StateRow;
 use crate::export::{export_difference, export_state, import_difference, import_state};
 use crate::model::State;
-use crate::system_data::{LEVEL, SystemForm};
+use crate::system_data::SystemForm;
 
 #[derive(Default)]
 pub struct Systems {
-    /// The zone rises to the level of differences.
-    pub rises: bool,
     wholes: BTreeMap<SectorId, State>,
 }
 
 impl Systems {
     /// Chooses the form of a system sector and checks a difference. These zones are too young for one to pay.
     pub fn write(&mut self, state: &State, sector: SectorId, first: TargetId, found: &mut Found) -> Option<SystemForm> {
-        if state.feature_level() < LEVEL {
-            return None;
-        }
         let Some(next) = state.possible_difference(first, |target| !state.targets[&target].reached_by.is_empty())
         else {
             self.wholes.insert(sector, state.clone());

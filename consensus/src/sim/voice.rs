@@ -55,7 +55,7 @@ impl Voice {
 
     /// The time as this node knows it.
     pub fn now_ms(&self) -> u64 {
-        self.device.stamp(&self.node, self.device.here().wall_ms)
+        self.device.stamp(&self.node)
     }
 
     /// True if this node knows a command of a higher level, and has heard that all others do.

@@ -197,7 +197,7 @@ fn due(voice: &Voice, leading: Duration) -> Vec<LeaderAction> {
     };
     let mut acts = decide(&voice.state(), &facts);
     let time = voice.device.clock.time(&voice.node, voice.device.here());
-    let redate = Some(Command::Redate { to_ms: time.now_ms }).filter(|c| time.back && voice.may_propose(c));
+    let redate = time.back.then_some(Command::Redate { to_ms: time.now_ms });
     acts.extend(redate.into_iter().chain(super::backups::due(voice, &facts)).map(LeaderAction::Propose));
     acts
 }

@@ -87,7 +87,6 @@ impl World {
             snapshots: 0,
         };
         if plan.is_mixed() {
-            // The first node is among them, because a node of the first release cannot join a zone that has moved on.
             eyes::with(|e| e.levels.old = [1, 2 + world.net().roll(size - 1)].into());
         }
         world.found(size).await;
@@ -103,6 +102,9 @@ impl World {
             first.propose(1000, &command).await.unwrap();
         }
         first.propose(1000, &zone::add_node(1)).await.unwrap();
+        if self.old_nodes().is_empty() {
+            first.propose(1000, &first.view().upgrade(crate::command::LEVEL)).await.unwrap();
+        }
         for id in 2..=size {
             self.start(id).await;
             first.propose(1000, &zone::add_node(id)).await.unwrap();

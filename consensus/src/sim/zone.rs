@@ -71,7 +71,7 @@ pub fn own_source(node: u64) -> SourceId {
     SourceId(id(100 + node))
 }
 
-/// Gives the first nodes a source each. With `same_path` the zone rises to the level that allows that.
+/// Gives the first nodes a source each. With `same_path` they all have the same path.
 pub fn own_sources(nodes: u64, same_path: bool) -> impl Iterator<Item = Command> {
     let path = move |node| if same_path { "/home/ann".to_owned() } else { format!("/home/{node}") };
     let raise = same_path.then(|| Command::SeparateDevices { former_nodes: Vec::new() });

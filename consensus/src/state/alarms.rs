@@ -3,8 +3,8 @@
 //!
 //! So a suspect backup raises an alarm, which is a record of its own. The alarm keeps the source's last good backup
 //! until a person answers, and for 30 days more. An intruder can answer too, so a claim without the owner's signature
-//! ends no warning. Below [`LEVEL`] a zone has no such records, and an alarm is derived from the statistics of its
-//! backup for 30 days.
+//! ends no warning. For a backup of a release that kept no such records, an alarm is derived from its statistics
+//! for 30 days.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,6 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 use crate::model::{Checkpoint, State, Task, TaskState};
 use crate::retention_rules::{PINNED_MS, SuddenChange, sudden};
 
-pub const LEVEL: u32 = 5;
 /// The tag by which a person says that the changes in a checkpoint were their own.
 pub const THAT_WAS_ME: &str = "that-was-me";
 
@@ -211,7 +210,7 @@ impl State {
             || self.checkpoints.values().any(|c| c.seq == change.seq && c.tags.contains(THAT_WAS_ME))
     }
 
-    /// All alarms, at any feature level. A source has at most one that is open.
+    /// All alarms, recorded or derived. A source has at most one that is open.
     pub fn alarms(&self) -> Vec<Alarm> {
         let mut all = Vec::from_iter(self.alarm_records().cloned());
         for change in self.unanswered_changes() {

@@ -134,8 +134,7 @@ fn find_effect(state: &State, sender: NodeId, command: &Command) -> Option<bool>
             record.is_sealed() && record.raw_id == Some(*raw_id)
         }
         Command::AbandonSector { sector } => !state.sectors.contains_key(sector),
-        Command::RaiseLevel {} => state.spares_hashes(),
-        Command::AllowPatches { .. } => state.allows_patches(),
+        Command::RaiseLevel {} | Command::AllowPatches { .. } => true,
         Command::Upgrade { level, .. } => state.feature_level() >= *level,
         Command::IdentifyCopy { copy, stored_id } => state.copies.get(copy)?.stored_id == Some(*stored_id),
         Command::ForgetKeys { sectors } => {

@@ -148,18 +148,6 @@ pub(crate) struct StateChange<'a> {
     pub lease: Option<u64>,
 }
 
-impl StateChange<'_> {
-    /// Raises the zone's feature level to at least `level`.
-    fn need_level(&mut self, level: u32) {
-        if let Some(zone) = &mut self.state.zone
-            && zone.feature_level < level
-        {
-            zone.feature_level = level;
-            self.rows.insert(StateRow::Zone);
-        }
-    }
-}
-
 pub(crate) type ApplyResult = Result<(), Refusal>;
 
 fn name_ok(name: &str) -> ApplyResult {
@@ -352,8 +340,9 @@ fn carry_out(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         Command::StoreCopy { copy, stored_len, stored_id } => {
             sectors::store_copy(change, *copy, *stored_len, *stored_id)
         }
-        Command::RaiseLevel {} => keyless::raise_level(change, crate::keyless::LEVEL, 1),
-        Command::AllowPatches { devices } => keyless::raise_level(change, crate::keyless::PATCHES_LEVEL, *devices),
+        // Nothing proposes these two any more. They stay because old logs have them.
+        Command::RaiseLevel {} => keyless::raise_level(change, 2, 1),
+        Command::AllowPatches { devices } => keyless::raise_level(change, 3, *devices),
         Command::Upgrade { level, devices } => keyless::raise_level(change, *level, *devices),
         Command::IdentifyCopy { copy, stored_id } => keyless::identify(change, *copy, *stored_id),
         Command::ForgetKeys { sectors } => keyless::forget(change, sectors),

@@ -53,8 +53,6 @@ impl PinnedPeriods {
     }
 }
 
-/// The feature level at which the bytes of audits are counted, and a budget can be set.
-pub const LEVEL: u32 = 5;
 /// Segments in one sample.
 pub const SAMPLES: u64 = 16;
 
@@ -271,7 +269,7 @@ pub fn pace(state: &State, target: &TargetRecord, now_ms: u64) -> AuditPace {
 
 /// True if a write-only copy must be read in full, to learn its stored id, before the zone can delete its keys.
 pub fn holds_up_keys(state: &State, copy: &Copy) -> bool {
-    state.spares_hashes() && state.awaits_id(copy)
+    state.awaits_id(copy)
 }
 
 /// The audits that one node claims together, out of those that are due and free: all on one target. A large copy that

@@ -16,8 +16,6 @@ use zoneward_base::ids::{Digest, NodeId};
 use crate::model::{Source, State};
 use crate::names::NamedBucket;
 
-/// The feature level of the store.
-pub const LEVEL: u32 = 3;
 /// Begins the URL of a bucket in the table of dfs names. Each device reaches the store at an address of its own.
 const SCHEME: &str = "store://";
 

@@ -10,9 +10,6 @@ use zoneward_base::ids::{SectorId, SourceId, TargetId};
 
 use crate::model::{Source, State, TargetRecord};
 
-/// The feature level of a choice. An older release would copy the sectors to any target.
-pub const LEVEL: u32 = 3;
-
 /// The targets that may hold some content. Empty: all, also later ones.
 pub type TargetChoice = BTreeSet<TargetId>;
 

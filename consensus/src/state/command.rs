@@ -35,7 +35,7 @@ use crate::terms::Terms;
 use crate::users::{User, UserKey};
 use crate::work::Work;
 pub use entry::{CommandEntry, DecodeError};
-pub use level::{FIRST_LEVEL, LEVEL, PREVIOUS_LEVEL};
+pub use level::{LEVEL, PREVIOUS_LEVEL};
 
 /// One change of the zone, with the ids and times that its proposer chose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -18,9 +18,6 @@ use crate::model::{Checkpoint, SourcePassedOver, Task, TaskContent, TaskPool, Ta
 use crate::side::ReadingOrder;
 use crate::table::RecordTable;
 
-/// From this feature level on, files hold checkpoints in the compact form.
-pub const LEVEL: u32 = 5;
-
 type Checkpoints = RecordTable<CheckpointId, Checkpoint>;
 
 /// The tasks of a checkpoint in a file: a JSON array of all of them, or an object with the delta.

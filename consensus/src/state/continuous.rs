@@ -13,8 +13,6 @@ use zoneward_base::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use crate::model::{Checkpoint, Source, State, Task};
 use crate::workloads::{DatabaseFamily, Workload};
 
-/// The feature level of continuous sources.
-pub const LEVEL: u32 = 3;
 /// The tag of a backup that a device began by itself, to empty its journal.
 pub const FOLD: &str = "zoneward-fold";
 /// The default retention of moments, in seconds: a week.
@@ -145,7 +143,7 @@ impl State {
 
     /// Whether any source is continuous, or was so in a kept checkpoint.
     pub fn has_moments(&self) -> bool {
-        self.feature_level() >= LEVEL && (self.sources.values().any(|source| source.continuous) || self.has_base())
+        self.sources.values().any(|source| source.continuous) || self.has_base()
     }
 
     /// The bases of a source, oldest first, each in the first checkpoint that still holds it.

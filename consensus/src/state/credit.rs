@@ -7,8 +7,6 @@
 use crate::levels::DAY_MS;
 use crate::model::{Node, NodeId, Standing, State};
 
-/// The feature level from which a device can be excused, and leads are limited.
-pub const LEVEL: u32 = 5;
 /// The most that a node is ahead of the zone, ms. The zone's time may jump by that much, which shortens a new grace.
 pub const LEAD_MS_MAX: u64 = DAY_MS;
 

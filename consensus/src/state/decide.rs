@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_keeps_a_lease_that_only_it_can_use_until_somebody_waits() {
+    fn a_silent_node_keeps_a_lease_that_only_it_can_use() {
         use crate::samples as s;
         let say = |zone: &mut State, command: Command| {
             let index = zone.revision + 1;
@@ -375,11 +375,9 @@ mod tests {
 
         let running = zone.running().unwrap().clone();
         assert!(turns::patience_ms(&zone, &running) < turns::OFF_AT_WORK_MS);
-        assert_eq!(turns::let_go(&zone, &running, &|_| turns::DeviceFitness::NoTarget), [], "it is heard");
-        for command in turns::let_go(&zone, &running, &|_| turns::DeviceFitness::Off) {
-            say(&mut zone, command);
-        }
-        assert!(zone.running().is_none() && zone.leases.is_empty());
+        assert!(!turns::is_stalled(&zone, &running, &|_| turns::DeviceFitness::NoTarget), "it is heard");
+        assert!(turns::is_stalled(&zone, &running, &|_| turns::DeviceFitness::Off));
+        assert_eq!(turns::let_go(&zone, &running, &|_| turns::DeviceFitness::Off), [], "it holds up nobody");
     }
 
     #[test]

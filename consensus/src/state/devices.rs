@@ -12,9 +12,6 @@ use std::collections::BTreeSet;
 use crate::model::{NodeId, Source, State};
 use crate::names::SourceName;
 
-/// The feature level from which two sources may have one path.
-pub const LEVEL: u32 = 2;
-
 /// Whether `path` is `top` or lies below it.
 fn is_in(path: &[u8], top: &[u8]) -> bool {
     let Some(rest) = path.strip_prefix(top) else { return false };

@@ -14,7 +14,6 @@ use crate::edit_check::{digest, of_retention};
 use crate::model::State;
 use crate::retention_rules::RetentionRules;
 
-pub const LEVEL: u32 = 5;
 pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
 /// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
 pub const UNDELETED: &str = "undeleted";

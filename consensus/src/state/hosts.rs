@@ -8,9 +8,6 @@ use std::net::IpAddr;
 
 use crate::model::{State, TargetRecord};
 
-/// The feature level at which a device can stand in another house.
-pub const DOMAIN_LEVEL: u32 = 3;
-
 /// Endings of names that lead into a private network, or to a home router through dynamic DNS.
 const HOME_NAMES: &str = "local localhost localdomain lan home home.arpa internal fritz.box ts.net asuscomm.com ddns.net \
     dedyn.io diskstation.me duckdns.org dyndns.org dynu.net dynv6.net freeboxos.fr hopto.org myds.me myfritz.net \

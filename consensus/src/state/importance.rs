@@ -9,9 +9,6 @@ use crate::levels::IMPORTANT;
 use crate::model::{Checkpoint, Source, State, TaskState};
 use crate::work::Work;
 
-/// The feature level of a schedule that keeps all priorities in one checkpoint.
-pub const LEVEL: u32 = 3;
-
 impl Source {
     pub fn is_important(&self) -> bool {
         self.priority >= IMPORTANT

@@ -20,8 +20,6 @@ use crate::model::{Checkpoint, Forgotten, Source, State, TargetRecord, Task};
 use crate::planted::{Bug, planted};
 use crate::rotation::WholeBackupFinder;
 
-/// The feature level of these records.
-pub const LEVEL: u32 = 4;
 /// The most records in a zone. Seven devices keep less than 200 journals.
 pub const RECORDS_MAX: usize = 1000;
 /// The most runs in one record.
@@ -117,19 +115,6 @@ impl Checkpoint {
 }
 
 impl State {
-    pub fn knows_journals(&self) -> bool {
-        self.feature_level() >= LEVEL
-    }
-
-    /// The command that raises a zone with a continuous source or a database to [`LEVEL`]. All devices must support it.
-    pub fn own_upgrade(&self) -> Option<Command> {
-        let has_use = self.sources.values().any(|source| source.continuous || source.is_database());
-        if !has_use || self.knows_journals() {
-            return None;
-        }
-        Some(self.upgrade(LEVEL))
-    }
-
     pub fn journals(&self) -> impl Iterator<Item = (CopyId, &JournalRecord)> {
         self.zone.iter().flat_map(|zone| &zone.journals.records).map(|(id, journal)| (*id, journal))
     }
@@ -289,7 +274,7 @@ fn note(records: Vec<(CopyId, JournalRecord)>, gone: Vec<CopyId>, searched: Sear
 /// The command by which a writer reports its `own` journals, if more than their lengths has changed. `is_spent` tells
 /// whether a journal that the writer no longer has is not needed on the targets either.
 pub fn news(state: &State, me: NodeId, own: JournalRecords, is_spent: &dyn Fn(CopyId) -> bool) -> Option<Command> {
-    if !state.knows_journals() || state.has_ended_journals(me) {
+    if state.has_ended_journals(me) {
         return None;
     }
     let mut gone = Vec::new();
@@ -317,9 +302,6 @@ pub fn news(state: &State, me: NodeId, own: JournalRecords, is_spent: &dyn Fn(Co
 
 /// The command that records the journals which a device has `found` on the targets that it has `listed`.
 pub fn findings(state: &State, mut found: JournalRecords, listed: &BTreeSet<TargetId>) -> Option<Command> {
-    if !state.knows_journals() {
-        return None;
-    }
     let mut records = Vec::new();
     let mut gone = Vec::new();
     for (id, known) in state.journals() {

@@ -12,11 +12,6 @@ use crate::limits::FORGET_KEYS_MAX;
 use crate::model::{Checkpoint, Copy, CopyState, RawSector, State};
 use crate::work::Work;
 
-/// The feature level from which sectors have shared leaves, and copies a stored id only when they need one.
-pub const LEVEL: u32 = 2;
-/// The feature level of patches. An older prune would take a part of an extent for the whole.
-pub const PATCHES_LEVEL: u32 = 3;
-
 /// Sectors whose keys the zone should delete now.
 pub fn due(state: &State) -> Vec<SectorId> {
     // Usually there is none.
@@ -83,16 +78,6 @@ pub(crate) fn may_forget(state: &State, sector: &RawSector, copies: &[&Copy]) ->
 }
 
 impl State {
-    /// True if the zone has reached [`LEVEL`].
-    pub fn spares_hashes(&self) -> bool {
-        self.feature_level() >= LEVEL
-    }
-
-    /// True if an extent may name a part of an older one.
-    pub fn allows_patches(&self) -> bool {
-        self.feature_level() >= PATCHES_LEVEL
-    }
-
     /// True if a copy must be read once, for its stored id, before its sector can lose its keys.
     pub fn awaits_id(&self, copy: &Copy) -> bool {
         if copy.stored_id.is_some() || !copy.is_stored() || copy.is_keyless() {

@@ -18,8 +18,6 @@ use serde::{Deserialize, Serialize};
 use crate::model::{Checkpoint, CheckpointId, LayerId, NodeId, Source, SourceId, State, Task, path_text};
 use crate::planted::{Bug, planted};
 
-/// The feature level of mirrors.
-pub const LEVEL: u32 = 3;
 /// The subject of the refusal to give such a source to another device, or to make it write-only.
 pub const MIRRORED: &str = "a source that has mirrors";
 

@@ -91,9 +91,6 @@ impl<'a> SourceName<'a> {
     }
 }
 
-/// The feature level at which a name can stand for a bucket.
-pub const BUCKET_LEVEL: u32 = 3;
-
 /// An S3 bucket, or a folder in one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

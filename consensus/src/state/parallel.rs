@@ -1,14 +1,14 @@
-//! With one checkpoint at a time ([`crate::turns`]), a slow or sleeping device holds up the backups of all others. But
-//! the first release understands only that mode, so every zone starts with it.
+//! Checkpoints exclude each other only if they read the same source, so a slow or sleeping device holds up no other.
+//! This module decides which checkpoints may begin.
 //!
-//! This module decides when a zone must switch ([`is_needed`]), and which checkpoints may then begin. After
-//! [`Command::SeparateBackups`](crate::command::Command::SeparateBackups), checkpoints exclude each other only if they
-//! read the same source. The functions here answer for both kinds of zone.
+//! A zone at the previous feature level may still be *serial*, and run one checkpoint at a time. Only `apply` follows
+//! the serial rules. Whoever begins work in such a zone proposes [`State::separation`] first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{NodeId, SectorId, SourceId};
 
+use crate::command::Command;
 use crate::model::{Checkpoint, CheckpointState, RefusedSource, Source, State, Task, TaskState};
 use crate::planted::{Bug, planted};
 use crate::turns::{self, CheckpointOpening, DeviceFitness, FitnessLookup};
@@ -45,6 +45,11 @@ impl State {
     /// True if several checkpoints may run at once.
     pub fn is_parallel(&self) -> bool {
         self.zone.as_ref().is_some_and(|z| z.parallel)
+    }
+
+    /// The command that ends the serial checkpoints of a zone, if it still has them.
+    pub fn separation(&self) -> Option<Command> {
+        self.zone.as_ref().filter(|zone| !zone.parallel).map(|_| Command::SeparateBackups {})
     }
 
     /// All checkpoints that are being made, oldest first.
@@ -118,42 +123,6 @@ impl State {
     }
 }
 
-/// True if one device would wait for another, important sources for minor ones, or a backup for a prune, unless the
-/// zone switches. `wanted` are the sources to back up now, and `asker` is the device on which somebody waits.
-pub fn is_needed(state: &State, wanted: &[SourceId], asker: Option<NodeId>) -> bool {
-    if state.is_parallel() {
-        return false;
-    }
-    let reads_all = |node: NodeId, ids: &[SourceId]| {
-        let mut sources = ids.iter().filter_map(|id| state.sources.get(id));
-        sources.all(|source| state.can_read(node, source) || state.readers(source).next().is_none())
-    };
-    let being_read: Vec<SourceId> = state.running().into_iter().flat_map(Checkpoint::reads).collect();
-    if !wanted.is_empty() {
-        let one_device_reads_all =
-            state.nodes.keys().any(|node| reads_all(*node, wanted) && reads_all(*node, &being_read));
-        if !one_device_reads_all || state.pruning().is_some() {
-            return true;
-        }
-    }
-    if let Some(running) = state.running() {
-        if state.overtakes(wanted, running) {
-            return true;
-        }
-        let wants_another_source = wanted.iter().any(|id| !being_read.contains(id));
-        if wants_another_source && state.may_become_part(running) {
-            return true;
-        }
-    }
-    if let Some(asker) = asker
-        && !reads_all(asker, &being_read)
-    {
-        return true;
-    }
-    // One device's rollback would hold up the sources of another.
-    state.in_maintenance().any(|(node, _)| !reads_all(node, wanted))
-}
-
 /// Groups sources that have the same readers. Those that only `first` reads come first, then those that it shares.
 pub(crate) fn groups<'a>(
     state: &State,
@@ -172,14 +141,10 @@ pub(crate) fn groups<'a>(
 /// The checkpoints to begin for these sources, that of the device `first` first. Sources with an [`CheckpointObstacle`]
 /// are left out. Those of absent devices are put off by the first checkpoint, so that the zone remembers the request.
 pub fn openings(state: &State, sources: &[SourceId], first: NodeId, seen: FitnessLookup<'_>) -> Vec<CheckpointOpening> {
-    let free: Vec<SourceId> = sources.iter().copied().filter(|id| state.obstacle(*id).is_none()).collect();
-    if !state.is_parallel() && !free.is_empty() {
-        return vec![turns::opening(state, &free, first, seen)];
-    }
     // The device that asks goes on by itself once it has a target again.
     let seen_hopefully =
         |id| if id == first && seen(id) == DeviceFitness::NoTarget { DeviceFitness::Able } else { seen(id) };
-    let free = free.iter().filter_map(|id| state.sources.get(id));
+    let free = sources.iter().filter(|id| state.obstacle(**id).is_none()).filter_map(|id| state.sources.get(id));
     let (ready, absent): (Vec<_>, Vec<_>) = free.partition(|s| turns::hindrance(state, s, &seen_hopefully).is_none());
     let opening = |sources: Vec<SourceId>| CheckpointOpening { idle: sources.is_empty(), sources, put_off: Vec::new() };
     let mut all: Vec<CheckpointOpening> = groups(state, ready.into_iter(), first).into_iter().map(opening).collect();
@@ -195,9 +160,6 @@ pub fn openings(state: &State, sources: &[SourceId], first: NodeId, seen: Fitnes
 
 /// True if a checkpoint may stay open while its devices are away, because no other device has a part in it.
 pub(crate) fn may_stay_open(state: &State, checkpoint: &Checkpoint) -> bool {
-    if !state.is_parallel() {
-        return false;
-    }
     let sources = checkpoint.reads().filter_map(|id| state.sources.get(&id));
     let have_same_readers = groups(state, sources, checkpoint.node).len() <= 1;
     let was_passed_on = checkpoint.tasks.iter().any(|task| !task.passed.is_empty());

@@ -13,8 +13,6 @@ use zoneward_base::ids::{CheckpointId, NodeId, SourceId};
 use crate::model::{Checkpoint, Source, State, Task, TaskState, TaskStats};
 use crate::turns::{self, FitnessLookup};
 
-/// The feature level of a part.
-pub const LEVEL: u32 = 5;
 /// No part has fewer bytes, however low the bandwidth is.
 pub const LEN_MIN: u64 = 256 << 20;
 
@@ -70,19 +68,6 @@ impl State {
         }
         let has_read_it_before = |node: NodeId| source.grounds.contains_key(&node);
         self.readers(source).any(has_read_it_before)
-    }
-
-    /// True if a running checkpoint may end as a part. Other backups must be able to queue before the next one.
-    pub(crate) fn may_become_part(&self, checkpoint: &Checkpoint) -> bool {
-        if self.feature_level() < LEVEL {
-            return false;
-        }
-        let continues_a_part = checkpoint.reads().any(|source| self.rest_of(source).is_some());
-        if continues_a_part {
-            return true;
-        }
-        let packed: u64 = self.sectors.of(checkpoint.id).map(|sector| sector.raw_len).sum();
-        packed >= LEN_MIN
     }
 }
 
@@ -145,7 +130,6 @@ mod tests {
         let Command::FinishTask { stats, ground, .. } = &mut finish else { panic!() };
         *stats = TaskStats { files: 30, changed_files: 30, rest: Some(Box::default()), ..TaskStats::default() };
         *ground = Some(SourceMounts::default());
-        assert_eq!(finish.level(), LEVEL);
         say(&mut state, n(1), &finish);
         say(&mut state, n(1), &s::store(1));
         state

@@ -10,7 +10,6 @@ use crate::apply::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::model::State;
 use crate::time::SLACK_MS;
 
-pub const LEVEL: u32 = 5;
 /// The longest pause: a day.
 pub const SECONDS_MAX: u32 = 24 * 3600;
 /// Pauses with a shorter gap count as one series.
@@ -53,9 +52,6 @@ impl State {
 
 /// Begins a pause of so many seconds, or ends the present one with 0.
 pub(crate) fn set(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
-    if change.state.feature_level() < LEVEL {
-        return Err(Refusal::State("the record"));
-    }
     if seconds > SECONDS_MAX {
         return Err(Refusal::Range("the time to wait"));
     }
@@ -80,12 +76,6 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    fn zone(level: u32) -> State {
-        let mut state = s::state_after(&s::begin());
-        state.zone.as_mut().unwrap().feature_level = level;
-        state
-    }
-
     fn pause(state: &mut State, at_hour: u64, hours: u32) -> bool {
         let index = state.revision + 1;
         apply(state, index, at_hour * HOUR, s::node(), &Command::Pause { seconds: hours * 3600 }).0
@@ -94,8 +84,7 @@ mod tests {
 
     #[test]
     fn a_pause_is_bounded_and_ends_by_itself_or_on_request() {
-        assert!(!pause(&mut zone(4), 100, 2));
-        let mut state = zone(LEVEL);
+        let mut state = s::state_after(&s::begin());
         assert!(!pause(&mut state, 100, 25) && pause(&mut state, 100, 2));
         assert_eq!([100, 101, 102].map(|hour| state.pause_at(hour * HOUR).is_some()), [true, true, false]);
         assert!(pause(&mut state, 101, 0));
@@ -104,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_a_year_ahead_makes_no_pause_of_a_year() {
-        let mut state = zone(LEVEL);
+        let mut state = s::state_after(&s::begin());
         pause(&mut state, 9000, 2);
         assert_eq!(state.pause_at(100 * HOUR), None);
         assert_eq!(crate::time::redated(&state, 100 * HOUR).policy.pause.unwrap().until_ms(), 102 * HOUR);
@@ -112,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_short_gap_does_not_hide_a_row_of_pauses() {
-        let mut state = zone(LEVEL);
+        let mut state = s::state_after(&s::begin());
         for (at_hour, hours, since_hour) in [(100, 24, 100), (123, 0, 100), (123, 2, 100), (125, 1, 100), (127, 1, 127)]
         {
             pause(&mut state, at_hour, hours);

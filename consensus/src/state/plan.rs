@@ -158,8 +158,7 @@ fn owed_copies(state: &State, placed: &PlacementView<'_>, out: &mut Vec<Work>) -
 fn deferred_sectors(state: &State, running: &[&Checkpoint], unfinished: &[&RawSector]) -> BTreeSet<SectorId> {
     let mut deferred = BTreeSet::new();
     for checkpoint in running {
-        let may_be_overtaken = state.is_parallel() || state.is_minor(checkpoint);
-        if may_be_overtaken && unfinished.iter().any(|sector| sector.checkpoint == checkpoint.id) {
+        if unfinished.iter().any(|sector| sector.checkpoint == checkpoint.id) {
             deferred.extend(state.sectors_only_of(checkpoint));
         }
     }

@@ -17,9 +17,6 @@ use crate::names::NameMapping;
 use crate::retention_rules::RetentionRules;
 use crate::workloads::DrillSchedule;
 
-/// The feature level at which a zone can prune by itself.
-pub const AUTO_PRUNE_LEVEL: u32 = 3;
-
 /// The zone's settings for its own work.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Policy {
@@ -157,9 +154,6 @@ impl Default for Conditions {
         Self { on_battery: false, on_metered: false, idle_load_percent: 50, idle_io_percent: 20 }
     }
 }
-
-/// The feature level from which downloads can be limited.
-pub const DOWNLOAD_LIMIT_LEVEL: u32 = 5;
 
 /// Limits for the zone's work on each node, in some hours of the day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

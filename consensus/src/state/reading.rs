@@ -130,7 +130,7 @@ impl ReadOptions {
         all.into_iter().filter_map(|(what, text)| Some((what, text.as_deref()?)))
     }
 
-    /// Whether it has settings that only workloads have. An older release would drop them.
+    /// Whether it has settings that only workloads have.
     pub fn is_of_workload(&self) -> bool {
         self.command.is_some() || self.drill.is_some() || self.access().next().is_some()
     }

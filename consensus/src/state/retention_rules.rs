@@ -192,8 +192,6 @@ pub fn held_for_alarms(state: &State) -> BTreeSet<CheckpointId> {
 
 /// The last [`PINNED`] checkpoints before each change that are not forgotten and have content of its source.
 fn before(state: &State, changes: Vec<SuddenChange>) -> BTreeMap<CheckpointId, SuddenChange> {
-    // A prune only repeats another checkpoint. Below this level, older nodes count it.
-    let counts_prunes = state.feature_level() < crate::policy::AUTO_PRUNE_LEVEL;
     let mut out = BTreeMap::new();
     for change in changes {
         let has_content = |task: &Task| task.source == change.source && !task.layers.is_empty();
@@ -203,7 +201,8 @@ fn before(state: &State, changes: Vec<SuddenChange>) -> BTreeMap<CheckpointId, S
                 continue;
             }
             out.entry(checkpoint.id).or_insert(change);
-            if counts_prunes || !checkpoint.is_prune() {
+            // A prune only repeats another checkpoint.
+            if !checkpoint.is_prune() {
                 count += 1;
             }
             if count == PINNED {

@@ -22,9 +22,6 @@ use crate::model::{Node, Standing, State, ZoneRecord};
 use crate::planted::{Bug, planted};
 pub use history::keeps_history;
 
-/// The feature level of a zone with a roster.
-pub const LEVEL: u32 = 2;
-
 /// The role that the owner gave a node. Its number is signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

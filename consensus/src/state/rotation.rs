@@ -12,9 +12,6 @@ use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, Targ
 use crate::model::{Checkpoint, Copy, CopyState, Layer, State, TargetRecord, Task};
 use crate::planted::{Bug, planted};
 
-/// The feature level at which a disk can be marked as swapped.
-pub const LEVEL: u32 = 3;
-
 impl TargetRecord {
     /// True for a folder: a disk, or a mounted share.
     pub fn is_disk(&self) -> bool {

@@ -208,6 +208,7 @@ pub fn begin() -> Vec<Command> {
     vec![
         create_zone(),
         Command::AddNode { node: node(), name: "node".into(), public_key: "cHVi".into(), certificate: "Y2Vy".into() },
+        Command::Upgrade { level: crate::command::LEVEL, devices: 1 },
         add_target(1, None),
         add_target(2, Some("cellar")),
         add_target(3, Some("cellar")),

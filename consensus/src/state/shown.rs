@@ -2,8 +2,8 @@
 //! recovery from that one target would find (decision 0421).
 //!
 //! A recovery knows only the backups that the target's head describes, and restores only those whose sectors have
-//! arrived. From [`LEVEL`] on, the publisher of a head records both facts as a [`ShownBackups`]. Below it, they are
-//! known only for the zone's newest head. They are never guessed. While a target catches up, the backups that its head
+//! arrived. The publisher of a head records both facts as a [`ShownBackups`]. For a head without that record, they
+//! are known only if it is the zone's newest. They are never guessed. While a target catches up, the backups that its head
 //! falls back to must be kept.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +14,6 @@ use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
 use crate::model::{Checkpoint, Head, State, TargetRecord, Task};
 use crate::plan::{TargetCapacities, stored_len};
 use crate::rotation::WholeBackupFinder;
-
-pub const LEVEL: u32 = 5;
 
 /// The backups that a target restored when its head was written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,11 +129,8 @@ impl State {
         self.catching_up().flat_map(|(_, shown)| shown.behind.values().copied()).collect()
     }
 
-    /// The record for a target that gets this head now. `None` below [`LEVEL`].
+    /// The record for a target that gets this head now.
     pub fn shown_with(&self, head: &Head, target: TargetId, takes: &TargetCapacities) -> Option<ShownBackups> {
-        if self.feature_level() < LEVEL {
-            return None;
-        }
         Some(ShownBackups::of(self, target, self.checkpoints.get(&head.checkpoint)?, takes))
     }
 

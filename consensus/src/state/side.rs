@@ -13,12 +13,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{LayerId, NodeId, SectorId, SourceId};
 
-use crate::model::{Checkpoint, CheckpointKind, Copy, CopyState, Node, Source, Standing, State, Task, TaskState};
+use crate::model::{Checkpoint, CheckpointKind, Copy, CopyState, Source, State, Task, TaskState};
 use crate::planted::{Bug, planted};
 use crate::roster::RosterRole;
-
-/// The feature level of a zone that has adopted a backup.
-pub const LEVEL: u32 = 3;
 
 /// The moment at which a private state left the zone's. The zone's own state never has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,16 +80,6 @@ impl State {
         checkpoint.seq <= departure.seq || begun_by.seq <= departure.seq
     }
 
-    /// The other devices whose last start was one of a release that cannot adopt. Both of those are called 0.1.0.
-    pub fn older_devices(&self, me: NodeId) -> Vec<&Node> {
-        if self.feature_level() >= LEVEL {
-            return Vec::new();
-        }
-        let is_older = |n: &&Node| n.version.is_empty() || n.version.starts_with("0.1.");
-        let others = self.nodes.values().filter(|n| n.id != me && n.standing != Standing::Faulty);
-        others.filter(is_older).collect()
-    }
-
     /// True if the zone takes side backups of this device.
     pub fn takes_records_of(&self, node: NodeId) -> bool {
         let Some(record) = self.nodes.get(&node) else { return false };
@@ -109,7 +96,6 @@ pub fn depart(zone: &State, me: NodeId) -> State {
         Departure { device: me, revision: zone.revision, at_ms: zone.last_time_ms, seq: zone.next_seq, unsure };
     let mut state = State { head: None, leases: [].into(), invites: [].into(), tokens: [].into(), ..zone.clone() };
     if let Some(record) = &mut state.zone {
-        record.feature_level = record.feature_level.max(LEVEL);
         record.separate = true;
         record.parallel = true;
         record.departure = Some(departure);
@@ -161,20 +147,15 @@ pub fn unheld(state: &State) -> BTreeSet<SectorId> {
 
 /// The chains that a rewrite must leave as they are, each with its device: these absent devices may be building on
 /// them.
-pub fn held_chains(state: &State, me: NodeId, absent: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<LayerId>)> {
+pub fn held_chains(state: &State, absent: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<LayerId>)> {
     if planted(Bug::HoldPruned) {
         return Vec::new();
     }
-    // A device that knows of an older one makes no side backups. It may have left before that one joined.
-    let older_since_ms = state.older_devices(me).iter().map(|node| node.joined_ms).min();
     let mut held = Vec::new();
     for &device in absent.iter().filter(|device| state.takes_records_of(**device)) {
         // The device does not know that a source was removed.
         for source in state.sources.values().chain(state.former.values()).filter(|source| source.is_only_on(device)) {
-            let Some(newest) = state.newest_task(source.id) else { continue };
-            if let Some(since_ms) = older_since_ms
-                && newest.as_of_ms >= since_ms
-            {
+            if state.newest_task(source.id).is_none() {
                 continue;
             }
             let chain = state.base_chain(source.id, CheckpointKind::Incremental);

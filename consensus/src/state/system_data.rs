@@ -19,12 +19,10 @@ use crate::apply::StateRow;
 use crate::model::{Copy, CopyState, RawSector, State};
 use crate::plan::newest_system;
 
-pub const LEVEL: u32 = 5;
-
 /// Below this many compressed bytes of a whole state, a difference saves too little to depend on a second file.
 pub const BASE_LEN_MIN: u64 = 16 << 10;
 
-/// The content of a system sector from [`LEVEL`] on.
+/// The content of a system sector. Those of releases before 0.5.0 have no recorded form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum SystemForm {

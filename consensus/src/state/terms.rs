@@ -100,9 +100,6 @@ pub struct Terms {
     pub audit_bytes: Option<u64>,
 }
 
-/// The feature level of [`InReturn`].
-pub const RETURN_LEVEL: u32 = 3;
-
 /// The account that a target's owner has on a target server of this zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -21,10 +21,6 @@ use crate::planted::{Bug, planted};
 
 pub use clocks::{ClockAnswer, Clocks, LocalClocks};
 
-/// The feature level at which the zone's time can go back.
-pub const LEVEL: u32 = 2;
-/// From this feature level, going back also moves a source's `fed_ms`. Released programs leave it ahead.
-const FED_LEVEL: u32 = 5;
 /// Smaller differences between clocks are ignored, ms.
 pub const SLACK_MS: u64 = 3_600_000;
 /// Correct clocks may seem to differ by this much, ms: answers take a while, and some nodes ask for the time less than
@@ -118,16 +114,13 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
         let misshown = target.misshown.iter_mut().map(|m| &mut m.at_ms);
         pull_back(rows, StateRow::Target(target.id), now, now, [&mut target.added_ms].into_iter().chain(misshown));
     }
-    let moves_fed = state.feature_level() >= FED_LEVEL;
     for source in state.sources.values_mut() {
         let drills = source.drill.iter_mut().flat_map(|d| d.proven_ms.iter_mut().chain([&mut d.at_ms]));
         let moves = source.mirrors.moves.iter_mut().map(|m| &mut m.at_ms);
         let put_off = source.drills.put_off.iter_mut().map(|p| &mut p.at_ms);
         let times = drills.chain(put_off).chain(moves).chain([&mut source.added_ms]);
         pull_back(rows, StateRow::Source(source.id), now, now, times);
-        if moves_fed {
-            pull_back(rows, StateRow::Source(source.id), now, now, source.fed_ms.iter_mut());
-        }
+        pull_back(rows, StateRow::Source(source.id), now, now, source.fed_ms.iter_mut());
     }
     for source in state.former.values_mut() {
         pull_back(rows, StateRow::Former(source.id), now, now, [&mut source.added_ms]);

@@ -1,11 +1,9 @@
 //! A backup request may name the sources of several devices, and some of them may be off. One absent laptop must not
 //! keep the whole checkpoint open, and its source must not be forgotten either.
 //!
-//! So a checkpoint reads the sources of one device, and *puts off* the others by refusing them: with `NEXT` if another
-//! device will read them right afterwards, with `AWAY` if no device can now. These refusals are the only queue. A
-//! source that was put off and not read since is begun as soon as a device can read it, whichever node leads by then.
-//!
-//! Once checkpoints run side by side ([`crate::parallel`]), only sources of absent devices are put off.
+//! So a checkpoint *puts off* the sources that no device can read now, by refusing them with `AWAY`. These refusals are
+//! the only queue. A source that was put off and not read since is begun as soon as a device can read it, whichever
+//! node leads by then. Releases up to 0.5.0 also put sources off with `NEXT`, if their device was on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,42 +127,6 @@ pub(crate) fn away(state: &State, source: SourceId, seen: FitnessLookup<'_>) -> 
     RefusedSource { source, code: RefusedSource::AWAY, why: how.text(name) }
 }
 
-/// Sources grouped by the device that reads them, and sources that no device can read now.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Turns {
-    pub turns: Vec<Vec<SourceId>>,
-    pub away: Vec<SourceId>,
-}
-
-/// Groups sources by device: `first` reads everything that it can, then the next device reads what is left, and so on.
-pub fn turns(state: &State, sources: &[SourceId], first: NodeId, seen: FitnessLookup<'_>) -> Turns {
-    let mut left: Vec<&Source> = sources.iter().filter_map(|id| state.sources.get(id)).collect();
-    let able = |id: &NodeId| seen(*id) == DeviceFitness::Able;
-    let members = state.nodes.values().filter(|n| n.standing == Standing::Member).map(|n| n.id);
-    let mut devices: Vec<NodeId> = members.filter(able).collect();
-    devices.sort_by_key(|id| *id != first);
-    let ids = |of: Vec<&Source>| of.into_iter().map(|s| s.id).collect::<Vec<_>>();
-    let mut out = Turns::default();
-    for device in devices {
-        let (readable, others): (Vec<_>, Vec<_>) = left.into_iter().partition(|s| state.can_read(device, s));
-        left = others;
-        if !readable.is_empty() {
-            out.turns.push(ids(readable));
-        }
-    }
-    // If no device can work, the one that asked keeps its own sources. It continues by itself once a target is there
-    // again.
-    if out.turns.is_empty() && seen(first) == DeviceFitness::NoTarget {
-        let (readable, others): (Vec<_>, Vec<_>) = left.into_iter().partition(|s| state.can_read(first, s));
-        left = others;
-        if !readable.is_empty() {
-            out.turns.push(ids(readable));
-        }
-    }
-    out.away = ids(left);
-    out
-}
-
 /// How to begin a checkpoint whose sources belong to several devices.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CheckpointOpening {
@@ -192,16 +154,6 @@ impl CheckpointOpening {
         }
         out
     }
-}
-
-/// Decides which of these sources are put off, so that those of one device are left.
-pub fn opening(state: &State, sources: &[SourceId], first: NodeId, seen: FitnessLookup<'_>) -> CheckpointOpening {
-    let Turns { turns, away: unreadable } = turns(state, sources, first, seen);
-    let idle = turns.is_empty();
-    let next = |source| RefusedSource { source, code: RefusedSource::NEXT, why: "its device comes next".to_owned() };
-    let mut put_off: Vec<RefusedSource> = turns.into_iter().skip(1).flatten().map(next).collect();
-    put_off.extend(unreadable.into_iter().map(|s| away(state, s, seen)));
-    CheckpointOpening { sources: sources.to_vec(), put_off, idle }
 }
 
 /// True if other devices may begin this source. The device that asked goes first, so that it can put off the rest
@@ -376,21 +328,6 @@ fn put_off_by(newest_first: &[&Checkpoint], source: SourceId) -> Option<(Checkpo
     None
 }
 
-/// True if a device could now read a source that was put off with `NEXT`; with `returned`, also one that was put off
-/// with `AWAY`.
-pub fn waits(state: &State, seen: FitnessLookup<'_>, returned: bool) -> bool {
-    for (id, (_, code)) in put_off(state) {
-        let counts = returned || code == RefusedSource::NEXT;
-        if counts
-            && let Some(source) = state.sources.get(&id)
-            && hindrance(state, source, seen).is_none()
-        {
-            return true;
-        }
-    }
-    false
-}
-
 /// A checkpoint to begin for sources that were put off.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FollowUpCheckpoint {
@@ -416,12 +353,9 @@ pub fn following(state: &State, seen: FitnessLookup<'_>, returned: bool) -> Opti
     }
     let (_, device, kind) = ready.into_iter().min_by_key(|(seq, ..)| *seq)?;
 
-    let of_kind: Vec<SourceId> = waiting.iter().filter(|(_, (c, _))| c.kind == kind).map(|(id, _)| *id).collect();
-    let mut sources = turns(state, &of_kind, device, seen).turns.into_iter().next()?;
-    if state.is_parallel() {
-        let records = sources.iter().filter_map(|id| state.sources.get(id));
-        sources = parallel::groups(state, records, device).into_iter().next()?;
-    }
+    let of_kind = waiting.iter().filter(|(_, (c, _))| c.kind == kind).filter_map(|(id, _)| state.sources.get(id));
+    let readable = of_kind.filter(|source| state.can_read(device, source));
+    let sources = parallel::groups(state, readable, device).into_iter().next()?;
     // Consent to an empty source does not outlast its device's absence: now its disk may just not be mounted.
     let may_be_empty = |id: &SourceId| {
         let Some((checkpoint, code)) = waiting.get(id) else { return false };

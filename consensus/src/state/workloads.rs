@@ -13,12 +13,6 @@ use crate::levels::{DAY_MS, WEEK_MS};
 use crate::model::{Source, State};
 use crate::names::SourceName;
 
-/// The feature level of workloads and drills.
-pub const LEVEL: u32 = 3;
-/// The feature level of [`UnaskedDrills`].
-pub const DRILLS_LEVEL: u32 = 4;
-/// The feature level of remote sources, targets behind rclone, expected deliveries and imports.
-pub const REACH_LEVEL: u32 = 4;
 /// A drill ends after its backup began, so a week or a day later the backup at that hour comes a little early.
 const EARLY_MS: u64 = DAY_MS / 2;
 
@@ -160,11 +154,6 @@ impl Source {
 
     pub fn is_remote(&self) -> bool {
         matches!(self.workload(), Some(Workload::Remote(_)))
-    }
-
-    /// Whether it needs [`REACH_LEVEL`].
-    pub fn needs_reach(&self) -> bool {
-        self.is_remote() || self.expect_every_s.is_some() || self.taken_ms.is_some()
     }
 
     /// Whether only a backup that names it reads it.

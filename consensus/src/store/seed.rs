@@ -10,7 +10,6 @@ use zoneward_base::ids::{NodeId, SourceId};
 use super::{Store, StoreError, rows};
 use crate::apply::{StateRow, apply};
 use crate::command::Command;
-use crate::devices;
 use crate::model::{Head, Source, State};
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
@@ -93,7 +92,6 @@ fn leave_with_their_devices(state: &mut State, replaces: Option<NodeId>) -> BTre
     if let Some(zone) = &mut state.zone {
         zone.former_nodes = names;
         if !waiting.is_empty() {
-            zone.feature_level = zone.feature_level.max(devices::LEVEL);
             zone.separate = true;
         }
     }

@@ -197,7 +197,7 @@ fn missing_outdated_and_moved_rows_are_reported_as_damage() {
         assert!(matches!(store, Err(StoreError::Damaged(_))), "{i}: {store:?}");
     }
     // Writing the same bytes again is no damage.
-    assert!(tampered(put(row("rows", &key, &old))).is_ok());
+    tampered(put(row("rows", &key, &old))).unwrap();
 }
 
 /// Only one place in this many is tried in each run. A run over all 125,313 places found 20,629 cases of damage, and

@@ -62,7 +62,7 @@ fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
     let second = html! { @match &s.alarm {
         Some(alarm) => { (last_good(v, alarm)) (gap(v)) (say!(v, "The backup of {at} raised the alarm.", "警报由{at} 的备份触发。", at = v.second(&alarm.since))) },
         None if s.is_judged => (name(&s.name)),
-        None => (say!(v, "Ruined files are told from good ones only in folders, and from feature level 5 on.", "只有文件夹才能区分被毁坏的文件和完好的文件，而且需要功能级别 5。")),
+        None => (say!(v, "Ruined files are told from good ones only in folders.", "只有文件夹才能区分被毁坏的文件和完好的文件。")),
     } };
     let body = html! {
         (back(v, "", say!(v, "Overview", "概览")))

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_backup::ruin::{RuinedMoments, has_files, notes_forms};
+use zoneward_backup::ruin::{RuinedMoments, has_files};
 use zoneward_consensus::alarms::{Alarm, AlarmCause, LastGood};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
@@ -104,18 +104,14 @@ pub fn rollback_advice(state: &State, me: NodeId, source: &Source, alarm: &Alarm
 
 /// Finds the ruined files of a source, with or without an alarm. Changes nothing.
 pub fn examine(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Undo, Failure> {
-    let state = zone.state();
-    let why = if !has_files(source) {
-        "it is not stored file by file"
-    } else if !notes_forms(state) {
-        "backups tell ruined files from good ones only from feature level 5 on"
-    } else {
+    if has_files(source) {
         return Ok(Undo::examine(zone, source, stop)?);
-    };
+    }
+    let state = zone.state();
     let advice = state.alarm_of(source.id).and_then(|alarm| rollback_advice(state, zone.node(), source, &alarm));
     let name = show_path(&state.name_on(zone.node(), source));
     Err(Failure::new(table::WORKLOAD_UNFIT, format!("{name} can only go back as a whole"))
-        .why(why)
+        .why("it is not stored file by file")
         .help(advice.unwrap_or_else(|| "zoneward checkpoints lists the backups".to_owned())))
 }
 

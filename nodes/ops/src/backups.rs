@@ -1,15 +1,10 @@
 //! Where daemons run, they make the backups. A request only opens checkpoints, and then has to find out when they are
-//! done, although devices may be off, busy, or of an older release.
+//! done, although devices may be off or busy.
 //!
 //! A program or a browser calls [`begin()`], which returns as soon as the checkpoints are open. A typed command calls
-//! [`run()`], which waits for them. Both give up a checkpoint in their way by the one rule in `absence`.
-//!
-//! Devices back up at once, or in turns while the zone has a node of the first release. Of the code above the actors,
-//! only this module decides by that.
+//! [`run()`], which waits for them.
 
-mod absence;
 mod begin;
-mod in_turns;
 mod outage;
 mod parallel;
 mod run;
@@ -20,7 +15,7 @@ mod watch;
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::roles::scheduler::turns::{fit_of, separation};
+use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -29,8 +24,8 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::errors::ZoneError;
 
 pub use self::begin::{BeginBackup, begin, companions};
-pub use self::run::{BackupResult, make_way, pass_rollbacks, run, wait_for};
-pub use self::stop::{StopSelection, give_up_for_room, stop, waiting_for_room};
+pub use self::run::{BackupResult, run, wait_for};
+pub use self::stop::{StopSelection, stop, waiting_for_room};
 pub use self::waiting::WaitingSources;
 pub use self::watch::{BackupWatch, Observer};
 use crate::OpContext;
@@ -50,15 +45,9 @@ pub fn all_sources(state: &State) -> Vec<SourceId> {
     state.sources.values().filter(|s| !s.is_read_on_request()).map(|s| s.id).collect()
 }
 
-/// Whether a rollback on one device stops the backups of all.
-pub fn maintenance_stops_zone(state: &State) -> bool {
-    !state.is_parallel()
-}
-
 /// Refuses to read this device's sources while a rollback has changed only a part of them.
 pub fn refuse_in_maintenance(state: &State, me: NodeId) -> Result<(), Failure> {
-    let concerns = |node| maintenance_stops_zone(state) || node == me;
-    let Some((node, maintenance)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
+    let Some((node, maintenance)) = state.in_maintenance().find(|(node, _)| *node == me) else { return Ok(()) };
     Err(in_maintenance(format!("{}: {} is under way", node_name(state, node), maintenance.reason)))
 }
 
@@ -70,11 +59,10 @@ fn node_name(state: &State, id: NodeId) -> String {
     }
 }
 
-/// Names a running checkpoint, and its device if several back up at once.
+/// Names a running checkpoint, and its devices.
 pub fn being_made(state: &State, checkpoint: &Checkpoint) -> String {
     let devices = state.devices_in(checkpoint);
-    let on =
-        if state.is_parallel() && !devices.is_empty() { format!(" on {}", devices.join(", ")) } else { String::new() };
+    let on = if devices.is_empty() { String::new() } else { format!(" on {}", devices.join(", ")) };
     format!("backup {} is being made{on}", checkpoint.seq)
 }
 
@@ -93,13 +81,12 @@ fn seen(state: &State, reports: &BTreeMap<NodeId, NodeReport>, off_ms: u64) -> i
     move |id| fit_of(state, reports, id, off_ms)
 }
 
-/// Switches the zone to parallel backups, if a backup of `wanted` would wait for another device and all nodes can
-/// follow. Returns whether the zone backs up in parallel now.
-fn separate(cx: &OpContext, reports: &BTreeMap<NodeId, NodeReport>, wanted: &[SourceId]) -> Result<bool, Failure> {
-    if let Some(command) = separation(&cx.state(), reports, wanted, cx.me()) {
+/// Ends the serial checkpoints of a zone of the previous release, so that no other device's work is in the way.
+pub fn separate(cx: &OpContext) -> Result<(), Failure> {
+    if let Some(command) = cx.state().separation() {
         cx.propose(command)?;
     }
-    Ok(cx.state().is_parallel())
+    Ok(())
 }
 
 /// Proposes the commands, and returns whether all were accepted. A refusal is a failure unless the command came late.

@@ -23,7 +23,6 @@ pub use self::buckets::{add_bucket, remove_bucket, set_copies, write_key};
 pub use self::disks::{DiskChangePlan, DiskRequest, Forecast, NewDisk, free_device};
 pub use self::view::{BucketView, DiskView, StoreDiskState, StoreLevel, StoreView};
 use crate::errors::{Failure, exit, table};
-use crate::level::demand_level;
 use crate::troubles::{Severity, Trouble, TroubleKind, garage_trouble, sentences};
 use crate::units::count;
 use crate::words::Lang;
@@ -101,7 +100,6 @@ pub fn init(cx: &OpContext, copies: u8) -> Result<OpOutcome<()>, Failure> {
     if state.bucket_store().is_some() {
         return Err(refused("the zone has a store already").help("zoneward store ls shows it"));
     }
-    demand_level(cx, &state, &command, "the zone cannot have a store yet")?;
     cx.propose(command)?;
     Ok(OpOutcome::new(()))
 }

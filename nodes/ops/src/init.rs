@@ -6,8 +6,6 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::State;
-use zoneward_consensus::policy::AUTO_PRUNE_LEVEL;
 use zoneward_sectors::fsx;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
@@ -57,7 +55,6 @@ pub fn usual(targets: Vec<TargetAccess>) -> NewZone {
         zstd_level: COMPRESSION,
         rsa: RsaSize::Rsa3072,
         passphrase_on_targets: false,
-        feature_level: zoneward_consensus::command::LEVEL,
     }
 }
 
@@ -102,25 +99,10 @@ pub fn init(home: &Path, request: &InitRequest<'_>, voice: &dyn Voice) -> Result
     Ok(CreatedZone { kit: kit(&zone), zone, ruled })
 }
 
-/// The command that gives a new zone the standard rules without raising its feature level.
-pub fn rules_advice(state: &State) -> &'static str {
-    if state.feature_level() >= AUTO_PRUNE_LEVEL {
-        SET_STANDARD
-    } else {
-        SET_STANDARD.trim_end_matches(" --prune auto")
-    }
-}
-
 fn set_rules(zone: &mut Zone, voice: &dyn Voice) -> Result<(), Failure> {
-    let mut request = SetRetention { rules: Some(Some(standard())), ..SetRetention::default() };
-    if zone.state().feature_level() >= AUTO_PRUNE_LEVEL {
-        request.auto_prune = Some(true);
-    } else {
-        voice.warn("the zone does not prune by itself, because that would shut the older release out. To free room: zoneward prune --apply");
-    }
+    let request = SetRetention { rules: Some(Some(standard())), auto_prune: Some(true), ..SetRetention::default() };
     let done = retention::set(&OpContext::of_zone(zone, || None), request);
-    let done =
-        done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {}", rules_advice(zone.state()))))?;
+    let done = done.map_err(|f| f.help(format!("the zone is made, but lacks its rules: {SET_STANDARD}")))?;
     for warning in &done.warnings {
         voice.warn(warning);
     }

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_consensus::command::{Command, LEVEL};
-use zoneward_consensus::devices;
+use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::NodeId;
 
-use crate::errors::{Failure, as_conflict, table};
+use crate::errors::Failure;
 use crate::{OpContext, OpOutcome};
 
 /// How often a device that has not told its feature level is asked, and the pause in between.
@@ -37,27 +36,7 @@ pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     Ok(OpOutcome::with_warnings(cx.state().feature_level(), Vec::new()))
 }
 
-/// Why the zone cannot rise to the level that keeps devices apart, as advice. `ask` gets the last report of each node,
-/// or `None` without a daemon.
-pub fn obstacle(state: &State, me: NodeId, ask: impl Fn() -> Option<BTreeMap<NodeId, NodeReport>>) -> Option<String> {
-    obstacle_to(devices::LEVEL, state, me, ask)
-}
-
-/// Fails with `what` if a command raises the zone's feature level, and a device might not understand it.
-pub(crate) fn demand_level(cx: &OpContext, state: &State, command: &Command, what: &str) -> Result<(), Failure> {
-    if state.feature_level() >= command.level() {
-        return Ok(());
-    }
-    let ask = || cx.reports().map(Arc::unwrap_or_clone);
-    match obstacle_to(command.level(), state, cx.me(), ask) {
-        None => Ok(()),
-        Some(advice) => Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)
-            .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
-            .help(advice))),
-    }
-}
-
-/// Like [`obstacle`], for any feature level.
+/// Why the zone cannot rise to a level, as advice. `ask` gets the last report of each node, or `None` without a daemon.
 fn obstacle_to(
     needed: u32,
     state: &State,

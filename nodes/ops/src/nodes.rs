@@ -11,7 +11,6 @@ use zoneward_consensus::roster::RosterRole;
 use zoneward_sectors::ids::{Digest, NodeId};
 
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::targets::check_domain;
 use crate::{OpContext, OpOutcome};
 
@@ -50,9 +49,7 @@ fn domain_command(cx: &OpContext, node: NodeId, domain: &str) -> Result<Option<C
     if state.nodes.get(&node).is_some_and(|n| n.domain == domain) {
         return Ok(None);
     }
-    let command = Command::SetNodeDomain { node, domain };
-    demand_level(cx, &state, &command, "the zone cannot note this setting yet")?;
-    Ok(Some(command))
+    Ok(Some(Command::SetNodeDomain { node, domain }))
 }
 
 fn fitting_standing(state: &State, node: NodeId, asked: Standing) -> Result<Standing, Failure> {

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::gate::HoldReason;
 use zoneward_consensus::model::State;
-use zoneward_consensus::pause::{LEVEL, SECONDS_MAX};
+use zoneward_consensus::pause::SECONDS_MAX;
 use zoneward_zone::clock::now_ms;
 
 use crate::errors::{Failure, table};
@@ -42,20 +42,12 @@ pub fn pause(cx: &OpContext, seconds: Option<u32>) -> Result<OpOutcome<()>, Fail
             .help("to spare one target for longer: zoneward target pause NAME")
             .at("/seconds", format!("1 … {SECONDS_MAX}")));
     }
-    if cx.state().feature_level() < LEVEL {
-        let what = "a pause of all transfers needs feature level 5";
-        return Err(Failure::new(table::CHANGE_REFUSED, what)
-            .help("raise it: zoneward zone upgrade. Or spare one target: zoneward target pause NAME")
-            .conflict(what));
-    }
     cx.propose(Command::Pause { seconds })?;
     Ok(OpOutcome::new(()))
 }
 
 pub fn resume(cx: &OpContext) -> Result<OpOutcome<()>, Failure> {
-    if cx.state().feature_level() >= LEVEL {
-        cx.propose(Command::Pause { seconds: 0 })?;
-    }
+    cx.propose(Command::Pause { seconds: 0 })?;
     Ok(OpOutcome::new(()))
 }
 

@@ -74,13 +74,7 @@ pub fn set(cx: &OpContext, request: SetSchedule) -> Result<OpOutcome<Option<Sche
             )
         })
         .collect();
-    let what = if schedule.drill.is_some() {
-        "the zone cannot have drills yet"
-    } else {
-        "the zone cannot note this setting yet"
-    };
     let command = Command::PutSchedule { name: name.clone(), schedule };
-    crate::level::demand_level(cx, &state, &command, what)?;
     let state = cx.propose_if(seen, command)?;
     if let Some(old) = &old {
         tell(cx, &state, &name, old);

@@ -18,7 +18,7 @@ use zoneward_consensus::model::{State, TargetRecord};
 use zoneward_sectors::ids::TargetId;
 
 use crate::errors::{Failure, table};
-pub use add::{Added, TargetCandidate, add, caveat, doubts, old_copies_wait, take_old_copies};
+pub use add::{Added, OLD_COPIES_WAIT, TargetCandidate, add, caveat, doubts, take_old_copies};
 pub use change::{CopiesPolicy, NewCredentials, TargetChange, change, remove};
 pub use code::{TargetAddress, code};
 

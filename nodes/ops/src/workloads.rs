@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use zoneward_backup::health::drill::{self, DrillChooser, DrillResult};
 use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::workloads::DRILLS_LEVEL;
 use zoneward_restore::destination::{self, DestinationKind};
 use zoneward_restore::sources_of;
 use zoneward_restore::stored_files::CheckpointFiles;
@@ -279,7 +278,7 @@ pub fn proof_advice(state: &State, source: &Source) -> Vec<String> {
         lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
     }
     let is_undecided = source.drills.is_on.is_none();
-    if is_undecided && state.feature_level() >= DRILLS_LEVEL && state.may_drill_unasked(source) {
+    if is_undecided && state.may_drill_unasked(source) {
         lines.push(format!("to have {name} drilled each week: zoneward source set {name} --auto-drill"));
     }
     lines

@@ -22,7 +22,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::{chain, dropped};
 
-use super::{context, source, threads};
+use super::{source, threads};
 use crate::cli::{BackupArgs, GlobalArgs, RuleArgs, SourceArgs};
 use crate::output::Out;
 use crate::progress::{Meter, ProgressDisplay, while_packing};
@@ -152,7 +152,6 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
         if a.synthetic {
             via_daemon::need_majority(g, &zone)?;
         }
-        backups::pass_rollbacks(&context(g, &mut zone), || via_daemon::watch(g))?;
         super::rollback::refuse_in_maintenance(&mut zone)?;
     }
     if a.synthetic {

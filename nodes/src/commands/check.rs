@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::health::check::{CheckDepth, CheckProgress, CheckReport, check as run_check};
 use zoneward_consensus::deletion::targets_to_revert_to;
-use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::SectorId;
@@ -30,7 +29,6 @@ pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     if let Some(owner) = zone.owner_keys()
         && no_majority.is_none()
-        && zone.state().feature_level() >= FOUND_LEVEL
     {
         for id in Vec::from_iter(zone.targets().keys().copied()) {
             // The check names a target that fails.
@@ -149,15 +147,11 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         ));
         out.say("to see which of them can be deleted: zoneward prune --unreferenced");
     }
-    let is_level_low = zone.state().feature_level() < FOUND_LEVEL;
-    let may_count_again = r.unknown > 0 && !zone.state().gone().is_empty() && (is_level_low || !zone.has_owner_keys());
+    let may_count_again = r.unknown > 0 && !zone.state().gone().is_empty() && !zone.has_owner_keys();
     if may_count_again {
         out.say(
             "if that target was removed and added again, this has its copies count: zoneward check --with-owner-key",
         );
-        if is_level_low {
-            out.say("before that, the zone needs a higher feature level: zoneward zone upgrade");
-        }
     }
     // Only a journal's writer knows how long it has become since the zone's last record.
     for source in zone.state().sources.values().filter(|it| it.continuous && !it.is_on(zone.node())) {

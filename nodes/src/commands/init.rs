@@ -27,7 +27,6 @@ pub(super) fn new_zone(a: &InitArgs, targets: Vec<TargetAccess>) -> NewZone {
         zstd_level: a.compression,
         rsa: rsa_size(&a.rsa_bits),
         passphrase_on_targets: a.passphrase_on_targets,
-        feature_level: a.feature_level,
         ..usual(targets)
     }
 }
@@ -79,7 +78,7 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     out.say("");
     out.say(match zone.state().policy.retention {
         Some(_) => "Old backups are deleted by the zone's rules: zoneward retention show".to_owned(),
-        None => format!("Every backup is kept. To keep fewer: {}", zoneward_ops::init::rules_advice(zone.state())),
+        None => format!("Every backup is kept. To keep fewer: {}", zoneward_ops::retention::SET_STANDARD),
     });
     out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
     if let Some(link) = super::console::link_before_up(zone.home.dir(), out) {

@@ -34,7 +34,7 @@ use zoneward_zone::errors::ZoneError;
 
 use super::backup::via_daemon;
 use super::keys::{UnlockedKeys, unlock};
-use super::{context, open, operate, threads};
+use super::{context, open, threads};
 use crate::cli::{GlobalArgs, PruneArgs};
 use crate::output::Out;
 use crate::progress::while_packing;
@@ -111,9 +111,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         return Ok(0);
     }
     let owner = if a.owner { Some(unlock(g, &zone)?) } else { None };
-    for seq in operate(g, &mut zone, backups::give_up_for_room)? {
-        out.say(format!("backup {seq} found no room, and is given up. Afterwards: zoneward backup"));
-    }
+    backups::separate(&context(g, &mut zone))?;
     let started = Instant::now();
     let lacks_room = zone.has_workers() && seen.lacks_room();
     let (mut zone, mut made) = finish_earlier(g, zone)?;
@@ -283,7 +281,7 @@ fn rewrite(
     owner: Option<OwnerWord>,
 ) -> Result<Option<BackupSummary>, Failure> {
     if zone.has_workers() {
-        prune::begin(&context(g, zone), checkpoint, max_waste, owner, || via_daemon::watch(g))?;
+        prune::begin(&context(g, zone), checkpoint, max_waste, owner)?;
         return via_daemon::wait_for(g, zone, checkpoint).map(Some);
     }
     Ok(with_progress(g, |p| synthesize(zone, checkpoint, max_waste, owner, threads(), p))?

@@ -112,7 +112,7 @@ fn to_checkpoint(
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
     report::left(out, zone, seen.seq, &seen.left);
-    backups::make_way(&super::context(g, zone), || super::backup::via_daemon::watch(g))?;
+    backups::separate(&super::context(g, zone))?;
     let mut intent_log = rollback::begin(zone, seen).map_err(failure)?;
     go_on(g, out, zone, &mut intent_log, partly)
 }

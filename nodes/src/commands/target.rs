@@ -10,7 +10,6 @@ pub(super) mod token;
 
 use std::path::Path;
 
-use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::targets::folder::warn_of_doubts;
 use zoneward_ops::targets::place::parse_url;
@@ -43,11 +42,9 @@ pub(super) fn add(
     let targets::Added { id, has_old_copies } = operate(g, zone, |cx| targets::add(cx, new))?;
     place::tell(g.out(), zone, id);
     if has_old_copies {
-        let can_count = zone.state().feature_level() >= FOUND_LEVEL;
-        match can_count.then(|| super::keys::unlock(g, zone)) {
-            Some(Ok(owner)) => take_old_copies(g.out(), zone, id, &owner.keys)?,
-            Some(Err(e)) => g.out().warn(format!("{}; {}", e.what, targets::old_copies_wait(zone.state()))),
-            None => g.out().warn(targets::old_copies_wait(zone.state())),
+        match super::keys::unlock(g, zone) {
+            Ok(owner) => take_old_copies(g.out(), zone, id, &owner.keys)?,
+            Err(e) => g.out().warn(format!("{}; {}", e.what, targets::OLD_COPIES_WAIT)),
         }
     }
     Ok(format!("target {name} added: {url}; the next backup makes the missing copies there"))

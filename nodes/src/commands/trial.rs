@@ -115,7 +115,6 @@ impl WorkFolder {
             zstd_level: 2,
             rsa: RsaSize::Rsa3072,
             passphrase_on_targets: false,
-            feature_level: zoneward_consensus::command::LEVEL,
         };
         let passphrase = Zeroizing::new(ZoneId::random().to_string());
         let zone = init(home, &new, &passphrase, |zone, words| write_kit(zone, words, &zone.home.recovery_kit()))?;

@@ -207,7 +207,7 @@ async fn state(request: HttpRequest, shared: web::Data<LocalContext>, after: web
         return e;
     }
     let view = shared.node.view();
-    if view.feature_level() > after.level.unwrap_or(zoneward_consensus::command::FIRST_LEVEL) {
+    if view.feature_level() > after.level.unwrap_or(0) {
         if after.after.is_some() {
             shared.outdated.add(&request);
         }

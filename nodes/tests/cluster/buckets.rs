@@ -217,9 +217,9 @@ fn wrong_keys_a_name_in_use_and_a_target_in_the_bucket_are_refused() {
 
 #[test]
 fn unchanged_objects_from_before_the_upgrade_are_judged_by_their_content() {
-    let b = Bench::new();
+    let mut b = Bench::without_forms();
     let Some(garage) = Garage::start(&b.path("")) else { return };
-    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    b.expect(0, &["init", "--target", "target"]);
     b.expect(0, &["dfs", "map", "photos", &url(&garage), "--credentials-file", "keys.json"]);
     b.expect(0, &["source", "add", "dfs://photos"]);
     for n in 0..20 {
@@ -227,7 +227,7 @@ fn unchanged_objects_from_before_the_upgrade_are_judged_by_their_content() {
     }
     outlast_a_tick();
     b.expect(0, &["backup"]);
-    b.expect(0, &["zone", "upgrade"]);
+    b.switch = None;
     b.expect(0, &["backup"]);
     assert_eq!(b.json(&["backup"])["sectors"], 0);
     b.write("noise", noise(1, 600));

@@ -206,18 +206,6 @@ fn no_folder_is_stored_as_another_devices() {
 }
 
 #[test]
-fn a_second_source_of_a_path_is_refused_while_the_other_device_cannot_confirm_its_level() {
-    let mut zone = Zone::at_level("1");
-    zone.join(1, "laptop");
-    let laptop = own(&zone, 1, &[]);
-    // One device alone does not raise the level.
-    zone.ok(0, &["backup"]);
-    [1, 0].iter().for_each(|i| zone.kill(*i));
-    let o = zone.run(0, &["backup", laptop.to_str().unwrap()]);
-    assert!(o.status.code() == Some(4) && text(&o).contains("ZW-1422") && text(&o).contains("laptop"), "{}", text(&o));
-}
-
-#[test]
 fn without_most_votes_a_backup_names_the_devices_that_are_off() {
     let mut zone = Zone::three();
     let dir = own(&zone, 0, &[]);

@@ -94,15 +94,6 @@ fn a_backup_that_is_typed_during_a_pause_runs() {
 }
 
 #[test]
-fn a_zone_below_level_5_is_not_raised_by_a_pause() {
-    let zone = Zone::at_level("4");
-    zone.fails(0, &["pause"], 4, "zone upgrade");
-    zone.ok(0, &["resume"]);
-    zone.ok(0, &["zone", "upgrade"]);
-    zone.ok(0, &["pause"]);
-}
-
-#[test]
 fn a_backup_stops_writing_to_a_target_that_is_paused() {
     let zone = Zone::new();
     drop(slow_backup(&zone));
@@ -115,7 +106,7 @@ fn a_backup_stops_writing_to_a_target_that_is_paused() {
 
 #[test]
 fn a_backup_stops_when_the_line_turns_metered_and_goes_on_for_a_person_who_waits() {
-    let mut zone = Zone::at_level("4");
+    let mut zone = Zone::new();
     drop(slow_backup(&zone));
     restart_on_line(&mut zone, 0, "no");
     until_packing_is(&zone, true);

@@ -92,14 +92,3 @@ fn a_restore_under_a_download_limit_can_be_stopped_and_ends_when_the_limit_is_li
     assert!(until("the restore ends", || restore.try_wait().unwrap()).success());
     b.expect(0, &["check"]);
 }
-
-#[test]
-fn a_download_limit_does_not_raise_the_level_of_an_older_zone() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
-    let limit = ["schedule", "limit", "--window", "00:00-24:00", "--download", "1MiB"];
-    let refused = b.command(&limit).output().unwrap();
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("zone upgrade"));
-    b.expect(0, &["zone", "upgrade"]);
-    b.expect(0, &limit);
-}

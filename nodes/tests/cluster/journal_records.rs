@@ -244,14 +244,12 @@ fn an_evacuation_takes_along_a_journal_that_its_home_has_lost() {
 
 #[test]
 fn a_first_backup_on_a_trip_begins_the_moments() {
-    let mut zone = Zone::at_level("3");
+    let mut zone = Zone::new();
     zone.join(LAPTOP, "laptop");
     // The daemon cannot make the first backup at home, because the folder is gone by then.
     write_file(&zone.path("source/note"), "first");
     zone.ok(LAPTOP, &["source", "add", &path(&zone, "source"), "--continuous"]);
     fs::remove_dir_all(zone.path("source")).unwrap();
-    until("the zone rises by itself", || state(&zone).knows_journals().then_some(()));
-    assert_eq!(state(&zone).feature_level(), 4);
     zone.kill(NAS);
     write_file(&zone.path("source/note"), "first");
     assert_eq!(zone.run(LAPTOP, &["backup"]).status.code(), Some(3));

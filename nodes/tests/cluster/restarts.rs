@@ -150,16 +150,15 @@ fn a_change_is_made_once_whether_the_command_or_its_answer_is_lost() {
 
 #[test]
 fn a_waiting_command_is_told_that_the_feature_level_has_passed_it() {
-    let zone = Zone::at_level("1");
-    zone.ok(0, &["zone", "upgrade"]);
+    let zone = Zone::new();
     let get = |path: &str| {
         let mut socket = UnixStream::connect(zone.home(0).join("zoneward.sock")).unwrap();
         write!(socket, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
         io::read_to_string(socket).unwrap()
     };
-    // The requests of a waiting `backup` of the first release. It passes over a refusal of the state.
+    // The requests of a waiting `backup` of the previous release. It passes over a refusal of the state.
     assert!(get("/local/status").starts_with("HTTP/1.1 200"));
-    assert!(get("/local/state?after=1").starts_with("HTTP/1.1 409"));
+    assert!(get("/local/state?level=5&after=1").starts_with("HTTP/1.1 409"));
     zone.ok(0, &["node", "ls"]);
     assert!(get("/local/status").contains("use a newer zoneward"));
     // Another process may get its number.

@@ -250,13 +250,13 @@ const LEFT_OUT: [(&str, &str); 17] = [
          project-uncovered machine-uncovered file-stuck patterns-wide",
     ),
     (
-        "`retention.rs`, `patches.rs` and `feature_level.rs` have the zones that these need, and type their advice",
-        "no-room rules-wait backups-pushed-out prune-due prune-waits replaced-data-kept target-full patches-off",
+        "`retention.rs` has the zones that these need, and types their advice",
+        "no-room rules-wait backups-pushed-out prune-due prune-waits replaced-data-kept target-full",
     ),
     ("`cluster/frozen.rs` and the unit tests have the zones that these need", "upgrade-needed upgrade-blocked"),
     (
         "the commands only show more, or time ends the trouble",
-        "actor-waits chore-fails searching release-older dates-stuck target-rolled-back backlog-grows \
+        "actor-waits chore-fails searching release-older target-rolled-back backlog-grows \
          source-passed older-damaged electing source-lost all-lost original-gone one-disk rollback-unreadable \
          channels-unreadable zone-unopened home-unchecked account-silent target-mended",
     ),

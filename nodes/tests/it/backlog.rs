@@ -18,8 +18,8 @@ fn write(b: &Bench, name: &str, content: impl AsRef<[u8]>) {
 }
 
 /// The disk `target` and a cloud have backup 1, of the letters.
-fn begin(b: &Bench, level: &str, cloud: &[&str]) {
-    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--feature-level", level]);
+fn begin(b: &Bench, cloud: &[&str]) {
+    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
     b.expect(0, &[&["target", "add", "--name", "cloud"], cloud].concat());
     b.write("words", b.words());
     write(b, "src/letters/note", "old");
@@ -38,9 +38,9 @@ fn pile_up(b: &Bench, films: u8, len: usize) {
 }
 
 /// Backups 2 to 4 have films. Backup 5, of the letters, is killed at a point. `None` if it ends before.
-fn cut_at(level: &str, point: &str) -> Option<Bench> {
+fn cut_at(point: &str) -> Option<Bench> {
     let b = Bench::new();
-    begin(&b, level, &["cloud"]);
+    begin(&b, &["cloud"]);
     pile_up(&b, 3, MIB);
     let cut = b.command(&["backup", "src/letters"]).env("ZONEWARD_POINT", point).output().unwrap();
     cut.status.code().is_none().then_some(b)
@@ -82,9 +82,9 @@ fn content(tree: PathBuf) -> (String, u64) {
 #[ignore = "slow"]
 #[test]
 fn a_fire_after_any_copy_or_head_gives_what_status_said() {
-    for (level, point) in [("5", "copy-recorded:after"), ("5", "publish:after"), ("4", "copy-recorded:after")] {
+    for point in ["copy-recorded:after", "publish:after"] {
         let mut claims = Vec::new();
-        for b in (1..).map_while(|n| cut_at(level, &format!("{point}:{n}"))) {
+        for b in (1..).map_while(|n| cut_at(&format!("{point}:{n}"))) {
             let letters = claim(&b, "letters");
             let films = claim(&b, "films");
             claims.push((letters, films));
@@ -100,14 +100,14 @@ fn a_fire_after_any_copy_or_head_gives_what_status_said() {
         }
         claims.dedup();
         // Below level 5, the checkpoint of an older head is not on record.
-        let expected: &[_] = if level == "5" { &[(1, 0), (5, 0), (5, 2), (5, 3)] } else { &[(0, 0)] };
+        let expected: &[_] = &[(1, 0), (5, 0), (5, 2), (5, 3)];
         assert_eq!(claims, expected, "{point}");
     }
 }
 
 /// The cloud has the new letter, the system data, the first film, and a head that says so.
 fn with_one_film() -> Bench {
-    cut_at("5", "copy-seal:before:4").unwrap()
+    cut_at("copy-seal:before:4").unwrap()
 }
 
 #[ignore = "slow"]
@@ -157,7 +157,7 @@ fn a_changed_statement_excuses_nothing() {
 #[test]
 fn letters_share_no_sector_with_films() {
     let b = Bench::new();
-    begin(&b, "5", &["cloud"]);
+    begin(&b, &["cloud"]);
     write(&b, "src/letters/note", "newer");
     write(&b, "src/films/long", noise(1, 9 * MIB));
     b.command(&["backup", "src/films", "src/letters"]).env("ZONEWARD_POINT", "copy-seal:before:3").output().unwrap();
@@ -172,7 +172,7 @@ fn letters_share_no_sector_with_films() {
 fn behind_a_slow_line() -> (Bench, Running) {
     let b = Bench::new();
     let (server, url, _) = target_server(&b);
-    begin(&b, "5", &[&url, "--credentials-file", "credentials"]);
+    begin(&b, &[&url, "--credentials-file", "credentials"]);
     pile_up(&b, 1, 16 * MIB);
     b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "64KiB"]);
     (b, server)

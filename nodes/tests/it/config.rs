@@ -65,7 +65,7 @@ fn all_stored(b: &Bench) -> (String, Vec<(PathBuf, Vec<u8>)>) {
 }
 
 /// The keys that no export of one device without servers has. Another test names each.
-const UNSEEN: &str = "zone.rsa-bits zone.kit zone.feature-level target.credentials-file target.in-return target.data \
+const UNSEEN: &str = "zone.rsa-bits zone.kit target.credentials-file target.in-return target.data \
     dfs.credentials-file store-disk.path store-disk.node store-disk.size store-disk.reserve source.credentials-file \
     mirror.to mirror.adopt mirror.auto mirror.check person.password-file notify.no-test notify.ca-file";
 

@@ -1,4 +1,4 @@
-//! A zone that has left the first release behind hashes each byte once, and reads copies when it needs their stored ids.
+//! A zone hashes each byte once, and reads copies when it needs their stored ids.
 
 use std::fs;
 use std::path::Path;
@@ -11,11 +11,11 @@ use crate::support::{Bench, copy_all, daemon, exits, file_of_copy, flip, noise, 
 
 const FILM_LEN: usize = 17 << 20;
 
-/// A new zone of release 0.4.0 with the targets `one` and `two`, and a film to back up.
+/// A zone with the targets `one` and `two`, and a film to back up.
 fn zone() -> Bench {
     let b = Bench::new();
     b.write("src/film", noise(1, FILM_LEN));
-    b.init_as_older_release(" 4", &["--target", "one", "--target", "two", "--sector-min", "32MiB"]);
+    b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "32MiB"]);
     b.expect(0, &["source", "add", "src", "--copies", "2"]);
     b
 }
@@ -55,11 +55,11 @@ fn recover(b: &Bench, target: &str) {
 
 #[test]
 #[ignore = "slow"]
-fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
+fn a_zone_spares_hashes_and_still_heals() {
     let b = zone();
     b.expect(0, &["backup"]);
     let victim = second(&b);
-    assert!(state(&b).spares_hashes() && !has_plain_leaves(&b, &victim));
+    assert!(!has_plain_leaves(&b, &victim));
     assert!(copies(&b).len() == 2 && copies(&b).iter().all(|c| c.stored_id.is_none()));
     b.expect(0, &["check", "--read-data"]);
     flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
@@ -69,38 +69,7 @@ fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
     if b.rescue("one", "rescued") {
         assert!(fs::read(b.restored("rescued").join("film")).unwrap() == noise(1, FILM_LEN));
     }
-    // After a fire the zone still has the level that its sectors need.
     recover(&b, "two");
-    assert!(state(&b).spares_hashes());
-}
-
-#[ignore = "slow"]
-#[test]
-fn a_zone_of_the_first_release_spares_none_until_its_owner_confirms() {
-    let b = zone();
-    // A killed `init` may leave the mark of another zone. The first release leaves none.
-    b.write("zone/new-zone", "7".repeat(32));
-    b.expect(0, &["backup"]);
-    let before = copies(&b);
-    assert!(!state(&b).spares_hashes() && has_plain_leaves(&b, &before[0]));
-    assert!(before.iter().all(|c| c.stored_id.is_some()));
-    b.expect(0, &["node", "confirm"]);
-    // Fingerprints stay as they were: only the second film is new.
-    b.write("src/sequel", noise(2, FILM_LEN));
-    fs::copy(b.path("src/film"), b.path("src/the same")).unwrap();
-    b.expect(0, &["backup"]);
-    let new = copies(&b).into_iter().find(|c| c.sector != before[0].sector).unwrap();
-    assert!(!has_plain_leaves(&b, &new) && new.stored_id.is_none() && new.stored_len < FILM_LEN as u64 * 11 / 10);
-    b.expect(0, &["check", "--read-data"]);
-    b.restores("out", &[]);
-}
-
-#[test]
-fn a_short_backup_leaves_a_new_zone_open_to_the_first_release() {
-    let b = zone();
-    b.write("src/film", noise(1, 3 << 20));
-    b.expect(0, &["backup"]);
-    assert!(!state(&b).spares_hashes());
 }
 
 #[test]
@@ -108,7 +77,7 @@ fn a_write_only_source_has_its_stored_ids_at_once() {
     let b = zone();
     b.expect(0, &["source", "set", "src", "--write-only"]);
     b.expect(0, &["backup"]);
-    assert!(state(&b).spares_hashes() && copies(&b).iter().all(|c| c.is_keyless() && c.stored_id.is_some()));
+    assert!(copies(&b).iter().all(|c| c.is_keyless() && c.stored_id.is_some()));
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["check", "--read-data", "--with-owner-key"]);
 }

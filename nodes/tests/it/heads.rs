@@ -179,17 +179,15 @@ fn a_head_that_a_crash_left_unrecorded_is_recognized_after_further_backups() {
 
 #[test]
 fn a_recovery_keeps_the_head_that_it_read_on_each_target() {
-    for (level, older_claim) in [("6", Some(1)), ("5", Some(1)), ("4", None)] {
-        let b = empty_zone(&["--feature-level", level]);
-        b.expect(0, &["backup"]);
-        let older = head(&b, "b");
-        back_up(&b, 2, 0);
-        fs::write(pointer(&b.path("b")), older).unwrap();
-        lose_state_and_recover(&b);
-        assert_eq!([claim(&b, "a"), claim(&b, "b")], [Some(2), older_claim], "level {level}");
-        back_up(&b, 3, 0);
-        assert_eq!([claim(&b, "a"), claim(&b, "b")], [Some(3), Some(3)], "level {level}");
-    }
+    let b = empty_zone(&[]);
+    b.expect(0, &["backup"]);
+    let older = head(&b, "b");
+    back_up(&b, 2, 0);
+    fs::write(pointer(&b.path("b")), older).unwrap();
+    lose_state_and_recover(&b);
+    assert_eq!([claim(&b, "a"), claim(&b, "b")], [Some(2), Some(1)]);
+    back_up(&b, 3, 0);
+    assert_eq!([claim(&b, "a"), claim(&b, "b")], [Some(3), Some(3)]);
 }
 
 #[test]

@@ -174,15 +174,6 @@ fn the_recovery_of_a_part_does_not_say_that_all_is_back() {
     assert!(!b.says(0, &recover, "it lacks 6 files").contains("all files are back"));
 }
 
-#[test]
-fn an_older_zone_gets_no_parts() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
-    add_films(&b);
-    summary(in_parts(&b, &["--json", "backup", "src"]));
-    assert_eq!(rests(&b), [0]);
-}
-
 #[ignore = "slow"]
 #[test]
 fn a_cut_copy_goes_on_without_a_daemon() {

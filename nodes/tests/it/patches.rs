@@ -8,7 +8,6 @@ use std::process::Command;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::hashing::recover_golden;
-use crate::retention::{level, mend, trouble};
 use crate::support::{
     Bench, Disk, Zone, exits, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled,
     text, tree, until,
@@ -115,21 +114,6 @@ fn the_home_keeps_old_lists_of_extents_only_until_two_targets_have_them() {
     cats(&b, "9", &old);
     ["target", "second"].iter().for_each(|dir| fs::rename(b.path(dir), b.path(&format!("{dir}.away"))).unwrap());
     assert_eq!(b.json(&["versions", &b.arg("src/disk.img")])["versions"], 10);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_zone_of_an_older_release_is_offered_patches_and_stores_none_before() {
-    let b = image_without_zone();
-    // The second release marks its zones with their id alone.
-    b.init_as_older_release("", &["--target", "target"]);
-    b.expect(0, &["backup", "src"]);
-    assert_eq!(trouble(&b, "patches-off"), None);
-    assert!(day(&b, 1) > 30.0);
-    assert_eq!(level(&b), 2);
-    mend(&b, "patches-off");
-    assert!(day(&b, 2) < 2.0);
-    b.restores("out", &[]);
 }
 
 #[test]
@@ -357,9 +341,8 @@ fn a_file_of_very_many_extents_comes_back_by_every_way() {
     (0..PIECES).for_each(write);
     ["a", "z"].iter().for_each(|name| fs::write(b.path("src").join(name), name).unwrap());
     settled(&b.path("src/z"));
-    b.init_as_older_release(" 4", &["--target", "target"]);
+    b.expect(0, &["init", "--target", "target"]);
     b.expect(0, &["backup", "src"]);
-    assert_eq!(level(&b), 3);
     write(PIECES);
     settled(&b.path("src/long.img"));
     assert!(b.json(&["backup"])["sources"][0]["new_bytes"].as_u64() < Some(10_000));

@@ -9,7 +9,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, Terminal, Zone, daemon, exits, noise, sector_files, text, until};
+use crate::support::{Bench, Disk, Terminal, daemon, exits, noise, sector_files, text, until};
 
 /// A zone with so many backups. Each has a new mailbox, and a photo that stays in the same sector.
 fn with_nights(n: u64) -> Bench {
@@ -242,16 +242,6 @@ fn the_short_sectors_of_one_slow_backup_are_not_merged() {
     let done = b.command(&["backup", "src"]).env("ZONEWARD_TEST_SECTOR_MS", "1").output().unwrap();
     assert!(done.status.success() && b.data_sectors().len() > 16, "{}", text(&done));
     assert_eq!(b.json(&["prune"])["rewritten_sectors"], 0);
-}
-
-#[test]
-fn a_zone_of_several_devices_reaches_level_3_and_lets_further_ones_in() {
-    let mut zone = Zone::at_level("1");
-    zone.join(1, "second");
-    let auto = ["retention", "set", "--prune", "auto"];
-    until("the second device is heard", || zone.run(0, &auto).status.success().then_some(()));
-    zone.join(2, "third");
-    assert_eq!(zone.json(2, &["retention", "show"])["prune"], "auto");
 }
 
 #[test]

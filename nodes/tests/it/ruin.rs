@@ -17,7 +17,10 @@ fn letter(n: u32) -> String {
 
 /// A zone with one backup of 30 letters.
 fn letters(init: &[&str], source: &[&str]) -> Bench {
-    let b = Bench::new();
+    letters_on(Bench::new(), init, source)
+}
+
+fn letters_on(b: Bench, init: &[&str], source: &[&str]) -> Bench {
     for n in 0..30 {
         b.write(&format!("src/{n}.txt"), letter(n));
     }
@@ -147,26 +150,24 @@ fn only_the_owner_ends_the_warnings() {
 
 #[ignore = "slow"]
 #[test]
-fn a_full_backup_raises_the_alarm_at_each_level_and_its_advice_gives_all_back() {
-    for level in ["4", "5"] {
-        let b = letters(&["--feature-level", level], &[]);
-        b.expect(0, &["backup", "--full"]);
-        assert!(alarms(&b).is_empty());
-        ruin(&b, 0..30, ".locked");
-        b.expect(0, &["backup", "--full"]);
-        assert_eq!(alarms(&b)[0]["facts"]["ruined"], level == "5");
-        let said = b.expect(if level == "5" { 0 } else { 2 }, &["undo"]);
-        let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
-        b.expect(0, &Vec::from_iter(advice.split(' ')));
-        assert_whole(&b, 0..30);
-    }
+fn a_full_backup_raises_the_alarm_and_its_advice_gives_all_back() {
+    let b = letters(&[], &[]);
+    b.expect(0, &["backup", "--full"]);
+    assert!(alarms(&b).is_empty());
+    ruin(&b, 0..30, ".locked");
+    b.expect(0, &["backup", "--full"]);
+    assert_eq!(alarms(&b)[0]["facts"]["ruined"], true);
+    let said = b.expect(0, &["undo"]);
+    let advice = said.split_once("as it was before: zoneward ").unwrap().1.lines().next().unwrap();
+    b.expect(0, &Vec::from_iter(advice.split(' ')));
+    assert_whole(&b, 0..30);
 }
 
 #[ignore = "slow"]
 #[test]
 fn files_from_before_the_upgrade_and_write_only_ones_are_judged() {
-    let b = letters(&["--feature-level", "4"], &["--write-only"]);
-    b.expect(0, &["zone", "upgrade"]);
+    let mut b = letters_on(Bench::without_forms(), &[], &["--write-only"]);
+    b.switch = None;
     ruin(&b, 0..9, "");
     b.says(0, &["backup"], WARNING);
     b.expect(0, &["undo", "--apply", "--with-owner-key"]);
@@ -175,7 +176,7 @@ fn files_from_before_the_upgrade_and_write_only_ones_are_judged() {
 
 #[test]
 fn unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
-    let b = Bench::new();
+    let mut b = Bench::without_forms();
     // No name tells what these files hold, or it tells something wrong.
     for n in 0..30 {
         b.write(&format!("src/mail{n}"), letter(n));
@@ -185,9 +186,9 @@ fn unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
     b.write("src/archive", &archive);
     fs::hard_link(b.path("src/mail29"), b.path("src/second-name")).unwrap();
     settled(&b.path("src/mail29"));
-    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    b.expect(0, &["init", "--target", "target"]);
     b.expect(0, &["backup", "src"]);
-    b.expect(0, &["zone", "upgrade"]);
+    b.switch = None;
 
     // One backup records the forms and stores no content. The next one has nothing to do.
     let first = b.json(&["backup"]);

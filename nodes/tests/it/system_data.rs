@@ -207,17 +207,6 @@ fn new_keys_forgotten_keys_and_a_recovery_bring_whole_states() {
 
 #[test]
 #[ignore = "slow"]
-fn a_zone_writes_differences_only_once_it_has_level_5() {
-    let b = Bench::new();
-    init(&b, &["--target", "first", "--feature-level", "4"]);
-    assert!((0..25).all(|_| back_up(&b)["base"].is_null()));
-    b.expect(0, &["zone", "upgrade"]);
-    assert!((0..3).any(|_| back_up(&b)["base"].is_string()));
-    gives(&b, "first", 0);
-}
-
-#[test]
-#[ignore = "slow"]
 fn a_locked_bucket_gives_a_difference_and_its_base_back() {
     let Some(server) = Locking::start() else { return };
     server.bucket("locked-zone", true, true);

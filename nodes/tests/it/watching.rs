@@ -341,14 +341,12 @@ fn another_folder_or_mount_hints_at_everything_and_is_watched_from_then_on() {
 
 #[test]
 fn the_first_backup_after_an_upgrade_records_the_forms_of_files_without_events() {
-    let b = Bench::new();
+    let b = Bench::without_forms();
     b.write("src/mail", "Subject: the roof");
-    b.expect(0, &["init", "--target", "target", "--feature-level", "4"]);
+    settled(&b.path("src/mail"));
+    b.init();
+    b.expect(0, &["backup", "src"]);
     let mut watched = Watched::in_existing_zone(&b, &["src"]);
-    watched.back_up(false);
-    assert_eq!(watched.back_up(true).counts.again, 0);
-    let upgrade = watched.zone.state().upgrade(5);
-    watched.zone.propose(upgrade).unwrap();
     let first = watched.back_up(true);
     assert_eq!((first.counts.again, changes(&first), missed(&first)), (1, 0, None));
     assert_eq!(watched.back_up(false).counts.again, 0);

@@ -17,6 +17,8 @@ pub struct Bench {
     pub secrets: Vec<&'static str>,
     /// A directory of tools that come before the machine's own.
     pub tools: Option<PathBuf>,
+    /// A test-only variable and its value, for each command.
+    pub switch: Option<(&'static str, &'static str)>,
 }
 
 impl Bench {
@@ -31,6 +33,16 @@ impl Bench {
         b
     }
 
+    /// Its zone stays at the feature level of the previous release, until `switch` is cleared.
+    pub fn at_previous_level() -> Self {
+        Self { switch: Some(("ZONEWARD_TEST_LEVEL", "5")), ..Self::new() }
+    }
+
+    /// Its backups record no forms of files, like those of releases before 0.5.0, until `switch` is cleared.
+    pub fn without_forms() -> Self {
+        Self { switch: Some(("ZONEWARD_PLANTED", "NoForms")), ..Self::new() }
+    }
+
     /// On a RAM disk, where there is one with room: some disks take minutes to delete many files.
     pub fn of_many_files() -> Self {
         let memory = "/dev/shm";
@@ -40,7 +52,7 @@ impl Bench {
     }
 
     fn at(dir: std::io::Result<tempfile::TempDir>) -> Self {
-        let b = Self { dir: dir.unwrap(), secrets: vec![PASSPHRASE], tools: None };
+        let b = Self { dir: dir.unwrap(), secrets: vec![PASSPHRASE], tools: None, switch: None };
         fs::create_dir(b.path("src")).unwrap();
         b
     }
@@ -64,6 +76,7 @@ impl Bench {
         let mut c = zoneward();
         c.args(args).env("ZONEWARD_HOME", self.path("zone")).env("ZONEWARD_PASSPHRASE", PASSPHRASE);
         c.env("RCLONE_CONFIG", self.path("rclone.conf")).stdin(Stdio::null()).current_dir(self.dir.path());
+        c.envs(self.switch);
         if let Some(tools) = &self.tools {
             c.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap()));
         }
@@ -101,13 +114,6 @@ impl Bench {
 
     pub fn init(&self) {
         self.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
-    }
-
-    /// Makes a zone as the releases of levels 2 to 4 did: at level 1, with a mark that lets a backup raise it. `suffix`
-    /// follows the zone's id in that mark.
-    pub fn init_as_older_release(&self, suffix: &str, args: &[&str]) {
-        let made = self.json(&[&["init", "--feature-level", "1"], args].concat());
-        self.write("zone/new-zone", format!("{}{suffix}", made["zone"].as_str().unwrap()));
     }
 
     /// Makes the zone and its first backup, of `src`.

@@ -25,11 +25,6 @@ impl Zone {
         Self::made_with(&[])
     }
 
-    /// One node, up, in a zone that releases of this feature level can join.
-    pub fn at_level(level: &str) -> Self {
-        Self::made_with(&["--feature-level", level])
-    }
-
     fn made_with(options: &[&str]) -> Self {
         let mut zone = Self { dir: tempfile::tempdir().unwrap(), up: Vec::new() };
         let target = zone.path("target");

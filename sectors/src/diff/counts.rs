@@ -33,10 +33,6 @@ pub struct DiffCounts {
     pub changed_bytes: u64,
     /// Changed bytes without probable holes: the most that has to be stored.
     pub changed_data: u64,
-    /// The part of these in large files that the base has another version of.
-    pub changed_large: u64,
-    /// Files to be read that may have more extents than one catalog part holds.
-    pub very_large: u64,
     pub sockets: u64,
     pub excluded: u64,
     pub other_file_systems: u64,

@@ -11,12 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PackContext;
-use super::budget::{BLOCK, ExtentBudget};
 use super::outlet::{Outlet, PipelineClosed};
 use super::patch::{Patcher, UnchangedRun};
 use super::spans::DataSpan;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
-use crate::catalog::{DATA_EXTENT_LEN, hole_len};
 use crate::fsx;
 use crate::leaves::ChunkHash;
 use crate::limits::CHUNK_MAX;
@@ -29,7 +27,6 @@ pub(super) const READ_LEN: usize = 256 << 10;
 pub(super) const PIECE_LEN: usize = 1 << 20;
 /// Room for the longest piece. Most pieces touch only the first pages.
 pub(super) const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
-const _: () = assert!(BUFFER_LEN as u64 >= BLOCK);
 /// The number of chunks at a file's start that are looked up, to tell whether the file is stored already.
 const LOOK_AHEAD: usize = 2;
 /// A piece is also sent once it names this many bytes of former extents.
@@ -84,7 +81,6 @@ pub(super) struct ContentCutter<'f, 'a, I> {
     pub large: Arc<LargeFile>,
     pub mode: StoreMode,
     pub sparse: Option<SparseMap>,
-    pub budget: Option<ExtentBudget>,
     /// Bytes of the file that were sent.
     pub sent: u64,
 }
@@ -94,17 +90,10 @@ impl ContentCutter<'_, '_, FileInput<'_>> {
     pub fn run(&mut self, spans: impl Iterator<Item = DataSpan>) -> Result<CutBuffer, PipelineClosed> {
         let mut cut = self.begin();
         let mut at = 0;
-        'spans: for (start, end) in spans {
+        for (start, end) in spans {
             self.hole(&mut cut, start - at);
             at = start;
             while at < end {
-                if let Some(budget) = &mut self.budget
-                    && let Some(blocks) = budget.blocks_from(at)
-                {
-                    self.end_chunk(&mut cut);
-                    at = self.blocks(&mut cut, at, &blocks)?;
-                    break 'spans;
-                }
                 let is_full = cut.used - cut.tail >= PIECE_LEN;
                 let needs_look_ahead = self.sent == 0 && cut.parts.len() < LOOK_AHEAD;
                 if is_full && !needs_look_ahead {
@@ -144,19 +133,6 @@ impl ContentCutter<'_, '_, FileInput<'_>> {
         }
         self.hole(&mut cut, self.large.meta.size - at);
         Ok(cut)
-    }
-
-    /// Reads the rest of the file from `at`, each block as one chunk. Returns where the last one ends.
-    fn blocks(&mut self, cut: &mut CutBuffer, mut at: u64, blocks: &[(u64, u64)]) -> Result<u64, PipelineClosed> {
-        for &(start, end) in blocks {
-            let len = (end - start) as usize;
-            self.make_room(cut, len)?;
-            self.hole(cut, start - at);
-            self.read(cut, start, len);
-            self.data(cut, len);
-            at = end;
-        }
-        Ok(at)
     }
 
     /// Fills the next `want` bytes of the buffer.
@@ -230,18 +206,12 @@ impl<I> ContentCutter<'_, '_, I> {
     pub fn hole(&mut self, cut: &mut CutBuffer, len: u64) {
         if len > 0 {
             cut.parts.push(PiecePart::Hole(len));
-            if let Some(budget) = &mut self.budget {
-                budget.spend(hole_len(len));
-            }
         }
     }
 
     fn data(&mut self, cut: &mut CutBuffer, len: usize) {
         if len > 0 {
             cut.parts.push(PiecePart::Data(len, None));
-            if let Some(budget) = &mut self.budget {
-                budget.spend(DATA_EXTENT_LEN);
-            }
         }
     }
 

@@ -68,16 +68,7 @@ pub(super) fn feed<'a>(
         tracking,
         form: Default::default(),
     });
-    let cutter = ContentCutter {
-        shared,
-        out,
-        input: blocks,
-        large,
-        mode: StoreMode::Patches,
-        sparse: None,
-        budget: None,
-        sent: 0,
-    };
+    let cutter = ContentCutter { shared, out, input: blocks, large, mode: StoreMode::Patches, sparse: None, sent: 0 };
     let cut = cutter.begin();
     let patcher = Patcher::new(shared, &former, hashes, tracking);
     let chunks = former.extents.sums().data_len as usize / CHUNK_AVG;

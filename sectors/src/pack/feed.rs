@@ -12,7 +12,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::budget::ExtentBudget;
 use super::cutter::{ContentCutter, FileInput};
 use super::outlet::{Outlet, PipelineClosed};
 use super::patch::Patcher;
@@ -70,7 +69,6 @@ struct OpenedLarge {
     later_from: u64,
     /// The same as `spans`, split at the file's length in the previous reading.
     cut_spans: Vec<DataSpan>,
-    budget: Option<ExtentBudget>,
 }
 
 /// The facts of one reading of a large file.
@@ -255,11 +253,10 @@ impl Feed<'_> {
         if settings.forms {
             form = ContentForm::of_file(judged_name(&self.task.prefix, &seen.path), &file)?;
         }
-        // A budget needs all spans at once. Without one, those beyond the tar's map are found later.
-        let spans_max = if settings.patches { SPARSE_MAP_MAX + 1 } else { usize::MAX };
+        // Spans beyond the tar's map are found later.
+        let spans_max = SPARSE_MAP_MAX + 1;
         let spans = DataSpans::of(&file, meta.size).take(spans_max).collect::<io::Result<Vec<DataSpan>>>()?;
         let cut_spans: Vec<DataSpan> = spans.iter().flat_map(|span| split(*span, previous_len)).collect();
-        let budget = if settings.patches { None } else { ExtentBudget::of(&cut_spans, settings.bounds.extents_len)? };
         let later_from = match spans.last() {
             Some((_, end)) if spans.len() == spans_max => *end,
             _ => meta.size,
@@ -275,7 +272,6 @@ impl Feed<'_> {
             spans,
             later_from,
             cut_spans,
-            budget,
         })
     }
 
@@ -307,7 +303,6 @@ impl Feed<'_> {
             spans,
             later_from,
             cut_spans,
-            budget,
         } = opened;
         if is_whole_database {
             self.whole_databases.push(seen.path.clone());
@@ -316,7 +311,7 @@ impl Feed<'_> {
         let shared = self.shared;
         let data_len: u64 = spans.iter().map(|(start, end)| end - start).sum();
         let has_holes = data_len < meta.size;
-        let fits_tar_format = spans.len() <= SPARSE_MAP_MAX && budget.is_none();
+        let fits_tar_format = spans.len() <= SPARSE_MAP_MAX;
         let sparse = if has_holes { Some(SparseMap { real_size: meta.size, spans }) } else { None };
         let stored = match &sparse {
             Some(map) => data_len + pax::sparse_map_len(map),
@@ -324,8 +319,7 @@ impl Feed<'_> {
         };
         let is_quick = stored <= shared.whole_len.load(Ordering::SeqCst);
         let may_be_whole = !seen.had_base && fits_tar_format && is_quick && self.fits(stored + 8192);
-        // A file that needs a budget has no room for the further extents that patches make.
-        let may_be_patched = meta.size >= TRACKED_MIN && budget.is_none();
+        let may_be_patched = meta.size >= TRACKED_MIN;
         let (tracking, patcher) =
             if may_be_patched { plan_patches(shared, seen, &file, has_holes) } else { (BlockTracking::Never, None) };
         let mode = match &patcher {
@@ -346,7 +340,7 @@ impl Feed<'_> {
         });
         let input =
             FileInput { file: &file, behind: DropBehind::after_prefetch(seen.prefetched), short: false, error: None };
-        let mut cutter = ContentCutter { shared, out: &mut self.out, input, large, mode, sparse, budget, sent: 0 };
+        let mut cutter = ContentCutter { shared, out: &mut self.out, input, large, mode, sparse, sent: 0 };
         let mut span_error = None;
         let later = DataSpans::of(&file, meta.size).from(later_from).map_while(|span| match span {
             Ok(span) => Some(span),
@@ -385,10 +379,7 @@ fn plan_patches<'a>(
     let hashing = shared.settings.hashing;
     let former = seen.former.as_deref();
     let former_mark = former.map(|former| former.extents.mark());
-    let hashes = match former_mark {
-        Some(mark) if hashing != HashUse::Unused => BlockHashes::open(dir, mark),
-        _ => None,
-    };
+    let hashes = former_mark.and_then(|mark| BlockHashes::open(dir, mark));
     let tracking = if hashing != HashUse::Kept {
         BlockTracking::Never
     } else if hashes.is_some() || is_written_in_place(&seen.path, file, has_holes) {
@@ -398,12 +389,7 @@ fn plan_patches<'a>(
     } else {
         BlockTracking::Never
     };
-    // A backup needs the feature level for patches. A moment is always compared with its base.
-    let may_compare = shared.settings.patches || hashing != HashUse::Kept;
-    let patcher = match former {
-        Some(former) if may_compare => Some(Patcher::new(shared, former, hashes, tracking)),
-        _ => None,
-    };
+    let patcher = former.map(|former| Patcher::new(shared, former, hashes, tracking));
     (tracking, patcher)
 }
 

@@ -119,7 +119,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
             writer,
             fingerprint_key,
             bounds: settings.bounds,
-            may_split: settings.patches,
+            may_split: settings.splits_entries,
             open: None,
             current: None,
             jobs: None,

@@ -283,8 +283,8 @@ fn pack_changes(
     let task = PackTask { databases: shelf.writer.clone().map(|w| w as Arc<dyn DatabaseCopier>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() { PackSettings::of_live(2, 2, 0) } else { PackSettings::of_stored(2, 2) };
-    let (blocks, patches) = (shelf.blocks.clone(), shelf.blocks.is_some());
-    let settings = PackSettings { whole_len: shelf.due_len, bounds: shelf.bounds, blocks, patches, ..settings };
+    let blocks = shelf.blocks.clone();
+    let settings = PackSettings { whole_len: shelf.due_len, bounds: shelf.bounds, blocks, ..settings };
     let table = shelf.table.clone();
     let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let gear = std::array::from_fn(|i| (i as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));

@@ -23,8 +23,6 @@ pub enum HashUse {
     /// A moment reads those of its base, and writes none. The index lists its patches, because the next moment is
     /// compared with the base too.
     Borrowed,
-    /// Like `Borrowed`, but it reads none either, so it names only whole extents of its base.
-    Unused,
 }
 
 /// Whether the block hashes of a file are kept.

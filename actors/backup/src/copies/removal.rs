@@ -61,12 +61,8 @@ fn delete_files(
 }
 
 fn record_deleted(zone: &mut Zone, deleted: &[CopyId]) -> Result<(), ZoneError> {
-    let together = Command::RemovedCopies { copies: deleted.to_vec() };
-    if deleted.len() > 1 && zone.state().feature_level() >= together.level() {
-        return zone.propose(together);
+    if deleted.is_empty() {
+        return Ok(());
     }
-    for copy in deleted {
-        zone.propose(Command::AbandonCopy { copy: *copy })?;
-    }
-    Ok(())
+    zone.propose(Command::RemovedCopies { copies: deleted.to_vec() })
 }

@@ -189,12 +189,14 @@ impl MomentRecorder {
             last: None,
         };
         let mut records = Records { zone, source: self.source, base: self.base.id, open: None, packed };
-        // Older readers find only whole extents in the base.
-        let hashing = if zone.state().knows_journals() { HashUse::Borrowed } else { HashUse::Unused };
         let blocks = Some(files::BLOCKS.path(zone.home.dir()));
-        let forms = crate::ruin::notes_forms(zone.state());
         // The fastest level, and one thread: people are working on this machine.
-        let settings = PackSettings { blocks, hashing, forms, ..PackSettings::of_live(1, 1, now_ms()) };
+        let settings = PackSettings {
+            blocks,
+            hashing: HashUse::Borrowed,
+            splits_entries: false,
+            ..PackSettings::of_live(1, 1, now_ms())
+        };
         let keys = zone.keys();
         let progress = PackProgress { stop: self.stop.clone(), ..PackProgress::default() };
         let mut packer =

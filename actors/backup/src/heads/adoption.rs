@@ -345,7 +345,7 @@ pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
     let targets = zone.targets().clone();
     let state = zone.shared_state();
     let is_possible = state.nodes.len() > 1 || side_state::exists(&home);
-    if !is_possible || !state.older_devices(zone.node()).is_empty() {
+    if !is_possible {
         return Ok(());
     }
     let say = &mut |command| zone.propose(command).map(|()| zone.shared_state());

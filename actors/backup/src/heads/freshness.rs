@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy, HeadPointer, State};
 use zoneward_consensus::plan::Work;
-use zoneward_consensus::shown::{self, ShownBackups};
+use zoneward_consensus::shown::ShownBackups;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
@@ -116,8 +116,7 @@ fn matches_record(state: &State, id: TargetId, read: &ReadHead) -> bool {
     match (record.pointer, read) {
         (Some(pointer), Ok(bytes)) => {
             // A head from before the zone's upgrade has no record of its backups yet.
-            let is_complete = record.shown.is_some() || state.feature_level() < shown::LEVEL;
-            is_complete && pointer.hash == sha256(&[bytes])
+            record.shown.is_some() && pointer.hash == sha256(&[bytes])
         }
         (None, Err(e)) => e.is_not_found(),
         _ => false,

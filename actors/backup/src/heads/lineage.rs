@@ -5,7 +5,7 @@
 //! history's backups.
 
 use zoneward_consensus::model::{Checkpoint, Head, HeadPointer, State};
-use zoneward_consensus::shown::{self, ShownBackups};
+use zoneward_consensus::shown::ShownBackups;
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 
 use crate::heads::alone::AloneStart;
@@ -64,7 +64,7 @@ impl HeadRecord {
     /// The record of one of our own heads. `has_system_data`: the target was seen to hold the system data that the head
     /// names. `None` if the head must stay unrecorded.
     pub fn of(state: &State, alias: ZoneAlias, head: &SignedHead, has_system_data: bool) -> Option<Self> {
-        let mut record = Self::without_backups(state, head);
+        let mut record = Self::without_backups(head);
         if !has_system_data {
             // A recovered state has no record of the newest head's system data, so nothing would notice that it is
             // missing. The target would count as up to date, and its older system data could be deleted.
@@ -86,9 +86,8 @@ impl HeadRecord {
     }
 
     /// A record that allows a head to be replaced, and claims no backup for it.
-    pub fn without_backups(state: &State, head: &SignedHead) -> Self {
-        let shown = if state.feature_level() >= shown::LEVEL { Some(ShownBackups::default()) } else { None };
-        Self { pointer: head.pointer(), shown }
+    pub fn without_backups(head: &SignedHead) -> Self {
+        Self { pointer: head.pointer(), shown: Some(ShownBackups::default()) }
     }
 
     /// Writes the record into a state that is not in a store yet.

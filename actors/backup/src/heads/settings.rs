@@ -21,7 +21,7 @@ use zoneward_zone::home::mirrors::{MirrorRecords, MirrorSettings};
 use zoneward_zone::home::{HomeFile, files, io_at};
 
 use super::freshness::demand_newest;
-use super::system::{NEW_RESCUE_SCRIPT_LEVEL, write_system_to};
+use super::system::write_system_to;
 use crate::copies::first_target::{first_target, first_target_but};
 
 const RANDOM_LEN: usize = 8;
@@ -55,8 +55,8 @@ fn of_state(state: &State) -> Value {
         store,
         Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
     ]);
-    // A rise to this level must reach the targets at once. Below it, the digest must equal that of older releases.
-    if state.feature_level() >= NEW_RESCUE_SCRIPT_LEVEL { json!([settings, state.feature_level()]) } else { settings }
+    // A rise of the level must reach the targets at once.
+    json!([settings, state.feature_level()])
 }
 
 /// The digest of the settings in system data with these members.

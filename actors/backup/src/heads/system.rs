@@ -43,8 +43,8 @@ use crate::heads::system_tar::{StateMember, SystemTarWriter};
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
-/// From this feature level on, the rescue scripts of releases up to 0.4.0 refuse system data.
-pub const NEW_RESCUE_SCRIPT_LEVEL: u32 = 5;
+/// The format of a system sector's index. The rescue scripts of releases up to 0.4.0 refuse it (decision 0380).
+const INDEX_FORMAT: u32 = 2;
 
 /// Packs the zone's state into a system sector on the first target.
 pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
@@ -82,7 +82,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         targets: Default::default(),
         min_priority: SYSTEM_PRIORITY,
         write_only: false,
-        form: member.form(),
+        form: Some(member.form()),
     })?;
     let minted = mint_copy(zone, sector, class_log2, target)?;
     let facts = SectorFacts {
@@ -109,7 +109,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         });
         tar.finish()?;
         let common = IndexJson {
-            format: index_format(&state),
+            format: INDEX_FORMAT,
             sector,
             catalogs: Vec::new(),
             system,
@@ -151,11 +151,6 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
     record_stripes(zone, minted.copy, &minted.out, done.file_len)?;
     fsx::point("system:after");
     Ok(())
-}
-
-/// Older rescue scripts ignore the zone's feature level, but check the format of the index (decision 0380).
-fn index_format(state: &State) -> u32 {
-    if state.feature_level() >= NEW_RESCUE_SCRIPT_LEVEL { 2 } else { 1 }
 }
 
 /// The class of a sector that holds a tar stream of about this length.

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use zeroize::Zeroizing;
 use zoneward_consensus::export::{export_difference, export_state};
 use zoneward_consensus::model::State;
-use zoneward_consensus::system_data::{LEVEL, NextDifference, SystemForm};
+use zoneward_consensus::system_data::{NextDifference, SystemForm};
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pax;
@@ -26,11 +26,10 @@ impl StateMember<'_> {
         if self.difference.is_some() { ".zoneward/system/difference.json" } else { ".zoneward/system/state.json" }
     }
 
-    pub fn form(&self) -> Option<SystemForm> {
+    pub fn form(&self) -> SystemForm {
         match &self.difference {
-            Some(difference) => Some(SystemForm::Difference { base: difference.base.id }),
-            None if self.state.feature_level() >= LEVEL => Some(SystemForm::Whole { revision: self.state.revision }),
-            None => None,
+            Some(difference) => SystemForm::Difference { base: difference.base.id },
+            None => SystemForm::Whole { revision: self.state.revision },
         }
     }
 

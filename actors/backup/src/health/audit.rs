@@ -75,7 +75,7 @@ pub(crate) fn audit(
 ) -> Result<(), ZoneError> {
     let opener = zone.opener();
     let asked = spend_challenge_keys(zone, batch)?;
-    let meter = AuditMeter::new(zone, batch);
+    let meter = AuditMeter::new(batch);
     let mut auditor = Auditor { opener: &opener, progress, batch, asked, is_mute: false, meter, sets: Vec::new() };
     let mut results = Vec::new();
     let mut stopped = false;

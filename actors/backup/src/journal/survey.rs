@@ -24,9 +24,6 @@ use super::spool::LAG_MS;
 use super::timeline::{MomentRun, Timeline};
 use super::{HOME, is_folded};
 
-/// From this feature level on, the length in a writer's record is one that a target has confirmed.
-const CONFIRMED_LEN_LEVEL: u32 = 5;
-
 /// Records how far all journals go on the targets at hand. Returns the other targets.
 pub fn record_all(zone: &mut Zone) -> Result<BTreeSet<TargetId>, ZoneError> {
     record(zone, JournalSearch::default(), false)
@@ -40,9 +37,6 @@ pub fn audit(zone: &mut Zone, writers: &BTreeSet<NodeId>) -> Result<(), ZoneErro
 
 /// Takes over the journals of a lost zone. The owner's keys open those whose secret is newer than its system data.
 pub fn after_recovery(zone: &mut Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
-    if let Some(upgrade) = zone.state().own_upgrade() {
-        zone.propose(upgrade)?;
-    }
     record(zone, JournalSearch { owner: Some(owner), ..JournalSearch::default() }, false).map(drop)
 }
 
@@ -62,7 +56,7 @@ pub fn listing(zone: &Zone, targets: &[TargetId]) -> BTreeSet<(TargetId, CopyId,
 
 /// Updates the zone's records of the journals that `search` finds. Returns the targets that could not be listed.
 fn record(zone: &mut Zone, search: JournalSearch<'_>, reads_all: bool) -> Result<BTreeSet<TargetId>, ZoneError> {
-    if !zone.state().knows_journals() || !zone.state().has_moments() {
+    if !zone.state().has_moments() {
         return Ok(BTreeSet::new());
     }
     let mut timeline = Timeline::of(zone, &search);
@@ -166,13 +160,9 @@ impl Timeline {
     fn short_of_record(&self, known: &JournalRecord, found: Option<&StoredJournal>) -> BTreeSet<TargetId> {
         let len_on = |target: &TargetId| found.and_then(|journal| journal.len_on(*target));
         let mut short = &(&known.on | &known.damaged) & &self.listed;
-        // Only a writer of feature level 5 records a length that some target has confirmed.
-        let is_confirmed =
-            self.state.feature_level() >= CONFIRMED_LEN_LEVEL || self.state.has_ended_journals(known.node);
         // One short copy may only lag. But at least one of them had the recorded length.
-        let are_all_cut = is_confirmed
-            && known.on.is_subset(&self.listed)
-            && known.on.iter().all(|target| len_on(target).unwrap_or(0) < known.len);
+        let are_all_cut =
+            known.on.is_subset(&self.listed) && known.on.iter().all(|target| len_on(target).unwrap_or(0) < known.len);
         short.retain(|target| {
             let is_gone = len_on(target).is_none();
             let is_cut = are_all_cut && known.on.contains(target);

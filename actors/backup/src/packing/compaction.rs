@@ -73,7 +73,7 @@ impl LayerMerge {
         let lengths = lengths(state, chain);
         // A backup that is cut again and again adds layers, and never finishes a merge.
         let has_usual_length = (CHAIN_MAX..2 * CHAIN_MAX).contains(&chain.len());
-        if !state.allows_merges() || !has_usual_length {
+        if !has_usual_length {
             return None;
         }
         let is_whole_catalog_cheap = lengths[0] < FIRST_LEN_MIN || is_top_heavy(&lengths);

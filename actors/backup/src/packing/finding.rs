@@ -90,10 +90,8 @@ pub(super) fn judge(
         && most_differ_from(&task.layers)?.is_none()
     {
         report.finding = Some(AlarmFinding::Undone);
-    } else if is_full && ruin::notes_forms(state) {
-        report.finding = Some(suspect(AlarmCause::Changed, files, of));
     } else if is_full {
-        report.notes.insert(0, super::dropped::most_changed(files * 100 / of));
+        report.finding = Some(suspect(AlarmCause::Changed, files, of));
     }
     Ok(())
 }
@@ -115,7 +113,7 @@ pub(super) fn of_ruin(
     let Some((source, layers)) = packed(zone, checkpoint, source) else { return Ok(None) };
     let Some(last) = state.readings_back(source.id).next() else { return Ok(None) };
     let (_, last_task) = last;
-    if !ruin::notes_forms(state) || !is_readable(zone, &last_task.layers) {
+    if !is_readable(zone, &last_task.layers) {
         return Ok(None);
     }
     let fresh = since_last_backup(zone, last, layers)?;

@@ -143,7 +143,7 @@ fn pack(
     }
     let state = zone.shared_state();
     let level = state.zone.as_ref().map_or(3, |z| z.zstd_level);
-    let settings = PackSettings { patches: state.allows_patches(), ..PackSettings::of_stored(threads, level) };
+    let settings = PackSettings::of_stored(threads, level);
     let group = SectorGroup { copies: state.copies_wanted(source), write_only: false, targets: source.targets.clone() };
     let index = ChunkIndex::temporary(&zone.home.index(), zone.table());
     let keys = zone.keys().clone();

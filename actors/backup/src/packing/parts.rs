@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zoneward_consensus::model::{CheckpointKind, Source, State, TaskStats};
-use zoneward_consensus::parts::{LEN_MIN, LEVEL, RemainingFiles};
+use zoneward_consensus::parts::{LEN_MIN, RemainingFiles};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_consensus::retention_rules::{FILES_MIN, most_changed};
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
@@ -92,7 +92,7 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
     // A command may stop a service or write a dump. It runs once for a backup.
     let has_command = reading.before.is_some() || reading.after.is_some() || reading.snapshot == SnapshotKind::Command;
     let is_plain_folder = state.is_folder(&planned.source) && planned.source.taken_ms.is_none() && !has_command;
-    if state.feature_level() < LEVEL || zone.is_aside() || !is_plain_folder {
+    if zone.is_aside() || !is_plain_folder {
         return false;
     }
     let Some(last) = state.newest().and_then(|c| c.content_of(planned.source.id)) else { return true };

@@ -1,39 +1,17 @@
 //! A large file that changes in a few blocks, such as a disk image, should cost only those blocks. So the home caches
 //! the block hashes of such files, and a backup stores the changed blocks as *patches* (decision 0140).
 //!
-//! This file decides whether the zone's feature level allows patches, and is the garbage collection of that cache.
+//! This file is the garbage collection of that cache.
 //! Hashes that are deleted too early cost room in the next backup, but no data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
 use zoneward_consensus::rotation::WholeBackupFinder;
-use zoneward_sectors::diff::DiffCounts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::{blocks, fsx};
 use zoneward_zone::Zone;
-use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, files};
-
-use crate::copies::hashing::raise_new;
-
-/// New bytes from which patches would save much. Each new file may account for as many again.
-const MUCH_LEN: u64 = 16 << 20;
-/// The newest checkpoints that are searched for such a backup.
-const RECENT: usize = 10;
-
-/// Whether a backup may store patches. If its scans found files that gain by level 3, a new zone allows it now.
-pub(super) fn are_allowed<'a>(
-    zone: &mut Zone,
-    mut scans: impl Iterator<Item = &'a DiffCounts>,
-) -> Result<bool, ZoneError> {
-    if scans.any(|counts| counts.changed_large > 0 || counts.very_large > 0) {
-        raise_new(zone, Command::AllowPatches { devices: 1 })?;
-    }
-    Ok(zone.state().allows_patches())
-}
 
 /// The sources that have block hashes in this home. A cache that cannot be read has none.
 pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
@@ -48,17 +26,6 @@ pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
         .filter(has_hashes)
         .filter_map(|name| name.to_str()?.parse().ok())
         .collect()
-}
-
-/// The most bytes that a recent backup stored of one of these sources, if patches would have saved much of that.
-pub fn missed(state: &State, tracked: &BTreeSet<SourceId>) -> Option<u64> {
-    if state.allows_patches() || tracked.is_empty() {
-        return None;
-    }
-    let tasks = state.history().rev().take(RECENT).flat_map(|c| &c.tasks);
-    let stats = tasks.filter(|t| tracked.contains(&t.source)).map(|t| &t.stats);
-    let much = stats.filter(|s| s.changed_files > 0 && s.new_bytes / (s.new_files + 1) >= MUCH_LEN);
-    much.map(|s| s.new_bytes).max()
 }
 
 /// The marks of a source's large files in the last whole backups of absent disks. After a swap, a backup builds on

@@ -261,7 +261,7 @@ pub(crate) fn plan_source(
         recall_newest(zone, source.id, &base, &mut ready);
     }
     check_arrival(pass, &source, &base, &mut ready, request.threads)?;
-    let completes_forms = ruin::notes_forms(zone.state()) && ruin::has_files(&source);
+    let completes_forms = ruin::has_files(&source);
     let stored = SurveyBase { entries, gone: Arc::clone(&gone), compare, completes_forms };
     let needs_compaction = compaction::is_due(zone.state(), &base);
     let survey = match round.as_mut().zip(FolderTree::of_ready(&mut ready)) {

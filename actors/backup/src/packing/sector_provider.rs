@@ -298,7 +298,6 @@ impl SectorSupply for SectorProvider<'_> {
         if class > 36 {
             return Err(PackError::Provider("no class is large enough".into(), None));
         }
-        hashing::raise_new_zone(self.zone, estimate).map_err(|e| failed("a sector cannot be opened", e))?;
         if let Some(target) = self.zone.target(self.target) {
             target.prepare_for(estimate);
         }
@@ -314,7 +313,7 @@ impl SectorSupply for SectorProvider<'_> {
     }
 
     fn lists_starts(&self) -> bool {
-        self.zone.state().feature_level() >= zoneward_zone::catalogs::seek::STARTS_LEVEL
+        true
     }
 
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {

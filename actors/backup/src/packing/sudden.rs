@@ -4,7 +4,7 @@
 //! So the sanity checks run again here. They refuse the source, or add the warning that raises an alarm. The opposite
 //! happens too: after a restore all files look changed, and a comparison of their content prevents a false alarm.
 
-use zoneward_consensus::alarms::{self, AlarmCause};
+use zoneward_consensus::alarms::AlarmCause;
 use zoneward_consensus::model::TaskStats;
 use zoneward_consensus::retention_rules::most_changed;
 use zoneward_sectors::diff::CatalogDifference;
@@ -27,9 +27,7 @@ pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRe
         && let Some(seq) = sanity::backup_in_doubt(zone, source, &report.counts)
     {
         report.notes.insert(0, super::dropped::maybe_older(seq));
-        if state.feature_level() >= alarms::LEVEL {
-            report.finding = Some(super::finding::suspect(AlarmCause::Unrestored, 0, 0));
-        }
+        report.finding = Some(super::finding::suspect(AlarmCause::Unrestored, 0, 0));
     }
     // A folder was checked in full after its survey.
     if state.is_folder(source) {

@@ -168,10 +168,7 @@ impl Measured<'_> {
         let state = &self.view.state;
         let needed = retention_rules::needed(state, staying(state));
         // A backup or prune that ends later needs these, but its catalog does not say yet how much of them.
-        let ending_later = state.running_all().into_iter().filter(|checkpoint| {
-            let is_parallel_backup = state.is_parallel() && checkpoint.rewrite.is_none();
-            checkpoint.is_prune() || is_parallel_backup
-        });
+        let ending_later = state.running_all().into_iter().filter(|c| c.is_prune() || c.rewrite.is_none());
         let unfinished = retention_rules::needed(state, ending_later).sectors;
         for sector in state.sectors.values().filter(|sector| sector.is_sealed() && !sector.system) {
             let is_needed = needed.sectors.contains(&sector.id);

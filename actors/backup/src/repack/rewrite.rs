@@ -351,7 +351,6 @@ impl Rewriter<'_> {
         let checkpoint = self.plan.checkpoint;
         let level = view.state.zone.as_ref().map_or(3, |z| z.zstd_level);
         let settings = PackSettings {
-            patches: view.state.allows_patches(),
             // Moved content is shared only by sources that have the same readers and targets.
             meagre: group.apart(zone),
             ..PackSettings::of_stored(self.threads, level)

@@ -20,8 +20,6 @@ pub(super) const COUNT_MIN: usize = 16;
 const COUNT_MAX: usize = 2000;
 /// Younger sectors trigger no prune. So merging begins at most one prune a day.
 const AGE_MIN_MS: u64 = 24 * 3_600_000;
-/// From this feature level on, a zone merges even if it was not told to prune.
-const UNASKED_LEVEL: u32 = 5;
 /// One sector less is worth rewriting this many bytes of a catalog.
 pub(super) const CATALOG_LEN_EACH: u64 = 16 << 20;
 
@@ -93,9 +91,6 @@ pub(super) fn by_group<'a>(
 /// True if the zone has enough small sectors for a prune. Those that the last prune has left do not
 /// count, because the next one would leave them too.
 pub(super) fn have_piled_up(state: &State, now_ms: u64) -> bool {
-    if state.feature_level() < UNASKED_LEVEL && !super::prunes_by_itself(state) {
-        return false;
-    }
     let last_prune = state.checkpoints.values().filter(|c| c.is_prune()).max_by_key(|c| c.seq);
     let last_prune_ms = last_prune.map_or(0, |prune| prune.started_ms);
     let counted_times = last_prune_ms..now_ms.saturating_sub(AGE_MIN_MS);

@@ -173,12 +173,6 @@ fn backup_once(
             foreground::credit_time(zone)?;
             foreground::renew_secret(zone)?;
             adoption::without_daemon(zone)?;
-            // Without a daemon, nobody knows which release the other devices run.
-            if zone.state().nodes.len() == 1
-                && let Some(upgrade) = zone.state().own_upgrade()
-            {
-                zone.propose(upgrade)?;
-            }
         }
         resumed = resumable(zone, request)?;
         cache::trim(zone, TrimEffort::IfDue);
@@ -280,14 +274,13 @@ fn survey_all(
 /// Resumes an interrupted checkpoint that matches the request. Any other one in the way of this device is given up.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
     put_off_others(zone)?;
-    if should_allow_parallel(zone, request) {
-        zone.propose(Command::SeparateBackups {})?;
+    if let Some(command) = zone.state().separation() {
+        zone.propose(command)?;
     }
     let state = zone.state();
-    let is_parallel = state.is_parallel() && !zone.is_aside();
     let mut in_the_way = Vec::new();
     for checkpoint in state.running_on(zone.node()) {
-        let may_stay = is_parallel && can_run_beside(state, checkpoint, request);
+        let may_stay = !zone.is_aside() && can_run_beside(state, checkpoint, request);
         if !may_stay {
             in_the_way.push((checkpoint.id, is_same_backup(checkpoint, request)));
         }
@@ -303,21 +296,6 @@ fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<Checkpoi
         foreground::tidy(zone)?;
     }
     Ok(found)
-}
-
-/// Whether to let the zone run several checkpoints at once, so that an interrupted one need not be given up.
-fn should_allow_parallel(zone: &Zone, request: &BackupRequest) -> bool {
-    let state = zone.state();
-    if state.is_parallel() || zone.is_aside() {
-        return false;
-    }
-    // The command raises the feature level, which could shut other devices out.
-    let has_level = state.feature_level() >= (Command::SeparateBackups {}).level();
-    if state.nodes.len() != 1 && !has_level {
-        return false;
-    }
-    let Some(interrupted) = state.running() else { return false };
-    can_run_beside(state, interrupted, request)
 }
 
 /// An unfinished prune is in nobody's way. A minor backup is not in the way of other, important sources.

@@ -79,13 +79,9 @@ impl GiveWay {
     }
 }
 
-/// Whether this work is a copy that gives way. A prune has its own rules for that. Below the feature level, a later
-/// backup would reach the target no sooner.
+/// Whether this work is a copy that gives way. A prune has its own rules for that.
 fn is_long_copy(state: &State, work: &Work) -> bool {
     let Work::Copy { sector, .. } = work else { return false };
-    if state.feature_level() < zoneward_consensus::shown::LEVEL {
-        return false;
-    }
     let Some(len) = content_len(state, work) else { return false };
     let checkpoint = state.sectors.get(sector).and_then(|sector| state.checkpoints.get(&sector.checkpoint));
     let is_of_prune = checkpoint.is_some_and(Checkpoint::is_prune);

@@ -32,7 +32,6 @@ fn zone(dir: &Path, sources: usize) -> Zone {
         zstd_level: 3,
         rsa: RsaSize::Rsa3072,
         passphrase_on_targets: false,
-        feature_level: zoneward_consensus::command::LEVEL,
     };
     let mut zone =
         init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap();
@@ -227,14 +226,11 @@ fn freed_copies_leave_together_and_stored_ones_never() {
         copy.state = zoneward_consensus::model::CopyState::Abandoned;
         copy.lease = None;
     }
-    for (level, commands) in [(5, 1), (4, copies.len() as u64)] {
-        state.zone.as_mut().unwrap().feature_level = level;
-        let store = Store::seed(&dir.path().join(level.to_string()), state.clone(), zone.node()).unwrap();
-        let mut zone = Zone::unfinished(zone.home.clone(), store, zone.targets().clone()).unwrap();
-        let before = zone.state().revision;
-        removal::remove(&mut zone, target, &copies, &false.into()).unwrap();
-        assert_eq!(zone.state().revision - before, commands);
-        assert!(zone.state().copies.values().all(|c| c.target != target));
-        assert_eq!(zone.target(target).unwrap().list(zone.keys().alias(target)).unwrap().sectors, []);
-    }
+    let store = Store::seed(&dir.path().join("seeded"), state, zone.node()).unwrap();
+    let mut zone = Zone::unfinished(zone.home.clone(), store, zone.targets().clone()).unwrap();
+    let before = zone.state().revision;
+    removal::remove(&mut zone, target, &copies, &false.into()).unwrap();
+    assert_eq!(zone.state().revision - before, 1);
+    assert!(zone.state().copies.values().all(|c| c.target != target));
+    assert_eq!(zone.target(target).unwrap().list(zone.keys().alias(target)).unwrap().sectors, []);
 }

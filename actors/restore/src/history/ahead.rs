@@ -43,7 +43,7 @@ impl History {
     fn to_replace(&self) -> Vec<PartId> {
         let state = self.state();
         let patched = tracked(&self.parts.home);
-        if patched.is_empty() || !state.allows_patches() {
+        if patched.is_empty() {
             return Vec::new();
         }
         let Some(newest) = state.newest() else { return Vec::new() };

@@ -269,7 +269,7 @@ fn recorded_pointer(state: &State, id: TargetId) -> Option<HeadPointer> {
 pub(super) fn record_superseded(state: &mut State, id: TargetId, heads: &[(TargetId, SignedHead)]) {
     if let Some((_, head)) = heads.iter().find(|(target, _)| *target == id) {
         if recorded_pointer(state, id) != Some(head.pointer()) {
-            HeadRecord::without_backups(state, head).put_into(state, id);
+            HeadRecord::without_backups(head).put_into(state, id);
         }
     } else if let Some(target) = state.targets.get_mut(&id) {
         target.pointer = None;

@@ -21,7 +21,7 @@ use zoneward_consensus::model::{Checkpoint, Standing, State, Task, TaskState};
 use zoneward_consensus::raft::Peer;
 use zoneward_consensus::reunion::{Reunion, removed_in};
 use zoneward_consensus::store::StoreError;
-use zoneward_consensus::{quorum, roster, side};
+use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
@@ -159,10 +159,6 @@ impl ReunitedZone {
         if !kept.state.takes_records_of(me) || removed.contains(&me) {
             return Err(AloneObstacle::Removed);
         }
-        let older: Vec<String> = kept.state.older_devices(me).iter().map(|n| n.name.clone()).collect();
-        if !older.is_empty() {
-            return Err(ZoneError::OlderDevices(older).into());
-        }
         let superseded = match &other {
             Some(other) => &other.state,
             None => zone.state(),
@@ -203,7 +199,6 @@ impl ReunitedZone {
         let record = state.zone.as_mut().ok_or(ZoneError::Unfinished)?;
         let id = record.id;
         let generation = record.generation.saturating_add(1);
-        record.feature_level = record.feature_level.max(side::LEVEL);
         record.reunion = Some(Reunion::signed(id, generation, me, signer));
         if let Some(roster) = &mut record.roster
             && let Some(serial) = serial

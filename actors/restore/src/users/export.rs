@@ -464,8 +464,7 @@ fn pack(
         return Ok((0, 0));
     }
     let level = work.state().zone.as_ref().map_or(3, |z| z.zstd_level);
-    let settings =
-        PackSettings { patches: work.state().allows_patches(), ..PackSettings::of_stored(wish.threads, level) };
+    let settings = PackSettings::of_stored(wish.threads, level);
     let priority = held.iter().map(|h| h.priority).min().unwrap_or(0);
     let opener = zone.opener();
     let all = HashSet::new();

@@ -133,7 +133,7 @@ pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) 
     for id in silent {
         memory.silent_since.entry(*id).or_insert_with(Instant::now);
     }
-    if !state.knows_journals() || state.rewriting().is_some() || !is_responsible(node, state) {
+    if state.rewriting().is_some() || !is_responsible(node, state) {
         return None;
     }
     let occasion = memory.occasion(state);
@@ -181,8 +181,8 @@ pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Resul
     let has_work = !sources.is_empty();
     let mut is_done = true;
     if has_work {
-        if !zone.state().is_parallel() {
-            node.offer(Command::SeparateBackups {})?;
+        if let Some(command) = zone.state().separation() {
+            node.offer(command)?;
         }
         let change = JournalChange::Fold { checkpoint: CheckpointId::random(), sources };
         is_done = node.offer(Command::Journals { change })?;

@@ -121,7 +121,7 @@ fn has_running_work(state: &State, node: &RunningNode) -> bool {
             return true;
         }
         // The checkpoint of a device that is away may stay open for weeks.
-        let is_being_packed = !state.is_parallel() || state.leases.values().any(|lease| lease.packs(checkpoint.id));
+        let is_being_packed = state.leases.values().any(|lease| lease.packs(checkpoint.id));
         let lacks_room = || waiting(state, node.no_room()).iter().any(|c| c.id == checkpoint.id);
         if is_being_packed && !lacks_room() {
             return true;
@@ -217,11 +217,8 @@ fn begin(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         }
     }
     let state = node.view();
-    // If checkpoints run one at a time, a backup that waits for room would block the prune that frees it.
-    if !state.is_parallel() {
-        for checkpoint in waiting(&state, node.no_room()) {
-            try_propose(node, Command::AbandonCheckpoint { checkpoint: checkpoint.id })?;
-        }
+    if let Some(command) = state.separation() {
+        try_propose(node, command)?;
     }
     try_propose(
         node,

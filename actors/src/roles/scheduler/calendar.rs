@@ -305,18 +305,15 @@ fn stands(
         return ScheduleStatus::Waits(at, if is_paused { ScheduleWait::Pause } else { ScheduleWait::Nodes });
     };
 
-    // Sources wait for idle devices together, unless each device has its own checkpoints.
-    let wait_together = !state.is_parallel();
     let mut ready = Vec::new();
     for &(source, own_at) in &due {
-        let waits_since = if wait_together { at } else { own_at };
-        let has_waited_enough = now_ms >= waits_since.saturating_add(u64::from(schedule.idle_wait_min) * 60_000);
+        let has_waited_enough = now_ms >= own_at.saturating_add(u64::from(schedule.idle_wait_min) * 60_000);
         let is_available = |load: &MachineLoad| is_fit(conditions, load) && is_idle(conditions, load);
         if has_waited_enough || workers(state, schedule, source, nodes).iter().any(is_available) {
             ready.push((source, own_at));
         }
     }
-    if ready.is_empty() || (wait_together && ready.len() < due.len()) {
+    if ready.is_empty() {
         return ScheduleStatus::Waits(at, ScheduleWait::Idle);
     }
 
@@ -332,7 +329,7 @@ fn stands(
 fn obstacle(state: &State, source: &Source, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<ScheduleWait> {
     let obstacle = state.obstacle(source.id)?;
     // The source of an absent device waits for the device, not for its open checkpoint.
-    if state.is_parallel() && !has_reader(state, source, nodes) {
+    if !has_reader(state, source, nodes) {
         return None;
     }
     Some(match obstacle {
@@ -428,8 +425,7 @@ fn read_ms(state: &State, checkpoint: &Checkpoint, source: &Source, now_ms: u64)
         return tasks().find(is_carried).map(|task| past(task.as_of_ms, now_ms));
     }
     // Beside other checkpoints, the source may have been read days before or after the checkpoint's date.
-    if state.is_parallel()
-        && let Some(task) = tasks().find(|task| task.state == TaskState::Done)
+    if let Some(task) = tasks().find(|task| task.state == TaskState::Done)
         && task.as_of_ms <= now_ms
     {
         return Some(task.as_of_ms);

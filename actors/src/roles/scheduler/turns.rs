@@ -1,8 +1,7 @@
 //! Keeps a device that is off, or has no target, from holding up the backups of all others.
 //!
-//! The leader switches the zone to parallel checkpoints once that is needed and every node's release allows it. Until
-//! then only one checkpoint runs at a time. The leader then ends one that waits only for an absent device, as soon as
-//! other work needs to start. The sources that were put off begin when their device is ready. The rules are in
+//! The leader ends a checkpoint that waits only for an absent device, if other devices have a part in it. The sources
+//! that were put off begin when their device is ready. The rules are in
 //! [`zoneward_consensus::turns`]; this file gives them the facts and proposes their commands.
 
 use std::collections::BTreeMap;
@@ -10,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, Standing, State, TaskState};
+use zoneward_consensus::model::State;
 use zoneward_consensus::parallel;
 use zoneward_consensus::turns::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
@@ -24,9 +23,6 @@ use crate::node::{NodeReport, RunningNode};
 
 /// The pause between two requests for the load of a device that is back.
 const RETURNED_EVERY: Duration = Duration::from_secs(5);
-/// A checkpoint that has stored data waits this long for a device that naps, or whose target is away for a moment. A
-/// person's command that waits ends it sooner by itself.
-const NAP: Duration = Duration::from_secs(600);
 
 /// Whether a device can back up now, judged by the nodes' reports.
 pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId, off_ms: u64) -> DeviceFitness {
@@ -69,52 +65,11 @@ pub(super) fn able(
     of.iter().filter(|(id, _)| seen(**id) == DeviceFitness::Able).map(|(id, a)| (*id, *a)).collect()
 }
 
-/// True if all nodes are known to speak a level. Nobody waits for one that is given up.
-fn all_speak(state: &State, reports: &BTreeMap<NodeId, NodeReport>, level: u32) -> bool {
-    let level_of = |id| reports.get(&id).and_then(|r| r.current_level(state)).unwrap_or(state.feature_level());
-    state.nodes.values().all(|n| n.standing == Standing::Faulty || level_of(n.id) >= level)
-}
-
-/// The command that lets devices back up at once, if a request for `wanted` needs that and all nodes can follow.
-pub fn separation(
-    state: &State,
-    reports: &BTreeMap<NodeId, NodeReport>,
-    wanted: &[SourceId],
-    asker: NodeId,
-) -> Option<Command> {
-    let command = Command::SeparateBackups {};
-    if all_speak(state, reports, command.level()) && parallel::is_needed(state, wanted, Some(asker)) {
-        Some(command)
-    } else {
-        None
-    }
-}
-
-/// Like [`separation`], for the backups that the leader would begin by itself.
-fn own_separation(node: &RunningNode, state: &State) -> Option<Command> {
-    let command = Command::SeparateBackups {};
-    let all_speak = || state.feature_level() >= command.level() || node.cluster.all_speak(command.level());
-    let may_wait = state.nodes.len() > 1 || state.running().is_some_and(|c| state.is_minor(c) || c.is_prune());
-    if state.is_parallel() || !may_wait || !all_speak() {
-        return None;
-    }
-    let now_ms = node.cluster.time().now_ms;
-    let dated = node.memory.dated(state, now_ms);
-    let overdue = calendar::overdue(dated.as_ref().unwrap_or(state), now_ms, &node.last_heard());
-    let wanted: Vec<SourceId> = overdue.into_iter().chain(turns::put_off(state).into_keys()).collect();
-    // Retention waits for a running checkpoint too, and that of an absent device is in danger.
-    let seen = |id| fit(node, state, id, OFF_MS);
-    let asker = match state.running() {
-        Some(running) if turns::is_stalled(state, running, &seen) => Some(node.id()),
-        _ => None,
-    };
-    if parallel::is_needed(state, &wanted, asker) { Some(command) } else { None }
-}
-
 /// The commands that end the wait of the first running checkpoint that holds up other work.
 fn let_go_any(node: &RunningNode, state: &State) -> Vec<Command> {
     for checkpoint in state.running_all() {
-        let commands = let_go(node, state, checkpoint);
+        let patience_ms = turns::patience_ms(state, checkpoint);
+        let commands = turns::let_go(state, checkpoint, &|id| fit(node, state, id, patience_ms));
         if !commands.is_empty() {
             return commands;
         }
@@ -122,58 +77,14 @@ fn let_go_any(node: &RunningNode, state: &State) -> Vec<Command> {
     Vec::new()
 }
 
-/// The commands that end a running checkpoint's wait, if other work waits for its end.
-fn let_go(node: &RunningNode, state: &State, checkpoint: &Checkpoint) -> Vec<Command> {
-    let patience_ms = turns::patience_ms(state, checkpoint);
-    let commands = turns::let_go(state, checkpoint, &|id| fit(node, state, id, patience_ms));
-    if state.is_parallel() {
-        return commands;
-    }
-    if commands.is_empty() {
-        node.memory.stalled(None);
-        return commands;
-    }
-    let stalled_for = node.memory.stalled(Some(checkpoint.id));
-    let is_abandoned = commands.iter().any(|command| matches!(command, Command::AbandonCheckpoint { .. }));
-    let open_tasks = checkpoint.tasks.iter().filter(|task| task.state == TaskState::Running).count();
-    let refused_tasks = commands.iter().filter(|command| matches!(command, Command::RefuseTask { .. })).count();
-    if !is_abandoned && open_tasks > refused_tasks {
-        // Other tasks of the same checkpoint are the work that waits.
-        return commands;
-    }
-    // Without stored data there is no wait for a nap: at most one open sector is lost.
-    if patience_ms >= turns::OFF_AT_WORK_MS && stalled_for < NAP {
-        return Vec::new();
-    }
-    let now_ms = node.cluster.time().now_ms;
-    let dated = node.memory.dated(state, now_ms);
-    let nodes = able(&node.last_heard(), &|id| fit(node, state, id, OFF_MS));
-    if is_wanted(state, dated.as_ref().unwrap_or(state), now_ms, &nodes) { commands } else { Vec::new() }
-}
-
-/// Whether one of these devices could read something now that was put off, or that a schedule would begin with.
-/// `dated`: the state for the calendar.
-pub(super) fn is_wanted(state: &State, dated: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> bool {
-    let is_there = |id| if nodes.contains_key(&id) { DeviceFitness::Able } else { DeviceFitness::Off };
-    // The backup of a device that was away begins under the conditions of schedules.
-    let is_fit = |id| match nodes.get(&id) {
-        Some(a) if calendar::is_fit(&state.policy.conditions, a) => DeviceFitness::Able,
-        _ => DeviceFitness::Off,
-    };
-    turns::waits(state, &is_there, false)
-        || turns::waits(state, &is_fit, true)
-        || !calendar::overdue(dated, now_ms, nodes).is_empty()
-}
-
 /// Whether there is something to do here. Asks nobody.
 pub(super) fn is_due(node: &Arc<RunningNode>) -> bool {
     if !leads(node) {
-        node.memory.stalled(None);
         return false;
     }
     let state = node.view();
     let seen = |id| fit(node, &state, id, OFF_MS);
-    if own_separation(node, &state).is_some() || !let_go_any(node, &state).is_empty() {
+    if !let_go_any(node, &state).is_empty() {
         return true;
     }
     if turns::following(&state, &seen, false).is_some() {
@@ -189,9 +100,6 @@ pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         return Ok(false);
     }
     let state = node.view();
-    if let Some(command) = own_separation(node, &state) {
-        return try_propose(node, command);
-    }
     let commands = let_go_any(node, &state);
     if !commands.is_empty() {
         if found_target(node, &state, &commands) {
@@ -300,18 +208,6 @@ mod tests {
             "role": "follower", "term": 1, "applied": 1, "steps": [], "away": {},
         });
         (NodeId([n; 16]), serde_json::from_value(said).unwrap())
-    }
-
-    #[test]
-    fn a_backup_raises_no_level_by_a_report_from_before_a_start() {
-        let (mut state, id) = (State::default(), NodeId([1; 16]));
-        for (incarnation, speaks) in [(1, true), (2, false)] {
-            let node = serde_json::json!({
-                "id": id, "name": "", "public_key": "", "certificate": "", "joined_ms": 0, "incarnation": incarnation,
-            });
-            state.nodes.insert(id, serde_json::from_value(node).unwrap());
-            assert_eq!(all_speak(&state, &[report(1, 0)].into(), 2), speaks);
-        }
     }
 
     #[test]

@@ -26,8 +26,6 @@ use crate::home::Home;
 use crate::log::dropped;
 use crate::lru::Lru;
 
-/// The feature level from which a sector's index has the first paths of parts.
-pub const STARTS_LEVEL: u32 = 5;
 /// Bytes of open parts for a reader that goes forward through one backup: one for each layer of a long chain.
 const ONE_PASS_LEN: usize = 48 << 20;
 

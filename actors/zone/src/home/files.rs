@@ -176,7 +176,7 @@ table! {
     APPLIED_TABLES = "applied-tables.json", Then, len_max(4 * MIB), synced(), unreadable(Error);
     /// The files of each target that parity has mended (decision 0340).
     MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
-    /// The id of a zone that a release up to 0.4.0 made here, and the level to which a backup may raise it.
+    /// The id of a zone that a release up to 0.4.0 made here. Nothing reads it any more.
     NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.
     DATABASES = "databases/", Then, unsynced();

@@ -19,7 +19,6 @@ fn made(dir: &Path, passphrase_on_targets: bool) -> Result<Zone, ZoneError> {
     let new = NewZone {
         name: "home".into(),
         node_name: "node".into(),
-        feature_level: zoneward_consensus::command::LEVEL,
         targets: vec![place(dir, "one")],
         sector_min_log2: 20,
         zstd_level: 3,

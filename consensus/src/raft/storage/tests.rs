@@ -154,8 +154,8 @@ fn a_changed_or_cut_snapshot_is_an_error_and_changes_nothing() {
     }
     let other = SnapshotMeta { last_log_id: Some(id(3)), ..meta.clone() };
     assert!(install(&bytes, &other).0.is_err(), "a snapshot of another moment");
-    let newer =
-        String::from_utf8(bytes.clone()).unwrap().replacen("{\"format\":5", &format!("{{\"format\":{}", LEVEL + 1), 1);
+    let format = |level: u32| format!("{{\"format\":{level}");
+    let newer = String::from_utf8(bytes.clone()).unwrap().replacen(&format(LEVEL), &format(LEVEL + 1), 1);
     let (done, _) = install(newer.as_bytes(), &meta);
     assert!(done.unwrap_err().to_string().contains("newer zoneward"));
     assert!(install(&bytes, &meta).0.is_ok());

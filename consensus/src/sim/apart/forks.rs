@@ -11,7 +11,6 @@ use crate::model::State;
 use crate::raft::{Consensus, Peer};
 use crate::reunion::Reunion;
 use crate::samples as s;
-use crate::sim::device::Device;
 use crate::sim::net::{Cluster, n, until};
 use crate::store::trial::Trial;
 
@@ -106,16 +105,9 @@ pub(super) async fn put_back(cluster: &mut Cluster) -> Result<(), Failure> {
     )
 }
 
-/// The leader of three voters goes back to a copy of its disk, and wants to write before it meets the others. Those may
-/// run the first release.
+/// The leader of three voters goes back to a copy of its disk, and wants to write before it meets the others.
 pub(super) async fn leader_put_back(cluster: &mut Cluster) -> Result<(), Failure> {
-    let (net, old) = (cluster.net.clone(), cluster.net.roll(2) == 0);
-    for id in [2, 3] {
-        net.set_device(
-            n(id),
-            Device { begun: Instant::now(), ahead_ms: 0.into(), old, life: 0, clock: Default::default() },
-        );
-    }
+    let net = cluster.net.clone();
     let nas = found(cluster, 3).await;
     rename(&nas, "common", 1).await;
     let image = Trial::of(cluster.disks[&n(1)].disk().live.clone());

@@ -17,7 +17,7 @@ use crate::apply::CommandOutcome;
 use crate::command::Command;
 use crate::continuous::RunEnd;
 use crate::journals::{
-    BaseAvailability, JournalChange, JournalRecord, JournalRecords, LEVEL, RunRecord, SILENT_MS, findings, news,
+    BaseAvailability, JournalChange, JournalRecord, JournalRecords, RunRecord, SILENT_MS, findings, news,
 };
 use crate::model::{CheckpointKind, Forgotten, Source, State};
 use crate::samples as s;
@@ -61,7 +61,6 @@ pub(super) fn life(dice: &Net) -> Result<u64, Failure> {
     if dice.roll(4) == 0 {
         return life.upgrade_after_a_removal().map(|()| life.folds);
     }
-    life.upgrade();
     life.work_at_home()?;
     life.swap_disks()?;
     if dice.roll(2) == 0 {
@@ -98,10 +97,6 @@ impl<'a> Life<'a> {
 
     fn say(&mut self, by: u64, command: Command) {
         self.trip.say(&mut self.home, by, command);
-    }
-
-    fn upgrade(&mut self) {
-        self.say(NAS, self.home.upgrade(LEVEL));
     }
 
     fn begin_journal(&mut self, base: CheckpointId) {
@@ -263,7 +258,6 @@ impl<'a> Life<'a> {
     fn upgrade_after_a_removal(&mut self) -> Result<(), Failure> {
         self.write();
         self.say(NAS, Command::RemoveNode { node: n(LAPTOP) });
-        self.upgrade();
         // The targets are never at hand together, and only the second one has the journal.
         for (target, found) in [(s::target(1), JournalRecords::new()), (server(), self.read())] {
             if let Some(command) = findings(&self.home, found, &[target].into()) {

@@ -197,7 +197,7 @@ impl<'a> Trip<'a> {
     /// Writes the newest chains again, except those of absent devices. The prune is not stored yet.
     fn begin_prune(&mut self, state: &mut State, absent: &[u64]) -> CheckpointId {
         let checkpoint = CheckpointId(self.fresh());
-        let held = held_chains(state, n(NAS), &absent.iter().map(|id| n(*id)).collect());
+        let held = held_chains(state, &absent.iter().map(|id| n(*id)).collect());
         self.say(state, NAS, Command::OpenRewrite { checkpoint, max_waste: Some(10), owner: None });
         for source in [NAS, LAPTOP].map(zone::own_source) {
             let old = state.base_chain(source, CheckpointKind::Incremental);
@@ -248,7 +248,7 @@ mod tests {
         let dice = Net::new(1, FAIR);
         let mut trip = Trip::new(&dice);
         let (mut home, source) = (trip.found(), zone::own_source(LAPTOP));
-        let held = |home: &State| held_chains(home, n(NAS), &[n(LAPTOP)].into());
+        let held = |home: &State| held_chains(home, &[n(LAPTOP)].into());
         let before = held(&home);
         assert_eq!(before, [(n(LAPTOP), home.base_chain(source, CheckpointKind::Incremental))]);
         let mut without = home.clone();

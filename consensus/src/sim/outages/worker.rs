@@ -10,7 +10,7 @@ use crate::model::CopyState;
 use crate::plan::{TargetCapacities, Work, newest_system, plan_for};
 use crate::redundancy::{is_awaited, waits_in_vain};
 use crate::sim::steps::{open_sector, seal_sector};
-use crate::system_data::{self, SystemForm};
+use crate::system_data::SystemForm;
 
 /// Long enough for a few missing sectors to count as a backlog.
 pub(super) const STORED_LEN: u64 = 100 << 10;
@@ -204,9 +204,7 @@ impl Zone {
         let sector = SectorId(self.fresh_id());
         let mut open = open_sector(sector, checkpoint, true, self.state.targets.len() as u8, 50);
         let mut base = None;
-        if let Command::OpenSector { form, .. } = &mut open
-            && self.state.feature_level() >= system_data::LEVEL
-        {
+        if let Command::OpenSector { form, .. } = &mut open {
             base = self.state.possible_difference(target, |id| self.answers(id)).map(|next| next.base.id);
             *form = Some(match base {
                 Some(base) => SystemForm::Difference { base },

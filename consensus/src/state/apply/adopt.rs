@@ -17,8 +17,7 @@ use crate::model::{
     Checkpoint, CheckpointKind, CheckpointState, Copy, CopyState, RawSector, Rewrite, Source, State, Task, TaskState,
 };
 use crate::planted::{Bug, planted};
-use crate::side::LEVEL;
-use crate::side::adoption::{AdoptedBackup, AdoptionParcel, FOUND_LEVEL};
+use crate::side::adoption::{AdoptedBackup, AdoptionParcel};
 use crate::work::Work;
 
 pub fn adopt(change: &mut StateChange<'_>, parcel: &AdoptionParcel) -> ApplyResult {
@@ -29,7 +28,6 @@ pub fn adopt(change: &mut StateChange<'_>, parcel: &AdoptionParcel) -> ApplyResu
         check_backup(change.state, parcel, backup)?;
     }
     parallel::separate(change)?;
-    change.need_level(LEVEL);
     if !is_adopted {
         put_sectors(change, parcel);
         if let Some(backup) = &parcel.backup {
@@ -85,8 +83,7 @@ fn put_found(change: &mut StateChange<'_>, found: &Copy) {
 }
 
 fn check(state: &State, parcel: &AdoptionParcel) -> ApplyResult {
-    let has_found_too_early = !parcel.found.is_empty() && state.feature_level() < FOUND_LEVEL;
-    if has_found_too_early || parcel.found.iter().any(Copy::is_keyless) {
+    if parcel.found.iter().any(Copy::is_keyless) {
         return Err(Refusal::State("the copy"));
     }
     let longest_list = parcel.sectors.len().max(parcel.leftovers.len()).max(parcel.found.len());

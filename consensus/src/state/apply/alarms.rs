@@ -8,9 +8,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 
 use super::authority::{check_owner_word, use_owner_word};
 use super::{ApplyResult, Refusal, StateChange, StateRow};
-use crate::alarms::{
-    Alarm, AlarmAnswer, AlarmCause, AlarmEvidence, AlarmFinding, AlarmVerdict, LEVEL, LastGood, THAT_WAS_ME,
-};
+use crate::alarms::{Alarm, AlarmAnswer, AlarmCause, AlarmEvidence, AlarmFinding, AlarmVerdict, LastGood, THAT_WAS_ME};
 use crate::continuous::FOLD;
 use crate::model::{Checkpoint, State, TaskState};
 use crate::owner::{OwnerAct, OwnerWord};
@@ -20,9 +18,6 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// Raises the alarms that a checkpoint calls for. Runs when it has been stored, before anything is deleted.
 pub(super) fn judge(change: &mut StateChange<'_>, stored: CheckpointId) {
-    if change.state.feature_level() < LEVEL {
-        return;
-    }
     let Some(checkpoint) = change.state.checkpoints.get(&stored) else { return };
     let seq = checkpoint.seq;
     let read = checkpoint.tasks.iter().filter(|task| task.state == TaskState::Done);
@@ -168,7 +163,7 @@ pub fn answer(
     is_undone: bool,
     owner: Option<&OwnerWord>,
 ) -> ApplyResult {
-    if change.state.feature_level() < LEVEL || until_seq > change.state.next_seq {
+    if until_seq > change.state.next_seq {
         return Err(Refusal::State("the alarm"));
     }
     let act = OwnerAct::Alarm { source, until_seq };

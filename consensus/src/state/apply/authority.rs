@@ -9,7 +9,7 @@ use crate::command::Command;
 use crate::model::Standing;
 use crate::owner::{OwnerAct, OwnerWord, UsedWord, allows};
 use crate::planted::{Bug, planted};
-use crate::roster::{self, Roster, RosterRole};
+use crate::roster::{Roster, RosterRole};
 
 /// Declares the rows and the lookup from one list. It has no wildcard, so a new command does not compile without a row.
 macro_rules! table {
@@ -129,7 +129,6 @@ pub(super) fn by_owner(change: &mut StateChange<'_>, signed: &Roster, command: O
         return Err(Refusal::Differs("the list of devices that the owner signed"));
     }
     let zone = after.zone.as_mut().filter(|z| z.has_named_key()).ok_or(Refusal::Differs("the owner's key"))?;
-    zone.feature_level = zone.feature_level.max(roster::LEVEL);
     zone.roster = Some(next);
     zone.cut_off.clear();
     zone.mandates.clear();

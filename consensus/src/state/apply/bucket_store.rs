@@ -99,7 +99,6 @@ pub fn change(change: &mut StateChange<'_>, request: &bucket_store::StoreChange)
     }
     change.state.policy.store = Some(Box::new(store));
     change.rows.insert(StateRow::Policy);
-    change.need_level(bucket_store::LEVEL);
     Ok(())
 }
 

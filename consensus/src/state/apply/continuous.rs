@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use zoneward_base::ids::{CheckpointId, SourceId};
 
 use super::{ApplyResult, Refusal, StateChange, StateRow, leases};
-use crate::continuous::{ContinuousStep, KEEP_RANGE_S, LEVEL, MomentBase, SPANS_MAX, SourceFold};
+use crate::continuous::{ContinuousStep, KEEP_RANGE_S, MomentBase, SPANS_MAX, SourceFold};
 use crate::model::{Checkpoint, Layer, TaskState};
 
 pub fn keep_moments(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
     if !KEEP_RANGE_S.contains(&seconds) {
         return Err(Refusal::Range("the time for which moments are kept"));
     }
-    change.need_level(LEVEL);
     super::former_rules::before_moments(change, seconds);
     change.state.policy.keep_moments_s = Some(seconds);
     change.rows.insert(StateRow::Policy);
@@ -65,7 +64,6 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
             task.base = Some(Box::new(MomentBase { id, node: change.node, read_ms: *read_ms, log: *log, taken: None }))
         }
     }
-    change.need_level(LEVEL);
     change.rows.insert(StateRow::Checkpoint(id));
     Ok(())
 }
@@ -105,12 +103,14 @@ mod tests {
         state.zone.as_mut().unwrap().credit_ms = day * DAY_MS;
         let step = |step| Command::Continuous { checkpoint: s::checkpoint(n), source: s::source(1), step };
         let (mut commands, own) = (s::backup(n, CheckpointKind::Incremental, 1, n == 1), n + 50);
+        let (base, last) = (s::checkpoint(n), s::layer(own));
+        let run = FoldedRun { run: last, base, rank: 1, first: 0, next: 1, last, changed_ms: 1, spans: Vec::new() };
         let steps = [
             step(ContinuousStep::OpenFold { layer: s::layer(own) }),
             s::open_sector(own, n, false, 1),
             s::open_copy(own, own, 1),
             s::seal(own, own, &[(own, s::part(own, 0))]),
-            step(ContinuousStep::Folded { layer: s::layer(own), runs: Vec::new() }),
+            step(ContinuousStep::Folded { layer: s::layer(own), runs: vec![run] }),
             step(ContinuousStep::Read { read_ms: 1, log: None }),
         ];
         commands.splice(1..1, steps);

@@ -7,7 +7,7 @@
 
 use super::authority::{check_owner_word, use_owner_word};
 use super::{ApplyResult, Refusal, StateChange, StateRow, former_rules};
-use crate::credit::{LEAD_MS_MAX, LEVEL};
+use crate::credit::LEAD_MS_MAX;
 use crate::model::NodeId;
 use crate::owner::{OwnerAct, OwnerWord};
 
@@ -41,9 +41,6 @@ pub fn report(change: &mut StateChange<'_>, credit_ms: u64) -> ApplyResult {
 
 /// Caps each node's figure at `lead_ms` beyond the zone's.
 fn limit_leads(change: &mut StateChange<'_>, lead_ms: u64) {
-    if change.state.feature_level() < LEVEL {
-        return;
-    }
     let most_ms = change.state.credit_ms().saturating_add(lead_ms);
     for node in change.state.nodes.values_mut().filter(|node| node.credit_ms > most_ms) {
         node.credit_ms = most_ms;
@@ -54,7 +51,7 @@ fn limit_leads(change: &mut StateChange<'_>, lead_ms: u64) {
 /// Stops waiting for a node until its next report. Time goes on from where it stood, so no grace gets shorter.
 pub fn excuse(change: &mut StateChange<'_>, node: NodeId, owner: &OwnerWord) -> ApplyResult {
     let known = change.state.nodes.get(&node).ok_or(Refusal::Unknown("the node"))?;
-    if change.state.feature_level() < LEVEL || !known.counts_time() {
+    if !known.counts_time() {
         return Err(Refusal::State("the record"));
     }
     check_owner_word(change, OwnerAct::Excuse { node }, owner)?;
@@ -79,9 +76,8 @@ mod tests {
     const LAPTOP: NodeId = NodeId([72; 16]);
     const DESKTOP: NodeId = NodeId([73; 16]);
 
-    fn zone(level: u32, others: &[NodeId]) -> State {
+    fn zone(others: &[NodeId]) -> State {
         let mut state = s::state_after(&s::owned_story()[..s::begin().len()]);
-        state.zone.as_mut().unwrap().feature_level = level;
         for &id in others {
             state.nodes.insert(id, Node { id, ..state.nodes[&s::node()].clone() });
         }
@@ -103,7 +99,7 @@ mod tests {
 
     #[test]
     fn only_the_owner_excuses_a_device_and_only_until_it_is_back() {
-        let mut state = zone(LEVEL, &[LAPTOP]);
+        let mut state = zone(&[LAPTOP]);
         s::all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
         assert_eq!(state.credit_stop(), None);
         assert_eq!(pass(&mut state, &[s::node()], 90), 0);
@@ -116,7 +112,6 @@ mod tests {
         for wrong in [by_member, for_another] {
             assert_eq!(say(&mut state, s::node(), &wrong), CommandOutcome::Refused(Refusal::Signature));
         }
-        assert_ne!(say(&mut zone(LEVEL - 1, &[LAPTOP]), s::node(), &right), CommandOutcome::Done);
         assert_eq!(say(&mut state, s::node(), &right), CommandOutcome::Done);
         assert_eq!(state.credit_stop(), None);
         assert_eq!(pass(&mut state, &[s::node()], 5), 5, "the days of waiting end no grace");
@@ -127,24 +122,19 @@ mod tests {
 
     #[test]
     fn a_long_wait_cannot_be_spent_at_once() {
-        for (level, days) in [(LEVEL - 1, 90), (LEVEL, 1)] {
-            let mut state = zone(LEVEL - 1, &[LAPTOP]);
-            pass(&mut state, &[s::node()], 90);
-            state.zone.as_mut().unwrap().feature_level = level;
-            assert_eq!(pass(&mut state, &[LAPTOP], 1000), days);
-        }
+        let mut state = zone(&[LAPTOP]);
+        pass(&mut state, &[s::node()], 90);
+        assert_eq!(pass(&mut state, &[LAPTOP], 1000), 1);
     }
 
     #[test]
     fn catching_up_counts_no_day_twice_beside_a_wrong_clock() {
-        for level in [LEVEL - 1, LEVEL] {
-            let mut state = zone(level, &[LAPTOP, DESKTOP]);
-            for day in 1..10 {
-                pass(&mut state, &[DESKTOP], 1000);
-                pass(&mut state, &[s::node()], 1);
-                pass(&mut state, &[DESKTOP], 1000);
-                assert_eq!(pass(&mut state, &[LAPTOP], 1), day);
-            }
+        let mut state = zone(&[LAPTOP, DESKTOP]);
+        for day in 1..10 {
+            pass(&mut state, &[DESKTOP], 1000);
+            pass(&mut state, &[s::node()], 1);
+            pass(&mut state, &[DESKTOP], 1000);
+            assert_eq!(pass(&mut state, &[LAPTOP], 1), day);
         }
     }
 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use super::{ApplyResult, Refusal, StateChange, StateRow, name_ok};
-use crate::devices::LEVEL;
 use crate::model::{NodeId, Source};
 
 pub fn separate(change: &mut StateChange<'_>, former_nodes: &[(NodeId, String)]) -> ApplyResult {
@@ -12,7 +11,6 @@ pub fn separate(change: &mut StateChange<'_>, former_nodes: &[(NodeId, String)])
         name_ok(name)?;
     }
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    zone.feature_level = zone.feature_level.max(LEVEL);
     zone.separate = true;
     zone.former_nodes.extend(former_nodes.iter().cloned());
     change.rows.insert(StateRow::Zone);

@@ -14,7 +14,6 @@ use super::{ApplyResult, Refusal, StateChange, StateRow, former_rules, is_plain_
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use crate::model::Forgotten;
 use crate::owner::{OwnerAct, OwnerWord};
-use crate::policy::AUTO_PRUNE_LEVEL;
 use crate::redundancy;
 use crate::retention_rules::{self, RetentionRules};
 
@@ -111,10 +110,8 @@ pub fn set_retention(change: &mut StateChange<'_>, rules: Option<&RetentionRules
 }
 
 pub fn set_auto_prune(change: &mut StateChange<'_>, on: bool) -> ApplyResult {
-    let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    zone.feature_level = zone.feature_level.max(AUTO_PRUNE_LEVEL);
     change.state.policy.auto_prune = on;
-    change.rows.extend([StateRow::Zone, StateRow::Policy]);
+    change.rows.insert(StateRow::Policy);
     Ok(())
 }
 
@@ -182,7 +179,7 @@ pub(super) fn collect_for_head(change: &mut StateChange<'_>, seq: u64) {
 /// Frees the system data that a published prune has replaced. On a full target, that must not wait for the next backup.
 pub(super) fn collect_systems(change: &mut StateChange<'_>, published: CheckpointId) {
     let Some(checkpoint) = change.state.checkpoints.get(&published) else { return };
-    if !checkpoint.is_prune() || change.state.feature_level() < crate::system_data::LEVEL {
+    if !checkpoint.is_prune() {
         return;
     }
     let seq = checkpoint.seq;

@@ -10,16 +10,14 @@ use zoneward_base::ids::CheckpointId;
 
 use super::authority::{check_owner_word, use_owner_word};
 use super::{ApplyResult, Refusal, StateChange, StateRow};
-use crate::former_rules::{ConfirmedChanges, FormerSetting, LEVEL, RULES_MAX, WAIT_MS, is_shorter};
+use crate::former_rules::{ConfirmedChanges, FormerSetting, RULES_MAX, WAIT_MS, is_shorter};
 use crate::limits::FORGET_MAX;
 use crate::owner::{OwnerAct, OwnerWord};
 use crate::retention_rules::RetentionRules;
 
-/// The end of a wait that begins now. `None` if the zone cannot record it, or has nothing to lose.
+/// The end of a wait that begins now. `None` if the zone has nothing to lose.
 fn end_of_wait(change: &StateChange<'_>) -> Option<u64> {
-    if change.state.feature_level() < LEVEL || change.state.newest().is_none() {
-        return None;
-    }
+    change.state.newest()?;
     Some(change.state.zone.as_ref()?.credit_ms.saturating_add(WAIT_MS))
 }
 
@@ -73,9 +71,6 @@ pub(super) fn expire(change: &mut StateChange<'_>, credit_ms: u64) {
 }
 
 pub fn confirm(change: &mut StateChange<'_>, confirmed: &ConfirmedChanges, owner: &OwnerWord) -> ApplyResult {
-    if change.state.feature_level() < LEVEL {
-        return Err(Refusal::State("the record"));
-    }
     if confirmed.untagged.len() > FORGET_MAX {
         return Err(Refusal::Range("the checkpoints"));
     }

@@ -10,13 +10,7 @@ use super::{StateChange, StateRow};
 use crate::levels::WEEK_MS;
 use crate::model::{Checkpoint, CheckpointId, CheckpointState, SourceId, State, TaskState};
 
-/// Below this feature level they all stay.
-const LEVEL: u32 = 5;
-
 pub(super) fn expire(change: &mut StateChange<'_>) {
-    if change.state.feature_level() < LEVEL {
-        return;
-    }
     for id in unneeded(change.state, change.now) {
         change.state.checkpoints.remove(&id);
         if let Some(zone) = change.state.zone.as_mut() {
@@ -106,19 +100,16 @@ mod tests {
 
     #[test]
     fn a_given_up_checkpoint_leaves_when_it_is_old_and_no_last_attempt() {
-        for (level, unread, read) in [(LEVEL - 1, vec![1, 2, 3], vec![1, 2, 3, 4]), (LEVEL, vec![2, 3], vec![3, 4])] {
-            let numbers = |state: &State| Vec::from_iter(state.checkpoints.values().map(|x| x.seq));
-            let mut state = s::state_after(&s::begin());
-            state.zone.as_mut().unwrap().feature_level = level;
-            give_up(&mut state, 1, 1);
-            give_up(&mut state, 2, 1);
-            assert_eq!(numbers(&state), [1, 2]);
-            state.last_time_ms += WEEK_MS;
-            give_up(&mut state, 3, 2);
-            assert_eq!(numbers(&state), unread);
-            s::all_done(&mut state, &s::backup(4, CheckpointKind::Full, 1, true));
-            assert_eq!(numbers(&state), read);
-            assert_eq!(state.zone.unwrap().given_up as usize, 4 - read.len());
-        }
+        let numbers = |state: &State| Vec::from_iter(state.checkpoints.values().map(|x| x.seq));
+        let mut state = s::state_after(&s::begin());
+        give_up(&mut state, 1, 1);
+        give_up(&mut state, 2, 1);
+        assert_eq!(numbers(&state), [1, 2]);
+        state.last_time_ms += WEEK_MS;
+        give_up(&mut state, 3, 2);
+        assert_eq!(numbers(&state), [2, 3]);
+        s::all_done(&mut state, &s::backup(4, CheckpointKind::Full, 1, true));
+        assert_eq!(numbers(&state), [3, 4]);
+        assert_eq!(state.zone.unwrap().given_up, 2);
     }
 }

@@ -15,9 +15,6 @@ use crate::journals::{self, JournalRecord, RECORDS_MAX, RUNS_MAX, SearchedTarget
 use crate::model::{CheckpointKind, Rewrite, Task, TaskState};
 
 pub fn change(change: &mut StateChange<'_>, request: &journals::JournalChange) -> ApplyResult {
-    if !change.state.knows_journals() {
-        return Err(Refusal::State("the zone"));
-    }
     match request {
         journals::JournalChange::Note { records, gone, searched } => note(change, records, gone, searched),
         journals::JournalChange::Fold { checkpoint, sources } => fold(change, *checkpoint, sources),
@@ -59,11 +56,9 @@ fn take(
     Ok(())
 }
 
-/// Edits the zone's records of journals. Does nothing below their feature level.
+/// Edits the zone's records of journals.
 fn edit(change: &mut StateChange<'_>, update: impl FnOnce(&mut ZoneJournals)) {
-    if let Some(zone) = &mut change.state.zone
-        && zone.feature_level >= journals::LEVEL
-    {
+    if let Some(zone) = &mut change.state.zone {
         update(&mut zone.journals);
         change.rows.insert(StateRow::Zone);
     }

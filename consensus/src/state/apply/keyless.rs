@@ -34,9 +34,8 @@ pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> Ap
 
 /// Records the hash of a copy's stored bytes. A hash that is known never changes.
 pub fn identify(change: &mut StateChange<'_>, copy: CopyId, stored_id: Digest) -> ApplyResult {
-    let is_raised = change.state.spares_hashes();
     let record = change.state.copies.get_mut(&copy).ok_or(Refusal::Unknown("the copy"))?;
-    if !is_raised || !record.is_stored() {
+    if !record.is_stored() {
         return Err(Refusal::State("the copy"));
     }
     if let Some(known) = record.stored_id
@@ -237,13 +236,10 @@ mod tests {
         s::all_done(&mut state, &[s::finish_task(1, 1), s::store(1), s::open_copy(2, 1, 2)]);
         let identify = |id| Command::IdentifyCopy { copy: s::copy(2), stored_id: s::digest(id) };
         let mut open = state.clone();
-        s::all_done(&mut open, &[Command::RaiseLevel {}]);
         assert!(matches!(say(&mut open, identify(2)), CommandOutcome::Refused(_)), "it is not stored yet");
         s::all_done(&mut state, &[Command::StoreCopy { copy: s::copy(2), stored_len: 9000, stored_id: None }]);
         let lacks = |state: &State| state.copies.values().filter(|c| state.awaits_id(c)).count();
         assert_eq!((due(&state), lacks(&state)), (vec![], 1));
-        assert!(matches!(say(&mut state, identify(2)), CommandOutcome::Refused(_)), "the zone has level 1");
-        assert_eq!(say(&mut state, Command::RaiseLevel {}), CommandOutcome::Done);
         let audit = Work::Audit { target: s::target(2), copy: s::copy(2) };
         assert_eq!(crate::audits::due(&state, 1000), [(audit, crate::audits::AuditDepth::WHOLE)]);
         // A copy that is lost meanwhile holds up nothing, and never counts again.
@@ -263,8 +259,10 @@ mod tests {
         let mut second = state.nodes[&s::node()].clone();
         second.id.0[0] ^= 1;
         state.nodes.insert(second.id, second);
-        assert!(matches!(say(&mut state, Command::RaiseLevel {}), CommandOutcome::Refused(_)));
-        assert!(!state.spares_hashes());
+        assert!(matches!(
+            say(&mut state, Command::Upgrade { level: crate::command::LEVEL, devices: 1 }),
+            CommandOutcome::Refused(_)
+        ));
     }
 
     #[test]

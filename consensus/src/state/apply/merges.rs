@@ -9,21 +9,10 @@ use std::collections::BTreeSet;
 use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
 use super::{ApplyResult, Refusal, StateChange, StateRow, leases};
-use crate::model::{Layer, State, Task, TaskState};
-
-pub const LEVEL: u32 = 5;
-
-impl State {
-    pub fn allows_merges(&self) -> bool {
-        self.feature_level() >= LEVEL
-    }
-}
+use crate::model::{Layer, Task, TaskState};
 
 /// The task, if the sender may merge its layers now.
 fn running_task<'a>(change: &'a StateChange<'_>, id: CheckpointId, source: SourceId) -> Result<&'a Task, Refusal> {
-    if !change.state.allows_merges() {
-        return Err(Refusal::State("the zone"));
-    }
     let checkpoint = change.state.checkpoints.get(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
     let task = checkpoint.task(source).ok_or(Refusal::Unknown("the task"))?;
     if !checkpoint.is_running() || checkpoint.rewrite.is_some() || task.state != TaskState::Running {
@@ -92,8 +81,6 @@ mod tests {
         let open = Command::OpenMerge { layer, checkpoint: s::checkpoint(1), source: s::source(1) };
         let finish = |old: &[u8]| Command::FinishMerge { layer, replaces: old.iter().map(|n| s::layer(*n)).collect() };
 
-        assert!(!is_done(state, &open), "the zone's level is too low");
-        assert!(is_done(state, &state.upgrade(super::LEVEL)));
         assert!(is_done(state, &open));
         assert!(!is_done(state, &finish(&[2, 3])), "nothing is sealed");
         assert!(is_done(state, &s::seal(1, 1, &[(9, s::part(1, 0))])));

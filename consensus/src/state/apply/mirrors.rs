@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::{ApplyResult, Refusal, StateChange, StateRow, devices, leases, nodes, parallel};
 use crate::limits::{AUTO_S, MIRROR_LIST_MAX, MOVES_MAX, PATH_LEN_MAX, WHY_LEN_MAX};
-use crate::mirrors::{self, LEVEL, MirrorFolder, MirrorMove, MirrorReport, MoveReason};
+use crate::mirrors::{self, MirrorFolder, MirrorMove, MirrorReport, MoveReason};
 use crate::model::{NodeId, Source, SourceId, Standing, State};
 use crate::names::SourceName;
 use crate::planted::{Bug, planted};
@@ -85,10 +85,9 @@ pub fn change(change: &mut StateChange<'_>, id: SourceId, request: &mirrors::Mir
     }
     change.state.sources.insert(id, source);
     change.rows.insert(StateRow::Source(id));
-    if !change.state.is_parallel() || change.state.feature_level() < LEVEL {
+    if !change.state.is_parallel() {
         // A switch must not wait for another device's backup, and both folders may have one path.
         parallel::separate(change)?;
-        change.need_level(LEVEL);
     }
     Ok(())
 }

@@ -58,7 +58,6 @@ pub fn set_domain(change: &mut StateChange<'_>, id: NodeId, domain: Option<&str>
     }
     change.state.nodes.get_mut(&id).ok_or(Refusal::Unknown("the node"))?.domain = domain.map(str::to_owned);
     change.rows.insert(StateRow::Node(id));
-    change.need_level(crate::hosts::DOMAIN_LEVEL);
     Ok(())
 }
 

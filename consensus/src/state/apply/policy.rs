@@ -12,7 +12,7 @@ use crate::command::Command;
 use crate::limits::{CRON_LEN_MAX, DFS_NAMES_MAX, LIMITS_MAX, SCHEDULES_MAX, WHY_LEN_MAX};
 use crate::model::CheckpointKind;
 use crate::names::{is_name, is_place};
-use crate::policy::{Conditions, DOWNLOAD_LIMIT_LEVEL, Maintenance, Schedule, WorkLimit};
+use crate::policy::{Conditions, Maintenance, Schedule, WorkLimit};
 
 pub fn put_schedule(change: &mut StateChange<'_>, name: &str, schedule: &Schedule) -> ApplyResult {
     name_ok(name)?;
@@ -44,12 +44,6 @@ pub fn put_schedule(change: &mut StateChange<'_>, name: &str, schedule: &Schedul
     // caught up on.
     let record = Schedule { since_ms: change.now, begun_ms: old.map_or(0, |s| s.begun_ms), ..schedule.clone() };
     schedules.insert(name.to_owned(), record);
-    if schedule.drill.is_some() {
-        change.need_level(crate::workloads::LEVEL);
-    }
-    if schedule.together {
-        change.need_level(crate::importance::LEVEL);
-    }
     change.rows.insert(StateRow::Policy);
     Ok(())
 }
@@ -73,19 +67,12 @@ pub fn set_audits(change: &mut StateChange<'_>, audits: AuditPolicy) -> ApplyRes
     if !audits.is_valid() {
         return Err(Refusal::Range("how often copies are looked at"));
     }
-    if !audits.pinned.is_empty() {
-        crate::audits::ledger::demand_level(change)?;
-    }
     change.state.policy.audits = audits;
     change.rows.insert(StateRow::Policy);
     Ok(())
 }
 
 pub fn set_limits(change: &mut StateChange<'_>, limits: &[WorkLimit]) -> ApplyResult {
-    let limits_downloads = limits.iter().any(|limit| limit.download_bytes_s.is_some());
-    if limits_downloads && change.state.feature_level() < DOWNLOAD_LIMIT_LEVEL {
-        return Err(Refusal::State("the record"));
-    }
     if limits.len() > LIMITS_MAX {
         return Err(Refusal::Range("the number of limits"));
     }
@@ -161,7 +148,6 @@ pub fn map_bucket(change: &mut StateChange<'_>, name: &str, bucket: &crate::name
         _ => names.entry(name.to_owned()).or_default().bucket = Some(bucket.clone()),
     }
     change.rows.insert(StateRow::Policy);
-    change.need_level(crate::names::BUCKET_LEVEL);
     Ok(())
 }
 
@@ -303,18 +289,5 @@ mod tests {
         let mut change = StateChange { state: &mut state, rows: &mut rows, now, node: s::node(), index, lease: None };
         forget_node(&mut change, s::node());
         assert!(state.policy.maintenance.is_empty() && rows.contains(&StateRow::Policy));
-    }
-
-    #[test]
-    fn a_download_limit_is_refused_below_its_feature_level() {
-        let limits = vec![WorkLimit { download_bytes_s: Some(1 << 20), ..s::limit(0, 60) }];
-        let command = Command::SetLimits { limits: limits.clone() };
-        let mut state = s::state_after(&s::begin());
-        state.zone.as_mut().unwrap().feature_level = DOWNLOAD_LIMIT_LEVEL - 1;
-        assert_eq!(at(&mut state, s::node(), &command), CommandOutcome::Refused(Refusal::State("the record")));
-        assert!(state.policy.limits.is_empty());
-        state.zone.as_mut().unwrap().feature_level = DOWNLOAD_LIMIT_LEVEL;
-        assert_eq!(at(&mut state, s::node(), &command), CommandOutcome::Done);
-        assert_eq!(state.policy.limits, limits);
     }
 }

@@ -318,9 +318,6 @@ pub fn abandon_copy(change: &mut StateChange<'_>, copy: CopyId) -> ApplyResult {
 
 /// Removes the records of copies whose files are deleted. Refused unless each is given up, or has left already.
 pub fn removed_copies(change: &mut StateChange<'_>, copies: &[CopyId]) -> ApplyResult {
-    if change.state.feature_level() < crate::state::compact::LEVEL {
-        return Err(Refusal::State("the zone"));
-    }
     for copy in copies.iter().filter_map(|id| change.state.copies.get(id)) {
         if copy.state != CopyState::Abandoned {
             return Err(Refusal::State("the copy"));
@@ -367,7 +364,7 @@ pub fn mark(change: &mut StateChange<'_>, copy: CopyId, state: CopyState) -> App
         return Err(Refusal::State("the copy"));
     }
     // It was lost or damaged when the zone forgot its key. No audit could judge it, and no copy be relayed from it.
-    if state == CopyState::Stored && record.is_unverifiable() && change.state.spares_hashes() {
+    if state == CopyState::Stored && record.is_unverifiable() {
         return Err(Refusal::State("the copy"));
     }
     // Another copy may have taken its place since this one was given up as lost.

@@ -15,7 +15,6 @@ use crate::reading::{ReadFault, ReadOptions};
 pub fn put(change: &mut StateChange<'_>, source: &Source) -> ApplyResult {
     check(change, source)?;
     let record = new_record(change.state.sources.get(&source.id), source, change.now);
-    raise_level_for(change, source);
     if let Some(old) = change.state.sources.insert(source.id, record) {
         devices::keep_apart(change, &old, source);
         if old.targets != source.targets {
@@ -92,21 +91,6 @@ fn new_record(old: Option<&Source>, asked: &Source, now_ms: u64) -> Source {
     let fed_ms = old.and_then(|old| old.fed_ms).unwrap_or(now_ms);
     record.fed_ms = if asked.expect_every_s.is_some() { Some(fed_ms) } else { None };
     record
-}
-
-fn raise_level_for(change: &mut StateChange<'_>, source: &Source) {
-    if source.needs_reach() {
-        change.need_level(crate::workloads::REACH_LEVEL);
-    }
-    if source.continuous {
-        change.need_level(crate::continuous::LEVEL);
-    }
-    if source.workload().is_some() {
-        change.need_level(crate::workloads::LEVEL);
-    }
-    if !source.targets.is_empty() {
-        change.need_level(crate::chosen::LEVEL);
-    }
 }
 
 pub fn set_reading(change: &mut StateChange<'_>, id: SourceId, reading: &ReadOptions) -> ApplyResult {

@@ -31,7 +31,6 @@ pub fn add(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     let record = TargetRecord { domain: domain.clone(), credentials: credentials.clone(), ..new };
     change.state.targets.insert(*target, record);
     change.rows.insert(StateRow::Target(*target));
-    change.need_level(command.level());
     Ok(())
 }
 
@@ -69,7 +68,6 @@ pub fn edit(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     }
     record.leaving = leaving.unwrap_or(record.leaving);
     change.rows.insert(StateRow::Target(*target));
-    change.need_level(command.level());
     Ok(())
 }
 
@@ -95,17 +93,11 @@ pub fn set_credentials(change: &mut StateChange<'_>, target: TargetId, credentia
 }
 
 pub fn set_terms(change: &mut StateChange<'_>, target: TargetId, terms: &Terms) -> ApplyResult {
-    if terms.audit_bytes.is_some() {
-        crate::audits::ledger::demand_level(change)?;
-    }
     if !terms.are_valid() {
         return Err(Refusal::Range("the target's price, quota or date"));
     }
     let record = change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?;
     record.terms.clone_from(terms);
-    if terms.in_return.is_some() {
-        change.need_level(crate::terms::RETURN_LEVEL);
-    }
     change.rows.insert(StateRow::Target(target));
     Ok(())
 }
@@ -114,10 +106,8 @@ pub fn set_swap(change: &mut StateChange<'_>, target: TargetId, swap_s: Option<u
     if swap_s == Some(0) {
         return Err(Refusal::Range("the time between two swaps"));
     }
-    let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?.swap_s = swap_s;
-    zone.feature_level = zone.feature_level.max(crate::rotation::LEVEL);
-    change.rows.extend([StateRow::Zone, StateRow::Target(target)]);
+    change.rows.insert(StateRow::Target(target));
     Ok(())
 }
 

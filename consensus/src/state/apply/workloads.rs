@@ -5,7 +5,7 @@ use zoneward_base::ids::SourceId;
 
 use super::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::limits::WHY_LEN_MAX;
-use crate::workloads::{DRILLS_LEVEL, DrillRecord, DrillsChange, PutOffDrill, UnaskedDrills};
+use crate::workloads::{DrillRecord, DrillsChange, PutOffDrill, UnaskedDrills};
 
 pub fn change_drills(change: &mut StateChange<'_>, id: SourceId, request: &DrillsChange) -> ApplyResult {
     let source = change.state.sources.get_mut(&id).filter(|s| s.is_database()).ok_or(Refusal::Unknown("the source"))?;
@@ -21,7 +21,6 @@ pub fn change_drills(change: &mut StateChange<'_>, id: SourceId, request: &Drill
             source.drills.put_off = Some(PutOffDrill { at_ms: change.now, seq: *seq, why: why.clone() });
         }
     }
-    change.need_level(DRILLS_LEVEL);
     change.rows.insert(StateRow::Source(id));
     Ok(())
 }

@@ -11,8 +11,8 @@
 use zoneward_base::ids::CopyId;
 use zoneward_base::limits::SEGMENT_LEN;
 
-use super::ledger::{AuditLedger, MONTH_DAYS, SpentBudget};
-use super::{AuditDepth, AuditPace, AuditPeriod, LEVEL, SAMPLES};
+use super::ledger::MONTH_DAYS;
+use super::{AuditDepth, AuditPace, AuditPeriod, SAMPLES};
 use crate::hosts::{host_of, is_on_lan, is_site_domain};
 use crate::levels::DAY_MS;
 use crate::model::{Copy, CopyState, State, TargetRecord};
@@ -112,10 +112,6 @@ impl<'a> AuditBudget<'a> {
         Self { state, target, copies, bytes }
     }
 
-    fn has_ledger(&self) -> bool {
-        self.state.feature_level() >= LEVEL
-    }
-
     /// The bytes a month for audits of this period. `None`: the period wins, because a person has set it and no budget.
     fn half(&self, period: AuditPeriod) -> Option<u64> {
         let period_wins = period.is_set && self.target.terms.audit_bytes.is_none();
@@ -146,36 +142,10 @@ impl<'a> AuditBudget<'a> {
         self.stretched_ms(self.state.policy.audits.samples(), cost)
     }
 
-    /// The target's ledger, or one that is estimated from the last audit of each copy.
-    fn ledger(&self) -> AuditLedger {
-        if self.has_ledger() {
-            return self.target.audit_ledger.clone();
-        }
-        let mut ledger = AuditLedger::default();
-        let mut audits = Vec::new();
-        for copy in self.copies {
-            let read_ms = if copy.stored_len > SAMPLE_LEN { copy.read_ms } else { None };
-            if let Some(at_ms) = read_ms {
-                audits.push((at_ms, SpentBudget { samples: 0, readings: reading_cost(copy, 0) }));
-            }
-            if let Some(at_ms) = copy.audited_ms
-                && copy.audited_ms != read_ms
-                && !self.is_provable(copy)
-            {
-                audits.push((at_ms, SpentBudget { samples: sample_cost(copy), readings: 0 }));
-            }
-        }
-        audits.sort_by_key(|(at_ms, _)| *at_ms);
-        for (at_ms, spent) in audits {
-            ledger.add(at_ms, spent);
-        }
-        ledger
-    }
-
     /// The audits that are due and paid for. A copy may come twice; then the first counts.
     pub fn due(&self, now_ms: u64) -> Vec<(CopyId, AuditDepth)> {
         let audits = &self.state.policy.audits;
-        let ledger = self.ledger();
+        let ledger = &self.target.audit_ledger;
         let month = ledger.spent(MONTH_DAYS, now_ms);
         let today = ledger.spent(1, now_ms);
         let mut due = Vec::new();
@@ -198,10 +168,6 @@ impl<'a> AuditBudget<'a> {
         let half = self.half(period);
         let mut queue = self.copies.to_vec();
         queue.retain(|c| self.is_past(c.read_or_written_ms(), period.ms, now_ms));
-        if half.is_some() && !self.has_ledger() {
-            // Their dates would not tell which half has paid. Samples read them whole.
-            queue.retain(|c| c.stored_len > SAMPLE_LEN);
-        }
         queue.sort_by_key(|c| (c.read_or_written_ms(), c.id));
         // A later reading would take the bookmark away from the place that failed.
         let has_failed_midway =
@@ -240,7 +206,7 @@ impl<'a> AuditBudget<'a> {
         }
         let cost = reading_cost(copy, from);
         // A node may be able to judge a copy without a key only as a whole.
-        if !self.has_ledger() || copy.is_keyless() {
+        if copy.is_keyless() {
             let large = self.copies.iter().filter(|c| c.stored_len > SAMPLE_LEN);
             let saving_since_ms = large.filter_map(|c| c.read_ms).fold(copy.stored_ms, u64::max);
             let is_saved = left == half && saving_since_ms + time_to_pay_ms(cost, half) <= now_ms;
@@ -297,9 +263,9 @@ impl<'a> AuditBudget<'a> {
     /// Turns the wanted periods into those that the budget pays for.
     pub fn slow_down(&self, pace: &mut AuditPace, now_ms: u64) {
         let audits = &self.state.policy.audits;
-        let spent = self.ledger().spent(MONTH_DAYS, now_ms);
+        let spent = self.target.audit_ledger.spent(MONTH_DAYS, now_ms);
         pace.budget_bytes = Some(self.bytes);
-        pace.spent_bytes = if self.has_ledger() { Some(spent.total()) } else { None };
+        pace.spent_bytes = Some(spent.total());
         pace.sample_every_ms = self.sample_every_ms(|c| !self.is_provable(c));
         pace.overdue_ms = 2 * pace.sample_every_ms;
         match self.half(audits.samples()) {

@@ -96,14 +96,9 @@ pub(crate) fn count(
     spent: SpentBudget,
     bookmark: Option<AuditBookmark>,
 ) -> ApplyResult {
-    demand_level(change)?;
     let ledger = &mut change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?.audit_ledger;
     ledger.add(change.now, spent);
     ledger.bookmark = bookmark.or(ledger.bookmark);
     change.rows.insert(StateRow::Target(target));
     Ok(())
-}
-
-pub(crate) fn demand_level(change: &StateChange<'_>) -> ApplyResult {
-    if change.state.feature_level() < super::LEVEL { Err(Refusal::State("the record")) } else { Ok(()) }
 }

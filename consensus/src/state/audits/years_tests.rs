@@ -32,11 +32,10 @@ struct Life {
 }
 
 impl Life {
-    fn new(url: &str, level: u32, lens: &[u64]) -> Self {
+    fn new(url: &str, lens: &[u64]) -> Self {
         let mut state = State::default();
         s::all_done(&mut state, &s::begin());
         s::all_done(&mut state, &s::backup(1, CheckpointKind::Incremental, 1, true));
-        state.zone.as_mut().unwrap().feature_level = level;
         let like = state.copies[&s::copy(1)].clone();
         state.copies = Default::default();
         let mut life = Self { state, like, now_ms: DAY_MS, made: Vec::new() };
@@ -90,7 +89,7 @@ impl Life {
             if !self.target().reached_by.is_empty() {
                 found = AuditResult::Whole { all };
                 let counted = self.say(Command::CountAudits { target: s::target(1), spent, bookmark });
-                assert_eq!(counted == CommandOutcome::Done, self.state.feature_level() >= LEVEL);
+                assert_eq!(counted, CommandOutcome::Done);
             }
             assert_eq!(
                 self.say(Command::Audited { results: vec![AuditedCopy { copy: id, found }] }),
@@ -127,7 +126,7 @@ impl Life {
 fn the_periods_in_the_manual_are_the_real_ones() {
     let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/backup.md")).unwrap();
     for (row, url) in [("in your house", DISK), ("a distant server", FRIEND), ("a distant S3 bucket", BUCKET)] {
-        let mut life = Life::new(url, LEVEL, &[100 * MIB]);
+        let mut life = Life::new(url, &[100 * MIB]);
         life.pass(370 * 4, 6 * HOUR_MS);
         let sampled = life.days(|_| true);
         let read = life.days(|made| made.ends_reading);
@@ -136,7 +135,7 @@ fn the_periods_in_the_manual_are_the_real_ones() {
         let line = format!("| {row} | {} days | {} days", sampled[0], read[0]);
         assert!(manual.contains(&line), "{line}");
     }
-    let mut large = Life::new(BUCKET, LEVEL, &[2 * GIB; 12]);
+    let mut large = Life::new(BUCKET, &[2 * GIB; 12]);
     large.pass(1100, DAY_MS);
     let read = large.days(|made| made.ends_reading);
     let stated = large.pace().read_every_ms.unwrap() / DAY_MS;
@@ -146,7 +145,7 @@ fn the_periods_in_the_manual_are_the_real_ones() {
 
 #[test]
 fn a_disk_is_audited_right_after_a_backup_and_once_a_week_when_backups_end() {
-    let mut life = Life::new(DISK, 4, &[GIB]);
+    let mut life = Life::new(DISK, &[GIB]);
     let mut backups = BTreeSet::new();
     for night in 0..38 {
         // Backups do not keep their hour.
@@ -169,7 +168,7 @@ fn no_month_exceeds_the_budget_and_each_copy_is_read_and_none_is_overdue() {
     for (url, lens, set) in
         [(BUCKET, &mixed[..], None), (FRIEND, &mixed, None), (BUCKET, &[100 * MIB; 5], Some(64 * MIB))]
     {
-        let mut life = Life::new(url, LEVEL, lens);
+        let mut life = Life::new(url, lens);
         life.target().terms.audit_bytes = set;
         for _ in 0..450 {
             life.pass(2, DAY_MS);
@@ -183,23 +182,12 @@ fn no_month_exceeds_the_budget_and_each_copy_is_read_and_none_is_overdue() {
 }
 
 #[test]
-fn without_a_ledger_a_large_copy_is_saved_up_for_and_the_budget_holds_on_average() {
-    let mut life = Life::new(FRIEND, 4, &[[2 * GIB; 3].as_slice(), &[10 * MIB; 20]].concat());
-    for month in 1..=14 {
-        life.pass(31, DAY_MS);
-        assert!(life.made.iter().map(|made| made.bytes).sum::<u64>() <= month * GIB);
-    }
-    assert!(life.state.copies.values().all(|c| c.read_ms.is_some()));
-    assert_eq!(life.pace().spent_bytes, None);
-}
-
-#[test]
 fn a_set_period_wins_over_the_default_budget_and_a_set_budget_over_both() {
     let pinned =
         AuditPolicy { pinned: PinnedPeriods { read: true, ..PinnedPeriods::default() }, ..AuditPolicy::default() };
     for (audits, days) in [(AuditPolicy { read_s: 25 * DAY_S, ..AuditPolicy::default() }, [25, 50]), (pinned, [30, 60])]
     {
-        let mut life = Life::new(FRIEND, LEVEL, &[8 * GIB; 3]);
+        let mut life = Life::new(FRIEND, &[8 * GIB; 3]);
         assert_eq!(life.say(Command::SetAudits { audits }), CommandOutcome::Done);
         life.pass(60, DAY_MS);
         assert_eq!(life.days(|made| made.ends_reading), days);
@@ -209,12 +197,11 @@ fn a_set_period_wins_over_the_default_budget_and_a_set_budget_over_both() {
         life.pass(90, DAY_MS);
         assert!(life.worst_month() <= GIB && !life.pace().is_overruled);
     }
-    assert_ne!(Life::new(FRIEND, 4, &[]).say(Command::SetAudits { audits: pinned }), CommandOutcome::Done);
 }
 
 #[test]
 fn proofs_stay_weekly_and_a_dead_target_is_given_up_whatever_the_budget() {
-    let mut life = Life::new(FRIEND, LEVEL, &[GIB; 20]);
+    let mut life = Life::new(FRIEND, &[GIB; 20]);
     life.target().terms.audit_bytes = Some(64 * MIB);
     let set = StripeSet::new(CopyId([0; 16]), 0, &[[0; 16]; 64]);
     assert_eq!(life.say(Command::SetStripes { sets: vec![set] }), CommandOutcome::Done);
@@ -227,7 +214,7 @@ fn proofs_stay_weekly_and_a_dead_target_is_given_up_whatever_the_budget() {
 
 #[test]
 fn bytes_that_a_wrong_clock_has_dated_ahead_count_for_one_month() {
-    let mut life = Life::new(BUCKET, LEVEL, &[GIB]);
+    let mut life = Life::new(BUCKET, &[GIB]);
     life.pass(1, 3000 * DAY_MS);
     life.now_ms = 2 * DAY_MS;
     life.state = crate::time::redated(&life.state, life.now_ms);
@@ -238,7 +225,7 @@ fn bytes_that_a_wrong_clock_has_dated_ahead_count_for_one_month() {
 
 #[test]
 fn only_distant_targets_have_a_budget_by_default() {
-    let mut life = Life::new(DISK, LEVEL, &[]);
+    let mut life = Life::new(DISK, &[]);
     for (url, domain, has_budget) in [
         (DISK, Some("office"), false),
         ("sftp://ann@192.168.1.5/backup", None, false),

@@ -52,7 +52,7 @@ impl CommandEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::FIRST_LEVEL;
+    use crate::command::PREVIOUS_LEVEL;
     use crate::samples;
 
     fn entry(level: u32, body: &str) -> CommandEntry {
@@ -66,7 +66,8 @@ mod tests {
         for command in samples::story().into_iter().chain(more) {
             let bytes = serde_json::to_vec(&CommandEntry::new(5, samples::node(), &command).unwrap()).unwrap();
             let entry: CommandEntry = serde_json::from_slice(&bytes).unwrap();
-            assert_eq!((entry.level, entry.time_ms, entry.node), (FIRST_LEVEL, 5, samples::node()));
+            let level = if matches!(command, Command::Upgrade { .. }) { LEVEL } else { PREVIOUS_LEVEL };
+            assert_eq!((entry.level, entry.time_ms, entry.node), (level, 5, samples::node()));
             assert_eq!(entry.command().unwrap(), command);
         }
     }

@@ -55,17 +55,15 @@ fn shown(state: &State, me: u8) -> String {
 }
 
 #[test]
-fn level_1_keeps_its_rules_and_its_records() {
+fn a_zone_that_does_not_separate_devices_refuses_a_second_source_of_a_path() {
     let mut state = zone(&[put(1, "/ann", &[LAPTOP])]);
     assert!(!say(&mut state, &put(2, "/ann", &[NAS])));
     assert!(say(&mut state, &Command::RemoveNode { node: n(LAPTOP) }));
     assert!(!serde_json::to_string(&state).unwrap().contains("former_nodes"));
-    assert_eq!((state.feature_level(), separate().level()), (1, 2));
     assert!(say(&mut state, &separate()) && say(&mut state, &put(2, "/ann", &[NAS])));
     assert_eq!(shown(&state, NAS), "a1a1a1a1:/ann /ann");
     let mut exported = Vec::new();
     export_state(&state, &mut exported).unwrap();
-    assert!(exported.starts_with(br#"{"format":2,"#));
     assert_eq!(import_state(&exported[..]).unwrap(), state);
 }
 
@@ -140,7 +138,7 @@ fn any_command() -> impl Strategy<Value = Command> {
 fn assert_apart(state: &State) {
     for (a, b) in state.sources.values().flat_map(|a| state.sources.values().map(move |b| (a, b))) {
         let is_twin = a.id != b.id && a.path == b.path;
-        assert!(!is_twin || state.feature_level() == 2);
+        assert!(!is_twin || state.separates_devices());
         for me in [NAS, LAPTOP, DESK, 9].map(n) {
             assert!(!(is_twin && a.is_on(me) && b.is_on(me)));
             assert!(!((is_twin || a.clashes(b)) && meet(&state.name_on(me, a), &state.name_on(me, b))));

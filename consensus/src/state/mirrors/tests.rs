@@ -63,7 +63,7 @@ impl Two {
 fn a_switch_needs_the_live_device_the_newest_backup_and_the_present_turn() {
     let mut two = Two::new();
     let Two { nas, attic, .. } = two;
-    assert!(two.state.feature_level() == LEVEL && two.state.is_parallel());
+    assert!(two.state.is_parallel());
     assert_eq!(two.move_in(0, nas, MoveReason::Switch), UNFIT, "it is still filling");
     two.update(attic);
     two.back_up(2);

@@ -301,13 +301,10 @@ impl State {
         self.sectors.get(&id).is_some_and(|sector| sector.is_sealed() && !sector.system)
     }
 
-    /// From feature level 4, drops the folds whose bases are gone, or go with these checkpoints: none of their moments
+    /// Drops the folds whose bases are gone, or go with these checkpoints: none of their moments
     /// can be read. Returns the checkpoints that had such folds.
     pub fn drop_baseless_folds(&mut self, going: &[CheckpointId]) -> Vec<CheckpointId> {
         let mut changed = Vec::new();
-        if !self.knows_journals() {
-            return changed;
-        }
         let missing = self.missing_bases(going);
         let has_base = |fold: &SourceFold| fold.runs.iter().any(|run| !missing.contains(&(fold.source, run.base)));
         for checkpoint in self.checkpoints.select_mut(|c| c.is_complete() && !c.folds.iter().all(has_base)) {
@@ -395,6 +392,6 @@ impl State {
 
     /// The level that a program needs to understand the records.
     pub fn feature_level(&self) -> u32 {
-        self.zone.as_ref().map_or(crate::command::FIRST_LEVEL, |z| z.feature_level)
+        self.zone.as_ref().map_or(crate::command::PREVIOUS_LEVEL, |z| z.feature_level)
     }
 }

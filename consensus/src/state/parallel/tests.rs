@@ -9,11 +9,11 @@ use crate::model::LayerId;
 use crate::plan::{Work, plan};
 use crate::retention_rules::{live, needed};
 use crate::samples as s;
-use crate::turns::tests::{but, ids, n, say, zone};
+use crate::turns::tests::{but, ids, n, say, serial_zone};
 
 /// Three devices with a source each, a second source of the first, and a shared one.
 fn household() -> State {
-    zone(&[(1, 1), (2, 2), (3, 3), (4, 1), (5, 9)])
+    serial_zone(&[(1, 1), (2, 2), (3, 3), (4, 1), (5, 9)])
 }
 
 fn parallel() -> State {
@@ -73,19 +73,17 @@ fn newest(state: &State) -> BTreeMap<SourceId, Vec<LayerId>> {
 }
 
 #[test]
-fn a_zone_switches_only_when_one_device_would_wait_for_another() {
+fn a_serial_zone_runs_one_checkpoint_until_its_separation() {
     let mut state = household();
-    assert!(!is_needed(&state, &ids(&[1, 4, 5]), Some(n(2))) && is_needed(&state, &ids(&[1, 2]), None));
-    // Level 2 alone changes nothing, so older logs give the same records.
+    // Separate devices alone change nothing, so older logs give the same records.
     s::all_done(&mut state, &[Command::SeparateDevices { former_nodes: Vec::new() }, open(1, 1)]);
     assert!(refusal(&state, 2, &open(2, 2)).is_some());
     let text = serde_json::to_string(&state).unwrap();
     assert!(!text.contains("parallel") && !text.contains("interrupted"));
-    assert!(!is_needed(&state, &ids(&[4]), Some(n(1))) && !is_needed(&state, &[], None));
-    assert!(is_needed(&state, &ids(&[2]), None) && is_needed(&state, &[], Some(n(2))));
-    s::all_done(&mut state, &[Command::SeparateBackups {}, open(2, 2)]);
+    let separation = state.separation().unwrap();
+    s::all_done(&mut state, &[separation, open(2, 2)]);
+    assert_eq!(state.separation(), None);
     assert!(refusal(&state, 1, &open(3, 1)).is_some(), "a source is read by one checkpoint at a time");
-    assert_eq!((parallel().feature_level(), Command::SeparateBackups {}.level()), (2, 2));
 }
 
 #[test]

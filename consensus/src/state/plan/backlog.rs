@@ -14,7 +14,7 @@ use super::{TargetCapacities, Work, newest_system, stored_len};
 use crate::deletion::keeps_replaced_sectors;
 use crate::model::{Checkpoint, State, TargetRecord, Task};
 use crate::rotation::WholeBackupFinder;
-use crate::shown::{LEVEL, ShownBackups, with_folds};
+use crate::shown::{ShownBackups, with_folds};
 
 /// Fewer bytes are no backlog, and not worth an extra head: they take 8 seconds at 0.25 Mbit/s.
 pub const BACKLOG_LEN_MIN: u64 = 256 << 10;
@@ -41,7 +41,7 @@ struct Urgency {
 /// Sorts copies of content. Those that only older backups need come last. Equal ones keep their order.
 pub(super) fn sort(state: &State, copies: &mut [(SectorId, TargetId)]) {
     let Some(newest) = state.newest() else { return };
-    if state.feature_level() < LEVEL || copies.len() < 2 {
+    if copies.len() < 2 {
         return;
     }
     let total: u64 = copies.iter().map(|(sector, _)| stored_len(state, *sector)).sum();
@@ -206,9 +206,6 @@ impl EarlyHeads {
             {
                 out.barred.insert(target);
             }
-        }
-        if state.feature_level() < LEVEL {
-            return out;
         }
         let system = newest_system(state);
         for target in state.usable_targets() {

@@ -78,7 +78,7 @@ fn each_command_of_the_owner_needs_a_fresh_signature_over_the_list_that_it_leave
         assert!(matches!(say(&mut state, 1, &overtaken), Err(Refusal::Differs(_))), "{command:?}");
         let act = signed(&state, Some(command.clone()));
         assert!(!took_effect(&state, n(1), &overtaken) && !took_effect(&state, n(1), &act));
-        assert_eq!((say(&mut state, 1, &act), act.level()), (Ok(()), 2));
+        assert_eq!(say(&mut state, 1, &act), Ok(()));
         assert!(took_effect(&state, n(1), &act) && took_effect(&state, n(1), &command));
         assert_eq!((check(&state, true), follows(&zone(), &state)), (Ok(()), Ok(())));
         assert_eq!(follows(&state, &zone()), Err(Forgery::Older));
@@ -86,9 +86,8 @@ fn each_command_of_the_owner_needs_a_fresh_signature_over_the_list_that_it_leave
 }
 
 #[test]
-fn the_first_signature_raises_the_level_and_switches_nothing_else_on() {
+fn the_first_signature_makes_a_state_verifiable() {
     let (before, state) = (unsigned(), zone());
-    assert_eq!((before.feature_level(), state.feature_level(), state.separates_devices()), (1, 2, false));
     assert_eq!((check(&before, false), check(&before, true)), (Ok(()), Err(Forgery::Missing)));
     let mut text = Vec::new();
     export::export_state(&state, &mut text).unwrap();

@@ -66,7 +66,7 @@ fn a_copy_that_nobody_can_read_holds_back_no_system_data() {
     state.targets.remove(&s::target(3));
     back_up(&mut state, 1, true, &[1]);
     back_up(&mut state, 2, true, &[2]);
-    assert_eq!(copies(&state, &[], 0), [(1, 2), (2, 1)], "data comes first while it can be read");
+    assert_eq!(copies(&state, &[], 0), [(2, 1), (1, 2)], "data comes first while it can be read");
     let mut takes = TargetCapacities::default();
     takes.unreadable.insert(s::sector(2));
     assert!(plan_for(&state, &takes).contains(&Work::Copy { sector: s::sector(22), target: s::target(1) }));
@@ -93,10 +93,9 @@ fn swapped_disks_are_one_place_and_each_gets_the_newest_backup() {
     let mut state = zone();
     swap(&mut state, &[2, 3]);
     [2, 3].iter().for_each(|t| state.targets.get_mut(&s::target(*t)).unwrap().domain = Some("office".into()));
-    assert_eq!(state.feature_level(), LEVEL);
     back_up(&mut state, 1, true, &[2]);
     back_up(&mut state, 2, true, &[2]);
-    assert_eq!(copies(&state, &[], 0), [(1, 1), (2, 1), (2, 3)], "history is not copied between them");
+    assert_eq!(copies(&state, &[], 0), [(2, 1), (1, 1), (2, 3)], "history is not copied between them");
     store_on(&mut state, 2, 3);
     assert_eq!(state.count_places(targets(&[1, 2, 3]).into_iter()), 2);
     assert!(copies(&state, &[3], 0).iter().all(|(_, disk)| *disk == 1), "nothing waits for the absent one");

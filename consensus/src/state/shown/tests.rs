@@ -18,10 +18,9 @@ struct House {
 
 impl House {
     /// Both targets have backup 1 of the letters and 2 of the films.
-    fn at_level(level: u32) -> Self {
+    fn new() -> Self {
         let mut state = s::state_after(&s::begin());
         state.targets.remove(&s::target(3));
-        state.zone.as_mut().unwrap().feature_level = level;
         let mut house = Self { state, takes: TargetCapacities::default(), last_id: 100 };
         house.back_up(1, LETTERS, true);
         house.back_up(2, FILMS, true);
@@ -105,8 +104,8 @@ impl House {
 }
 
 /// The cloud lacks the films of backups 3 and 4, and the letters of backup 5.
-fn with_backlog(level: u32) -> House {
-    let mut house = House::at_level(level);
+fn with_backlog() -> House {
+    let mut house = House::new();
     house.back_up(3, FILMS, false);
     house.back_up(4, FILMS, false);
     house.back_up(5, LETTERS, false);
@@ -115,7 +114,7 @@ fn with_backlog(level: u32) -> House {
 
 #[test]
 fn letters_and_their_head_overtake_even_more_important_films() {
-    let mut house = with_backlog(LEVEL);
+    let mut house = with_backlog();
     house.state.sources.get_mut(&s::source(FILMS)).unwrap().priority = 40;
     house.send(0);
     assert_eq!(house.restores(), [2, 2], "a head that brings nothing is not sent");
@@ -127,23 +126,23 @@ fn letters_and_their_head_overtake_even_more_important_films() {
 }
 
 #[test]
-fn below_the_level_an_older_head_claims_no_backup() {
+fn an_older_head_without_a_record_claims_no_backup() {
     for missed in 2..=6 {
-        let mut house = House::at_level(LEVEL - 1);
+        let mut house = House::new();
+        // Releases before 0.5.0 recorded nothing.
+        house.state.targets.get_mut(&s::target(CLOUD)).unwrap().shown = None;
         for n in 3..3 + missed {
             house.back_up(n, FILMS, false);
         }
-        house.send(usize::from(missed) - 1);
         assert!(house.restores().is_empty() && house.state.is_head_unknown(house.cloud()), "{missed}");
-        house.send(1);
+        house.send(usize::from(missed));
         assert_eq!(house.restores(), [2 + u64::from(missed); 2]);
-        assert_eq!(house.cloud().shown, None);
     }
 }
 
 #[test]
 fn no_head_comes_that_would_restore_less() {
-    let mut house = with_backlog(LEVEL);
+    let mut house = with_backlog();
     house.forget(2, true);
     house.back_up(6, LETTERS, false);
     assert_eq!(house.send(2), [5, 6]);
@@ -155,7 +154,7 @@ fn no_head_comes_that_would_restore_less() {
 #[test]
 fn rules_keep_the_older_backup_unless_the_target_is_full() {
     for is_full in [false, true] {
-        let mut house = with_backlog(LEVEL);
+        let mut house = with_backlog();
         house.send(1);
         if is_full {
             house.takes.at_most(s::target(CLOUD), 1 << 20);
@@ -171,7 +170,7 @@ fn rules_keep_the_older_backup_unless_the_target_is_full() {
 
 #[test]
 fn letters_wait_for_the_chunks_that_they_share_with_films() {
-    let mut house = with_backlog(LEVEL);
+    let mut house = with_backlog();
     house.state.layers.get_mut(&s::layer(5)).unwrap().refs = Some([s::sector(4)].into());
     assert_eq!(house.send(2), [4, 5]);
     assert_eq!(house.restores(), [5, 2]);
@@ -179,7 +178,7 @@ fn letters_wait_for_the_chunks_that_they_share_with_films() {
 
 #[test]
 fn the_newest_backup_goes_before_history_unless_an_older_one_is_begun() {
-    let mut house = House::at_level(LEVEL);
+    let mut house = House::new();
     for n in 3..=5 {
         house.back_up(n, FILMS, true);
     }
@@ -190,23 +189,21 @@ fn the_newest_backup_goes_before_history_unless_an_older_one_is_begun() {
 
 #[test]
 fn a_head_waits_for_the_repair_of_a_sector_that_is_newer_than_the_present_head() {
-    for level in [LEVEL - 1, LEVEL] {
-        let mut house = House::at_level(level);
-        house.back_up(3, LETTERS, false);
-        house.work(|work| matches!(work, Work::Copy { .. }));
-        let publish = Work::Publish { target: s::target(CLOUD) };
-        assert!(plan_for(&house.state, &house.takes).contains(&publish));
-        let copy = house.state.copies.of(s::sector(3)).find(|c| c.target == s::target(CLOUD)).unwrap().id;
-        house.say(&[Command::MarkCopy { copy, state: CopyState::Lost }]);
-        assert!(!plan_for(&house.state, &house.takes).contains(&publish), "{level}");
-        assert_eq!(house.send(1), [3]);
-        assert_eq!(house.restores(), [3, 3]);
-    }
+    let mut house = House::new();
+    house.back_up(3, LETTERS, false);
+    house.work(|work| matches!(work, Work::Copy { .. }));
+    let publish = Work::Publish { target: s::target(CLOUD) };
+    assert!(plan_for(&house.state, &house.takes).contains(&publish));
+    let copy = house.state.copies.of(s::sector(3)).find(|c| c.target == s::target(CLOUD)).unwrap().id;
+    house.say(&[Command::MarkCopy { copy, state: CopyState::Lost }]);
+    assert!(!plan_for(&house.state, &house.takes).contains(&publish));
+    assert_eq!(house.send(1), [3]);
+    assert_eq!(house.restores(), [3, 3]);
 }
 
 #[test]
 fn a_lost_copy_is_no_backlog() {
-    let mut house = House::at_level(LEVEL);
+    let mut house = House::new();
     let copy = house.state.copies.of(s::sector(2)).find(|c| c.target == s::target(CLOUD)).unwrap().id;
     house.say(&[Command::MarkCopy { copy, state: CopyState::Lost }]);
     let newest = house.state.newest().unwrap();
@@ -215,7 +212,7 @@ fn a_lost_copy_is_no_backlog() {
 
 #[test]
 fn only_short_sectors_and_system_data_go_beside_a_running_copy() {
-    let state = with_backlog(LEVEL).state;
+    let state = with_backlog().state;
     let system = newest_system(&state).unwrap().id.0[15];
     let copy = |n: &u8| Work::Copy { sector: s::sector(*n), target: s::target(CLOUD) };
     let goes = |n, running: &[u8]| may_overtake(&state, &copy(&n), &Vec::from_iter(running.iter().map(copy)));
@@ -225,7 +222,7 @@ fn only_short_sectors_and_system_data_go_beside_a_running_copy() {
 
 #[test]
 fn films_that_get_a_further_copy_only_now_hold_back_no_head() {
-    let mut house = House::at_level(LEVEL);
+    let mut house = House::new();
     house.back_up(3, FILMS, true);
     house.state.sectors.get_mut(&s::sector(3)).unwrap().copies_wanted = 1;
     house.send(0);
@@ -237,7 +234,7 @@ fn films_that_get_a_further_copy_only_now_hold_back_no_head() {
 
 #[test]
 fn letters_still_go_ahead_after_a_recovery() {
-    let mut house = with_backlog(LEVEL);
+    let mut house = with_backlog();
     house.send(1);
     house.state.zone.as_mut().unwrap().generation = 1;
     house.state.targets.get_mut(&s::target(CLOUD)).unwrap().pointer = None;

@@ -26,12 +26,10 @@ pub struct AdoptionParcel {
     pub backup: Option<AdoptedBackup>,
     /// Files that nothing needs once a head includes the backup.
     pub leftovers: Vec<Copy>,
-    /// Copies of known sectors, on a target that was removed and is back. Needs [`FOUND_LEVEL`].
+    /// Copies of known sectors, on a target that was removed and is back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub found: Vec<Copy>,
 }
-
-pub const FOUND_LEVEL: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -11,7 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId};
 
-use super::{LEVEL, SystemForm};
+use super::SystemForm;
 use crate::apply::{ApplyResult, Refusal, StateChange, StateRow};
 use crate::command::Command;
 use crate::model::{Copy, State};
@@ -153,9 +153,6 @@ impl RecordChanges {
 /// Records the form of a system sector that is being opened. It changes the state, so it must be the command's last
 /// check.
 pub(crate) fn open(change: &mut StateChange<'_>, sector: SectorId, form: SystemForm, copies_wanted: u8) -> ApplyResult {
-    if change.state.feature_level() < LEVEL {
-        return Err(Refusal::Range("the feature level"));
-    }
     match form {
         SystemForm::Whole { revision } if revision >= change.index => return Err(Refusal::State("the system sector")),
         SystemForm::Whole { revision } => {

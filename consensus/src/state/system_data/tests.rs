@@ -38,7 +38,6 @@ fn back_up(state: &mut State, n: u8) -> Option<SectorId> {
 /// A zone with 30 backups, and with the whole states 131 and 132 of two more.
 fn aged() -> State {
     let mut state = s::state_after(&s::begin());
-    all_done(&mut state, &[Command::Upgrade { level: LEVEL, devices: 1 }]);
     for n in 1..=30 {
         all_done(&mut state, &s::backup(n, CheckpointKind::Incremental, 1, n == 1));
     }
@@ -207,11 +206,10 @@ fn too_many_changes_clear_the_list() {
 }
 
 #[test]
-fn a_difference_needs_level_5_and_a_whole_base() {
+fn a_difference_needs_a_whole_base() {
     let is_refused = |state: &State, form| {
         apply(&mut state.clone(), state.revision + 1, 0, s::node(), &open(200, 1, form)).0 != CommandOutcome::Done
     };
-    assert!(is_refused(&s::state(), SystemForm::Whole { revision: 1 }));
     let mut state = aged();
     back_up(&mut state, 33);
     let refused = [131, 133, 1, 222].map(|n| is_refused(&state, SystemForm::Difference { base: s::sector(n) }));
@@ -234,7 +232,6 @@ proptest! {
     #[test]
     fn a_base_and_its_difference_give_the_state_after_any_commands(story in s::any_story()) {
         let mut state = s::state_after(&s::begin());
-        all_done(&mut state, &[Command::Upgrade { level: LEVEL, devices: 1 }]);
         all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
         let base = state.clone();
         all_done(&mut state, &[open(200, 1, SystemForm::Whole { revision: base.revision })]);

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use zoneward_base::ids::NodeId;
 
 use super::{AgreedTime, SLACK_MS, UNSET_MS, read};
-use crate::command::FIRST_LEVEL;
 use crate::model::State;
 use crate::planted::{Bug, planted};
 
@@ -159,17 +158,15 @@ impl Clocks {
 
     /// True if a node reported that it supports a feature level. After a restart, only the zone's own level is sure.
     pub fn speaks(&self, state: &State, node: NodeId, level: u32) -> bool {
-        let supported = match self.said.get(&node) {
-            Some(said) => said.current_level(state, node).unwrap_or(state.feature_level()),
-            None => FIRST_LEVEL,
-        };
-        supported >= level
+        let reported = self.said.get(&node).and_then(|said| said.current_level(state, node));
+        reported.unwrap_or(state.feature_level()) >= level
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::LEVEL;
 
     const HOUR: u64 = SLACK_MS;
     const DAY: u64 = 24 * HOUR;
@@ -265,26 +262,26 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_reports_no_level_speaks_the_first_one() {
+    fn a_node_that_was_never_heard_speaks_only_the_level_of_the_zone() {
         let mut clocks = Clocks::default();
-        clocks.hear(&said(NOW, 2), here(NOW, 0));
+        clocks.hear(&said(NOW, LEVEL), here(NOW, 0));
         // A node that has fallen silent still speaks its level.
         clocks.hear(&BTreeMap::new(), here(NOW, 0));
         let state = State::default();
-        assert!(clocks.speaks(&state, NodeId([2; 16]), 2) && !clocks.speaks(&state, NodeId([3; 16]), 2));
-        assert!(clocks.speaks(&state, NodeId([3; 16]), FIRST_LEVEL));
+        assert!(clocks.speaks(&state, NodeId([2; 16]), LEVEL) && !clocks.speaks(&state, NodeId([3; 16]), LEVEL));
+        assert!(clocks.speaks(&state, NodeId([3; 16]), state.feature_level()));
     }
 
     #[test]
     fn a_level_counts_only_until_the_next_start_of_its_node() {
         let (mut clocks, mut state, id) = (Clocks::default(), State::default(), NodeId([2; 16]));
-        clocks.hear(&said(NOW, 3), here(NOW, 0));
+        clocks.hear(&said(NOW, LEVEL), here(NOW, 0));
         for (incarnation, speaks) in [(0, true), (1, true), (2, false)] {
             let node = serde_json::json!({
                 "id": id, "name": "", "public_key": "", "certificate": "", "joined_ms": 0, "incarnation": incarnation,
             });
             state.nodes.insert(id, serde_json::from_value(node).unwrap());
-            assert_eq!(clocks.speaks(&state, id, 2), speaks, "after start {incarnation}");
+            assert_eq!(clocks.speaks(&state, id, LEVEL), speaks, "after start {incarnation}");
         }
     }
 }

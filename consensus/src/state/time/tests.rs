@@ -148,19 +148,16 @@ fn redating_keeps_right_dates_and_the_age_of_carried_content() {
 }
 
 #[test]
-fn redating_moves_the_time_of_the_last_new_file_only_from_level_5() {
+fn redating_moves_the_time_of_the_last_new_file() {
     let ahead = NOW + 365 * DAY;
-    for (level, fed_ms, is_written) in [(4, ahead, false), (5, NOW + DAY, true)] {
-        let mut state = zone();
-        state.zone.as_mut().unwrap().feature_level = level;
-        let source = Source { expect_every_s: Some(3600), ..state.sources[&s::source(1)].clone() };
-        assert_eq!(at(&mut state, ahead, &Command::PutSource { source }), CommandOutcome::Done);
-        let index = state.revision + 1;
-        let (outcome, rows) = apply(&mut state, index, 0, s::node(), &Command::Redate { to_ms: NOW + DAY });
-        assert_eq!(outcome, CommandOutcome::Done);
-        assert_eq!(state.sources[&s::source(1)].fed_ms, Some(fed_ms), "level {level}");
-        assert_eq!(rows.contains(&StateRow::Source(s::source(1))), is_written, "level {level}");
-    }
+    let mut state = zone();
+    let source = Source { expect_every_s: Some(3600), ..state.sources[&s::source(1)].clone() };
+    assert_eq!(at(&mut state, ahead, &Command::PutSource { source }), CommandOutcome::Done);
+    let index = state.revision + 1;
+    let (outcome, rows) = apply(&mut state, index, 0, s::node(), &Command::Redate { to_ms: NOW + DAY });
+    assert_eq!(outcome, CommandOutcome::Done);
+    assert_eq!(state.sources[&s::source(1)].fed_ms, Some(NOW + DAY));
+    assert!(rows.contains(&StateRow::Source(s::source(1))));
 }
 
 /// Backup `n` with content, made `n` days after `start_ms`.
@@ -180,7 +177,6 @@ fn an_alarm_doubts_the_same_backups_after_redating() {
     let ahead = NOW + 365 * DAY;
     for good_moment_ms in [None, Some(ahead + 2 * DAY + 5)] {
         let mut state = zone();
-        state.zone.as_mut().unwrap().feature_level = crate::alarms::LEVEL;
         for n in 1..=3 {
             backup_with(&mut state, n, ahead, None);
         }
@@ -225,8 +221,8 @@ fn each_time(v: &mut Value, f: &mut dyn FnMut(&str, &mut u64)) {
 #[test]
 fn no_record_has_a_future_date_after_redating() {
     let mut doc = serde_json::to_value(s::state()).unwrap();
-    // Credited time is no date, and `paid_until_ms` is as the person entered it.
-    let dates = |name: &str| !matches!(name, "credit_ms" | "paid_until_ms");
+    // Credited time is no date, which `until_ms` of former rules is too, and `paid_until_ms` is as the person entered it.
+    let dates = |name: &str| !matches!(name, "credit_ms" | "until_ms" | "paid_until_ms");
     let mut names = BTreeSet::new();
     each_time(&mut doc, &mut |name, ms| {
         if dates(name) {
@@ -251,17 +247,4 @@ fn no_record_has_a_future_date_after_redating() {
     let expected = store.state().clone();
     drop(store);
     assert_eq!(*Store::open(&path).unwrap().state(), expected);
-}
-
-#[test]
-fn only_redate_needs_feature_level_2() {
-    let redate = Command::Redate { to_ms: 1 };
-    assert_eq!(redate.level(), 2);
-    assert_eq!(Command::Under { epoch: 1, command: Box::new(redate) }.level(), 2);
-    assert!(s::story().iter().all(|c| c.level() == 1));
-    // An older program can still open the zone.
-    let mut state = zone();
-    backup(&mut state, 1, NOW + 90 * DAY, 1);
-    at(&mut state, 0, &Command::Redate { to_ms: NOW });
-    assert_eq!(state.zone.unwrap().feature_level, 1);
 }

@@ -20,6 +20,13 @@ pub fn say(state: &mut State, node: NodeId, command: &Command) {
 
 /// A zone of three devices. Each reads its own sources; all can read those of number 9.
 pub fn zone(sources: &[(u8, u8)]) -> State {
+    let mut state = serial_zone(sources);
+    say(&mut state, n(1), &Command::Upgrade { level: crate::command::LEVEL, devices: 3 });
+    state
+}
+
+/// Like [`zone`], as release 0.5.0 has left it.
+pub fn serial_zone(sources: &[(u8, u8)]) -> State {
     let mut state = s::state_after(&[s::create_zone(), s::add_target(1, None)]);
     for i in 1..=3 {
         let (name, public_key) = (format!("n{i}"), i.to_string());
@@ -46,10 +53,11 @@ pub fn ids(of: &[u8]) -> Vec<SourceId> {
 
 /// Begins a checkpoint for a node, as all ways of asking for one do.
 fn begin(state: &mut State, id: u8, sources: &[u8], node: NodeId, seen: FitnessLookup<'_>) {
-    let opening = opening(state, &ids(sources), node, seen);
-    say(state, node, &s::open_checkpoint(id, CheckpointKind::Incremental, sources));
-    for c in opening.commands(s::checkpoint(id)) {
-        say(state, node, &c);
+    for (opening, id) in parallel::openings(state, &ids(sources), node, seen).into_iter().zip(id..) {
+        say(state, node, &opening.open(s::checkpoint(id), CheckpointKind::Incremental, false));
+        for c in opening.commands(s::checkpoint(id)) {
+            say(state, node, &c);
+        }
     }
 }
 
@@ -65,28 +73,15 @@ fn running(state: &State) -> Vec<SourceId> {
 }
 
 #[test]
-fn sources_are_grouped_by_device_and_the_asking_one_comes_first() {
-    let state = zone(&[(1, 1), (2, 2), (3, 3), (4, 2), (5, 9)]);
-    let all = ids(&[1, 2, 3, 4, 5]);
-    let dealt = turns(&state, &all, n(2), &but(&[]));
-    assert_eq!(dealt.turns, [ids(&[2, 4, 5]), ids(&[1]), ids(&[3])], "what all can read goes with the first");
-    // Nobody waits for a device that is off. Other devices read the sources that they can read too.
-    let dealt = turns(&state, &all, n(2), &but(&[2]));
-    assert_eq!((dealt.turns, dealt.away), (vec![ids(&[1, 5]), ids(&[3])], ids(&[2, 4])));
-    assert_eq!(turns(&state, &all, n(1), &but(&[1, 2, 3])).turns, Vec::<Vec<SourceId>>::new());
-    // A device alone keeps its sources until its target is back.
-    let none = |_| DeviceFitness::NoTarget;
-    let dealt = turns(&state, &all, n(1), &none);
-    assert_eq!((dealt.turns, dealt.away), (vec![ids(&[1, 5])], ids(&[2, 3, 4])));
-}
-
-#[test]
-fn devices_follow_one_after_another_and_absent_ones_when_they_are_back() {
-    let mut state = zone(&[(1, 1), (2, 2), (3, 3)]);
+fn sources_that_a_serial_zone_put_off_follow_and_absent_ones_when_they_are_back() {
+    let mut state = serial_zone(&[(1, 1), (2, 2), (3, 3)]);
     let off = but(&[3]);
-    begin(&mut state, 1, &[1, 2, 3], n(1), &off);
-    assert_eq!(running(&state), ids(&[1]));
-    assert_eq!(following(&state, &off, true), None, "one at a time");
+    say(&mut state, n(1), &s::open_checkpoint(1, CheckpointKind::Incremental, &[1, 2, 3]));
+    for (source, code) in [(2, RefusedSource::NEXT), (3, RefusedSource::AWAY)] {
+        let refused = RefusedSource { source: s::source(source), code, why: "it waits".into() };
+        say(&mut state, n(1), &Command::RefuseTask { checkpoint: s::checkpoint(1), refused });
+    }
+    say(&mut state, n(1), &Command::SeparateBackups {});
     finish(&mut state, 1, &[1]);
     let next = following(&state, &off, false).unwrap();
     assert_eq!((next.sources, next.kind), (ids(&[2]), CheckpointKind::Incremental));
@@ -123,16 +118,6 @@ fn a_forgotten_backup_does_not_make_a_device_due_again() {
 }
 
 #[test]
-fn sources_that_come_next_wait_at_once_and_absent_ones_once_returned() {
-    let mut state = zone(&[(1, 1), (2, 2), (3, 3)]);
-    begin(&mut state, 1, &[1, 2, 3], n(1), &but(&[3]));
-    let waits = |state: &State, off: &'static [u8]| [false, true].map(|returned| waits(state, &but(off), returned));
-    assert_eq!(waits(&state, &[]), [true, true]);
-    assert_eq!(waits(&state, &[2]), [false, true], "the third is back");
-    assert_eq!(waits(&state, &[2, 3]), [false, false]);
-}
-
-#[test]
 fn a_request_that_no_device_can_serve_is_remembered_without_a_checkpoint() {
     let mut state = zone(&[(2, 2), (3, 3)]);
     begin(&mut state, 1, &[2, 3], n(1), &but(&[2, 3]));
@@ -146,34 +131,22 @@ fn a_request_that_no_device_can_serve_is_remembered_without_a_checkpoint() {
 #[test]
 fn a_device_that_fails_at_work_does_not_delay_the_others() {
     let mut state = zone(&[(1, 1), (2, 2)]);
-    say(&mut state, n(2), &s::open_checkpoint(1, CheckpointKind::Full, &[2]));
-    let claim = |c| Command::Claim {
-        incarnation: 1,
-        work: vec![Work::Pack { checkpoint: s::checkpoint(c), source: s::source(2) }],
-    };
-    say(&mut state, n(2), &claim(1));
-    let epoch = state.revision;
     let gone = |state: &State| let_go(state, state.running().unwrap(), &but(&[2]));
-    assert_eq!(gone(&state), [], "it holds its work");
-    say(&mut state, n(1), &Command::EndLease { epoch });
-    assert_eq!(let_go(&state, state.running().unwrap(), &but(&[])), [], "it will go on");
-    for c in gone(&state) {
-        say(&mut state, n(1), &c);
-    }
-    assert_eq!(state.running(), None);
-    assert_eq!(
-        following(&state, &but(&[]), true).map(|f| (f.sources, f.kind)),
-        Some((ids(&[2]), CheckpointKind::Full))
-    );
     // Work that other devices stored for the same checkpoint stays.
     say(&mut state, n(1), &s::open_checkpoint(2, CheckpointKind::Incremental, &[1, 2]));
     say(&mut state, n(1), &s::finish_task(2, 1));
+    let mut at_work = state.clone();
+    let work = vec![Work::Pack { checkpoint: s::checkpoint(2), source: s::source(2) }];
+    say(&mut at_work, n(2), &Command::Claim { incarnation: 1, work });
+    assert_eq!(gone(&at_work), [], "it holds its work");
+    assert_eq!(let_go(&state, state.running().unwrap(), &but(&[])), [], "it will go on");
     assert_eq!(gone(&state).len(), 1, "it is stored, not given up");
     for c in gone(&state) {
         say(&mut state, n(1), &c);
     }
     say(&mut state, n(1), &s::store(2));
     assert_eq!(state.complete().len(), 1);
+    assert_eq!(following(&state, &but(&[]), true).unwrap().sources, ids(&[2]));
 }
 
 #[test]
@@ -231,35 +204,32 @@ proptest! {
     ) {
         let mut state = zone(&sources.iter().map(|(s, n)| (*s, *n)).collect::<Vec<_>>());
         let all: Vec<u8> = sources.keys().copied().collect();
-        let mut id = 1;
         let up = |step: usize| {
             let awake = awake[step % awake.len()].clone();
             move |node: NodeId| if node.0[15] == stays || awake.contains(&node.0[15]) { DeviceFitness::Able } else { DeviceFitness::Off }
         };
-        begin(&mut state, id, &all, n(asks), &up(0));
+        begin(&mut state, 1, &all, n(asks), &up(0));
         for step in 1..60 {
             let seen = up(step);
-            match state.running().cloned() {
-                Some(c) => {
-                    let me = |s: &SourceId| state.sources.get(s).is_some_and(|s| {
-                        is_turn(&state, &c, s) && state.readers(s).any(|n| seen(n) == DeviceFitness::Able)
-                    });
-                    let next = open(&c).map(|t| t.source).find(me);
-                    let done = next.map(|s| s::finish_task(id, s.0[15]));
-                    let commands = match (done, open(&c).next()) {
-                        (Some(done), _) => vec![done],
-                        (None, Some(_)) => let_go(&state, &c, &seen),
-                        (None, None) => vec![s::store(id)],
-                    };
-                    for command in &commands {
-                        say(&mut state, n(stays), command);
-                    }
+            for c in Vec::from_iter(state.running_all().into_iter().cloned()) {
+                let id = c.id.0[15];
+                let me = |s: &SourceId| state.sources.get(s).is_some_and(|s| {
+                    is_turn(&state, &c, s) && state.readers(s).any(|n| seen(n) == DeviceFitness::Able)
+                });
+                let next = open(&c).map(|t| t.source).find(me);
+                let done = next.map(|s| s::finish_task(id, s.0[15]));
+                let commands = match (done, open(&c).next()) {
+                    (Some(done), _) => vec![done],
+                    (None, Some(_)) => let_go(&state, &c, &seen),
+                    (None, None) => vec![s::store(id)],
+                };
+                for command in &commands {
+                    say(&mut state, n(stays), command);
                 }
-                None => if let Some(next) = following(&state, &seen, true) {
-                    id += 1;
-                    let of: Vec<u8> = next.sources.iter().map(|s| s.0[15]).collect();
-                    say(&mut state, n(stays), &s::open_checkpoint(id, next.kind, &of));
-                }
+            }
+            if let Some(next) = following(&state, &seen, true) {
+                let of: Vec<u8> = next.sources.iter().map(|s| s.0[15]).collect();
+                say(&mut state, n(stays), &s::open_checkpoint(10 + step as u8, next.kind, &of));
             }
         }
         let read = |source: &u8| state.complete().iter().any(|c| {

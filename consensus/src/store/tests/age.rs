@@ -115,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn store_and_transfers_follow_any_commands_at_level_5(story in s::any_story()) {
+    fn store_and_transfers_follow_any_commands_after_the_first(story in s::any_story()) {
         let disk = Trial::default();
         let mut store = Store::open_on(disk.clone()).unwrap();
         let mut guest = State::default();
@@ -125,7 +125,6 @@ proptest! {
                 guest = received(&guest, &sent(&before, store.state())).unwrap();
             }
         }
-        prop_assert_eq!(guest.feature_level(), 5);
         prop_assert_eq!(&guest, store.state());
         prop_assert_eq!(&*open_again(&disk).view(), store.state());
     }

@@ -78,7 +78,6 @@ fn others() -> Vec<TroubleKind> {
         TroubleKind::StateRepaired { what: "Input/output error (os error 5)".into() },
         TroubleKind::ClockWrong { ahead_ms: 3_600_000 },
         TroubleKind::DatesAhead { ahead_ms: 3 * DAY_MS },
-        TroubleKind::DatesStuck { ahead_ms: 3 * DAY_MS, devices: laptop() },
         TroubleKind::TargetUnusable { why: denied() },
         TroubleKind::TargetRolledBack { showed: "no head, in place of head 41".into() },
         TroubleKind::TargetArchived { sectors: 12 },

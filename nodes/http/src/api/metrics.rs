@@ -99,11 +99,7 @@ pub const METRICS: [(&str, &str, &str); 43] = [
         "gauge",
         "Bytes that audits may read from a target in 31 days; absent if it has no budget",
     ),
-    (
-        "zoneward_audit_month_bytes",
-        "gauge",
-        "Bytes that audits have read from a target with a budget in 31 days; absent below feature level 5",
-    ),
+    ("zoneward_audit_month_bytes", "gauge", "Bytes that audits have read from a target with a budget in 31 days"),
     ("zoneward_audit_silent_copies", "gauge", "Copies of a target that did not answer when they were last looked at"),
     ("zoneward_target_paused", "gauge", "1 if a target is given nothing new"),
     ("zoneward_reliability_level", "gauge", "How safe the data is, 1 (best) to 7, as this node sees it"),

@@ -26,7 +26,7 @@ pub async fn pause(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadPara
     reply::seen(&req, state.revision, None, &PauseView::of(&state))
 }
 
-/// Pauses all transfers, or replaces the pause. Needs feature level 5.
+/// Pauses all transfers, or replaces the pause.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), request_body = NewPause, responses((status = 200, body = PauseView)))]
 #[post("/api/v1/pause")]
 pub async fn begin_pause(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewPause>) -> HttpResult {

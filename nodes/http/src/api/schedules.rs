@@ -118,7 +118,7 @@ pub struct LimitView {
     #[serde(default)]
     #[schema(minimum = 1)]
     pub upload_bytes_per_second: Option<u64>,
-    /// Holds for restores too. Needs feature level 5. An answer leaves it out if there is no such limit. If a request
+    /// Holds for restores too.  An answer leaves it out if there is no such limit. If a request
     /// leaves it out, the same window keeps its limit; `null` removes it.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, minimum = 1)]

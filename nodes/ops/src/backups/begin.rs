@@ -3,30 +3,21 @@
 //! A schedule or another request may open a checkpoint at the same moment, so a request that loses this race is
 //! retried. All its checkpoint ids are derived from the first, so that a repeated request finds them again.
 
-use std::time::{Duration, Instant};
-
 use zoneward_consensus::Refusal;
 use zoneward_consensus::gate::AwaitedWork;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State};
-use zoneward_consensus::parallel::{CheckpointObstacle, is_needed, openings};
+use zoneward_consensus::parallel::{CheckpointObstacle, openings};
 use zoneward_consensus::turns::OFF_MS;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
-use super::absence::{Absence, AbsentDevices};
-use super::{daemon_stopped, no_source, removed, seen, separate};
+use super::{no_source, removed, seen, separate};
 use crate::errors::convert::in_maintenance;
 use crate::errors::{Failure, table};
 use crate::{NodeReports, OpContext, OpOutcome};
 
 /// How often a request is tried in all, if other ones keep coming first.
 const TRIES: u32 = 3;
-/// How long a checkpoint may take to close that no longer waits for a device.
-const CLOSE: Duration = Duration::from_secs(5);
-/// The interval at which such a checkpoint is polled.
-const CLOSE_POLL: Duration = Duration::from_millis(50);
-/// The pause before absent devices are asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct BeginBackup {
@@ -53,7 +44,7 @@ pub fn begin(cx: &OpContext, request: BeginBackup) -> Result<OpOutcome<()>, Fail
     for running in state.running_all().into_iter().filter(|c| c.reads().any(|id| sources.contains(&id))) {
         cx.ask_for(AwaitedWork::Checkpoint(running.id), state.revision)?;
     }
-    // Until the zone lets devices back up at once, any checkpoint that begins in the same moment is in the way.
+    separate(cx)?;
     for _ in 1..TRIES {
         if try_to_begin(cx, &request, &sources)?.is_ok() {
             return Ok(OpOutcome::new(()));
@@ -68,16 +59,7 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
     let BeginBackup { first, kind, allow_empty, .. } = *request;
     let me = cx.me();
     let state = cx.confirmed_state()?;
-    let mut reports = request.recent_reports.clone();
-    if is_needed(&state, sources, Some(me)) {
-        // The recent reports may be older than a device that has just joined, or gone back to an older release.
-        reports = fresh_reports(cx)?;
-    }
-    if !separate(cx, &reports, sources)? {
-        reports = end_wait_for_absent(cx, reports)?;
-    }
-    let state = &*cx.state();
-    let all = openings(state, sources, me, &seen(state, &reports, OFF_MS));
+    let all = openings(&state, sources, me, &seen(&state, &request.recent_reports, OFF_MS));
     let is_mine = |id: &SourceId| state.sources.get(id).is_some_and(|s| state.can_read(me, s));
     // A blocked source of another device is left out, unless it was named or nothing else can begin.
     let needs_all = all.is_empty() || !request.sources.is_empty();
@@ -100,42 +82,6 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
         cx.propose_all(rest)?;
     }
     Ok(Ok(()))
-}
-
-/// Refuses while a checkpoint is being made, unless all that is left of it waits for absent devices. Returns the newest
-/// reports.
-fn end_wait_for_absent(cx: &OpContext, mut reports: NodeReports) -> Result<NodeReports, Failure> {
-    let begun = cx.state();
-    let mut absence = Absence::default();
-    let Some(first) = begun.running() else { return Ok(reports) };
-    loop {
-        let state = cx.newest_state();
-        let Some(running) = state.running() else { return Ok(reports) };
-        if running.id != first.id {
-            return Err(busy(first));
-        }
-        match absence.update(&state, &reports, running) {
-            AbsentDevices::Nobody => return Err(busy(first)),
-            AbsentDevices::Awaited => std::thread::sleep(ASK_AGAIN),
-            AbsentDevices::GivenUp(commands) => {
-                cx.propose_all(commands)?;
-                break;
-            }
-        }
-        reports = fresh_reports(cx)?;
-    }
-    let until = Instant::now() + CLOSE;
-    while cx.newest_state().running().is_some_and(|c| c.id == first.id) {
-        if Instant::now() > until {
-            return Err(busy(first));
-        }
-        std::thread::sleep(CLOSE_POLL);
-    }
-    fresh_reports(cx)
-}
-
-fn fresh_reports(cx: &OpContext) -> Result<NodeReports, Failure> {
-    cx.reports().ok_or_else(daemon_stopped)
 }
 
 fn busy(checkpoint: &Checkpoint) -> Failure {

@@ -1,4 +1,4 @@
-//! Follows a typed backup in a zone whose devices back up at once.
+//! Follows a typed backup .
 //!
 //! Each source is read by one checkpoint at a time. So a loop begins each source as soon as no earlier checkpoint reads
 //! it, follows a long backup from part to part, and ends when each source is stored or waits for its device. A
@@ -21,7 +21,7 @@ use crate::errors::Failure;
 use crate::status::NodeStatus;
 
 /// The checkpoint of each source that was begun after the backup was typed.
-pub type BegunCheckpoints = BTreeMap<SourceId, CheckpointId>;
+type BegunCheckpoints = BTreeMap<SourceId, CheckpointId>;
 
 /// How far the backup of one source is.
 enum SourceStage<'a> {
@@ -44,8 +44,8 @@ pub fn follow(
     watch: &mut BackupWatch,
     request: &BackupRequest,
     named: bool,
-    mut begun: BegunCheckpoints,
 ) -> Result<BackupResult, Failure> {
+    let mut begun = BegunCheckpoints::new();
     let started = Instant::now();
     let mut told = BTreeSet::new();
     let mut status = watch.poll_patiently(cx)?;
@@ -125,7 +125,7 @@ pub fn follow(
 }
 
 /// The source's task, if this checkpoint has stored a part of it.
-pub(super) fn part_in(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<&Task> {
+fn part_in(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<&Task> {
     let task = state.checkpoints.get(&checkpoint)?.content_of(source)?;
     if task.state == TaskState::Done && task.stats.is_part() { Some(task) } else { None }
 }

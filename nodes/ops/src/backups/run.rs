@@ -1,20 +1,19 @@
 //! A typed `backup` beside a daemon must end, and must say truthfully what is stored, although others do the work.
 //!
-//! The devices read their sources after the command was typed: [`super::in_turns`], or all at once
-//! ([`super::parallel`]). The command then waits for the copies and heads that can be written now. All that is left is
-//! returned in words, so that an unfinished backup is never reported as done.
+//! The devices read their sources after the command was typed ([`super::parallel`]). The command then waits for the
+//! copies and heads that can be written now. All that is left is returned
+//! in words, so that an unfinished backup is never reported as done.
 
 use std::collections::BTreeMap;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_backup::work::foreground::{lost_sectors, needed_targets};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState, TaskStats};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskStats};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
-use super::in_turns::{self, InTurns};
-use super::parallel::{self, BegunCheckpoints};
-use super::watch::{BackupWatch, CheckpointWait, reaching};
-use super::{WaitingSources, all_accepted, being_made, separate};
+use super::parallel;
+use super::watch::{BackupWatch, reaching};
+use super::{WaitingSources, being_made, separate};
 use crate::errors::{Failure, table};
 use crate::{OpContext, OpOutcome};
 
@@ -37,10 +36,6 @@ pub struct StoredParts {
 }
 
 impl BackupResult {
-    fn has_part(&self, state: &State) -> bool {
-        self.took.iter().any(|(source, id)| parallel::part_in(state, *id, *source).is_some())
-    }
-
     /// The checkpoints, oldest first.
     pub fn checkpoints(&self, state: &State) -> Vec<CheckpointId> {
         let mut all: Vec<&Checkpoint> = self.took.values().filter_map(|id| state.checkpoints.get(id)).collect();
@@ -57,17 +52,8 @@ pub fn run(
     request: &BackupRequest,
     named: bool,
 ) -> Result<OpOutcome<BackupResult>, Failure> {
-    let in_turns = match in_turns::begin(cx, &mut watch, request)? {
-        Some(first) => in_turns::follow(cx, &mut watch, request, first)?,
-        None => InTurns::Switched(BegunCheckpoints::new()),
-    };
-    let mut finished = match in_turns {
-        InTurns::Ended(finished) if finished.has_part(&cx.state()) => {
-            parallel::follow(cx, &mut watch, request, named, finished.took)?
-        }
-        InTurns::Ended(finished) => finished,
-        InTurns::Switched(begun) => parallel::follow(cx, &mut watch, request, named, begun)?,
-    };
+    separate(cx)?;
+    let mut finished = parallel::follow(cx, &mut watch, request, named)?;
     let checkpoints = finished.checkpoints(&cx.state());
     if finished.waits.is_empty() && !checkpoints.is_empty() {
         finished.waits = watch.wait_until_done(cx, &checkpoints)?;
@@ -99,46 +85,6 @@ pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId
         Some(CheckpointState::Abandoned) => Err(given_up()),
         Some(_) => Ok(waits),
     }
-}
-
-/// Keeps another device's rollback from holding up this device's backup, if all nodes can follow. `watch` is called
-/// only if a rollback is in the way.
-pub fn pass_rollbacks(cx: &OpContext, watch: impl FnOnce() -> Result<BackupWatch, Failure>) -> Result<(), Failure> {
-    let state = cx.state();
-    let is_blocked = !state.is_parallel() && state.in_maintenance().next().is_some();
-    if cx.has_workers() && is_blocked {
-        let own: Vec<SourceId> = state.sources.values().filter(|s| state.can_read(cx.me(), s)).map(|s| s.id).collect();
-        let status = watch()?.poll_patiently(cx)?;
-        separate(cx, &status.reports, &own)?;
-    }
-    Ok(())
-}
-
-/// Ends a running checkpoint that only waits for absent devices, so that a prune or a rollback can begin. Where devices
-/// back up at once, no checkpoint is in the way, and `watch` is not called.
-pub fn make_way(cx: &OpContext, watch: impl FnOnce() -> Result<BackupWatch, Failure>) -> Result<(), Failure> {
-    if !cx.has_workers() || cx.state().is_parallel() || cx.state().running().is_none() {
-        return Ok(());
-    }
-    let mut watch = watch()?;
-    let mut status = watch.poll_patiently(cx)?;
-    while !separate(cx, &status.reports, &[])? {
-        let state = cx.state();
-        let Some(running) = state.running() else { break };
-        // Its last sources may be refused already: then it is closed in a moment.
-        let is_closing = running.tasks.iter().all(|t| t.state != TaskState::Running);
-        match watch.reason_to_wait(&state, &status, running) {
-            CheckpointWait::Devices(commands) => {
-                all_accepted(cx, commands)?;
-            }
-            CheckpointWait::Nothing if is_closing || watch.awaits_devices() => {
-                watch.pause_while_running(cx, &[running.id])?
-            }
-            _ => break,
-        }
-        status = watch.poll(cx)?;
-    }
-    Ok(())
 }
 
 pub(super) fn stuck(seq: u64, left: &[String]) -> Failure {

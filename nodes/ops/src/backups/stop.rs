@@ -1,4 +1,4 @@
-//! Abandons running checkpoints: those that a person stops, and those that wait for room which only a prune can free.
+//! Abandons running checkpoints that a person stops, and finds those that wait for space.
 //! Complete checkpoints are never touched.
 
 use zoneward_actors::node::no_room;
@@ -51,16 +51,4 @@ pub fn waiting_for_room(cx: &OpContext) -> Vec<(CheckpointId, u64)> {
     let reports = if cx.has_workers() && state.running().is_some() { cx.reports() } else { None };
     let full = reports.iter().flat_map(|all| all.values()).filter_map(|r| r.no_room);
     no_room::waiting(&state, full).into_iter().map(|c| (c.id, c.seq)).collect()
-}
-
-/// Ends a deadlock: where backups run in turns, one that waits for room blocks the prune that would free it. Returns
-/// the numbers of those that were given up.
-pub fn give_up_for_room(cx: &OpContext) -> Result<OpOutcome<Vec<u64>>, Failure> {
-    let waiting = if cx.state().is_parallel() { Vec::new() } else { waiting_for_room(cx) };
-    let mut given_up = Vec::new();
-    for (checkpoint, seq) in waiting {
-        cx.propose(Command::AbandonCheckpoint { checkpoint })?;
-        given_up.push(seq);
-    }
-    Ok(OpOutcome::new(given_up))
 }

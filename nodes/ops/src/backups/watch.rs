@@ -15,18 +15,16 @@ use zoneward_actors::node::NodeReport;
 use zoneward_actors::roles::scheduler::turns::fit_of;
 use zoneward_backup::packing::PackEvent;
 use zoneward_backup::repack::awaited::{waiting_message, waits_as_planned};
-use zoneward_consensus::command::Command;
 use zoneward_consensus::gate::AwaitedWork;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{
     Checkpoint, CheckpointState, Copy, Lease, Node, Source, Standing, State, Task, TaskState,
 };
 use zoneward_consensus::plan::{TargetCapacities, Work, plan, queue};
-use zoneward_consensus::turns::{DeviceFitness, OFF_MS, outlasts_silence, patience_ms};
+use zoneward_consensus::turns::{DeviceFitness, outlasts_silence};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_zone::clock::now_ms;
 
-use super::absence::{Absence, AbsentDevices};
 use super::node_name;
 use super::outage::{self, Outages};
 use crate::OpContext;
@@ -59,16 +57,6 @@ pub trait Observer {
     fn bytes(&self, done: u64, total: u64);
 }
 
-/// The reason why a running checkpoint waits.
-pub(super) enum CheckpointWait {
-    /// It moves, or may soon.
-    Nothing,
-    /// Devices that are away; these commands end its waiting.
-    Devices(Vec<Command>),
-    /// Something else, in words.
-    Other(Vec<String>),
-}
-
 /// Polls the zone, shows the progress, and detects a standstill.
 pub struct BackupWatch {
     observer: Box<dyn Observer>,
@@ -79,7 +67,6 @@ pub struct BackupWatch {
     seen: Option<(Vec<String>, Option<u64>)>,
     /// The state at the last call of [`Self::progress`].
     before: State,
-    absence: Absence,
     /// The checkpoints that were last waited for.
     watched: Vec<CheckpointId>,
     outages: Outages,
@@ -100,7 +87,6 @@ impl BackupWatch {
             still_since: Instant::now(),
             seen: None,
             before: State::default(),
-            absence: Absence::default(),
             watched: Vec::new(),
             outages: Outages::default(),
             to_copy: 0,
@@ -220,28 +206,6 @@ impl BackupWatch {
             status = self.poll(cx)?;
         }
         Ok(status)
-    }
-
-    /// Shows how far a running checkpoint is, and returns why it waits.
-    pub(super) fn reason_to_wait(
-        &mut self,
-        state: &State,
-        status: &NodeStatus,
-        checkpoint: &Checkpoint,
-    ) -> CheckpointWait {
-        let (left, still) = self.progress(state, status, &[checkpoint.id]);
-        // A device that has stored something counts as off later. Giving up before that would blame something else.
-        let limit = PATIENCE + Duration::from_millis(patience_ms(state, checkpoint).saturating_sub(OFF_MS));
-        match self.absence.update(state, &status.reports, checkpoint) {
-            AbsentDevices::Nobody if still > limit => CheckpointWait::Other(left),
-            AbsentDevices::GivenUp(commands) => CheckpointWait::Devices(commands),
-            _ => CheckpointWait::Nothing,
-        }
-    }
-
-    /// Whether the checkpoint only waited for absent devices at the last poll.
-    pub(super) fn awaits_devices(&self) -> bool {
-        self.absence.is_waiting()
     }
 
     /// Waits for one poll interval, or until one of these checkpoints has ended.
@@ -394,7 +358,7 @@ impl<'a> Scope<'a> {
 
     /// Whether the work of a checkpoint is somebody else's: that of a running one, or of one with other sources.
     fn is_foreign(&self, id: &CheckpointId) -> bool {
-        if !self.state.is_parallel() || self.own.contains(id) {
+        if self.own.contains(id) {
             return false;
         }
         let Some(other) = self.state.checkpoints.get(id) else { return false };

@@ -167,7 +167,6 @@ impl From<&ZoneError> for Failure {
             ZoneError::Forked => Failure::new(table::HISTORIES_DIFFER, text)
                 .why("a device that votes was put back to an earlier state")
                 .help("stop the daemon on the device that stays on, and type there: zoneward zone reunite"),
-            ZoneError::OlderDevices(_) => Failure::new(table::NO_LEADER, text).help("zoneward node ls shows the releases"),
             ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help_elsewhere(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),

@@ -23,7 +23,6 @@ use zoneward_zone::home::real;
 
 use super::{MirrorObserver, change, known, own_mirror, path_of, program, refused, travel, word};
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::source_paths::targets_met;
 use crate::units::show_path;
 use crate::{OpContext, OpOutcome};
@@ -181,7 +180,6 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     let settings = request.settings.applied(cx, &old)?;
     let put = MirrorChange::Put { path: path.as_os_str().as_bytes().to_vec(), auto_s: settings.auto_s };
     let put = Command::Mirror { source: id, change: put };
-    demand_level(cx, &state, &put, "the zone cannot have mirrors yet")?;
     if cx.is_rehearsal() {
         cx.propose(put)?;
         return Ok(OpOutcome::new(path));
@@ -286,7 +284,6 @@ pub fn set(
     let old = if own.is_some() { records.settings()? } else { MirrorSettings::default() };
     let new = settings.applied(cx, &old)?;
     let put = Command::Mirror { source: id, change: MirrorChange::Put { path: path.clone(), auto_s: new.auto_s } };
-    demand_level(cx, &state, &put, "the zone cannot have mirrors yet")?;
     if cx.is_rehearsal() {
         cx.propose(put)?;
         return Ok(OpOutcome::new(()));

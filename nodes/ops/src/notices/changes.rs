@@ -4,7 +4,7 @@
 //! The operation enters it as a case, and so it gets the retries and turns of any notice. Changes of one kind that still
 //! wait become one case. They have messages and a daily limit of their own, so that no flood hides one, or a trouble.
 
-use zoneward_consensus::former_rules::{LEVEL, WAIT_MS};
+use zoneward_consensus::former_rules::WAIT_MS;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
@@ -112,8 +112,7 @@ impl ChangeKind {
         if names.len() > NAMES_MAX {
             shown.push("…".into());
         }
-        let waits = state.feature_level() >= LEVEL;
-        let said = |lang| sentences::change(lang, self, &shown.join(", "), state.policy.grace_s, waits);
+        let said = |lang| sentences::change(lang, self, &shown.join(", "), state.policy.grace_s);
         CaseLine {
             kind: self.name().into(),
             severity: self.severity().name().into(),

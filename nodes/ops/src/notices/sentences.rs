@@ -32,8 +32,8 @@ pub fn summary_of_changes(lang: Lang) -> String {
     either(lang, "something was changed. Was that you?".into(), "有内容被更改，是您本人操作的吗？".into())
 }
 
-/// The sentence of a change, and the advice. `waits` is true in a zone in which former rules go on counting.
-pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, waits: bool) -> (String, Option<String>) {
+/// The sentence of a change, and the advice.
+pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32) -> (String, Option<String>) {
     use ChangeKind as K;
     let (english, chinese) = match kind {
         K::Forgotten => ("backups were forgotten without the passphrase", "有备份在未提供口令的情况下被遗忘"),
@@ -74,11 +74,8 @@ pub(crate) fn change(lang: Lang, kind: ChangeKind, names: &str, grace_s: u32, wa
         either(lang, english, format!("如果不是您本人操作，请在 {}内撤销", zh::age(ms)))
     };
     let advice = match kind {
-        K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed if waits => undo_within(WAIT_MS),
-        K::MomentsShortened => {
-            either(lang, "if that was not you, undo it now".into(), "如果不是您本人操作，请立即撤销".into())
-        }
-        K::Forgotten | K::Untagged | K::RulesShortened => undo_within(u64::from(grace_s) * 1000),
+        K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed => undo_within(WAIT_MS),
+        K::Forgotten => undo_within(u64::from(grace_s) * 1000),
         _ => either(
             lang,
             "if that was not you, somebody else controls this device".into(),

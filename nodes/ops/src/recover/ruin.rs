@@ -3,7 +3,7 @@
 //! An alarm may be false, so a recovery still brings the newest files. But it warns, puts a row on the list of what is
 //! not back, and offers the undo. It asks before the files come, because they may take a night.
 
-use zoneward_backup::ruin::{has_files, notes_forms};
+use zoneward_backup::ruin::has_files;
 use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_restore::history::History;
 use zoneward_restore::moment::ZoneAtTime;
@@ -51,7 +51,7 @@ pub fn foretell_moments(voice: &dyn Voice, seen: LostZone) -> Result<(), Failure
     let state = found.state.clone();
     let mut sources = Vec::from_iter(state.sources.values());
     sources.retain(|source| source.continuous && has_files(source));
-    if sources.is_empty() || !notes_forms(&state) {
+    if sources.is_empty() {
         return Ok(());
     }
     let scratch = temporary_home()?;

@@ -6,7 +6,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::credit;
 use zoneward_consensus::model::State;
 use zoneward_consensus::owner::{OwnerAct, OwnerWord, message};
 use zoneward_sectors::crypto::Signer;
@@ -33,11 +32,6 @@ pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Resul
     let state = cx.state();
     if node == cx.me() {
         return Err(Failure::new(table::CHANGE_REFUSED, "this device is not away"));
-    }
-    if state.feature_level() < credit::LEVEL {
-        let name = crate::errors::typed(&crate::troubles::device_name(&state, node)).to_string();
-        return Err(Failure::new(table::CHANGE_REFUSED, "only a zone of feature level 5 can excuse a device")
-            .help(format!("put it on standby until it is back: zoneward node standby {name}")));
     }
     if let Some(record) = state.nodes.get(&node)
         && record.counts_time()

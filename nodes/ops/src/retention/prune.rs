@@ -14,7 +14,7 @@ use zoneward_zone::clock::now_ms;
 use zoneward_zone::home::Home;
 
 use crate::OpContext;
-use crate::backups::{BackupWatch, make_way};
+use crate::backups::separate;
 use crate::errors::{Failure, table};
 
 pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
@@ -51,9 +51,8 @@ pub fn begin(
     checkpoint: CheckpointId,
     max_waste: Option<u8>,
     owner: Option<OwnerWord>,
-    watch: impl FnOnce() -> Result<BackupWatch, Failure>,
 ) -> Result<(), Failure> {
-    make_way(cx, watch)?;
+    separate(cx)?;
     cx.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
     Ok(())
 }

@@ -21,7 +21,6 @@ use super::owner::{OwnerKeyPrompt, keys_at_hand, owner_word};
 use super::tags::{check_tags, unused_tag_warnings};
 use super::{credit_time, former, in_grace, numbers};
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::notices::changes::{self, ChangeKind};
 use crate::units::{show_path, span};
 use crate::{OpContext, OpOutcome};
@@ -56,12 +55,12 @@ pub fn set(cx: &OpContext, request: SetRetention<'_>) -> Result<OpOutcome<()>, F
         None => false,
     };
     let switch = match auto_prune {
-        Some(on) if on != state.policy.auto_prune => Some(prune_switch(cx, &state, on)?),
+        Some(on) if on != state.policy.auto_prune => Some(Command::SetAutoPrune { on }),
         _ => None,
     };
     let keep_moments_s = keep_moments_s.filter(|seconds| *seconds != state.keep_moments_s());
     let keep_moments = match keep_moments_s {
-        Some(seconds) => Some(keep_moments(cx, &state, seconds)?),
+        Some(seconds) => Some(keep_moments(seconds)?),
         None => None,
     };
 
@@ -177,23 +176,14 @@ fn check_grace(state: &State, grace_s: u32, has_owner: bool) -> Result<bool, Fai
     Ok(is_shorter)
 }
 
-/// The command that turns pruning on or off. Fails if a device might not understand it.
-fn prune_switch(cx: &OpContext, state: &State, on: bool) -> Result<Command, Failure> {
-    let command = Command::SetAutoPrune { on };
-    demand_level(cx, state, &command, "the zone cannot prune by itself yet")?;
-    Ok(command)
-}
-
-/// The command that sets for how long moments are kept. Fails if a device might not understand it.
-fn keep_moments(cx: &OpContext, state: &State, seconds: u32) -> Result<Command, Failure> {
+/// The command that sets for how long moments are kept.
+fn keep_moments(seconds: u32) -> Result<Command, Failure> {
     let (least, most) = KEEP_RANGE_S.into_inner();
     if !KEEP_RANGE_S.contains(&seconds) {
         let what = format!("moments are kept for at least {} and at most {}", span(least.into()), span(most.into()));
         return Err(Failure::new(table::CHANGE_REFUSED, what).at("/keep_moments_seconds", format!("{least} … {most}")));
     }
-    let command = Command::KeepMoments { seconds };
-    demand_level(cx, state, &command, "the zone cannot have continuous sources yet")?;
-    Ok(command)
+    Ok(Command::KeepMoments { seconds })
 }
 
 /// New rules bring nothing back: a person may have forgotten a checkpoint on purpose.

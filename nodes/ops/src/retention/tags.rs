@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use zoneward_backup::retention::own_rules;
-use zoneward_consensus::alarms::{self, AlarmAnswer, AlarmVerdict, THAT_WAS_ME};
+use zoneward_consensus::alarms::{AlarmAnswer, AlarmVerdict, THAT_WAS_ME};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::former_rules::ConfirmedChanges;
 use zoneward_consensus::limits::{TAG_LEN_MAX, TAGS_MAX};
@@ -180,15 +180,6 @@ pub fn that_was_me(
     until_seq: u64,
     unlock: Option<OwnerKeyPrompt<'_>>,
 ) -> Result<OpOutcome<()>, Failure> {
-    let state = cx.state();
-    if state.feature_level() < alarms::LEVEL {
-        // Such a zone has no command for the answer, so the suspect backups get the tag.
-        let changes = state.unanswered_changes();
-        let is_meant = |seq: u64| seq <= until_seq && changes.iter().any(|it| it.source == source && it.seq == seq);
-        let ids = Vec::from_iter(state.complete().into_iter().filter(|c| is_meant(c.seq)).map(|c| c.id));
-        let tagged = tag(cx, &ids, &TagChange::Edit { add: vec![THAT_WAS_ME.to_owned()], remove: Vec::new() }, None)?;
-        return Ok(OpOutcome::with_warnings((), tagged.warnings));
-    }
     let mut owner = None;
     if let Some(unlock) = unlock {
         owner =

@@ -8,7 +8,7 @@ use zoneward_consensus::policy::{DAY_MIN, WorkLimit};
 use zoneward_sectors::ids::Digest;
 
 use super::window_at;
-use crate::errors::{Failure, table};
+use crate::errors::Failure;
 use crate::units::bytes;
 use crate::window::show_window;
 use crate::{OpContext, OpOutcome};
@@ -32,12 +32,7 @@ pub enum SetLimits {
 
 pub fn set(cx: &OpContext, request: &SetLimits, seen: Option<Digest>) -> Result<OpOutcome<()>, Failure> {
     let OpOutcome { value: limits, warnings } = changed(&cx.state().policy.limits, request)?;
-    let command = Command::SetLimits { limits };
-    if cx.state().feature_level() < command.level() {
-        return Err(Failure::new(table::CHANGE_REFUSED, "only a zone of feature level 5 can limit downloads")
-            .help("before that, the zone needs a higher feature level: zoneward zone upgrade"));
-    }
-    cx.propose_if(seen, command)?;
+    cx.propose_if(seen, Command::SetLimits { limits })?;
     Ok(OpOutcome::with_warnings((), warnings))
 }
 

@@ -1,6 +1,6 @@
 //! The conditions for scheduled work, and the times of audits.
 
-use zoneward_consensus::audits::{AuditPolicy, LEVEL, PinnedPeriods};
+use zoneward_consensus::audits::AuditPolicy;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::policy::Conditions;
 use zoneward_sectors::ids::Digest;
@@ -28,13 +28,6 @@ pub fn set_audits(cx: &OpContext, audits: AuditPolicy, seen: Option<Digest>) -> 
                 "must be above 0, and no longer than the times for full reads unless those are 0; no time may exceed ten years",
             ));
     }
-    let mut audits = audits.normalized();
-    let mut warnings = Vec::new();
-    if cx.state().feature_level() < LEVEL && !audits.pinned.is_empty() {
-        audits.pinned = PinnedPeriods::default();
-        warnings
-            .push("below feature level 5, only a time other than the initial one wins over a target's budget".into());
-    }
-    cx.propose_if(seen, Command::SetAudits { audits })?;
-    Ok(OpOutcome::with_warnings((), warnings))
+    cx.propose_if(seen, Command::SetAudits { audits: audits.normalized() })?;
+    Ok(OpOutcome::new(()))
 }

@@ -9,7 +9,6 @@ use zoneward_zone::log::chain;
 use zoneward_zone::rehearsal::Rehearsal;
 
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::{OpContext, OpOutcome};
 
 /// The bucket must answer to these credentials. A known name gets the new URL and credentials.
@@ -26,7 +25,6 @@ pub fn map(cx: &OpContext, name: &str, url: &S3Url, credentials: &Credentials) -
     })?;
     let old = state.bucket_of(dfs_path(name).as_bytes()).filter(|old| old.url != bucket.url);
     let command = Command::MapBucket { name: name.to_owned(), bucket };
-    demand_level(cx, &state, &command, "the zone cannot have this kind of source yet")?;
     cx.propose(command)?;
     Ok(OpOutcome::with_warnings(
         (),

@@ -8,7 +8,6 @@
 //! both are ways to end the protection of data unseen.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::RefusalCode;
@@ -20,11 +19,10 @@ use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, admission, allowe
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
-use super::devices::{self, BeforePut};
+use super::devices;
 use super::settings::{SourceSettings, checked_readers};
 use super::{choice, continuous, drills, known, remote, workload};
 use crate::errors::{Failure, table};
-use crate::level;
 use crate::notices::changes::{self, ChangeKind};
 use crate::patterns::resolver::PatternNotes;
 use crate::units::show_path;
@@ -67,8 +65,6 @@ pub enum SourceNote {
     SameShare(String),
     /// Another device has a source of this path too. The text names both.
     SamePath(String),
-    /// The first release would show the source as one tree with another device's. The text is the whole warning.
-    Mixed(String),
     /// A finding about a workload's server or containers. The text is the whole warning.
     Workload(String),
     /// A consequence of its choice of targets. The text is the whole note.
@@ -228,10 +224,6 @@ impl SourcePut<'_> {
         workload::complete_path(cx, &mut source);
         workload::check(&cx.state(), &source)?;
         remote::complete(cx, before.as_ref(), &mut source, self.settings)?;
-        if source.needs_reach() && source.workload().is_none() {
-            let put = Command::PutSource { source: source.clone() };
-            level::demand_level(cx, &cx.state(), &put, "the zone cannot have this kind of source yet")?;
-        }
         let comes_here = match &before {
             Some(old) => source.is_on(cx.me()) && !old.is_on(cx.me()),
             None => false,
@@ -241,12 +233,12 @@ impl SourcePut<'_> {
         }
         continuous::check(cx, &source)?;
         self.notes.extend(continuous::switch_on(cx, before.as_ref(), &source)?);
-        // Drills may raise the zone's feature level, and a dry run could not take that back.
+        // A dry run takes a new source back, and needs no drills for it.
         let is_new = before.is_none() && !self.dry_run;
-        let switch = drills::switch(cx, is_new, &source, self.settings.auto_drill, &mut self.notes)?;
-        self.make_way(cx, &source)?;
+        let switch = drills::switch(is_new, &source, self.settings.auto_drill, &mut self.notes)?;
+        devices::make_way(cx, &source)?;
         if source.workload().is_some() {
-            let warnings = workload::admit(cx, before.as_ref(), &source, &self.settings.reading, self.dry_run)?;
+            let warnings = workload::admit(cx, before.as_ref(), &source, &self.settings.reading)?;
             self.notes.extend(warnings.into_iter().map(SourceNote::Workload));
         }
         // The consent comes before the zone learns of the source, because a backup may begin at once.
@@ -287,10 +279,6 @@ impl SourcePut<'_> {
                 cx.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
             }
         }
-        if source.is_remote() && !cx.state().is_parallel() {
-            // So the device's own backups need not wait for it.
-            cx.propose(Command::SeparateBackups {})?;
-        }
         if let Some(command) = switch {
             cx.propose(command)?;
         }
@@ -317,31 +305,6 @@ impl SourcePut<'_> {
         }
     }
 
-    /// Raises the zone's level if the source is the first that clashes with another device's.
-    fn make_way(&mut self, cx: &OpContext, source: &Source) -> Result<(), Failure> {
-        let state = cx.state();
-        let obstacle = || {
-            if self.dry_run {
-                return Some("a dry run does not ask them: run zoneward source add PATH first".to_owned());
-            }
-            level::obstacle(&state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
-        };
-        let step = devices::before_put(&state, source, obstacle).map_err(|e| {
-            let parts: Vec<&str> =
-                [Some(&e.what), e.why.as_ref(), e.help.as_ref()].into_iter().flatten().map(String::as_str).collect();
-            let why = parts.join("; ");
-            e.conflict(why)
-        })?;
-        match step {
-            BeforePut::Nothing => {}
-            BeforePut::Raise => {
-                cx.propose(devices::raise())?;
-            }
-            BeforePut::Warn(text) => self.notes.push(SourceNote::Mixed(text)),
-        }
-        Ok(())
-    }
-
     /// Proposes the source. If another device has just added the same path, this waits until that source is known here,
     /// and retries once.
     fn propose(&mut self, cx: &OpContext, source: &Source) -> Result<(), Failure> {
@@ -355,7 +318,7 @@ impl SourcePut<'_> {
         while cx.newest_state().sources_at(&source.path).iter().all(|s| s.id == source.id) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(50));
         }
-        self.make_way(cx, source)?;
+        devices::make_way(cx, source)?;
         cx.propose_if(seen, command).map(drop)
     }
 }

@@ -1,14 +1,12 @@
 //! The checks and warnings around a source's choice of targets.
 
 use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::folder::rules::reads_too;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::targets::choice::unbound;
 use crate::units::show_path;
 use crate::words::next;
@@ -25,7 +23,7 @@ pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) ->
         }
     }
     source.targets = asked.iter().copied().collect();
-    demand_level(cx, &state, &Command::PutSource { source: source.clone() }, "the zone cannot note this setting yet")
+    Ok(())
 }
 
 /// The consequences of a source's new settings that a person may not expect.

@@ -1,6 +1,5 @@
 //! The rules for making a source continuous.
 
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sources::{ReadingDevice, allowed};
@@ -8,10 +7,9 @@ use zoneward_sources::{ReadingDevice, allowed};
 use super::SourceNote;
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::units::show_path;
 
-/// Refuses a continuous source that cannot be followed, or that an older device would not understand.
+/// Refuses a continuous source that cannot be followed.
 pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     let state = cx.state();
     let why = if !source.continuous {
@@ -25,8 +23,7 @@ pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     } else if source.reading.snapshot == SnapshotKind::Command {
         "moments are read from the live files, and a snapshot command may show other ones"
     } else {
-        let put = Command::PutSource { source: source.clone() };
-        return demand_level(cx, &state, &put, "the zone cannot have continuous sources yet");
+        return Ok(());
     };
     Err(Failure::new(table::WORKLOAD_UNFIT, format!("{} cannot be continuous", show_path(&source.path)))
         .why(why)

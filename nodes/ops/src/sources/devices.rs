@@ -5,31 +5,26 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::devices_of;
 
+use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 
-/// The step needed before a source is added, or gets other readers.
-#[derive(Debug)]
-pub(super) enum BeforePut {
-    Nothing,
-    /// The zone rises to the level that keeps devices apart.
-    Raise,
-    /// It cannot rise now, and the source is allowed without that.
-    Warn(String),
+/// Checks a source against those of other devices, before it is added or gets other readers.
+pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
+    let state = cx.state();
+    check(&state, source).map_err(|e| {
+        let parts: Vec<&str> =
+            [Some(&e.what), e.why.as_ref(), e.help.as_ref()].into_iter().flatten().map(String::as_str).collect();
+        let why = parts.join("; ");
+        e.conflict(why)
+    })?;
+    if !state.separates_devices() && state.sources.values().any(|other| other.clashes(source)) {
+        cx.propose(Command::SeparateDevices { former_nodes: Vec::new() })?;
+    }
+    Ok(())
 }
 
-/// The command for [`BeforePut::Raise`].
-pub(super) fn raise() -> Command {
-    Command::SeparateDevices { former_nodes: Vec::new() }
-}
-
-/// Checks a source against those of other devices. `obstacle` tells why the zone cannot rise, and is asked only if it
-/// has to.
-pub(super) fn before_put(
-    state: &State,
-    source: &Source,
-    obstacle: impl FnOnce() -> Option<String>,
-) -> Result<BeforePut, Failure> {
+fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let taken = |s: &Source| {
         let of = if s.nodes.is_empty() { "all devices".to_owned() } else { devices_of(state, s) };
         Failure::new(table::SOURCE_OF_OTHER_DEVICE, format!("{} is a source of {of}", show_path(&s.path)))
@@ -45,24 +40,7 @@ pub(super) fn before_put(
             .why(format!("stored backups would show its files and those of {name} as one tree"))
             .help(format!("run zoneward source remove {name}, and add the path as a new source. The backups stay")));
     }
-    if state.separates_devices() {
-        return Ok(BeforePut::Nothing);
-    }
-    let is_new = |s: &&Source| s.clashes(source) && !old.is_some_and(|old| s.clashes(old));
-    let Some(other) = state.sources.values().find(is_new) else {
-        return Ok(BeforePut::Nothing);
-    };
-    let Some(cure) = obstacle() else { return Ok(BeforePut::Raise) };
-    match state.blocker_of(source) {
-        Some(s) => Err(taken(s)
-            .why("an older release would mix the two folders, so each device has to confirm that it runs a newer one")
-            .help(format!("{cure}. If both devices see the same folder: --shared"))),
-        None => Ok(BeforePut::Warn(format!(
-            "{}: an older release shows its files and those of {} as one tree",
-            taken(other).what,
-            show_path(&source.path)
-        ))),
-    }
+    Ok(())
 }
 
 /// A source whose stored files would mix with those of `old`, if that got the readers of `new`.

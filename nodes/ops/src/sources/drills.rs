@@ -5,15 +5,12 @@ use zoneward_consensus::model::Source;
 use zoneward_consensus::workloads::DrillsChange;
 
 use super::SourceNote;
-use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::units::show_path;
 
 /// The command that follows the other settings of a source, if one is needed. A new database of root gets drills unless `asked`
-/// says no. Beside an older device it is added without them, and gets a note.
+/// says no.
 pub(super) fn switch(
-    cx: &OpContext,
     is_new: bool,
     source: &Source,
     asked: Option<bool>,
@@ -37,18 +34,5 @@ pub(super) fn switch(
     let Some(on) = asked.or(is_new.then_some(true)).filter(|on| source.drills.is_on != Some(*on)) else {
         return Ok(None);
     };
-    let command = Command::Drills { source: source.id, change: DrillsChange::Switch { on } };
-    match (demand_level(cx, &cx.state(), &command, "the zone cannot have drills yet"), asked) {
-        (Ok(()), _) => Ok(Some(command)),
-        (Err(e), Some(true)) => Err(e),
-        // They are off in such a zone.
-        (Err(_), Some(false)) => Ok(None),
-        (Err(e), None) => {
-            let advice = e.help.unwrap_or_default();
-            notes.push(SourceNote::Workload(format!(
-                "{name} is not drilled by itself until status offers that: {advice}"
-            )));
-            Ok(None)
-        }
-    }
+    Ok(Some(Command::Drills { source: source.id, change: DrillsChange::Switch { on } }))
 }

@@ -5,7 +5,6 @@
 //! the connection, but only for settings that were given on this device: otherwise a token could have any file sent to
 //! its own server.
 
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::reading::SnapshotKind;
@@ -18,8 +17,6 @@ use zoneward_zone::rehearsal::Rehearsal;
 use super::remote;
 use super::settings::ReadChange;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
-use crate::source_paths::no_source;
 use crate::units::show_path;
 use crate::{Asker, OpContext};
 
@@ -133,14 +130,7 @@ pub(super) fn admit(
     before: Option<&Source>,
     source: &Source,
     typed: &ReadChange,
-    dry_run: bool,
 ) -> Result<Vec<String>, Failure> {
-    let state = cx.state();
-    let put = Command::PutSource { source: source.clone() };
-    if dry_run && state.feature_level() < put.level() {
-        return Err(no_source(&show_path(&source.path)));
-    }
-    demand_level(cx, &state, &put, "the zone cannot have this kind of source yet")?;
     let is_password_file_typed = typed.password_file.is_some() || source.reading.password_file.is_none();
     let is_all_typed = typed.from.is_some() && is_password_file_typed;
     // Settings that stay from before may have come from another device.
@@ -165,6 +155,7 @@ pub(super) fn admit(
     allowed::allow_typed_workload(cx.home(), cx.me(), source)?;
     let probe = || -> Result<Vec<String>, ZoneError> {
         let mut warnings = remote::try_login(cx, source, typed.credentials.as_ref())?;
+        let state = cx.state();
         let here = ReadingDevice { home: cx.home(), state: &state, node: cx.me() };
         warnings.extend(zoneward_sources::probe(here, source, &cx.stop())?);
         Ok(warnings)

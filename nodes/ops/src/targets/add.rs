@@ -3,7 +3,6 @@
 use zoneward_backup::copies::found_again::{self, FoundAgain};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_consensus::side::adoption::FOUND_LEVEL;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{MARKER_NAME, Url};
@@ -126,13 +125,7 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<Added, Failure> {
 }
 
 /// The way to have old copies count.
-pub fn old_copies_wait(state: &State) -> &'static str {
-    if state.feature_level() >= FOUND_LEVEL {
-        "this target was removed from this zone, and still has its copies. They count again after: zoneward check --with-owner-key"
-    } else {
-        "this target was removed from this zone, and still has its copies. They count again after zoneward zone upgrade, and then: zoneward check --with-owner-key"
-    }
-}
+pub const OLD_COPIES_WAIT: &str = "this target was removed from this zone, and still has its copies. They count again after: zoneward check --with-owner-key";
 
 /// Lets the copies on a target count that the zone has forgotten with it. Returns their number.
 pub fn take_old_copies(zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<OpOutcome<u64>, Failure> {

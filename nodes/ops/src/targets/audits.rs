@@ -20,12 +20,8 @@ pub fn parse_budget(text: &str) -> Result<TermInput<u64>, String> {
 /// The lines for `target ls`. A target without a budget has none.
 pub fn lines(pace: &AuditPace, now_ms: u64) -> Vec<String> {
     let Some(budget) = pace.budget_bytes.map(bytes) else { return Vec::new() };
-    let mut lines = vec![match pace.spent_bytes {
-        Some(spent) => format!("audits read {} in the last 31 days, of a budget of {budget}", bytes(spent)),
-        None => {
-            format!("audits have a budget of {budget} in an average month, and are counted from feature level 5 on")
-        }
-    }];
+    let spent = bytes(pace.spent_bytes.unwrap_or(0));
+    let mut lines = vec![format!("audits read {spent} in the last 31 days, of a budget of {budget}")];
     if pace.is_overruled {
         lines.push("the audit times that you have set win over this budget".to_owned());
     }

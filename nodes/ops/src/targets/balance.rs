@@ -4,16 +4,14 @@ use std::path::Path;
 
 use serde::Serialize;
 use zoneward_backup::health::proof::{ProofVerdict, TargetProof};
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{State, TargetRecord};
-use zoneward_consensus::terms::{InReturn, TargetOutlook, Terms};
+use zoneward_consensus::terms::{InReturn, TargetOutlook};
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::server::{TokenFile, used_by};
 use zoneward_zone::log::chain;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::units::utc_time;
 
 #[derive(Debug, Serialize)]
@@ -74,20 +72,12 @@ fn usage(data: &Path, account: &str) -> Result<(u64, Option<u64>), String> {
 }
 
 /// Checks an account of a server on this device.
-pub(super) fn in_return(
-    cx: &OpContext,
-    target: &TargetRecord,
-    account: &str,
-    data: &Path,
-) -> Result<InReturn, Failure> {
+pub(super) fn in_return(cx: &OpContext, account: &str, data: &Path) -> Result<InReturn, Failure> {
     let data = zoneward_zone::home::real(data).display().to_string();
     usage(Path::new(&data), account).map_err(|why| {
         Failure::new(table::TARGET_TOKENS_UNUSABLE, why).help(
             "type this on the device with your target server; zoneward target token ls --data DIR lists its accounts",
         )
     })?;
-    let friend = InReturn { account: account.to_owned(), node: cx.me(), data };
-    let command =
-        Command::SetTerms { target: target.id, terms: Terms { in_return: Some(friend.clone()), ..Terms::default() } };
-    demand_level(cx, &cx.state(), &command, "the zone cannot note this setting yet").map(|()| friend)
+    Ok(InReturn { account: account.to_owned(), node: cx.me(), data })
 }

@@ -23,7 +23,6 @@ use super::code::merged;
 use super::place::{check_place, parse_url};
 use super::{check_domain, check_name, known, unusable_credentials};
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::notices::changes::{self, ChangeKind};
 use crate::terms::{self, TermInput};
 use crate::units::{bytes, plural};
@@ -92,11 +91,6 @@ impl TargetChange {
                 )
                 .at("", "there is nothing to change"));
         }
-        let sets_audit_budget = matches!(self.audit_budget, Some(TermInput(Some(_))));
-        if sets_audit_budget && state.feature_level() < zoneward_consensus::audits::LEVEL {
-            let why = "only a zone of feature level 5 can set a budget for audits";
-            return Err(Failure::new(table::CHANGE_REFUSED, why).help("zoneward zone upgrade").conflict(why));
-        }
         if let Some(name) = &self.name
             && *name != old.name
         {
@@ -131,7 +125,7 @@ impl TargetChange {
     }
 
     /// The command that changes how the target is swapped, if this change does.
-    fn swap_command(&self, cx: &OpContext, state: &State, old: &TargetRecord) -> Result<Option<Command>, Failure> {
+    fn swap_command(&self, old: &TargetRecord) -> Result<Option<Command>, Failure> {
         let Some(TermInput(swap_s)) = self.swap else { return Ok(None) };
         if swap_s == old.swap_s {
             return Ok(None);
@@ -144,9 +138,7 @@ impl TargetChange {
             let why = "only a folder on a disk can be swapped";
             return Err(Failure::new(table::BAD_COMMAND_LINE, why).at("/swap_every", why));
         }
-        let command = Command::SetSwap { target: old.id, swap_s };
-        demand_level(cx, state, &command, "the zone cannot note swapped disks yet")?;
-        Ok(Some(command))
+        Ok(Some(Command::SetSwap { target: old.id, swap_s }))
     }
 }
 
@@ -162,10 +154,10 @@ pub fn change(cx: &OpContext, target: TargetId, mut change: TargetChange) -> Res
             cx.with_zone(survey::record_all)?;
         }
     }
-    let swap = change.swap_command(cx, &state, old)?;
+    let swap = change.swap_command(old)?;
     let parity = change.folder_for_parity(old)?.zip(change.parity);
     let in_return = match &change.in_return {
-        Some(TermInput(Some((account, data)))) => Some(Some(super::balance::in_return(cx, old, account, data)?)),
+        Some(TermInput(Some((account, data)))) => Some(Some(super::balance::in_return(cx, account, data)?)),
         Some(TermInput(None)) => Some(None),
         None => None,
     };

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::workloads::REACH_LEVEL;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::bucket;
 use zoneward_targets::Url;
@@ -12,7 +11,6 @@ use zoneward_zone::mounts::probe::refuse_silent;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::level::demand_level;
 use crate::units::show_path;
 
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
@@ -36,9 +34,6 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
 pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
     check_answers(cx, url)?;
     let state = cx.state();
-    if matches!(url, Url::Rclone(_)) {
-        demand_level(cx, &state, &state.upgrade(REACH_LEVEL), "the zone cannot have this kind of target yet")?;
-    }
     if let Some(source) = state
         .sources
         .values()

@@ -42,12 +42,11 @@ impl Trouble {
             TroubleKind::BackupsPushedOut { checkpoints } => {
                 format!("zoneward undelete {}", Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" "))
             }
-            TroubleKind::PatchesOff { .. } | TroubleKind::UpgradeNeeded {} => "zoneward zone upgrade".into(),
+            TroubleKind::UpgradeNeeded {} => "zoneward zone upgrade".into(),
             TroubleKind::UpgradeBlocked { .. } => "zoneward node ls".into(),
-            TroubleKind::DeletingWaits { device, can_excuse: true } => {
+            TroubleKind::DeletingWaits { device, .. } => {
                 format!("zoneward node excuse {}", typed(device))
             }
-            TroubleKind::DeletingWaits { device, .. } => format!("zoneward node standby {}", typed(device)),
             TroubleKind::StateLarge { .. } => format!("{FORGET_NOW} && {}", prune_command(true)),
             TroubleKind::TokenExpires { id, label, scopes, life_days, .. } => {
                 let known = TokenScope::ALL.into_iter().filter(|scope| scopes.iter().any(|name| name == scope.name()));
@@ -83,9 +82,7 @@ impl Trouble {
                 "zoneward backup".into()
             }
             TroubleKind::SecretStale { keepers: 1, .. } => "zoneward backup".into(),
-            TroubleKind::SecretStale { .. } | TroubleKind::DatesStuck { .. } | TroubleKind::ReleaseOlder { .. } => {
-                "zoneward node ls".into()
-            }
+            TroubleKind::SecretStale { .. } | TroubleKind::ReleaseOlder { .. } => "zoneward node ls".into(),
             TroubleKind::ZoneForked { .. } => "zoneward zone reunite".into(),
             TroubleKind::DeviceDoubled { .. } => "zoneward node invite".into(),
             TroubleKind::SideBackups { .. } => "zoneward checkpoints".into(),

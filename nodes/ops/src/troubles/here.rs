@@ -1,11 +1,9 @@
 //! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use zoneward_actors::health_board::WorkerHealth;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::services::chores::ChoreReport;
@@ -20,9 +18,7 @@ use zoneward_restore::rollback::{RollbackLog, RollbackPhase};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_sources::database::unfinished;
 use zoneward_sources::{discovery, remote};
-use zoneward_targets::ObjectName;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::home::Home;
 use zoneward_zone::log::chain;
 
@@ -51,8 +47,6 @@ pub struct LocalObservations {
     pub(super) side_backups: u64,
     /// The open alarms of ruin, as its side backups have them.
     pub(super) side_alarms: Vec<zoneward_consensus::alarms::Alarm>,
-    /// The sources with large files that may change in place.
-    pub(super) tracked: BTreeSet<SourceId>,
     /// The database servers that run on it.
     pub(super) servers: Arc<[discovery::Running]>,
     /// Its measurement of dead data. Daemons put theirs into their reports.
@@ -158,7 +152,6 @@ impl LocalObservations {
             notes: TroubleNotes::read(home.dir()),
             side_backups: side.side_backups().iter().filter(|c| c.is_complete()).count() as u64,
             side_alarms: side.alarm_records().filter(|it| it.is_open() && it.is_of_ruin()).cloned().collect(),
-            tracked: zoneward_backup::packing::patches::tracked(home),
             servers: discovery::servers(),
             cut_loads: unfinished::cut(home.dir()),
             stuck_files: remote::stuck_files(home.dir()),

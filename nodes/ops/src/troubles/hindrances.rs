@@ -55,7 +55,7 @@ fn stops_all(kind: &TroubleKind) -> bool {
                 | NothingWorks { .. }
         ),
         other => {
-            matches!(other, TroubleKind::RecoveryUnfinished {} | TroubleKind::Maintenance { whole_zone: true, .. })
+            matches!(other, TroubleKind::RecoveryUnfinished {})
         }
     }
 }

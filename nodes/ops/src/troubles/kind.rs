@@ -88,7 +88,6 @@ kinds! {
     ReplacedDataKept { is_needed: bool, devices: Vec<String> } = "replaced-data-kept", Warning, Target;
     UpgradeNeeded {} = "upgrade-needed", Error, Zone;
     UpgradeBlocked { devices: Vec<String> } = "upgrade-blocked", Warning, Zone;
-    PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
     Rollback { checkpoint: u64, phase: RollbackPhase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
     RollbackUnreported {} = "rollback-unreported", Info, Zone;
@@ -104,7 +103,6 @@ kinds! {
 
     ClockWrong { ahead_ms: i64 } = "clock-wrong", Warning, Clock;
     DatesAhead { ahead_ms: u64 } = "dates-ahead", Warning, Clock;
-    DatesStuck { ahead_ms: u64, devices: Vec<String> } = "dates-stuck", Warning, Clock;
 
     TargetUnusable { why: String } = "target-unusable", Warning, Target;
     TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
@@ -218,7 +216,6 @@ impl TroubleKind {
             self,
             Self::RosterMissing {}
                 | Self::PruneDue { .. }
-                | Self::PatchesOff { .. }
                 | Self::ReleaseOlder { .. }
                 | Self::LogUnsafe { .. }
                 | Self::PatternsWide { .. }
@@ -250,7 +247,6 @@ impl TroubleKind {
                 | Self::PortTaken { .. }
                 | Self::DeviceRemoved { .. }
                 | Self::SideBackups { .. }
-                | Self::PatchesOff { .. }
                 | Self::LoadCut { .. }
                 | Self::FileStuck { .. }
                 | Self::DatabaseInFolder { .. }

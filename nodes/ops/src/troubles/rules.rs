@@ -18,8 +18,7 @@ use zoneward_consensus::policy::Schedule;
 use zoneward_consensus::retention_rules::{RetentionHold, SuddenChange, sudden};
 use zoneward_consensus::secrets::keepers;
 use zoneward_consensus::terms::TargetOutlook;
-use zoneward_consensus::time::{self, SLACK_MS};
-use zoneward_consensus::{deletion, redundancy, roster};
+use zoneward_consensus::{deletion, redundancy};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::database::log_archive::NEEDS_ROWS;
 use zoneward_sources::remote::{is_excluded, too_wide_excludes};
@@ -228,12 +227,6 @@ impl TroubleInputs<'_> {
                 all.push(self.on_device(r.node, TroubleKind::ClockWrong { ahead_ms }));
             }
         }
-        let ahead_ms = self.state.last_time_ms.saturating_sub(self.now_ms);
-        let older = self.reports.values().filter(|r| r.level < time::LEVEL);
-        let devices: Vec<String> = older.map(|r| device_name(self.state, r.node)).collect();
-        if ahead_ms > SLACK_MS && !devices.is_empty() {
-            all.push(Trouble::new(TroubleKind::DatesStuck { ahead_ms, devices }, Subject::Zone));
-        }
         all.extend(
             self.here.dates_ahead_ms.map(|ahead_ms| self.on_device(self.here.me, TroubleKind::DatesAhead { ahead_ms })),
         );
@@ -274,10 +267,7 @@ impl TroubleInputs<'_> {
         }
         // Every node reports this one, so it is the one that warns.
         for (node, m) in self.state.in_maintenance() {
-            let kind = TroubleKind::Maintenance {
-                reason: m.reason.clone(),
-                whole_zone: crate::backups::maintenance_stops_zone(self.state),
-            };
+            let kind = TroubleKind::Maintenance { reason: m.reason.clone(), whole_zone: false };
             all.push(self.on_device(node, kind).since(m.since_ms));
             if node == me && !under_way {
                 all.push(self.on_device(me, TroubleKind::RollbackUnreported {}));
@@ -517,8 +507,6 @@ impl TroubleInputs<'_> {
                 all.push(about(TroubleKind::PruneWaits { same_place_as: twin.map(|other| other.name.clone()) }));
             }
         }
-        let missed = zoneward_backup::packing::patches::missed(self.state, &self.here.tracked);
-        all.extend(missed.map(|bytes| Trouble::new(TroubleKind::PatchesOff { bytes }, Subject::Zone)));
     }
 
     fn of_secret(&self) -> Option<Trouble> {
@@ -568,13 +556,10 @@ impl TroubleInputs<'_> {
 
     fn of_roster(&self) -> Option<Trouble> {
         let zone = self.state.zone.as_ref()?;
-        // While a device holds it back, there is nothing to ask of the owner.
-        let speaks = |id| self.reports.get(&id).map_or(zone.feature_level, |r| r.level) >= roster::LEVEL;
-        let all_speak = self.state.nodes.values().all(|n| n.standing == Standing::Faulty || speaks(n.id));
         let waiting = self.state.nodes.values().filter(|n| self.state.awaits_signature(n.id));
         let devices: Vec<String> = waiting.map(|n| n.name.clone()).collect();
         let kind = match zone.roster {
-            None => (self.state.nodes.len() > 1 && all_speak).then_some(TroubleKind::RosterMissing {}),
+            None => (self.state.nodes.len() > 1).then_some(TroubleKind::RosterMissing {}),
             Some(_) if !devices.is_empty() => Some(TroubleKind::WipeUnconfirmed { devices }),
             Some(_) if !zone.cut_off.is_empty() => {
                 Some(TroubleKind::RemovalUnconfirmed { devices: zone.cut_off.clone() })

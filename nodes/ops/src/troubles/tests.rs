@@ -300,13 +300,10 @@ fn the_nodes_that_block_the_upgrade_are_named_until_they_are_updated_or_faulty()
 }
 
 #[test]
-fn drills_are_offered_once_the_zone_can_have_them_and_until_somebody_chooses() {
+fn drills_are_offered_until_somebody_chooses() {
     let mut h = House::new();
     h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
     let is_offered = |h: &House| crate::workloads::proof_lines(&h.state).concat().contains("--auto-drill");
-    h.state.zone = zone_of_level_1();
-    assert!(!is_offered(&h));
-    h.state.zone.as_mut().unwrap().feature_level = zoneward_consensus::workloads::DRILLS_LEVEL;
     assert!(is_offered(&h));
     h.state.sources.values_mut().for_each(|s| s.drills.is_on = Some(false));
     assert!(!is_offered(&h));

@@ -1,9 +1,9 @@
 //! Troubles that come with age alone: deleting that waits for an absent device, and limits that draw near.
 
+use zoneward_consensus::heads;
 use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::Token;
-use zoneward_consensus::{credit, heads};
 
 use super::{Severity, Subject, Trouble, TroubleInputs, TroubleKind, device_name};
 
@@ -41,10 +41,7 @@ impl TroubleInputs<'_> {
         }
         for node in stop.absent.into_iter().filter(|node| *node != self.here.me) {
             let device = device_name(state, node);
-            let kind = TroubleKind::DeletingWaits {
-                device: device.clone(),
-                can_excuse: state.feature_level() >= credit::LEVEL,
-            };
+            let kind = TroubleKind::DeletingWaits { device: device.clone(), can_excuse: true };
             let trouble = Trouble::new(kind, Subject::Zone).part(device).since(stop.since_ms);
             all.push(trouble.rated_if(waited_ms < WEEK_MS, Severity::Info));
         }
@@ -99,10 +96,7 @@ mod tests {
         h.state.policy.retention = Some(crate::retention::standard());
         let severities = [2, 4, 8].map(|day| on_day(&mut h, day, "deleting-waits").map(|t| t.severity));
         assert_eq!(severities, [None, Some(Severity::Info), Some(Severity::Warning)]);
-        for (level, command) in [(4, "zoneward node standby laptop"), (5, "zoneward node excuse laptop")] {
-            h.state.zone.as_mut().unwrap().feature_level = level;
-            assert_eq!(on_day(&mut h, 9, "deleting-waits").unwrap().commands(), [command]);
-        }
+        assert_eq!(on_day(&mut h, 9, "deleting-waits").unwrap().commands(), ["zoneward node excuse laptop"]);
         h.state.nodes.get_mut(&node(2)).unwrap().is_excused = true;
         h.state.zone.as_mut().unwrap().credit_ms = DAY_MS;
         assert!(on_day(&mut h, 9, "deleting-waits").is_none());

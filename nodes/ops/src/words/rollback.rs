@@ -31,9 +31,10 @@ pub fn phase(phase: RollbackPhase) -> &'static str {
     }
 }
 
-/// Says that backups wait for a node: its own, or those of the whole zone.
-pub fn maintenance(node: &str, reason: &str, since_ms: u64, whole_zone: bool) -> String {
+/// Says that a node's backups wait for it.
+pub fn maintenance(node: &str, reason: &str, since_ms: u64) -> String {
     let since = local_time(since_ms);
-    let what = if whole_zone { "nothing".to_owned() } else { format!("no source of {node}") };
-    format!("{what} is backed up since {since}: {reason} is under way on {node}; zoneward rollback there shows it")
+    format!(
+        "no source of {node} is backed up since {since}: {reason} is under way on {node}; zoneward rollback there shows it"
+    )
 }

@@ -5,7 +5,6 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
-use zoneward_zone::errors::ZoneError;
 
 use super::via_daemon;
 use crate::cli::{BackupArgs, GlobalArgs};
@@ -26,14 +25,9 @@ pub(super) fn unless_majority(g: &GlobalArgs, out: Out, zone: Zone, a: &BackupAr
     if a.rules.any() || a.priority.is_some() || a.copies.is_some() || a.shared || !a.node.is_empty() {
         return Err(apart.why("this device can back up alone, but cannot change a setting: leave those options out"));
     }
-    match zone.aside() {
-        Err(e @ ZoneError::OlderDevices(_)) => Err(apart.why(e.to_string())),
-        aside => {
-            let zone = aside?;
-            out.warn(&apart.what);
-            Ok(zone)
-        }
-    }
+    let zone = zone.aside()?;
+    out.warn(&apart.what);
+    Ok(zone)
 }
 
 /// Refuses a side backup of a source that another device may be backing up.

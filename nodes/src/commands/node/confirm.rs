@@ -10,7 +10,7 @@ use zoneward_backup::heads::system::publish_all;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::needs_word;
 use zoneward_consensus::model::State;
-use zoneward_consensus::roster::{LEVEL, RosterRole};
+use zoneward_consensus::roster::RosterRole;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::nodes::roster;
 use zoneward_ops::words::local;
@@ -35,13 +35,6 @@ pub(super) fn confirm(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let client = if zone.state().nodes.len() > 1 { Some(need_daemon(g)?) } else { None };
     if let Some(client) = &client {
         voters = client.status().map_err(client_failed)?.voters.into_iter().collect();
-        let reports = || client.status().ok().map(|status| status.reports);
-        if zone.state().feature_level() < LEVEL
-            && let Some(advice) = zoneward_ops::level::obstacle(zone.state(), zone.node(), reports)
-        {
-            return Err(Failure::new(table::ROSTER_HELD_BACK, "not every device is known to understand a signed list")
-                .help(advice));
-        }
     }
     zone.refresh();
     let shown = zone.state().clone();
@@ -147,11 +140,11 @@ pub(in crate::commands) fn signed(g: &GlobalArgs, out: Out, zone: &mut Zone, own
     }
 }
 
-/// Lets a node in with the owner's signature. A zone of one node gets its roster now, if the new node understands one:
-/// the owner knows both devices. Without a roster the daemon lets the node in.
-pub(super) fn admit(zone: &mut Zone, owner: &dyn Signer, level: u32, command: Command) -> Result<(), Failure> {
+/// Lets a node in with the owner's signature. A zone of one node gets its roster now, because the owner knows
+/// both devices. Without a roster the daemon lets the node in.
+pub(super) fn admit(zone: &mut Zone, owner: &dyn Signer, command: Command) -> Result<(), Failure> {
     zone.refresh();
-    let gets_first_roster = zone.state().nodes.len() == 1 && level >= LEVEL;
+    let gets_first_roster = zone.state().nodes.len() == 1;
     if zone.state().roster().is_some() || gets_first_roster {
         zone.propose_signed(owner, Some(command))?;
     }

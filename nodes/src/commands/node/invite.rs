@@ -111,14 +111,14 @@ pub fn invite(g: &GlobalArgs, out: Out, a: &InviteArgs, host: &mut dyn InviteHos
         "zone": id, "fingerprint": zone_fingerprint(zone.owner().sign_public()),
     }));
     host.offer(&text);
-    let result = attend(&client, &new, &token, expires, host, |node, public_key, level| {
+    let result = attend(&client, &new, &token, expires, host, |node, public_key| {
         let key = STANDARD.decode(&public_key).ok().and_then(|k| k.try_into().ok());
         let key: [u8; 32] = key.ok_or_else(|| client_failed(ClientError::Answer))?;
         let epoch = zone.state().zone.as_ref().map_or(1, |z| z.secret_epoch);
         let owner = unlocked.keys.signing_key();
         let certificate = STANDARD.encode(NodeCertificate::issue(owner, epoch, node, key).to_bytes());
         let admit = Command::UseInvite { token, node, public_key, certificate: certificate.clone() };
-        confirm::admit(&mut zone, owner, level, admit)?;
+        confirm::admit(&mut zone, owner, admit)?;
         confirm::signed(g, out, &mut zone, owner);
         Ok(certificate)
     });
@@ -158,17 +158,17 @@ fn attend(
     token: &Digest,
     expires: u64,
     host: &mut dyn InviteHost,
-    mut sign: impl FnMut(NodeId, String, u32) -> Result<String, Failure>,
+    mut sign: impl FnMut(NodeId, String) -> Result<String, Failure>,
 ) -> Result<NodeId, Failure> {
     let stop = zoneward_ops::interrupt::stop();
     let path = format!("/local/invites/{token}");
     loop {
         match look_at_invite(client, new, token).map_err(client_failed)? {
             Some(InviteProgress::Joined { node }) => return Ok(node),
-            Some(InviteProgress::Signature { node, public_key, from, words, level })
+            Some(InviteProgress::Signature { node, public_key, from, words, .. })
                 if host.is_confirmed(node, &from, words.as_deref())? =>
             {
-                let certificate = sign(node, public_key, level)?;
+                let certificate = sign(node, public_key)?;
                 // A second signature is refused; the first one counts.
                 if let Err(e) =
                     client.send(Method::PUT, &format!("{path}/certificate"), &SignedCertificate { certificate })

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::State;
-use zoneward_ops::backups::maintenance_stops_zone;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
 use zoneward_ops::words::rollback as words;
@@ -153,11 +152,7 @@ pub(crate) fn maintenance(state: &State) -> serde_json::Value {
 fn quiet_nodes(zone: &Zone) -> Vec<String> {
     let state = zone.state();
     let others = state.in_maintenance().filter(|(node, _)| *node != zone.node());
-    others
-        .map(|(node, m)| {
-            words::maintenance(&node_name(state, node), &m.reason, m.since_ms, maintenance_stops_zone(state))
-        })
-        .collect()
+    others.map(|(node, m)| words::maintenance(&node_name(state, node), &m.reason, m.since_ms)).collect()
 }
 
 fn warn_told(out: Out, intent_log: &RollbackLog, done: &RollbackReport) {

@@ -37,9 +37,6 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
                 "{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them"
             )
         }
-        _ if !zone.state().spares_hashes() => format!(
-            "{unread} sectors keep their keys, because a copy of each has no known hash. Upgrade all devices, run zoneward node confirm, and then this command again"
-        ),
         _ if zone.has_workers() => format!(
             "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status --all shows what is left"
         ),

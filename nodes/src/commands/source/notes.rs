@@ -29,7 +29,7 @@ pub(crate) fn tell_path(change: &ChangedSource) {
                 "note: changes are recorded while the daemon of its device runs. That daemon makes a backup first"
                     .into()
             }
-            SourceNote::Mixed(text) | SourceNote::Workload(text) | SourceNote::Choice(text) => format!("note: {text}"),
+            SourceNote::Workload(text) | SourceNote::Choice(text) => format!("note: {text}"),
         });
     }
 }

@@ -155,21 +155,6 @@ fn that_was_me_ends_the_trouble_of_a_removed_source_but_not_its_warning() {
     assert_eq!(d.get(&token, "/api/v1/alarms").ok(200)["items"][0]["answer"], "claimed");
 }
 
-#[test]
-fn below_level_5_an_alarm_leads_to_the_last_good_backup() {
-    let d = Daemon::made_with(&["--feature-level", "4"]);
-    let source = ruined(&d, "docs", 30);
-    let id = d.source_id(&source);
-    let address = format!("/sources/{id}/alarm");
-    let cookie = d.cookie();
-    assert!(says(&d.page(&cookie, "/"), &address));
-    let page = d.page(&cookie, &address);
-    assert!(says(&page, &format!("files?at={source}&amp;on=1")) && !says(&page, "Undo it"));
-    assert_eq!(d.undo(&d.setup_token(), &id, None)["state"], "failed");
-    assert_eq!(led_to(&d.form(&cookie, &address, "checkpoint=2")).0, 303);
-    assert!(!says(&d.page(&cookie, "/"), &address));
-}
-
 #[ignore = "slow"]
 #[test]
 fn ruin_that_only_moments_hold_is_named_too() {

@@ -145,18 +145,6 @@ fn rules_grace_and_pruning_are_set_and_refused_alike() {
 }
 
 #[test]
-fn pruning_waits_for_a_silent_device_on_both_fronts() {
-    let older_zone = || Side::of(Daemon::made_with(&["--feature-level", "2"]));
-    let p = Parity { cli: older_zone(), rest: older_zone(), subject };
-    // A device that never ran has not reported its release, and has no vote yet.
-    for side in [&p.cli, &p.rest] {
-        side.daemon.admit("laptop", &[]);
-    }
-    let request = (PUT, json!({"rules": {"last": 1}, "grace_seconds": 2 * WEEK_S, "prune": "auto"}));
-    p.refuses("retention set --keep-last 1 --grace 14d --prune auto", (4, 1201), request, (409, 3006, ""));
-}
-
-#[test]
 fn a_request_with_too_many_tags_changes_nothing() {
     let p = with_checkpoints();
     let line = format!("retention set --grace 14d {}", options("--keep-tag", &tags(33)));

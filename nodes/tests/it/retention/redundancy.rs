@@ -221,13 +221,17 @@ fn a_prune_frees_a_target_that_a_source_no_longer_needs() {
 
 /// A node of release 0.5.0 has stored a prune whose sector is on the first of these targets alone.
 fn just_after_an_early_prune() -> (Bench, &'static str, &'static str) {
-    let b = with_waste(&["--feature-level", "5"]);
+    let b = zone(Bench::at_previous_level(), &["a", "b"], &[]);
+    add_waste(&b);
     let (first, second) = interrupted_prune(&b);
     b.expect(3, &PRUNE);
-    let mut zone = zoneward_zone::Zone::open(&b.path("zone")).unwrap();
-    let checkpoint = zone.state().pruning().unwrap().id;
-    zone.propose(Command::StoreCheckpoint { checkpoint }).unwrap();
-    drop(zone);
+    // A `Zone` of this process would raise the level first.
+    let mut store = zoneward_consensus::store::Store::open(&b.path("zone/zone.redb")).unwrap();
+    let prune = store.state().pruning().unwrap().clone();
+    store
+        .propose(zoneward_zone::clock::now_ms(), prune.node, Command::StoreCheckpoint { checkpoint: prune.id })
+        .unwrap();
+    drop(store);
     (b, first, second)
 }
 
@@ -240,7 +244,8 @@ fn after_an_early_prune() -> (Bench, &'static str, &'static str) {
 
 #[test]
 fn sectors_that_an_older_release_replaced_too_early_go_once_the_new_ones_have_arrived() {
-    let (b, _, second) = after_an_early_prune();
+    let (mut b, _, second) = after_an_early_prune();
+    b.switch = None;
     plug_in(&b, second);
     b.expect(0, &["backup"]);
     assert_eq!((photos_on(&b, second), trouble(&b, "replaced-data-kept")), (6, None));
@@ -249,7 +254,8 @@ fn sectors_that_an_older_release_replaced_too_early_go_once_the_new_ones_have_ar
 
 #[test]
 fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back() {
-    let (b, first, second) = after_an_early_prune();
+    let (mut b, first, second) = after_an_early_prune();
+    b.switch = None;
     lose(&b, first, second);
     assert!(thesis(&b, "zone").is_empty());
     assert_restores_alone(&b, second);
@@ -274,8 +280,9 @@ fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back
 #[test]
 fn a_repair_finds_the_old_chains_however_few_backups_followed_the_loss() {
     for (backups, is_recovered) in [(0, false), (1, false), (1, true)] {
-        let (b, first, second) = just_after_an_early_prune();
+        let (mut b, first, second) = just_after_an_early_prune();
         b.run(&PRUNE);
+        b.switch = None;
         fs::remove_dir_all(b.path(first)).unwrap();
         plug_in(&b, second);
         let without_passphrase = |args: &[&str]| b.command(args).env_remove("ZONEWARD_PASSPHRASE").output().unwrap();

@@ -235,9 +235,10 @@ fn a_file_that_cannot_be_read_is_kept() {
 
 #[test]
 fn a_zone_below_level_6_is_told_to_upgrade() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "a", "--feature-level", "5"]);
+    let mut b = Bench::at_previous_level();
+    b.expect(0, &["init", "--target", "a"]);
     b.says(4, &APPLY, "zoneward zone upgrade");
+    b.switch = None;
     b.expect(0, &["zone", "upgrade"]);
     b.says(0, &APPLY, "no unreferenced sectors");
 }

@@ -86,10 +86,10 @@ fn the_command_in_a_notice_undoes_the_change() {
 
 #[ignore = "slow"]
 #[test]
-fn changes_are_told_through_the_channels_as_they_were_also_in_an_older_zone() {
-    let b = watched(&["--feature-level", "4"]);
-    assert!(!stranger(&b, "retention set --keep-last 9").contains("still count"));
-    assert!(fs::read_to_string(b.path("heard")).unwrap().contains("within 7 days"));
+fn changes_are_told_through_the_channels_as_they_were() {
+    let b = watched(&[]);
+    stranger(&b, "retention set --keep-last 9");
+    assert!(fs::read_to_string(b.path("heard")).unwrap().contains("within 30 days"));
     hears(&b, "heard", &["rules-shortened"]);
     b.expect(0, &["target", "add", "spare", "--name", "spare"]);
     for (line, kinds) in [

@@ -53,18 +53,17 @@ relay() {
 }
 end_relay() { kill "$line" 2>/dev/null || true; wait "$line"; rm -f paused go; }
 
-# begin_below_level_5 FOLDER: replaces the zone by one that records no forms, and writes files without an extension.
+# begin_below_level_5 FOLDER: begins a new zone, and writes files without an extension.
 begin_below_level_5() {
     rm -r zone target
-    zoneward -q init --target target --feature-level 4
+    zoneward -q init --target target 
     for n in {1..20}; do seq "$n" 500 >"$1/mail$n"; done
     seq 3000000 >"$1/mail1"
 }
 # judges_after_the_upgrade SOURCE FOLDER: the source is fetched from this folder, through a relay that runs.
 judges_after_the_upgrade() {
-    zoneward -q backup
+    ZONEWARD_PLANTED=NoForms zoneward -q backup
     end_relay
-    zoneward -q zone upgrade
     : >moved
     relay
     zoneward -q backup

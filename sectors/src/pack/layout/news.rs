@@ -12,7 +12,6 @@ use super::{SectorFiller, UnreadFate};
 use crate::entry::{Entry, EntryKind, Extent, Meta};
 use crate::extents::Extents;
 use crate::limits::CATALOG_PART_MAX;
-use crate::pack::budget::TOO_LARGE;
 use crate::pack::moving::UnmovedContent;
 use crate::pack::unit::UnitNews;
 use crate::pack::work::{LargeEnd, LargeFile};
@@ -212,7 +211,7 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         }
         let fits = self.write_entry(&entry, self.bounds.part_len)?;
         if !fits {
-            return self.unread(entry.path, TOO_LARGE.into(), fallback.clone());
+            return self.unread(entry.path, "it has too many extents for one catalog part".into(), fallback.clone());
         }
         self.report.entries += 1;
         if entry.looks_odd() {

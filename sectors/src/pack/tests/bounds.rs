@@ -27,44 +27,19 @@ fn longest_part(shelf: &Shelf) -> u64 {
 }
 
 #[test]
-fn a_file_of_more_extents_than_a_part_holds_ends_in_blocks() {
-    for (dense, extents_len) in [(false, 4000), (true, 1000)] {
-        let src = tempfile::tempdir().unwrap();
-        match dense {
-            true => fs::write(src.path().join("image"), noise(1, 25 << 20)).unwrap(),
-            false => scatter(&src.path().join("image"), 300, 64 << 10),
-        }
-        let bounds = PackBounds { extents_len, part_len: extents_len + 500, ..PackBounds::FORMAT };
-        let mut shelf = Shelf { bounds, ..Shelf::new(26) };
-        let (layer, report) = pack(&mut shelf, src.path(), &[], || {});
-        assert_eq!((report.unread_count, report.unsteady_count), (0, 0), "{report:?}");
-        let extents = shelf.entries(&[layer]).pop().unwrap().extents;
-        assert!(extents.sums().catalog_len <= extents_len && longest_part(&shelf) <= bounds.part_len);
-        let extents = extents.to_vec().unwrap();
-        assert!(extents[0].len() <= 4 * MIB, "its beginning is cut as ever");
-        assert!(extents.iter().any(|x| matches!(x, Extent::Data { len, .. } if *len > 7 * MIB)));
-        comes_back(&shelf, &[layer], src.path());
-    }
-}
-
-#[test]
 fn a_file_that_fits_no_part_is_named_and_keeps_its_last_version() {
-    // Known before it is read, and found out afterwards.
-    for bounds in
-        [PackBounds { extents_len: 1000, ..PackBounds::FORMAT }, PackBounds { part_len: 1000, ..PackBounds::FORMAT }]
-    {
-        let src = tempfile::tempdir().unwrap();
-        for name in ["a", "image", "z"] {
-            fs::write(src.path().join(name), name).unwrap();
-        }
-        let mut shelf = Shelf { bounds, ..Shelf::new(24) };
-        let (first, _) = pack(&mut shelf, src.path(), &[], || {});
-        scatter(&src.path().join("image"), 20, 8 * MIB);
-        let (second, report) = pack_as(&mut shelf, src.path(), &[first], Some(&[]), || {});
-        assert_eq!(report.unread, [(b"image".to_vec(), budget::TOO_LARGE.to_owned())]);
-        fs::write(src.path().join("image"), "image").unwrap();
-        comes_back(&shelf, &[second], src.path());
+    let bounds = PackBounds { part_len: 1000, ..PackBounds::FORMAT };
+    let src = tempfile::tempdir().unwrap();
+    for name in ["a", "image", "z"] {
+        fs::write(src.path().join(name), name).unwrap();
     }
+    let mut shelf = Shelf { bounds, ..Shelf::new(24) };
+    let (first, _) = pack(&mut shelf, src.path(), &[], || {});
+    scatter(&src.path().join("image"), 20, 8 * MIB);
+    let (second, report) = pack_as(&mut shelf, src.path(), &[first], Some(&[]), || {});
+    assert_eq!(report.unread, [(b"image".to_vec(), "it has too many extents for one catalog part".to_owned())]);
+    fs::write(src.path().join("image"), "image").unwrap();
+    comes_back(&shelf, &[second], src.path());
 }
 
 #[test]

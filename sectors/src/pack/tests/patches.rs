@@ -100,10 +100,8 @@ impl History {
         let live = alive.bytes().into_iter().filter(|(sector, _)| leaves.contains(sector)).map(|(_, len)| len).sum();
         let overlaps = alive.overlaps(leaves.iter().map(|number| (*number, table.id(*number).unwrap())).collect());
         let moving = ContentMove { sectors: &old, leaves: &leaves, overlaps: Some(&overlaps), foreign: None };
-        let (settings, progress) = (
-            PackSettings { patches: true, bounds: self.shelf.bounds, ..PackSettings::of_stored(2, 2) },
-            PackProgress::default(),
-        );
+        let (settings, progress) =
+            (PackSettings { bounds: self.shelf.bounds, ..PackSettings::of_stored(2, 2) }, PackProgress::default());
         let index = ChunkIndex::temporary(self.dir.path(), &table);
         for (layer, _) in &mut self.kept {
             let lines = self.shelf.entries(&[*layer]).into_iter().map(|entry| Ok(CatalogLine::Entry(entry)));
@@ -266,7 +264,7 @@ fn no_patch_relies_on_a_sector_that_is_gone() {
 fn a_file_of_many_extents_fills_several_parts_and_is_patched_and_pruned_like_any_other() {
     let mut h = History::new("disk.img");
     h.make_lists_long();
-    h.shelf.bounds = PackBounds { listed: 1500, extents_len: 1000, part_len: 150_000, ..PackBounds::FORMAT };
+    h.shelf.bounds = PackBounds { listed: 1500, part_len: 150_000, ..PackBounds::FORMAT };
     // More spans than are looked for at first.
     (0..10_100).for_each(|i| h.write(LEN + 8192 * i, &i.to_le_bytes()));
     h.back_up();

@@ -2,8 +2,8 @@
 //! records them in the target's ledger, also after a failure or a stop. The ledger also gets a bookmark, from which a
 //! long reading resumes.
 
+use zoneward_consensus::audits::AuditDepth;
 use zoneward_consensus::audits::ledger::{AuditBookmark, SpentBudget};
-use zoneward_consensus::audits::{AuditDepth, LEVEL};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Copy;
 use zoneward_sectors::ids::TargetId;
@@ -18,15 +18,19 @@ const UNRECORDED_MAX: u64 = 128 << 20;
 
 pub(super) struct AuditMeter {
     target: TargetId,
-    has_ledger: bool,
+    is_budgeted: bool,
     unrecorded: SpentBudget,
     bookmark: Option<AuditBookmark>,
 }
 
 impl AuditMeter {
-    pub fn new(zone: &Zone, batch: &AuditBatch) -> Self {
-        let has_ledger = batch.is_budgeted && zone.state().feature_level() >= LEVEL;
-        Self { target: batch.target, has_ledger, unrecorded: SpentBudget::default(), bookmark: None }
+    pub fn new(batch: &AuditBatch) -> Self {
+        Self {
+            target: batch.target,
+            is_budgeted: batch.is_budgeted,
+            unrecorded: SpentBudget::default(),
+            bookmark: None,
+        }
     }
 
     /// Charges the opener's latest bytes to audits of this depth.
@@ -43,7 +47,7 @@ impl AuditMeter {
 
     pub fn record(&mut self, zone: &mut Zone) -> Result<(), ZoneError> {
         let spent = std::mem::take(&mut self.unrecorded);
-        if self.has_ledger && spent.total() > 0 {
+        if self.is_budgeted && spent.total() > 0 {
             zone.propose(Command::CountAudits { target: self.target, spent, bookmark: self.bookmark.take() })?;
         }
         Ok(())

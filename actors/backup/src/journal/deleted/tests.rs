@@ -30,7 +30,6 @@ fn zone_with_base(dir: &Path) -> Zone {
         zstd_level: 3,
         rsa: RsaSize::Rsa3072,
         passphrase_on_targets: false,
-        feature_level: zoneward_consensus::command::LEVEL,
     };
     let zone = init(&dir.join("zone"), &new, "correct horse battery staple", |_, _| Ok::<_, ZoneError>(())).unwrap();
     let mut task = Task::new(SOURCE, TaskState::Done, Vec::new(), 1000);

@@ -40,8 +40,6 @@ pub(super) struct WatchLedger {
     settings: Option<Source>,
     /// Whether the live folder was read. In a snapshot, databases are stored with their logs.
     is_live: bool,
-    /// Whether the last scan recorded missing forms. No event names the files that lack one.
-    completes_forms: bool,
     begun_ms: u64,
     /// When the last whole scan began, by the steady clock.
     scanned_ms: u64,
@@ -113,9 +111,7 @@ impl WatchRound {
         self.next.is_live = tree.is_live();
         self.next.silent = self.last.as_ref().map(|last| last.silent.clone()).unwrap_or_default();
         let is_plain = base.compare == CompareMode::Changes && !tree.keeps_lost();
-        self.next.completes_forms = base.completes_forms;
-        let is_read_alike =
-            |last: &WatchLedger| last.is_live == tree.is_live() && last.completes_forms == base.completes_forms;
+        let is_read_alike = |last: &WatchLedger| last.is_live == tree.is_live();
         let last = self.last.take().filter(|last| is_plain && last.layers == layers && is_read_alike(last));
         let trusted = last.as_ref().filter(|last| {
             let is_recent = self.next.scanned_ms.saturating_sub(last.scanned_ms) < SCAN_EVERY_MS;

@@ -43,6 +43,7 @@ fn zone() -> State {
     all.push(Command::PutSource { source: source(1, &[]) });
     all.push(Command::PutSource { source: source(2, &[2]) });
     all.push(put("daily", |_| {}));
+    all.push(Command::Upgrade { level: zoneward_consensus::command::LEVEL, devices: 2 });
     for command in all {
         at(&mut state, DAY, &command);
     }
@@ -187,19 +188,20 @@ fn a_manual_backup_after_the_due_time_satisfies_a_schedule() {
 
 #[test]
 fn a_schedule_waits_a_limited_time_for_idle_nodes() {
-    let state = zone();
+    let mut state = zone();
+    at(&mut state, DAY, &put("daily", |s| s.sources = vec![SourceId([2; 16])]));
     let mut nodes = idle();
     nodes.get_mut(&n(2)).unwrap().load_percent = Some(90);
     let due = DAY + HOUR;
     assert_eq!(daily(&state, due, &nodes), ScheduleStatus::Waits(due, ScheduleWait::Idle));
     assert_eq!(daily(&state, due + 6 * HOUR - 1, &nodes), ScheduleStatus::Waits(due, ScheduleWait::Idle));
-    assert_eq!(begins(&daily(&state, due + 6 * HOUR, &nodes)), Some(2));
+    assert_eq!(begins(&daily(&state, due + 6 * HOUR, &nodes)), Some(1));
     // Disks count as well; what a machine does not tell does not.
     let mut nodes = idle();
     nodes.get_mut(&n(2)).unwrap().io_percent = Some(21);
     assert_eq!(daily(&state, due, &nodes), ScheduleStatus::Waits(due, ScheduleWait::Idle));
     nodes.insert(n(2), MachineLoad::default());
-    assert_eq!(begins(&daily(&state, due, &nodes)), Some(2));
+    assert_eq!(begins(&daily(&state, due, &nodes)), Some(1));
     // The shared source alone needs only one idle node.
     let mut state = zone();
     at(&mut state, DAY, &put("daily", |s| s.sources = vec![SourceId([1; 16])]));
@@ -281,7 +283,7 @@ fn a_schedule_keeps_to_its_time_when_the_checkpoint_that_it_made_was_forgotten()
 
 /// The second device makes its first backup, which takes days, and naps.
 #[test]
-fn a_long_backup_gives_way_only_to_what_is_due_itself_and_can_be_read() {
+fn a_source_is_overdue_only_if_it_could_begin() {
     let mut state = zone();
     for i in [1, 3] {
         at(&mut state, DAY, &Command::PutSource { source: source(i, &[1]) });
@@ -293,25 +295,12 @@ fn a_long_backup_gives_way_only_to_what_is_due_itself_and_can_be_read() {
         back_up(&mut state, night(1) + 1, id, source, true);
     }
     back_up(&mut state, night(1) + 2, 3, 2, false);
-    let wanted = |state: &State, ms, nodes: &BTreeMap<NodeId, MachineLoad>| {
-        (turns::is_wanted(state, state, ms, nodes), overdue(state, ms, nodes).len())
-    };
-    // Its own source is due again, and all others were read.
-    let mut all_read = state.clone();
-    for c in all_read.checkpoints.values_mut().filter(|c| c.state != CheckpointState::Running) {
-        c.started_ms = night(2) + 1;
-    }
-    assert!(matches!(daily(&all_read, night(2) + 2, &first), ScheduleStatus::Waits(_, ScheduleWait::Running)));
-    assert_eq!(wanted(&all_read, night(2) + 2, &first), (false, 0));
-    // The others are due: that counts when they could begin.
-    assert_eq!(wanted(&state, night(2), &first), (true, 2));
-    assert_eq!(wanted(&state, night(2) + 8 * HOUR, &first), (false, 0), "outside of the window");
+    let wanted = |state: &State, ms, nodes: &BTreeMap<NodeId, MachineLoad>| overdue(state, ms, nodes).len();
+    assert_eq!(wanted(&state, night(2), &first), 2);
+    assert_eq!(wanted(&state, night(2) + 8 * HOUR, &first), 0, "outside of the window");
     let poor = BTreeMap::from([(n(1), MachineLoad { on_battery: Some(true), ..MachineLoad::default() })]);
-    assert_eq!(wanted(&state, night(2), &poor), (false, 0));
-    assert_eq!(wanted(&state, night(2), &BTreeMap::new()), (false, 0));
-    // The source of a device that is gone is due for ever.
-    all_read.sources.insert(SourceId([4; 16]), source(4, &[9]));
-    assert_eq!(wanted(&all_read, night(3) - 1, &first), (false, 0));
+    assert_eq!(wanted(&state, night(2), &poor), 0);
+    assert_eq!(wanted(&state, night(2), &BTreeMap::new()), 0);
 }
 
 #[test]
@@ -464,7 +453,6 @@ fn run_for(state: &mut State, ms: u64, source: u8, id: u8) {
 #[test]
 fn a_backup_of_three_days_runs_beside_nightly_ones_and_can_be_stopped() {
     let (mut state, noon) = (zone(), |day: u8| u64::from(day) * DAY + 12 * HOUR);
-    at(&mut state, DAY, &Command::SeparateBackups {});
     let night = |state: &mut State, day| {
         run_for(state, noon(day), 1, day);
         at(state, noon(day), &finish(day, 1));
@@ -488,8 +476,7 @@ fn a_backup_of_three_days_runs_beside_nightly_ones_and_can_be_stopped() {
 
 #[test]
 fn a_busy_device_delays_only_its_own_sources() {
-    let (mut state, mut nodes) = (zone(), idle());
-    at(&mut state, DAY, &Command::SeparateBackups {});
+    let (state, mut nodes) = (zone(), idle());
     nodes.insert(n(2), MachineLoad { load_percent: Some(99), ..MachineLoad::default() });
     let ScheduleStatus::Next(moment) = daily(&state, DAY, &nodes) else { panic!() };
     assert_eq!(begun_sources(&state, moment, &nodes), [1]);

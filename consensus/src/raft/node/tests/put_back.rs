@@ -103,17 +103,3 @@ async fn the_only_voter_finds_a_node_that_applied_a_change_of_members_in_the_pla
     cluster.net.heal();
     until("both sides know of the fork", || old.forked_members().len() == 2 && cluster.node(2).is_forked()).await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_node_acknowledges_no_other_entry_under_a_used_id_to_a_leader_that_cannot_compare() {
-    let mut cluster = Cluster::new(5, FAIR);
-    three(&mut cluster).await;
-    put_back(&mut cluster, add_target).await;
-    let old = resume(&mut cluster).await;
-    let _released = Planted::new(Some(Bug::HistoryUnchecked));
-    cluster.net.heal();
-    let writer = old.clone();
-    tokio::spawn(async move { writer.propose(2000, &s::add_target(2, None)).await });
-    until("both know of the fork", || [2, 3].iter().all(|id| cluster.node(*id).is_forked())).await;
-    assert!(old.view().targets.is_empty(), "its command counted");
-}

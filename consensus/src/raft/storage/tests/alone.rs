@@ -85,7 +85,7 @@ fn a_trimmed_log_forgets_a_snapshot_that_ends_before_it() {
     assert_eq!(store.ledger.head.snapshot, Some(meta), "it ends after the log's new beginning");
     let far = id(LOG_KEPT_ALONE + 7);
     (store.ledger.head.last, store.ledger.head.applied) = (Some(far), Some(far));
-    store.ledger.write(Durability::Immediate, |batch| ledger::purge(batch, id(8))).unwrap();
+    store.ledger.write(Durability::Immediate, |batch| ledger::purge(batch, id(9))).unwrap();
     assert_eq!(store.ledger.head.snapshot, None);
     // The snapshot's file is deleted when raft next uses the directory.
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);

@@ -24,7 +24,6 @@ fn suspect(cause: AlarmCause, good: Option<u8>) -> Option<AlarmFinding> {
 /// Backup 3 is the last good one, and was forgotten when backup 6 raised the alarm.
 fn ruined() -> State {
     let mut state = s::state_after(&s::begin());
-    state.zone.as_mut().unwrap().feature_level = LEVEL;
     for n in 1..=5 {
         backup(&mut state, n, 0, None);
     }

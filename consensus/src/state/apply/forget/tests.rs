@@ -263,15 +263,12 @@ fn anybody_lengthens_the_grace_and_only_the_owner_shortens_it() {
 }
 
 #[test]
-fn from_level_5_a_published_prune_frees_the_system_data_that_it_replaced() {
-    for (level, kept) in [(4, vec![1, 2, 21, 22, 23]), (5, vec![1, 2, 22, 23])] {
-        let mut state = zone(2);
-        state.zone.as_mut().unwrap().feature_level = level;
-        let prune = Command::OpenRewrite { checkpoint: s::checkpoint(3), max_waste: Some(10), owner: None };
-        all_done(&mut state, &[prune, s::finish_task(3, 1), s::store(3)]);
-        all_done(&mut state, &publish(3));
-        assert!(state.sectors.keys().copied().eq(kept.into_iter().map(s::sector)), "level {level}");
-    }
+fn a_published_prune_frees_the_system_data_that_it_replaced() {
+    let mut state = zone(2);
+    let prune = Command::OpenRewrite { checkpoint: s::checkpoint(3), max_waste: Some(10), owner: None };
+    all_done(&mut state, &[prune, s::finish_task(3, 1), s::store(3)]);
+    all_done(&mut state, &publish(3));
+    assert!(state.sectors.keys().copied().eq([1, 2, 22, 23].map(s::sector)));
 }
 
 #[test]
@@ -375,18 +372,16 @@ fn storing_a_synthetic_checkpoint_replaces_the_chains_of_all_checkpoints() {
 }
 
 #[test]
-fn a_synthetic_checkpoint_needs_an_earlier_one_and_runs_alone() {
+fn a_synthetic_checkpoint_needs_an_earlier_one_and_excludes_only_another() {
     let mut state = s::state_after(&s::begin());
     let open = |n| Command::OpenRewrite { checkpoint: s::checkpoint(n), max_waste: None, owner: None };
     assert!(matches!(say(&mut state, open(1)), CommandOutcome::Refused(Refusal::Unknown(_))));
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
     all_done(&mut state, &[s::open_checkpoint(2, CheckpointKind::Full, &[1])]);
-    assert!(matches!(say(&mut state, open(3)), CommandOutcome::Refused(Refusal::State(_))));
     let by_hand = s::open_checkpoint(3, CheckpointKind::Synthetic, &[1]);
     assert!(matches!(say(&mut state, by_hand), CommandOutcome::Refused(Refusal::Range(_))));
-    all_done(&mut state, &[Command::AbandonCheckpoint { checkpoint: s::checkpoint(2) }, open(3)]);
-    let other = s::open_checkpoint(4, CheckpointKind::Full, &[1]);
-    assert!(matches!(say(&mut state, other), CommandOutcome::Refused(Refusal::State(_))));
+    all_done(&mut state, &[open(3)]);
+    assert!(matches!(say(&mut state, open(4)), CommandOutcome::Refused(Refusal::State(_))));
 }
 
 #[test]
@@ -412,29 +407,27 @@ fn rules_that_keep_nothing_and_odd_tags_are_refused() {
 }
 
 #[test]
-fn pruning_by_itself_raises_the_level_for_good_and_leaves_no_trace_before() {
+fn pruning_by_itself_is_a_setting_that_leaves_no_trace_when_off() {
     let mut state = zone(1);
     let (policy, seen) =
         (serde_json::to_string(&state.policy).unwrap(), crate::edit_check::of_retention(&state.policy));
     assert!(!policy.contains("prune"), "{policy}");
     let set = |on| Command::SetAutoPrune { on };
-    assert_eq!((set(true).level(), say(&mut state, set(true))), (3, CommandOutcome::Done));
-    assert_eq!((state.policy.auto_prune, state.feature_level()), (true, 3));
+    assert_eq!(say(&mut state, set(true)), CommandOutcome::Done);
+    assert!(state.policy.auto_prune);
     assert_ne!(crate::edit_check::of_retention(&state.policy), seen);
-    all_done(&mut state, &[set(false), Command::RaiseLevel {}]);
-    assert_eq!((serde_json::to_string(&state.policy).unwrap(), state.feature_level()), (policy, 3));
+    all_done(&mut state, &[set(false)]);
+    assert_eq!(serde_json::to_string(&state.policy).unwrap(), policy);
 }
 
 #[test]
-fn at_level_3_a_prune_takes_the_place_of_no_pinned_checkpoint() {
+fn a_prune_takes_the_place_of_no_pinned_checkpoint() {
     let mut state = zone(6);
     let prune = crate::model::Rewrite { max_waste: Some(10), ..Default::default() };
     state.checkpoints.get_mut(&s::checkpoint(5)).unwrap().rewrite = Some(prune);
     let stats = &mut state.checkpoints.get_mut(&s::checkpoint(6)).unwrap().tasks[0].stats;
     (stats.files, stats.changed_files, stats.new_files) = (100, 90, 0);
     let pinned = |state: &State| retention_rules::pinned(state).into_keys().collect::<Vec<_>>();
-    assert_eq!(pinned(&state), [3, 4, 5].map(s::checkpoint));
-    all_done(&mut state, &[Command::SetAutoPrune { on: true }]);
     assert_eq!(pinned(&state), [2, 3, 4, 5].map(s::checkpoint));
 }
 

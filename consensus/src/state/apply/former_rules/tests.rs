@@ -21,10 +21,9 @@ fn tags(all: &[&str]) -> Command {
 }
 
 /// It got its rules before its first backup.
-fn zone(level: u32) -> State {
+fn zone() -> State {
     let mut state = s::state_after(&s::begin());
     state.zone.as_mut().unwrap().owner_sign_public = s::state_after(&s::owned_story()).zone.unwrap().owner_sign_public;
-    state.zone.as_mut().unwrap().feature_level = level;
     all_done(&mut state, &[keep(100)]);
     all_done(&mut state, &s::backup(1, CheckpointKind::Incremental, 1, true));
     assert!(state.policy.former.is_empty());
@@ -40,7 +39,7 @@ fn after(state: &mut State, commands: &[Command]) -> Vec<(Option<u32>, u64)> {
 
 #[test]
 fn each_of_several_changes_waits_its_own_thirty_days() {
-    let mut state = zone(LEVEL);
+    let mut state = zone();
     assert_eq!(after(&mut state, &[keep(50), day(10), keep(1), day(29), keep(1)]), [(Some(100), 30), (Some(50), 40)]);
     assert_eq!(after(&mut state, &[day(30)]), [(Some(50), 40)]);
     assert_eq!(after(&mut state, &[keep(50)]), [], "the change is undone");
@@ -49,13 +48,13 @@ fn each_of_several_changes_waits_its_own_thirty_days() {
 
 #[test]
 fn a_flood_of_changes_pushes_no_rules_out() {
-    let all = after(&mut zone(LEVEL), &Vec::from_iter((1..100).rev().map(keep)));
+    let all = after(&mut zone(), &Vec::from_iter((1..100).rev().map(keep)));
     assert_eq!(all, [(Some(100), 30), (Some(99), 30), (Some(98), 30), (None, 30)]);
 }
 
 #[test]
 fn moments_and_a_backup_that_lost_its_tag_stay_as_long() {
-    let mut state = zone(LEVEL);
+    let mut state = zone();
     all_done(&mut state, &[tags(&["other"]), tags(&[UNDELETED])]);
     assert!(state.policy.former.is_empty());
     all_done(&mut state, &[7200, 3600].map(|seconds| Command::KeepMoments { seconds }));
@@ -66,15 +65,8 @@ fn moments_and_a_backup_that_lost_its_tag_stay_as_long() {
 }
 
 #[test]
-fn an_older_zone_gets_no_record() {
-    let mut state = zone(LEVEL - 1);
-    all_done(&mut state, &[keep(1), Command::KeepMoments { seconds: 3600 }, tags(&[UNDELETED]), tags(&[])]);
-    assert!(state.policy.former.is_empty());
-}
-
-#[test]
 fn the_owner_confirms_only_the_change_that_was_signed() {
-    let mut state = zone(LEVEL);
+    let mut state = zone();
     all_done(&mut state, &[keep(50), Command::KeepMoments { seconds: 3600 }]);
     let confirmed = ConfirmedChanges { rules: true, ..ConfirmedChanges::default() };
     let act = OwnerAct::KeepLess { digest: confirmed.digest(&state.policy) };
@@ -95,7 +87,7 @@ fn the_owner_confirms_only_the_change_that_was_signed() {
 #[test]
 fn a_backup_that_is_passed_off_as_the_zones_own_stays_too() {
     for tag in [crate::continuous::FOLD, crate::former_rules::REPAIR] {
-        let mut state = zone(LEVEL);
+        let mut state = zone();
         all_done(&mut state, &[tags(&[tag])]);
         assert_eq!(state.policy.former.untagged.len(), 1);
     }

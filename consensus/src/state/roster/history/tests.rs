@@ -62,8 +62,7 @@ fn a_snapshot_takes_nothing_away_that_only_the_owner_may_take() {
 
 #[test]
 fn a_snapshot_excuses_a_node_only_with_the_owners_word() {
-    let mut known = zone();
-    known.zone.as_mut().unwrap().feature_level = crate::credit::LEVEL;
+    let known = zone();
     let node = s::node();
     let mut forged = known.clone();
     forged.nodes.get_mut(&node).unwrap().is_excused = true;
@@ -79,8 +78,7 @@ fn a_snapshot_excuses_a_node_only_with_the_owners_word() {
 
 #[test]
 fn a_snapshot_marks_unreferenced_files_only_with_the_owners_signature_and_never_backdated() {
-    let mut known = zone();
-    known.zone.as_mut().unwrap().feature_level = crate::unreferenced::LEVEL;
+    let known = zone();
     let target = s::target(1);
     let change = crate::unreferenced::MarkChange::Mark(vec![s::copy(99)]);
     let owner = Some(s::word(&known, &s::owner(), change.act(target)));

@@ -122,7 +122,7 @@ pub fn of_new(api: &Data<Api>, new: TargetCandidate, add: bool) -> Result<Target
             run.note(TargetTestEvent::Begun(ProbeStep::Add));
             let targets::Added { id, has_old_copies } = targets::add(cx, new)?.value;
             if has_old_copies {
-                run.edit(|check| check.warnings.push(targets::old_copies_wait(&cx.state()).into()));
+                run.edit(|check| check.warnings.push(targets::OLD_COPIES_WAIT.into()));
             }
             run.edit(|check| check.target = Some(id.to_string()));
             run.put(TargetCheckLine::passed(ProbeStep::Add));

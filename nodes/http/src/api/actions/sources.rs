@@ -240,7 +240,7 @@ fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Str
         SourceNote::HoldsTarget(target) => {
             Some(format!("it holds files of the target {target}: the zone's backups are left out"))
         }
-        SourceNote::Mixed(text) | SourceNote::Workload(text) | SourceNote::Choice(text) => Some(text),
+        SourceNote::Workload(text) | SourceNote::Choice(text) => Some(text),
         // Warnings stay with the source, and these notes name nothing to mend.
         SourceNote::SameShare(_) | SourceNote::SamePath(_) | SourceNote::NeedsDaemon { .. } => None,
     }));

@@ -66,7 +66,7 @@ pub struct TargetPatch {
     /// With its unit, as in `2TiB`.
     #[serde(default)]
     pub quota: Option<String>,
-    /// The amount that audits may download in a month, as in `20GiB`. Needs feature level 5.
+    /// The amount that audits may download in a month, as in `20GiB`.
     #[serde(default)]
     pub audit_budget: Option<String>,
     /// For a disk that is used in turns with others: the time between two swaps, as in `7d`.

@@ -69,7 +69,7 @@ impl WorkHolds {
         let is_paused = troubles.iter().any(|t| matches!(t.kind, TroubleKind::TransfersPaused { .. }));
         let is_busy = !state.leases.is_empty();
         // A backup that a person began during the pause can be paused again.
-        let can_pause = state.feature_level() >= zoneward_consensus::pause::LEVEL && (!is_paused || is_busy);
+        let can_pause = !is_paused || is_busy;
         Self { troubles, can_pause, is_busy }
     }
 }

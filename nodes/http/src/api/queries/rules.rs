@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::web::Data;
 use zoneward_backup::retention::{due, unkept};
 use zoneward_consensus::edit_check::of_retention;
-use zoneward_consensus::former_rules::{LEVEL, WAIT_MS, is_shorter};
+use zoneward_consensus::former_rules::{WAIT_MS, is_shorter};
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::RetentionRules;
 use zoneward_ops::activity_log::devices_of;
@@ -73,7 +73,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<RulesChoice>) -> Result<Retent
         then.policy.auto_prune = tried.auto_prune;
         let mut former = std::mem::take(&mut then.policy.former.rules);
         former.retain(|former| is_shorter(tried.rules.as_ref(), former.value.as_ref()));
-        let former_s = match state.feature_level() >= LEVEL && is_shorter(tried.rules.as_ref(), set.rules.as_ref()) {
+        let former_s = match is_shorter(tried.rules.as_ref(), set.rules.as_ref()) {
             true => WAIT_MS / 1000,
             false => former.last().map_or(0, |last| left_s(&state, last.until_ms)),
         };

@@ -97,7 +97,7 @@ pub struct TargetAuditsView {
     pub budget_is_set: bool,
     /// A period that a person has set wins over the default budget.
     pub budget_is_overruled: bool,
-    /// Read by audits in the last 31 days; `null` without a budget, and below feature level 5.
+    /// Read by audits in the last 31 days; `null` without a budget.
     pub month_bytes: Option<u64>,
     pub sample_every_seconds: u64,
     /// `null` if full readings are switched off.

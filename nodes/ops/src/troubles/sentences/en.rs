@@ -110,14 +110,9 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::BackupsPushedOut { .. } => {
             "unusually many new backups have pushed out those of earlier days, which will be deleted unless you take them back".into()
         }
-        TroubleKind::PatchesOff { bytes: len } => format!(
-            "a backup stored {} for changes in large files: after an upgrade of the zone, only their changed blocks are stored",
-            bytes(*len)
-        ),
-        TroubleKind::DeletingWaits { device, can_excuse } => format!(
-            "rules and graces wait for {device} since {}, so old backups stay: switch it on, or {}",
-            day(since_ms),
-            if *can_excuse { "go on without it" } else { "put it on standby. That may end running graces at once, and stops its backups until you undo it" }
+        TroubleKind::DeletingWaits { device, .. } => format!(
+            "rules and graces wait for {device} since {}, so old backups stay: switch it on, or go on without it",
+day(since_ms)
         ),
         TroubleKind::StateLarge { bytes: len, limit } => format!(
             "the zone's own records take {}, and at {} no backup can finish: delete old backups for good",
@@ -162,7 +157,7 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::RollbackUnreported {} => "the rollback here is over, but it was cut before it told the zone, so \
             backups still wait: zoneward rollback"
             .into(),
-        TroubleKind::Maintenance { reason, whole_zone } => rollback::maintenance(name, reason, since_ms, *whole_zone),
+        TroubleKind::Maintenance { reason, .. } => rollback::maintenance(name, reason, since_ms),
         TroubleKind::ActorWaits { actor, why } => format!("the {actor} of this device tries again soon: {why}"),
         TroubleKind::ChoreFails { chore, why } => format!("this device could not {chore}: {why}"),
         TroubleKind::Searching {} => {
@@ -200,11 +195,6 @@ pub fn text(t: &Trouble) -> String {
             "the zone's dates were {} ahead of this device's clock: the next change corrects them. If the clock is \
              wrong, set it first",
             age(*ahead_ms)
-        ),
-        TroubleKind::DatesStuck { ahead_ms, devices } => format!(
-            "the zone's dates are {} ahead, and go back when each device runs this release: update {}",
-            age(*ahead_ms),
-            devices.join(", ")
         ),
         TroubleKind::TargetUnusable { why } => format!("target {name} cannot be used from here: {why}"),
         TroubleKind::TargetRolledBack { showed } => format!(

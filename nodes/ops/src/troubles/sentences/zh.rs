@@ -102,17 +102,9 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::BackupsPushedOut { .. } => {
             "异常多的新备份挤掉了之前几天的备份；如果不取回，那些备份将被删除".into()
         }
-        TroubleKind::PatchesOff { bytes: len } => {
-            format!("一次备份为大文件的改动存储了 {}：升级区域后，只存储改动过的块", bytes(*len))
+        TroubleKind::DeletingWaits { device, .. } => {
+            format!("保留规则和宽限期从 {since} 起一直在等 {device}，旧备份因此不会删除：请把它开机，或者不再等它")
         }
-        TroubleKind::DeletingWaits { device, can_excuse } => format!(
-            "保留规则和宽限期从 {since} 起一直在等 {device}，旧备份因此不会删除：请把它开机，或者{}",
-            if *can_excuse {
-                "不再等它"
-            } else {
-                "让它待命。这可能立即结束正在进行的宽限期，而且撤销之前它不会备份"
-            }
-        ),
         TroubleKind::StateLarge { bytes: len, limit } => {
             format!("区域自身的记录已有 {}，达到 {} 后备份将无法完成：请永久删除旧备份", bytes(*len), bytes(*limit))
         }
@@ -148,12 +140,8 @@ pub fn text(t: &Trouble) -> String {
         }
         TroubleKind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}", why = told(why)),
         TroubleKind::RollbackUnreported {} => "本机的回滚已结束，但在通知区域之前被中断，备份仍处于暂停状态".into(),
-        TroubleKind::Maintenance { reason, whole_zone } => {
-            format!(
-                "{name} 正在维护（{reason}），{}备份自 {since} 起暂停",
-                if *whole_zone { "所有" } else { "它的" },
-                reason = told(reason)
-            )
+        TroubleKind::Maintenance { reason, .. } => {
+            format!("{name} 正在维护（{reason}），它的备份自 {since} 起暂停", reason = told(reason))
         }
         TroubleKind::ActorWaits { actor, why } => {
             format!("本设备的后台任务（{actor}）稍后会重试：{why}", actor = told(actor), why = told(why))
@@ -190,9 +178,6 @@ pub fn text(t: &Trouble) -> String {
         }
         TroubleKind::DatesAhead { ahead_ms } => {
             format!("区域的日期比本机时钟快 {}，下次变更时会纠正。若时钟有误，请先校准", age(*ahead_ms))
-        }
-        TroubleKind::DatesStuck { ahead_ms, devices } => {
-            format!("区域的日期快了 {}，所有设备升级后才能纠正：请升级 {}", age(*ahead_ms), devices.join("、"))
         }
         TroubleKind::TargetUnusable { why } => format!("本机无法使用备份目标 {name}：{why}", why = told(why)),
         TroubleKind::TargetRolledBack { showed } => {

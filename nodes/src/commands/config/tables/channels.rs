@@ -24,7 +24,6 @@ use crate::commands::config::record::ConfigRecord;
 use crate::commands::node::client_failed;
 use crate::commands::notify::settings;
 use crate::commands::serving;
-use crate::daemon::client::ClientError;
 
 pub static TABLE: ConfigTable = ConfigTable {
     name: "notify",

@@ -8,7 +8,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_backup::ruin::{FileHarm, RuinedFile, has_files, notes_forms};
+use zoneward_backup::ruin::{FileHarm, RuinedFile, has_files};
 use zoneward_consensus::model::{Source, State};
 use zoneward_ops::alarms::{self, Undo};
 use zoneward_ops::errors::Failure;
@@ -59,7 +59,7 @@ pub fn alarmed_source(api: &Api, share: &SourceShare, id: &str) -> Result<Alarme
         name: show_path(&name),
         is_open: state.alarms().iter().any(|alarm| alarm.source == source.id && alarm.is_open()),
         newest_seq: state.newest().map_or(0, |newest| newest.seq),
-        is_judged: has_files(source) && notes_forms(&state),
+        is_judged: has_files(source),
         is_database: source.is_database() && state.sources.contains_key(&source.id),
         put_back_on: put_back_on(api, share, &[name]),
         is_elsewhere: !source.is_on(me),
