@@ -3,6 +3,8 @@
 #
 #   behind    `zone upgrade` is typed on a node that has missed a setting and a backup. Each step of it is killed once
 #   absent    one node stays offline during the upgrade, and returns afterwards
+#   waiting   one node is updated beside two that are not. It backs up by its schedule, and sends a notification
+#   lost      two nodes are lost for good, so `zone recover-quorum` upgrades the zone
 #   joined    the zone is at level 5 with a log from level 1. An updated node joins 0.5.0, and one returns from level 1
 set -euo pipefail
 # shellcheck source=/dev/null
@@ -57,6 +59,15 @@ all_equal() {
   for node; do state_of "$node" | diff /mnt/state - || return; done
 }
 
+# add_channel NODE: its notifications go to /mnt/notifications.
+add_channel() {
+  printf '#!/bin/sh\ncat >>/mnt/notifications\n' >/mnt/bin/notify
+  chmod +x /mnt/bin/notify
+  on "$1" notify add command /mnt/bin/notify --no-test
+}
+# Days of some seconds shorten the waits before an offline backup and before a notification.
+up_with_short_days() { ZONEWARD_TEST_DAY_MS=24000 ZONEWARD_TEST_NOTICE_DAY_MS=10000 up "$@"; }
+
 # dies_at POINT NODE: starts a daemon that is killed at this point.
 dies_at() { ZONEWARD_POINT=$1:1 up "$2"; }
 is_dead() { ! kill -0 "${daemons[$1]}" 2>/dev/null; }
@@ -71,6 +82,7 @@ join 2 old
 join 3 old
 old soon all_vote
 old soon back_up 3 laptop first
+if [ "$3" = waiting ]; then old on 1 schedule set often --cron '* * * * *' --idle-wait 0; fi
 down TERM 3
 old soon on 1 retention set --keep-last 7654
 old soon back_up 1 papers missed
@@ -78,9 +90,10 @@ old soon back_up 1 papers missed
 case $3 in
   behind)
     down KILL 1 2
+    back_up 3 laptop 'without a daemon'
     up 3
     has_problem 3 upgrade-needed
-    has_text 3 laptop first
+    [ "$(on 3 cat 2:/mnt/zone/laptop/file)" = first ]
     fails has_the_setting 3
     fails on 3 retention set --keep-last 5
     back_up 3 laptop offline
@@ -115,15 +128,44 @@ case $3 in
     up 3
     ends_equal 1 2 3
     ;;
+  waiting)
+    echo scheduled >laptop/file
+    up_with_short_days 3
+    add_channel 3
+    soon grep -q 'node3 makes only offline backups.*zoneward zone upgrade' /mnt/notifications
+    soon has_text 3 laptop scheduled
+    echo 'changed since' >laptop/file
+    { on 3 zone upgrade 2>&1 || true; } | grep 'earlier release: node1, node2'
+    down TERM 1 2 3
+    # No later backup may hide the loss of the offline one.
+    mv laptop laptop.away
+    up 1 2 3
+    on 2 zone upgrade
+    on 1 schedule remove often
+    soon has_text 1 laptop scheduled
+    mv laptop.away laptop
+    ends_equal 1 2 3
+    ;;
+  lost)
+    down KILL 1 2
+    on 3 zone recover-quorum --confirm home
+    up 3
+    soon has_level 3 6
+    has_text 3 papers missed
+    back_up 3 laptop 'after the upgrade'
+    on 3 check --read-data
+    ;;
   joined)
     old on 1 node mark-faulty node3
     old soon on 1 zone upgrade
     old has_level 1 5
     join 4
     soon has_problem 4 upgrade-blocked
-    up 3
+    up_with_short_days 3
     soon has_the_setting 3
     old on 1 node mark-faulty --undo node3
+    soon add_channel 3
+    soon grep -q 'the upgrade waits for node1, node2' /mnt/notifications
     for node in 1 2; do
       has_level 4 5
       down TERM $node

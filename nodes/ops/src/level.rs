@@ -22,8 +22,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// Raises the zone now, if all nodes support that. Otherwise it warns which ones do not. Returns the zone's level.
 pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     let state = cx.state();
-    if let Some(advice) = obstacle_to(LEVEL, &state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
-        && state.feature_level() < LEVEL
+    if state.feature_level() < LEVEL
+        && let Some(advice) = obstacle_to(LEVEL, &state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
     {
         let warning = format!("the zone rises to feature level {LEVEL} once all nodes run this release: {advice}");
         return Ok(OpOutcome::with_warnings(state.feature_level(), vec![warning]));

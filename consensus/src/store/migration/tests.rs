@@ -115,3 +115,15 @@ fn an_old_document_is_converted_when_it_is_read() {
     assert_eq!((read.feature_level(), read.is_parallel()), (PREVIOUS_LEVEL, true));
     assert_eq!(read.complete(), state.complete());
 }
+
+#[test]
+fn a_snapshot_shows_in_its_first_piece_whether_it_is_old() {
+    use crate::store::snapshot::{Snapshots, is_old};
+    let dir = tempfile::tempdir().unwrap();
+    let snapshots = Snapshots::open(dir.path(), None).unwrap();
+    let first_piece = |store: &Store, n| snapshots.piece(&snapshots.build(&store.ledger.db, n).unwrap(), 0).unwrap();
+    let mut store = Store::open_on(Trial::of(killed(&[s::node()]))).unwrap();
+    assert!(is_old(&first_piece(&store, 0)));
+    store.migrate_alone().unwrap();
+    assert!(!is_old(&first_piece(&store, 1)));
+}

@@ -229,7 +229,8 @@ impl TroubleKind {
         )
     }
 
-    /// Whether only the device that has this trouble lists it.
+    /// Whether only the device that has this trouble lists it. That includes the troubles about an upgrade, which the
+    /// nodes of an earlier release do not know.
     pub fn is_local(&self) -> bool {
         matches!(
             self,
@@ -246,6 +247,8 @@ impl TroubleKind {
                 | Self::MomentsNeedDaemon {}
                 | Self::PortTaken { .. }
                 | Self::DeviceRemoved { .. }
+                | Self::UpgradeNeeded {}
+                | Self::UpgradeBlocked { .. }
                 | Self::SideBackups { .. }
                 | Self::LoadCut { .. }
                 | Self::FileStuck { .. }

@@ -245,7 +245,7 @@ impl TroubleInputs<'_> {
 
     fn of_feature_level(&self) -> Option<Trouble> {
         if self.state.awaits_upgrade() {
-            return Some(Trouble::new(TroubleKind::UpgradeNeeded {}, Subject::Zone));
+            return Some(self.on_device(self.here.me, TroubleKind::UpgradeNeeded {}));
         }
         if self.state.zone.as_ref()?.feature_level >= LEVEL {
             return None;

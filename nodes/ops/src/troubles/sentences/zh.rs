@@ -151,8 +151,9 @@ pub fn text(t: &Trouble) -> String {
         }
         TroubleKind::Searching {} => "本设备仍在新地址上寻找其他设备：请先等待 30 秒".into(),
         TroubleKind::UpgradeNeeded {} => {
-            "区域升级之前，本设备只能做离线备份。请更新并启动所有设备，然后在其中一台上运行：zoneward zone upgrade"
-                .into()
+            format!(
+                "区域升级之前，{name} 只能做离线备份。请更新并启动所有设备，然后在其中一台上运行：zoneward zone upgrade"
+            )
         }
         TroubleKind::UpgradeBlocked { devices } => format!(
             "升级正在等待 {}：请在那里安装并启动本版本。在此之前，0.5.0 版可能清理掉备份仍然需要的数据，\
