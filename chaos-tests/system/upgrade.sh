@@ -3,6 +3,7 @@
 #
 #   behind    `zone upgrade` is typed on a node that has missed a setting and a backup. Each step of it is killed once
 #   absent    one node stays offline during the upgrade, and returns afterwards
+#   pair      the zone has two nodes, of which one votes
 #   waiting   one node is updated beside two that are not. It backs up by its schedule, and sends a notification
 #   lost      two nodes are lost for good, so `zone recover-quorum` upgrades the zone
 #   joined    the zone is at level 5 with a log from level 1. An updated node joins 0.5.0, and one returns from level 1
@@ -70,6 +71,7 @@ up_with_short_days() { ZONEWARD_TEST_DAY_MS=24000 ZONEWARD_TEST_NOTICE_DAY_MS=10
 
 # dies_at POINT NODE: starts a daemon that is killed at this point.
 dies_at() { ZONEWARD_POINT=$1:1 up "$2"; }
+# shellcheck disable=SC2154 # common.sh has the array.
 is_dead() { ! kill -0 "${daemons[$1]}" 2>/dev/null; }
 
 level=()
@@ -78,9 +80,11 @@ old on 1 init --target /mnt/zone/target --sector-min 1MiB --kit /mnt/kit.html "$
 old on 1 schedule remove daily
 old back_up 1 papers first
 old up 1
-join 2 old
 join 3 old
-old soon all_vote
+if [ "$3" != pair ]; then
+  join 2 old
+  old soon all_vote
+fi
 old soon back_up 3 laptop first
 if [ "$3" = waiting ]; then old on 1 schedule set often --cron '* * * * *' --idle-wait 0; fi
 down TERM 3
@@ -127,6 +131,18 @@ case $3 in
     soon back_up 1 papers missed
     up 3
     ends_equal 1 2 3
+    ;;
+  pair)
+    # A package replaces the program before it restarts the daemon.
+    on 1 up --check
+    { on 1 backup 2>&1 || true; } | grep 'the daemon runs an earlier release'
+    down KILL 1
+    up 1
+    has_problem 1 upgrade-needed
+    back_up 1 papers missed
+    up 3
+    on 3 zone upgrade
+    ends_equal 1 3
     ;;
   waiting)
     echo scheduled >laptop/file

@@ -22,7 +22,7 @@ use tracing::debug;
 use zoneward_actors::node::running_steps::StepReport;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
-use zoneward_consensus::command::{Command, LEVEL};
+use zoneward_consensus::command::{Command, LEVEL, PREVIOUS_LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
 use zoneward_consensus::raft::UpgradeObstacle;
@@ -114,6 +114,8 @@ impl DaemonAnswer {
             Self::Empty => Ok(None),
             // From 0.5.0 on, every state comes with a ticket.
             Self::Bytes(_) => Err(ClientError::Outdated),
+            // Only a daemon of an earlier release sends a state that is not migrated.
+            Self::State(received) if received.state.feature_level() < PREVIOUS_LEVEL => Err(ClientError::Outdated),
             Self::State(received) => Ok(Some(received.state.clone())),
         }
     }
@@ -130,7 +132,7 @@ pub enum ClientError {
     Late,
     #[error("the daemon's answer cannot be read: does it run another release?")]
     Answer,
-    #[error("the daemon runs a release older than 0.5.0: restart it, so that it runs this one")]
+    #[error("the daemon runs an earlier release: restart it, so that it runs this one")]
     Outdated,
     #[error("{}", .0.text)]
     Refused(DaemonRefusal),
