@@ -475,6 +475,10 @@ impl Target for ServerTarget {
         Ok(bytes.into())
     }
 
+    fn is_outdated(&self) -> bool {
+        !self.shared.known().document.kept
+    }
+
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         let op = Op::GetObject;
         let what = object(alias, name);

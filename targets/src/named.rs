@@ -180,6 +180,10 @@ impl Target for Wrapped {
         self.say(self.inner.get_object(alias, name, limit))
     }
 
+    fn is_outdated(&self) -> bool {
+        self.inner.is_outdated()
+    }
+
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         self.say(self.inner.replaced_objects(alias, name, limit))
     }

@@ -315,6 +315,11 @@ pub trait Target: Send + Sync {
     /// Reads an object of at most `limit` bytes; a longer one is [`TargetError::TooLarge`].
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError>;
 
+    /// Whether it is a target server that only serves reads, because its release is too old. Asks nobody.
+    fn is_outdated(&self) -> bool {
+        false
+    }
+
     /// The kept earlier versions of an object, the newest first: at most [`crate::limits::REPLACED_MAX`], and none
     /// longer than `limit`.
     fn replaced_objects(&self, _: ZoneAlias, _: ObjectName, _limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {

@@ -102,6 +102,8 @@ enum Fault {
     LosesAnswer,
     /// The next request for the state gets one that this release does not understand.
     NewerState,
+    /// The next request for the state gets it without a ticket, as from a daemon before 0.5.0.
+    OlderState,
 }
 
 /// Puts a relay in the place of the daemon's socket. It takes faults, and tells of each command that it passes on.
@@ -115,7 +117,8 @@ fn relay(zone: &Zone) -> (Sender<Fault>, Receiver<()>) {
         client.read_exact(&mut start)?;
         let (changes, wants_state) = (start.starts_with(b"POST"), &start == b"GET /local/state");
         fault = fault.take().or_else(|| faults.try_recv().ok());
-        let now = fault.take_if(|f| if matches!(f, Fault::NewerState) { wants_state } else { changes });
+        let now =
+            fault.take_if(|f| if matches!(f, Fault::NewerState | Fault::OlderState) { wants_state } else { changes });
         if matches!(now, Some(Fault::LosesCommand)) {
             return Ok(());
         }
@@ -129,7 +132,10 @@ fn relay(zone: &Zone) -> (Sender<Fault>, Receiver<()>) {
         });
         match now {
             None => io::copy(&mut daemon, &mut client).map(drop),
-            Some(Fault::NewerState) => client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n{\"zone\":3}"),
+            Some(Fault::NewerState) => {
+                client.write_all(b"HTTP/1.1 200 OK\r\nzoneward-ticket: 1\r\ncontent-length: 10\r\n\r\n{\"zone\":3}")
+            }
+            Some(Fault::OlderState) => client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"),
             Some(_) => daemon.read_exact(&mut [0]).and(client.shutdown(std::net::Shutdown::Both)),
         }
     };
@@ -163,6 +169,16 @@ fn a_waiting_command_is_told_that_the_feature_level_has_passed_it() {
     assert!(get("/local/status").contains("use a newer zoneward"));
     // Another process may get its number.
     assert!(get("/local/status").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn a_daemon_before_0_5_0_must_be_restarted_and_does_not_stop_the_upgrade() {
+    let zone = Zone::new();
+    let (plant, _passed) = relay(&zone);
+    plant.send(Fault::OlderState).unwrap();
+    zone.fails(0, &["token", "ls"], 1, "older than 0.5.0: restart it");
+    plant.send(Fault::OlderState).unwrap();
+    zone.ok(0, &["up", "--check"]);
 }
 
 #[test]

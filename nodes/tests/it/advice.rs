@@ -256,7 +256,7 @@ const LEFT_OUT: [(&str, &str); 17] = [
     ("`cluster/frozen.rs` and the unit tests have the zones that these need", "upgrade-needed upgrade-blocked"),
     (
         "the commands only show more, or time ends the trouble",
-        "actor-waits chore-fails searching release-older target-rolled-back backlog-grows \
+        "actor-waits chore-fails searching release-older target-rolled-back target-server-older backlog-grows \
          source-passed older-damaged electing source-lost all-lost original-gone one-disk rollback-unreadable \
          channels-unreadable zone-unopened home-unchecked account-silent target-mended",
     ),

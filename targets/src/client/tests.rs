@@ -445,6 +445,7 @@ fn a_server_before_0_5_0_is_read_but_not_changed() {
     let target = ServerTarget::open(&server.url, None, Some(&credentials("zts_token"))).unwrap();
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
     assert_eq!(target.get_object(alias, ObjectName::Pointer, 100).unwrap(), b"the head");
+    assert!(target.is_outdated());
     for change in [
         target.open(alias, copy).map(drop),
         target.put_object(alias, ObjectName::Pointer, b"another"),
@@ -461,6 +462,7 @@ fn a_replaced_object_is_kept_until_its_lock_ends() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, name) = (ZoneAlias::random(), ObjectName::OwnerKey);
+    assert!(!target.is_outdated());
     assert!(target.replaced_objects(alias, name, 100).unwrap().is_empty());
     for bytes in [&b"the owner's"[..], b"a thief's", b"another"] {
         target.put_object(alias, name, bytes).unwrap();

@@ -82,6 +82,7 @@ fn others() -> Vec<TroubleKind> {
         TroubleKind::TargetRolledBack { showed: "no head, in place of head 41".into() },
         TroubleKind::TargetArchived { sectors: 12 },
         TroubleKind::PortTaken { option: "tls".into(), address: "0.0.0.0:7446".into() },
+        TroubleKind::TargetServerOlder {},
         TroubleKind::TargetLeaving { sectors: 12 },
         TroubleKind::TargetExpires { until_ms: NOW_MS + 12 * DAY_MS, days: 12, paid: true },
         TroubleKind::TargetFull { free_bytes: 40 << 30, days: 17 },

@@ -119,7 +119,7 @@ impl Trouble {
                 format!("ss -tulpn sport = :{}", address.rsplit(':').next().unwrap_or_default())
             }
             TroubleKind::TargetLeaving { sectors: 0 } => format!("zoneward target remove {name}"),
-            TroubleKind::TargetLeaving { .. } => "zoneward target ls".into(),
+            TroubleKind::TargetLeaving { .. } | TroubleKind::TargetServerOlder {} => "zoneward target ls".into(),
             TroubleKind::TargetExpires { paid: true, .. } => format!("zoneward target set {name} --paid-until DATE"),
             TroubleKind::TargetExpires { .. } => format!("zoneward target credentials {name} --credentials-file FILE"),
             TroubleKind::BackupLate { path, .. }

@@ -1,6 +1,6 @@
 //! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_sources::database::unfinished;
 use zoneward_sources::{discovery, remote};
 use zoneward_zone::Zone;
+use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::home::Home;
 use zoneward_zone::log::chain;
 
@@ -39,6 +40,8 @@ pub struct LocalObservations {
     pub(super) unusable: BTreeMap<TargetId, String>,
     /// Targets on which parity has mended damage.
     pub(super) suspicions: BTreeMap<TargetId, TargetSuspicion>,
+    /// Target servers that take no backups, because their release is too old.
+    pub(super) older_servers: BTreeSet<TargetId>,
     /// How far the zone's dates were ahead of its clock.
     pub(super) dates_ahead_ms: Option<u64>,
     /// The devices that no longer accept its key.
@@ -100,6 +103,7 @@ impl LocalObservations {
                 missed_ports: s.missed_ports.clone(),
             }),
             unusable: zone.unreachable().iter().map(|u| (u.target, chain(&u.error))).collect(),
+            older_servers: older_servers(zone.targets()),
             dates_ahead_ms: zone.ahead_ms(),
             dead_data: if status.is_none() { dead_data(zone) } else { None },
             not_back: super::not_back_rows(zone),
@@ -128,6 +132,7 @@ impl LocalObservations {
                 missed_ports: crate::ports::missed().clone(),
             }),
             unusable: own.away.into_iter().filter(|(id, _)| !is_lent(id)).collect(),
+            older_servers: older_servers(&node.reached()),
             ..node.parts.as_ref().map(|parts| Self::of_home(&parts.home)).unwrap_or_default()
         }
     }
@@ -167,6 +172,10 @@ fn dead_data(zone: &Zone) -> Option<DeadData> {
         tracing::debug!(error = chain(&e), "the dead data cannot be measured");
         None
     })
+}
+
+fn older_servers(open: &Targets) -> BTreeSet<TargetId> {
+    open.iter().filter(|(_, target)| target.is_outdated()).map(|(id, _)| *id).collect()
 }
 
 /// The trouble of a zone without a channel for notices. `dir` is the home.

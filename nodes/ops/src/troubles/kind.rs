@@ -108,6 +108,7 @@ kinds! {
     TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
     TargetArchived { sectors: u64 } = "target-archived", Error, Target;
     TargetMended { files: u64 } = "target-mended", Warning, Target;
+    TargetServerOlder {} = "target-server-older", Warning, Target;
     TargetLeaving { sectors: u64 } = "target-leaving", Info, Target;
     TargetExpires { until_ms: u64, days: i64, paid: bool } = "target-expires", Warning, Target;
     TargetFull { free_bytes: u64, days: u64 } = "target-full", Warning, Target;

@@ -172,6 +172,9 @@ impl TroubleInputs<'_> {
         if let Some(it) = self.here.suspicions.get(&t.id).filter(|it| self.now_ms.abs_diff(it.last_ms) < SUSPECT_MS) {
             all.push(about(TroubleKind::TargetMended { files: it.files.len() as u64 }).since(it.last_ms));
         }
+        if self.here.older_servers.contains(&t.id) {
+            all.push(about(TroubleKind::TargetServerOlder {}));
+        }
         let archived = zoneward_zone::archived::only_on(self.state, t.id) as u64;
         if archived > 0 {
             all.push(about(TroubleKind::TargetArchived { sectors: archived }));

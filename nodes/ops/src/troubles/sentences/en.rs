@@ -216,6 +216,9 @@ day(since_ms)
              of it, and keep a copy on another one",
             plural(*files, "file", "files")
         ),
+        TroubleKind::TargetServerOlder {} => format!(
+            "target {name} gets no new backups, because its server runs a release older than 0.5.0: update zoneward on that server"
+        ),
         TroubleKind::TargetLeaving { sectors: 0 } => {
             format!("target {name} is evacuated: zoneward target remove {}", typed(name))
         }

@@ -193,6 +193,9 @@ pub fn text(t: &Trouble) -> String {
         TroubleKind::TargetMended { files } => format!(
             "备份目标 {name} 的磁盘损坏了 {files} 个文件。Zoneward 已将其修复，但磁盘可能快坏了：请完整检查一遍，并在另一块磁盘上保留副本"
         ),
+        TroubleKind::TargetServerOlder {} => {
+            format!("备份目标 {name} 收不到新的备份，因为其服务器的版本低于 0.5.0：请升级该服务器上的 zoneward")
+        }
         TroubleKind::TargetLeaving { sectors: 0 } => format!("备份目标 {name} 已迁空，可以移除"),
         TroubleKind::TargetLeaving { sectors } => format!("备份目标 {name} 正在迁空：还剩 {sectors} 个扇区"),
         TroubleKind::TargetExpires { until_ms, days, paid } => {
