@@ -189,12 +189,12 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::SealedForgotten => &["C4", "S2"],
         Bug::OwnerNotAsked
         | Bug::WitnessPromoted
-        | Bug::RosterSignatureUnchecked
         | Bug::AnyListCounts
         | Bug::OwnerKeyUnbound
         | Bug::OlderRosterInstalled
         | Bug::UnsignedWipeCounts
         | Bug::CutOffNodeReturns => &["A1"],
+        Bug::RosterSignatureUnchecked => &["A1", "A2"],
         Bug::SnapshotUnchecked => &["A1", "A5"],
         Bug::SnapshotDropsBackups | Bug::SnapshotTimeBelieved | Bug::LastWordUnchecked => &["A5"],
         // A witness may be the first to use a signature again.

@@ -258,6 +258,8 @@ impl<'a> Life<'a> {
     fn upgrade_after_a_removal(&mut self) -> Result<(), Failure> {
         self.write();
         self.say(NAS, Command::RemoveNode { node: n(LAPTOP) });
+        // Releases before 0.4.0 recorded nothing about the journals of a removed device.
+        self.home.zone.as_mut().unwrap().journals = Default::default();
         // The targets are never at hand together, and only the second one has the journal.
         for (target, found) in [(s::target(1), JournalRecords::new()), (server(), self.read())] {
             if let Some(command) = findings(&self.home, found, &[target].into()) {

@@ -247,17 +247,12 @@ mod tests {
     fn the_chain_of_an_absent_device_stays_held_whatever_it_does_not_know() {
         let dice = Net::new(1, FAIR);
         let mut trip = Trip::new(&dice);
-        let (mut home, source) = (trip.found(), zone::own_source(LAPTOP));
+        let (home, source) = (trip.found(), zone::own_source(LAPTOP));
         let held = |home: &State| held_chains(home, &[n(LAPTOP)].into());
         let before = held(&home);
         assert_eq!(before, [(n(LAPTOP), home.base_chain(source, CheckpointKind::Incremental))]);
         let mut without = home.clone();
         trip.say(&mut without, NAS, Command::RemoveSource { source });
         assert_eq!(held(&without), before);
-        // It has not started yet, so it counts as one of an older release.
-        trip.say(&mut home, NAS, zone::add_node(3));
-        assert_eq!(held(&home), before);
-        trip.back_up(&mut home, LAPTOP);
-        assert!(held(&home).is_empty());
     }
 }

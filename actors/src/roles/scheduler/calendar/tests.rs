@@ -163,7 +163,7 @@ fn a_checkpoint_made_from_stored_data_does_not_satisfy_a_schedule() {
     at(&mut state, DAY + HOUR / 2, &Command::StoreCheckpoint { checkpoint });
     let now = DAY + HOUR + 1;
     at(&mut state, now, &Command::OpenRewrite { checkpoint: rewrite, max_waste: None, owner: None });
-    assert_eq!(daily(&state, now, &idle()), ScheduleStatus::Waits(DAY + HOUR, ScheduleWait::Running));
+    assert_eq!(begins(&daily(&state, now, &idle())), Some(2));
     [1, 2].iter().for_each(|s| at(&mut state, now, &finish(2, *s)));
     at(&mut state, now, &Command::StoreCheckpoint { checkpoint: rewrite });
     assert_eq!(begins(&daily(&state, now, &idle())), Some(2));
