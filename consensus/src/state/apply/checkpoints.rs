@@ -183,7 +183,18 @@ pub fn abandon(change: &mut StateChange<'_>, id: CheckpointId) -> ApplyResult {
     leases::end_all(change, |lease| lease.packs(id));
     remove_layers(change, id, |_| true);
     if let Some(checkpoint) = change.state.checkpoints.get(&id) {
-        let own_sectors = change.state.sectors_only_of(checkpoint);
+        let mut own_sectors = change.state.sectors_only_of(checkpoint);
+        // A later checkpoint may have built on a sealed sector until a prune moved that content. Older heads still need it.
+        if let Some(newest) = change.state.newest()
+            && newest.seq > checkpoint.seq
+            && change.state.feature_level() >= redundancy::LEVEL
+        {
+            let seq = newest.seq;
+            let is_sealed = |id: &SectorId| change.state.sectors.get(id).is_some_and(|sector| sector.is_sealed());
+            let (sealed, open) = own_sectors.into_iter().partition(is_sealed);
+            own_sectors = open;
+            super::forget::release(change, sealed, seq);
+        }
         for sector in own_sectors {
             super::sectors::give_up(change, sector);
         }

@@ -190,7 +190,7 @@ pub(super) fn collect_systems(change: &mut StateChange<'_>, published: Checkpoin
 }
 
 /// Gives up sectors. Each file stays until its target shows the head of checkpoint `seq`, or a later one.
-fn release(change: &mut StateChange<'_>, unneeded: BTreeSet<SectorId>, seq: u64) {
+pub(super) fn release(change: &mut StateChange<'_>, unneeded: BTreeSet<SectorId>, seq: u64) {
     let is_checked = change.state.feature_level() >= redundancy::LEVEL;
     for sector in unneeded {
         let copies = sectors::copies_in_use(change.state, sector);

@@ -198,6 +198,20 @@ fn forgetting_and_pruning_free_room_beside_an_open_checkpoint() {
 }
 
 #[test]
+fn the_files_of_an_overtaken_checkpoint_that_is_given_up_wait_for_the_newest_head() {
+    for (is_overtaken, waits_for) in [(false, None), (true, Some(2))] {
+        let mut state = crate::turns::tests::zone(&[(1, 1), (2, 2)]);
+        begin(&mut state, 1, 1, true);
+        if is_overtaken {
+            begin(&mut state, 2, 2, true);
+            end(&mut state, 2, 2);
+        }
+        s::all_done(&mut state, &[abandon(1)]);
+        assert_eq!(state.copies[&s::copy(1)].unneeded, waits_for);
+    }
+}
+
+#[test]
 fn copies_of_an_open_checkpoint_come_after_the_system_data() {
     let mut state = parallel();
     begin(&mut state, 1, 2, true);
