@@ -463,9 +463,9 @@ pub enum ZoneCommand {
         #[arg(long)]
         apply: bool,
     },
-    /// Finish the update of a zone whose nodes are below feature level 5. Run it once, on any node, after all are updated
+    /// Upgrade a zone that is below feature level 5. Run it once, on any device, after all are updated
     Upgrade {
-        /// Go on without nodes that are offline or not updated. They follow once they run this release
+        /// Go on without devices that are offline or not updated. They follow once they run this release
         #[arg(long)]
         without_absent: bool,
     },

@@ -100,7 +100,7 @@ impl ClusterParts {
         }
         let _one = self.upgrade.promising.lock();
         let file = HomeFile::<Promise>::of(&files::UPGRADE_PROMISE, &self.home);
-        let promise = file.load().map_err(|_| ZoneError::State { what: "this node's promise for the upgrade" })?;
+        let promise = file.load().map_err(|_| ZoneError::State { what: "this device's promise for the upgrade" })?;
         let mut elected = promise.filter(|promise| promise.last == position.last).map(|promise| promise.to);
         if let Some((to, last)) = candidate
             && elected.is_none()

@@ -25,7 +25,7 @@ pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     if state.feature_level() < LEVEL
         && let Some(advice) = obstacle_to(LEVEL, &state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
     {
-        let warning = format!("the zone rises to feature level {LEVEL} once all nodes run this release: {advice}");
+        let warning = format!("the zone rises to feature level {LEVEL} once all devices run this release: {advice}");
         return Ok(OpOutcome::with_warnings(state.feature_level(), vec![warning]));
     }
     // A zone of one node already shows the new level, which only a write stores.

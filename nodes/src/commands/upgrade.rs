@@ -21,7 +21,7 @@ pub fn upgrade(g: &GlobalArgs, out: Out, without_absent: bool) -> Result<i32, Fa
     let mut zone = open(g)?;
     if zone.state().awaits_upgrade() {
         drop(zone);
-        let daemon = daemon_for(g, "the daemons of all nodes carry out the upgrade together")?;
+        let daemon = daemon_for(g, "the daemons of all devices carry out the upgrade together")?;
         daemon.upgrade(without_absent).map_err(client_failed)?.map_err(explain)?;
         out.warn("save the rescue.py of this release: the script of a release before 0.5.0 cannot read new backups");
         wait_for_nodes(&daemon, without_absent)?;
@@ -52,13 +52,15 @@ fn wait_for_nodes(daemon: &DaemonClient, without_absent: bool) -> Result<(), Fai
     if has_leader {
         return Ok(());
     }
-    Err(Failure::new(table::NO_LEADER, "the upgrade has begun, but this node has not followed yet")
-        .help("keep the daemons of all nodes running: they finish it by themselves. zoneward status shows the result"))
+    Err(Failure::new(table::NO_LEADER, "the upgrade has begun, but this device has not followed yet").help(
+        "keep the daemons of all devices running: they finish it by themselves. zoneward status shows the result",
+    ))
 }
 
 fn explain(obstacle: UpgradeObstacle) -> Failure {
     let failure = Failure::new(table::NO_LEADER, "the zone was not upgraded");
-    let absent = |nodes: &[String]| format!("these nodes are offline or run an earlier release: {}", nodes.join(", "));
+    let absent =
+        |nodes: &[String]| format!("these devices are offline or run an earlier release: {}", nodes.join(", "));
     match obstacle {
         UpgradeObstacle::Absent(nodes) => failure.why(absent(&nodes)).help(
             "update and start them, then run this command again. To let them follow later: zoneward zone upgrade \

@@ -240,7 +240,7 @@ pub fn no_majority(text: String, sent: bool) -> Failure {
 /// A change on a node that waits for `zone upgrade`. It has no leader until then.
 pub fn awaits_upgrade() -> Failure {
     Failure::new(table::NO_LEADER, StoreError::AwaitsUpgrade.to_string())
-        .help("update and start all nodes, then run on one of them: zoneward zone upgrade")
+        .help("update and start all devices, then run on one of them: zoneward zone upgrade")
 }
 
 /// A command that did not come through.
