@@ -176,7 +176,7 @@ fn a_daemon_before_0_5_0_must_be_restarted_and_does_not_stop_the_upgrade() {
     let zone = Zone::new();
     let (plant, _passed) = relay(&zone);
     plant.send(Fault::OlderState).unwrap();
-    zone.fails(0, &["token", "ls"], 1, "older than 0.5.0: restart it");
+    zone.fails(0, &["token", "ls"], 1, "an earlier release: restart it");
     plant.send(Fault::OlderState).unwrap();
     zone.ok(0, &["up", "--check"]);
 }

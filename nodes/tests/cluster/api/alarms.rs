@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use zoneward_sectors::crypto::sha256;
 
 use super::Daemon;
-use super::console::{led_to, says};
+use super::console::says;
 use super::getting_back::unpacked;
 use crate::support::letters;
 

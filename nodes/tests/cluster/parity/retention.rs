@@ -5,7 +5,6 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{Parity, Side};
-use crate::api::Daemon;
 use crate::support::{last_json, noise, text, until};
 
 const WEEK_S: u64 = 7 * 24 * 3600;
