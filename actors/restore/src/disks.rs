@@ -7,14 +7,11 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Source, SourceMounts};
+use zoneward_consensus::model::{InnerMount, Source, SourceMounts};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sources::files_of;
 use zoneward_sources::folder::located;
-use zoneward_sources::folder::mounts::{
-    away, ground_of, in_words, is_blind, is_mounted, is_same_disk, memory_at, point, with_mounts,
-};
-use zoneward_sources::folder::root_mount::RootMount;
+use zoneward_sources::folder::mounts::{away, ground_of, in_words, is_blind, is_same_disk, memory_at};
 use zoneward_zone::Zone;
 use zoneward_zone::home::real;
 use zoneward_zone::mounts::mounts;
@@ -44,9 +41,7 @@ fn is_other(was: &SourceMounts, now: &SourceMounts, place_exists: bool) -> bool 
     if let Some(same) = is_same_disk(was, now) {
         return !same;
     }
-    let before = RootMount::of(was);
-    let after = RootMount::of(now);
-    match (before.identity, after.identity) {
+    match (was.identity(), now.identity()) {
         _ if is_blind(was) => false,
         // A stick that was pulled out took its folder along.
         (Some(_), None) if !place_exists => true,
@@ -55,8 +50,8 @@ fn is_other(was: &SourceMounts, now: &SourceMounts, place_exists: bool) -> bool 
         (None, Some(known)) if is_always_known(known) && memory_at(now).is_none() => true,
         // Without identities, only a mount point that has gone shows a change.
         _ => {
-            let is_still_mount_point = place_exists && after.is_mount_point;
-            before.is_mount_point && !is_still_mount_point
+            let is_still_mount_point = place_exists && now.is_mount_point();
+            was.is_mount_point() && !is_still_mount_point
         }
     }
 }
@@ -130,7 +125,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     }
 
     // The disk may be there without the subvolume that was mounted here.
-    let root_only = with_mounts(was, |_| false);
+    let root_only = was.keeping(|_| false);
     if place_exists
         && is_same_disk(&root_only, &now) == Some(true)
         && let Some((at, was, now)) = away(place, &root_only, &now, files_of(state, source))
@@ -139,15 +134,14 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     }
 
     let mut unmounted = Vec::new();
-    for inner in &was.below {
-        let (folder, is_lasting) = point(inner);
+    for InnerMount { path: folder, is_persistent } in &was.below {
         let at = place.join(folder);
         // If the folder has content, somebody has put it there.
-        if (place_exists && is_mounted(&now, folder)) || has_entries(&at) {
+        if (place_exists && now.is_mounted(folder)) || has_entries(&at) {
             continue;
         }
         // A temporary mount that took its mount point along is not missed.
-        if is_lasting || at.is_dir() {
+        if *is_persistent || at.is_dir() {
             unmounted.push(MissingDisk {
                 at,
                 inside: folder.as_bytes().to_vec(),
@@ -189,7 +183,7 @@ mod tests {
             ("a plain directory", "a plain directory (tmpfs at /dev/shm)", true, false),
         ];
         for (was, now, there, want) in cases {
-            let ground = |mount: &str| SourceMounts { mount: mount.into(), below: Vec::new() };
+            let ground = |mount: &str| serde_json::from_value(serde_json::json!({"mount": mount})).unwrap();
             assert_eq!(is_other(&ground(was), &ground(now), there), want, "{was} → {now}, {there}");
         }
     }

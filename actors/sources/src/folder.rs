@@ -4,7 +4,6 @@ pub mod fit;
 mod lost;
 pub mod mounts;
 pub mod permitted;
-pub mod root_mount;
 pub mod rules;
 mod sanity_check;
 pub mod scan;

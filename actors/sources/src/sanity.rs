@@ -36,8 +36,7 @@ const EMPTIED: &str = "most of its tables or volumes held data, and are empty or
 const EXCHANGED: &str = "it was exchanged or made anew, and lacks most of its stored data";
 const UNPROVEN: &str = "it cannot be compared with its last backup, so it may not be back on its new device yet";
 
-/// A device's memory of a source that is no folder. It is stored as JSON in `Source::grounds`, in the field in which a
-/// folder has its file system.
+/// A device's memory of a source that is no folder. It is stored as JSON in `Source::grounds`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
@@ -61,7 +60,7 @@ enum Sudden {
 
 impl Record {
     fn of(zone: &Zone, source: &Source) -> Option<Self> {
-        serde_json::from_str(&source.grounds.get(&zone.node())?.mount).ok()
+        serde_json::from_str(source.grounds.get(&zone.node())?.workload_record.as_ref()?).ok()
     }
 
     /// Notes how a backup differs from the last one. Returns the lost percent, if that is most and the source has no

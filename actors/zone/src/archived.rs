@@ -7,15 +7,12 @@ use std::collections::BTreeSet;
 
 use zoneward_consensus::audits::{AuditResult, AuditedCopy};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
+use zoneward_consensus::model::{Copy as BackupCopy, CopyFault, CopyState, State};
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::sector_reader::SectorReadError;
 
 use crate::errors::ZoneError;
 use crate::{Zone, copy_reader};
-
-/// The cause as the state stores it. Releases recognise such copies by this text, so it must not change.
-const WHY: &str = "its store has moved it to an archive";
 
 /// Whether a read failed because the copy lies in an archive.
 pub fn is_cause(e: &SectorReadError) -> bool {
@@ -24,11 +21,11 @@ pub fn is_cause(e: &SectorReadError) -> bool {
 
 /// The result of such a copy's audit.
 pub fn found() -> AuditResult {
-    AuditResult::Gone { why: WHY.into() }
+    AuditResult::Gone { why: CopyFault::Archived }
 }
 
 pub fn is_marked(copy: &BackupCopy) -> bool {
-    copy.state == CopyState::Lost && copy.trouble.as_deref() == Some(WHY)
+    copy.state == CopyState::Lost && copy.trouble == Some(CopyFault::Archived)
 }
 
 /// Whether all copies that are damaged or lost are merely archived.

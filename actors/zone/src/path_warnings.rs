@@ -15,11 +15,6 @@ pub fn told(path: &[u8], why: &str) -> String {
     format!("{}{end}: {why}", shorten(path, room / 2))
 }
 
-/// Whether [`told`] may have cut the path of this text.
-pub fn is_cut(text: &str) -> bool {
-    text.len() > limits::WARNING_LEN_MAX - 24 && text.contains('…')
-}
-
 /// The beginning of a text, with a mark where it was cut.
 pub fn shorten(mut text: String, max: usize) -> String {
     if text.len() > max {

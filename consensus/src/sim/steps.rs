@@ -291,7 +291,7 @@ impl Step<'_> {
         let found = match self.voice.net.roll(20) {
             _ if first == Some(copy) || self.voice.net.trouble_is_over() => AuditResult::Whole { all },
             0 => AuditResult::Wrong { why: why() },
-            1 => AuditResult::Gone { why: why() },
+            1 => AuditResult::Gone { why: why().into() },
             2..=4 => AuditResult::Silent { why: why() },
             _ => AuditResult::Whole { all },
         };

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CopyId, TargetId};
 
 use crate::limits::{CLAIM_AUDITS_MAX, CLAIM_MAX, PLAN_AUDIT_MAX};
-use crate::model::{Copy, State, TargetRecord};
+use crate::model::{Copy, CopyFault, State, TargetRecord};
 use crate::plan::TargetShares;
 use crate::work::Work;
 
@@ -34,7 +34,6 @@ pub struct AuditPolicy {
     pub paid_read_s: u32,
     /// Seconds after which a copy that never answered counts as lost, if it was asked at least three times.
     pub silence_s: u32,
-    /// Empty below feature level 5.
     #[serde(default, skip_serializing_if = "PinnedPeriods::is_empty")]
     pub pinned: PinnedPeriods,
 }
@@ -129,7 +128,7 @@ pub enum AuditResult {
     /// Bytes are wrong.
     Wrong { why: String },
     /// The target says that it does not have the copy.
-    Gone { why: String },
+    Gone { why: CopyFault },
     /// No answer, or none that says anything about the copy.
     Silent { why: String },
 }
@@ -394,7 +393,7 @@ mod tests {
         }
         assert_eq!(report(&mut state, at + DAY, 1, 1, silent()), CommandOutcome::Done);
         assert_eq!(state_of(&state), CopyState::Lost);
-        assert_eq!(state.copies[&s::copy(1)].trouble.as_deref(), Some("it does not answer"));
+        assert_eq!(state.copies[&s::copy(1)].trouble, Some(CopyFault::Other("it does not answer".into())));
         // An answer in between ends the silence. Two silences, a day apart, are not enough.
         let mut state = zone();
         for (after, found) in
@@ -411,7 +410,7 @@ mod tests {
     fn a_wrong_or_missing_copy_counts_at_once_and_is_replaced() {
         for (found, becomes) in [
             (AuditResult::Wrong { why: "segment 3 is damaged".into() }, CopyState::Damaged),
-            (AuditResult::Gone { why: "not found".into() }, CopyState::Lost),
+            (AuditResult::Gone { why: CopyFault::Other("not found".into()) }, CopyState::Lost),
         ] {
             let mut state = zone();
             assert_eq!(report(&mut state, 8 * DAY, 1, 1, found), CommandOutcome::Done);
@@ -430,12 +429,12 @@ mod tests {
     #[test]
     fn only_the_holder_of_an_audit_can_report_its_result() {
         let mut state = zone();
-        let results = vec![AuditedCopy { copy: s::copy(1), found: AuditResult::Gone { why: String::new() } }];
+        let results = vec![AuditedCopy { copy: s::copy(1), found: AuditResult::Gone { why: String::new().into() } }];
         let claim = Command::Claim { incarnation: 1, work: vec![audit(1, 1)] };
         assert_eq!(say(&mut state, 8 * DAY, claim), CommandOutcome::Done);
         let stray = say(&mut state, 8 * DAY, Command::Audited { results: results.clone() });
         assert_eq!(stray, CommandOutcome::Refused(Refusal::Lease));
-        let long = vec![AuditedCopy { copy: s::copy(1), found: AuditResult::Gone { why: "x".repeat(3000) } }];
+        let long = vec![AuditedCopy { copy: s::copy(1), found: AuditResult::Gone { why: "x".repeat(3000).into() } }];
         let epoch = state.revision - 1;
         let long = Command::Under { epoch, command: Box::new(Command::Audited { results: long }) };
         assert!(matches!(say(&mut state, 8 * DAY, long), CommandOutcome::Refused(Refusal::Range(_))));

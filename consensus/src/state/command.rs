@@ -40,7 +40,6 @@ pub use level::{LEVEL, PREVIOUS_LEVEL};
 /// One change of the zone, with the ids and times that its proposer chose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
-#[expect(clippy::large_enum_variant, reason = "few commands are in memory at once")]
 pub enum Command {
     CreateZone {
         zone: ZoneId,
@@ -107,7 +106,7 @@ pub enum Command {
         target: TargetId,
         terms: Terms,
     },
-    /// Sets how often a disk is swapped with others; `None` if it stays. Needs level 3, and raises the zone to it.
+    /// Sets how often a disk is swapped with others; `None` if it stays.
     SetSwap {
         target: TargetId,
         swap_s: Option<u32>,
@@ -119,17 +118,16 @@ pub enum Command {
     RemoveSource {
         source: SourceId,
     },
-    /// Lets several devices have sources of one path ([`crate::devices`]). Needs level 2, and raises the zone to it.
+    /// Lets several devices have sources of one path ([`crate::devices`]).
     SeparateDevices {
         /// Names of devices outside the zone that sources may belong to. An export has such sources.
         former_nodes: Vec<(NodeId, String)>,
     },
-    /// Lets checkpoints of different sources run at once ([`crate::parallel`]). Needs level 2, and raises the zone to
-    /// it.
+    /// Lets checkpoints of different sources run at once ([`crate::parallel`]).
     SeparateBackups {},
-    /// Raises a zone of one device to level 2, where sectors need fewer hashes. Needs level 2.
+    /// Only earlier releases send it, to raise a zone to level 2.
     RaiseLevel {},
-    /// Raises a zone to level 3, where an extent may name a part of an older one. Needs level 3.
+    /// Only earlier releases send it, to raise a zone to level 3.
     AllowPatches {
         /// The number of devices that its proposer knew to speak that level.
         devices: u32,
@@ -196,7 +194,7 @@ pub enum Command {
     SetRetention {
         rules: Option<RetentionRules>,
     },
-    /// Sets whether the zone prunes by itself. Needs level 3, and raises the zone to it.
+    /// Sets whether the zone prunes by itself.
     SetAutoPrune {
         on: bool,
     },
@@ -210,7 +208,7 @@ pub enum Command {
     Credit {
         credit_ms: u64,
     },
-    /// Lets credited time go on without a node, until it reports again. Needs level 5, and a zone that has it.
+    /// Lets credited time go on without a node, until it reports again.
     Excuse {
         node: NodeId,
         owner: OwnerWord,
@@ -221,7 +219,7 @@ pub enum Command {
         source: SourceId,
         full: bool,
     },
-    /// Opens a layer that is in no chain yet. Needs level 5, and a zone that has it.
+    /// Opens a layer that is in no chain yet.
     OpenMerge {
         layer: LayerId,
         checkpoint: CheckpointId,
@@ -288,7 +286,7 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         stored_id: Option<Digest>,
     },
-    /// Records the stored id of a copy that was stored without one. Needs level 2, and a zone that has it.
+    /// Records the stored id of a copy that was stored without one.
     IdentifyCopy {
         copy: CopyId,
         stored_id: Digest,
@@ -348,7 +346,7 @@ pub enum Command {
     SpendStripes {
         copies: Vec<CopyId>,
     },
-    /// Adds the bytes that audits have read to a target's ledger. Needs level 5.
+    /// Adds the bytes that audits have read to a target's ledger.
     CountAudits {
         target: TargetId,
         spent: SpentBudget,
@@ -390,11 +388,11 @@ pub enum Command {
     Vouch {
         word: FirstVoterVoucher,
     },
-    /// Begins the next generation with the first voter that the owner signed for. All nodes stay. Needs level 2.
+    /// Begins the next generation with the first voter that the owner signed for. All nodes stay.
     VouchAnew {
         word: FirstVoterVoucher,
     },
-    /// Records the sender's signed consent to the voters that a removal without the owner leaves. Needs level 2.
+    /// Records the sender's signed consent to the voters that a removal without the owner leaves.
     GiveMandate {
         mandate: crate::mandate::Mandate,
     },
@@ -423,7 +421,7 @@ pub enum Command {
         name: Option<String>,
         standing: Option<Standing>,
     },
-    /// Sets the house in which a node stands; `None` for the zone's site. Needs level 3, and raises the zone to it.
+    /// Sets the house in which a node stands; `None` for the zone's site.
     SetNodeDomain {
         node: NodeId,
         domain: Option<String>,
@@ -440,7 +438,7 @@ pub enum Command {
         node: NodeId,
     },
     /// Wraps a command with the owner's signature over the roster after it. Without a command, it confirms the roster
-    /// as the records have it. Needs level 2, and raises the zone to it.
+    /// as the records have it.
     ByOwner {
         roster: Roster,
         command: Option<Box<Command>>,
@@ -533,7 +531,7 @@ pub enum Command {
     SetConditions {
         conditions: Conditions,
     },
-    /// Pauses all transfers from now on. Zero ends the pause. Needs level 5.
+    /// Pauses all transfers from now on. Zero ends the pause.
     Pause {
         seconds: u32,
     },
@@ -548,7 +546,7 @@ pub enum Command {
         node: Option<NodeId>,
         path: Option<String>,
     },
-    /// Lets a dfs name stand for a bucket, on all nodes. `MapName` unsets it. Needs level 3, and raises the zone to it.
+    /// Lets a dfs name stand for a bucket, on all nodes. `MapName` unsets it.
     MapBucket {
         name: String,
         bucket: crate::names::NamedBucket,
@@ -598,32 +596,31 @@ pub enum Command {
         seen: Digest,
         command: Box<Command>,
     },
-    /// Sets the zone's time back to this one, after it was ahead of all clocks ([`crate::time`]). Needs level 2.
+    /// Sets the zone's time back to this one, after it was ahead of all clocks ([`crate::time`]).
     Redate {
         to_ms: u64,
     },
-    /// Brings in a backup that was made outside the log ([`crate::side`]). Needs level 3, and raises the zone to it.
+    /// Brings in a backup that was made outside the log ([`crate::side`]).
     Adopt {
         parcel: Box<AdoptionParcel>,
     },
-    /// Records a drill of a database in the checkpoint of this number. Needs level 3.
+    /// Records a drill of a database in the checkpoint of this number.
     Drilled {
         source: SourceId,
         seq: u64,
         failure: Option<String>,
     },
-    /// Changes a source's automatic drills. Needs level 4, and raises the zone to it.
+    /// Changes a source's automatic drills.
     Drills {
         source: SourceId,
         change: crate::workloads::DrillsChange,
     },
-    /// Ends the waiting period of rules that keep less ([`crate::former_rules`]). Needs level 5, and a zone that has
-    /// it.
+    /// Ends the waiting period of rules that keep less ([`crate::former_rules`]).
     ConfirmRetention {
         confirmed: crate::former_rules::ConfirmedChanges,
         owner: OwnerWord,
     },
-    /// Says "that was me" of a source's alarms, or that its ruin is undone. Needs level 5, and a zone that has it.
+    /// Says "that was me" of a source's alarms, or that its ruin is undone.
     AnswerAlarm {
         source: SourceId,
         until_seq: u64,
@@ -636,32 +633,32 @@ pub enum Command {
         change: crate::unreferenced::MarkChange,
         owner: Option<OwnerWord>,
     },
-    /// Changes the records of journals, or folds some ([`crate::journals`]). Needs level 4, and a zone that has it.
+    /// Changes the records of journals, or folds some ([`crate::journals`]).
     Journals {
         change: crate::journals::JournalChange,
     },
-    /// Changes the folders of a source ([`crate::mirrors`]). Needs level 3, and raises the zone to it.
+    /// Changes the folders of a source ([`crate::mirrors`]).
     Mirror {
         source: SourceId,
         change: mirrors::MirrorChange,
     },
-    /// Makes the mirrors on one device live. Each source has the turn in which that was decided. Needs level 3.
+    /// Makes the mirrors on one device live. Each source has the turn in which that was decided.
     MoveSources {
         sources: Vec<(SourceId, u64)>,
         to: NodeId,
         how: mirrors::MoveReason,
     },
-    /// Changes the zone's own store. Needs level 3, and raises the zone to it.
+    /// Changes the zone's own store.
     Store {
         change: crate::bucket_store::StoreChange,
     },
-    /// A step of the packer of a continuous source. Needs level 3, and raises the zone to it.
+    /// A step of the packer of a continuous source.
     Continuous {
         checkpoint: CheckpointId,
         source: SourceId,
         step: crate::continuous::ContinuousStep,
     },
-    /// Sets for how long moments are kept. Needs level 3, and raises the zone to it.
+    /// Sets for how long moments are kept.
     KeepMoments {
         seconds: u32,
     },

@@ -7,6 +7,8 @@
 //! The result must never continue its old log as a replica: the other nodes applied that log by other rules
 //! (`docs/dev/upgrades.md`).
 
+pub mod text_fields;
+
 use std::collections::BTreeSet;
 
 use crate::apply::{StateChange, parallel};

@@ -5,6 +5,7 @@
 //! keeps its name, and a new field has a default and is omitted while it is empty (`docs/dev/compatibility.md`).
 
 mod checkpoints;
+mod mounts;
 mod queries;
 mod stored;
 mod tasks;
@@ -34,8 +35,9 @@ use crate::work::Work;
 pub use checkpoints::{
     Checkpoint, CheckpointKind, CheckpointState, Forgotten, Layer, LayerPart, RebasedChain, RefusedSource, Rewrite,
 };
+pub use mounts::{FolderBirth, InnerMount, RootMount, SourceMounts};
 pub use queries::{NoSuchCheckpoint, default_copies};
-pub use stored::{Copy, CopySilence, CopyState, RawSector, RelayOrigin, SectorState, WrongHead};
+pub use stored::{Copy, CopyFault, CopySilence, CopyState, RawSector, RelayOrigin, SectorState, WrongHead};
 pub(crate) use tasks::TaskPool;
 pub use tasks::{SourcePassedOver, Task, TaskContent, TaskState, TaskStats};
 pub(crate) use zoneward_base::ids::{
@@ -75,7 +77,7 @@ pub struct State {
     pub next_seq: u64,
     /// Latest time that any command carried, in milliseconds since 1970.
     pub last_time_ms: u64,
-    /// The records that changed since the whole system sectors. Empty below feature level 5.
+    /// The records that changed since the whole system sectors.
     #[serde(default, skip_serializing_if = "RecordChanges::is_empty")]
     pub changes: RecordChanges,
     #[serde(skip)]
@@ -132,7 +134,7 @@ pub struct ZoneRecord {
     /// The last of them, in a zone with a roster. It proves the act to a node that gets a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_word: Option<UsedWord>,
-    /// Names of devices that are not in the zone, while sources still belong to them. Empty at feature level 1.
+    /// Names of devices that are not in the zone, while sources still belong to them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: BTreeMap<NodeId, String>,
     /// Several checkpoints may run at once ([`crate::parallel`]).
@@ -162,16 +164,16 @@ pub struct ZoneRecord {
     /// The owner's last signed decision that ended a fork.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reunion: Option<Reunion>,
-    /// The journals of continuous sources. Empty below feature level 4.
+    /// The journals of continuous sources.
     #[serde(default, skip_serializing_if = "ZoneJournals::is_empty")]
     pub journals: ZoneJournals,
-    /// Oldest first. Empty below feature level 5.
+    /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<crate::alarms::Alarm>,
-    /// The sources whose next part is not begun yet, each with its last one. Empty below feature level 5.
+    /// The sources whose next part is not begun yet, each with its last one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts_due: BTreeMap<SourceId, CheckpointId>,
-    /// The number of given-up checkpoints that have left the state. Zero below feature level 5.
+    /// The number of given-up checkpoints that have left the state.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub given_up: u64,
 }
@@ -368,7 +370,6 @@ pub struct TargetRecord {
     /// Set if the disk rotates with others: the seconds between two swaps ([`crate::rotation`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swap_s: Option<u32>,
-    /// Empty below feature level 5.
     #[serde(default, skip_serializing_if = "AuditLedger::is_empty")]
     pub audit_ledger: AuditLedger,
     /// The files that the owner marked for deletion, each with the credited time of its mark. Empty below feature level 6.
@@ -418,17 +419,6 @@ pub struct HeadPointer {
     pub n: u64,
     /// SHA-256 of the target's `pointer.json`.
     pub hash: Digest,
-}
-
-/// The file system of a source's root, and others mounted inside the source.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceMounts {
-    /// `a mounted file system` or `a plain directory`. If the file system has an identity that outlives a restart, that
-    /// follows: `a mounted file system (ext4 0e1f…)`.
-    pub mount: String,
-    /// Folders in the source on which other file systems are mounted, as text, sorted.
-    #[serde(default)]
-    pub below: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

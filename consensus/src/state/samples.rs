@@ -181,7 +181,7 @@ pub fn finish_task(c: u8, s: u8) -> Command {
 }
 
 pub fn ground() -> SourceMounts {
-    SourceMounts { mount: "a mounted file system (ext4 01)".into(), below: vec!["media".into()] }
+    serde_json::from_str(r#"{"mount": "a mounted file system (ext4 01)", "below": ["media"]}"#).unwrap()
 }
 
 pub fn store(c: u8) -> Command {

@@ -81,9 +81,10 @@ fn list(zone: &Zone, out: Out) -> Result<i32, Failure> {
             local_time(s.created_ms),
             on.join(", ")
         ));
-        for c in copies.iter().filter(|c| c.trouble.is_some()) {
-            let why = c.trouble.as_deref().unwrap_or_default();
-            out.answer(format!("    {}: {}", target(&c.target), listed(why)));
+        for c in &copies {
+            if let Some(fault) = &c.trouble {
+                out.answer(format!("    {}: {}", target(&c.target), listed(&fault.to_string())));
+            }
         }
     }
     out.json(&serde_json::json!({"schema": "zoneward.sectors/1", "sectors": rows}));

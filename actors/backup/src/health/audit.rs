@@ -347,9 +347,9 @@ pub(super) fn judge_failure(zone: &Zone, copy: &BackupCopy, e: &SectorReadError)
         SectorReadError::Key | SectorReadError::OwnerOnly => None,
         SectorReadError::Io(io) if io.kind() == io::ErrorKind::NotFound => {
             // A disk that is not mounted behind a server has no sector and no marker either: that is no loss.
-            let Some(store) = zone.target(copy.target) else { return Some(AuditResult::Gone { why }) };
+            let Some(store) = zone.target(copy.target) else { return Some(AuditResult::Gone { why: why.into() }) };
             match store.mend() {
-                Ok(_) => Some(AuditResult::Gone { why }),
+                Ok(_) => Some(AuditResult::Gone { why: why.into() }),
                 Err(_) if may_be_away(target) => None,
                 Err(e) => Some(AuditResult::Silent { why: in_short(&chain(&e)) }),
             }

@@ -81,7 +81,7 @@ fn note_failure(
         }
         Some(AuditResult::Gone { why }) => {
             unless_overtaken(zone.propose(Command::MarkCopy { copy: copy.id, state: CopyState::Lost }))?;
-            left.bad.push((copy.target, why));
+            left.bad.push((copy.target, why.into()));
         }
         _ => {
             left.away.insert(copy.target, chain(e));

@@ -79,7 +79,7 @@ impl TargetProof {
         }
         if verdict > self.verdict {
             self.verdict = verdict;
-            self.why = copy.trouble.clone();
+            self.why = copy.trouble.clone().map(String::from);
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRe
         has_base: report.has_base,
     };
     let judgement = sanity::judge(zone, reading)?;
-    report.ground.mount = judgement.record;
+    report.ground.workload_record = Some(judgement.record);
     if let Some(percent) = judgement.sudden_percent {
         report.notes.insert(0, super::dropped::most_changed(percent));
     }

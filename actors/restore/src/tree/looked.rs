@@ -4,22 +4,17 @@
 //! Catalogs do not record the reason. This file infers it from the source's present patterns and the warnings of its
 //! checkpoints, and finds when each path was last seen. Where those do not tell, the path counts as not looked at.
 
-use std::collections::HashMap;
-
+use zoneward_consensus::migrate::text_fields::UnreadPaths;
 use zoneward_consensus::model::{Checkpoint, Source, State, Task, TaskState};
 use zoneward_consensus::names;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::ExcludeFilter;
 use zoneward_sources::excludes::left_out;
-use zoneward_zone::path_warnings::is_cut;
 
 /// When a source was read, and the number of that checkpoint. The number breaks ties: the zone's time stands still
 /// after a clock was ahead.
 pub(super) type ScanTime = (u64, Option<u64>);
-
-/// The warnings for a folder that was seen itself, and whose content is unknown.
-const ONLY_BELOW: [&str; 2] = [": cannot list: ", ": cannot enter: "];
 
 /// When, on which nodes and with which exclusions a source was scanned.
 pub(super) struct ScanRecord {
@@ -40,15 +35,14 @@ pub(super) struct ScanRecord {
 
 struct Reading {
     at: ScanTime,
-    unread: Unread,
+    unread: UnreadPaths,
 }
 
-/// The paths that the checkpoint reports as unread.
-struct Unread {
-    /// Paths as they are shown, and whether each was seen itself.
-    paths: HashMap<String, bool>,
-    /// Some unread paths have no warning, or a truncated one.
-    is_incomplete: bool,
+impl Reading {
+    /// Whether the checkpoint names this path as unread, or a folder above it.
+    fn lacks(&self, path: &[u8]) -> bool {
+        !self.unread.is_empty() && self.unread.covers(&show_path(path))
+    }
 }
 
 /// The number of the newest checkpoint up to this one that read a source.
@@ -62,43 +56,11 @@ fn back_from(state: &State, up_to: u64) -> impl Iterator<Item = &Checkpoint> {
     state.checkpoints.before(up_to.saturating_add(1), CheckpointId::default())
 }
 
-impl Unread {
-    fn new(task: &Task) -> Self {
-        let count = task.stats.unread;
-        let mut paths = HashMap::new();
-        // Unread paths come before all other warnings. A path may itself contain ": ", so each prefix is recorded.
-        let mut is_incomplete = count > task.warnings.len() as u64 || task.stats.is_part();
-        for text in task.warnings.iter().take(usize::try_from(count).unwrap_or(usize::MAX)) {
-            is_incomplete |= is_cut(text);
-            for (path, why) in text.match_indices(": ").map(|(end, _)| text.split_at(end)) {
-                let was_seen = ONLY_BELOW.iter().any(|what| why.starts_with(what));
-                *paths.entry(path.to_owned()).or_insert(true) &= was_seen;
-            }
-        }
-        Self { paths, is_incomplete }
-    }
-
-    /// Whether a warning names this path, or a folder above it.
-    fn names(&self, path: &[u8]) -> bool {
-        if self.paths.is_empty() {
-            return false;
-        }
-        let path = show_path(path);
-        if let Some(was_seen) = self.paths.get(&path)
-            && !*was_seen
-        {
-            return true;
-        }
-        let is_below_unread_root = !path.is_empty() && self.paths.contains_key("");
-        is_below_unread_root || path.match_indices('/').any(|(end, _)| self.paths.contains_key(&path[..end]))
-    }
-}
-
 impl ScanRecord {
     pub fn new(source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
         let has_exclusions = !source.excludes.is_empty() || source.exclude_caches || source.one_file_system;
         Self {
-            last: Reading { at: (task.as_of_ms, None), unread: Unread::new(task) },
+            last: Reading { at: (task.as_of_ms, None), unread: task.unread_paths() },
             before: Vec::new(),
             nodes: source.nodes.clone(),
             apart: !name.starts_with(b"/") && at == names::inside(name),
@@ -135,7 +97,7 @@ impl ScanRecord {
             let lacks_the_same = task.stats.unread == newer.stats.unread && task.warnings == newer.warnings;
             if !lacks_the_same {
                 let at = (task.as_of_ms, last_read(state, seq, source));
-                self.before.push(Reading { at, unread: Unread::new(task) });
+                self.before.push(Reading { at, unread: task.unread_paths() });
                 newer = task;
             }
         }
@@ -148,7 +110,7 @@ impl ScanRecord {
 
     /// When it last looked at a path inside it. `None`: before the oldest checkpoint that is left.
     pub fn saw(&self, path: &[u8]) -> Option<ScanTime> {
-        std::iter::once(&self.last).chain(&self.before).find(|r| !r.unread.names(path)).map(|r| r.at)
+        std::iter::once(&self.last).chain(&self.before).find(|r| !r.lacks(path)).map(|r| r.at)
     }
 
     /// Whether both sources were read from the same disk.
@@ -174,6 +136,6 @@ impl ScanRecord {
 
     /// Whether a path may be one that the last scan could not read.
     pub fn could_not_read(&self, path: &[u8]) -> bool {
-        self.last.unread.is_incomplete || self.last.unread.names(path)
+        self.last.unread.is_incomplete || self.last.lacks(path)
     }
 }

@@ -3,14 +3,13 @@
 
 use std::path::Path;
 
-use zoneward_consensus::model::{Source, SourceMounts};
+use zoneward_consensus::model::{InnerMount, RootMount, Source, SourceMounts};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::is_read;
 
 use super::project::ProjectRoot;
 use crate::excludes::left_out;
 use crate::folder::mounts::lasting_points;
-use crate::folder::root_mount::RootMount;
 use crate::{Pass, source_path};
 
 /// The mount points above the roots and inside them. Refuses the source if one of its last backup is none now.
@@ -29,7 +28,7 @@ pub(super) fn checked_ground(
     };
     let is_used = |point: &String| point != "/" && roots.iter().any(|root| is_used_by(Path::new(point), root));
     let was = source.grounds.get(&pass.zone.node()).into_iter().flat_map(|ground| &ground.below);
-    let was = Vec::from_iter(was.filter(|point| is_used(point)));
+    let was = Vec::from_iter(was.map(|mount| &mount.path).filter(|point| is_used(point)));
     // A disk that is mounted on demand comes when its folder is opened.
     let _opened = Vec::from_iter(was.iter().map(std::fs::read_dir));
     let below = Vec::from_iter(lasting_points().into_iter().filter(|point| is_used(point)));
@@ -39,6 +38,9 @@ pub(super) fn checked_ground(
                 [true, false].map(|is_mount_point| RootMount { is_mount_point, identity: None }.to_string());
             Err(ZoneError::DiskChanged { path: source_path(source), at: point.into(), was, now })
         }
-        None => Ok(SourceMounts { below, ..SourceMounts::default() }),
+        None => {
+            let below = below.into_iter().map(|path| InnerMount { path, is_persistent: true }).collect();
+            Ok(SourceMounts { below, ..SourceMounts::default() })
+        }
     }
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_consensus::model::{CheckpointKind, InnerMount, Source};
 use zoneward_sectors::walk::ExcludeFilter;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::{Shares, is_read};
 use zoneward_zone::paths::typed;
 
-use crate::folder::mounts::{away, ground_of, holds, is_mounted, point};
+use crate::folder::mounts::{away, ground_of, holds};
 use crate::link::{as_led, follow_on};
 use crate::lookup::place_of;
 use crate::{files_of, source_path};
@@ -29,8 +29,8 @@ pub struct LostPlace {
     /// Inside the source.
     pub path: Vec<u8>,
     pub why: String,
-    /// As the source's ground names it, if something was mounted there.
-    pub mount: Option<String>,
+    /// Set if something was mounted there.
+    pub mount: Option<InnerMount>,
 }
 
 /// The places in a source that lies at `live`.
@@ -53,20 +53,21 @@ fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter
     let known = as_led(zone.state(), zone.node(), source);
     let Some(was) = known.grounds.get(&zone.node()).filter(|was| !was.below.is_empty()) else { return Ok(Vec::new()) };
     let now = ground_of(live, source.one_file_system)?;
-    let is_lost = |b: &&String| {
-        let (folder, lasts) = point(b);
-        let at = live.join(folder);
-        let is_there = || std::fs::read_dir(&at).is_ok_and(|mut d| !lasts || d.next().is_some());
+    let is_lost = |mount: &&InnerMount| {
+        let at = live.join(&mount.path);
+        let is_there = || std::fs::read_dir(&at).is_ok_and(|mut d| !mount.is_persistent || d.next().is_some());
         !source.one_file_system
-            && !is_mounted(&now, folder)
+            && !now.is_mounted(&mount.path)
             && is_read(live, &at, &|inside| left_out(inside, true))
             && is_there()
     };
-    let lost: Vec<&String> = was.below.iter().filter(is_lost).collect();
-    let stored = stored_in(zone, source, lost.iter().map(|b| point(b).0.to_owned()).collect());
-    let lost = lost.into_iter().filter(|b| stored.contains(point(b).0));
+    let lost = Vec::from_iter(was.below.iter().filter(is_lost));
+    let stored = stored_in(zone, source, lost.iter().map(|mount| mount.path.clone()).collect());
+    let lost = lost.into_iter().filter(|mount| stored.contains(&mount.path));
     let why = || format!("nothing is mounted there now: {}", say_so(zone, source));
-    Ok(lost.map(|b| LostPlace { path: point(b).0.into(), why: why(), mount: Some(b.clone()) }).collect())
+    Ok(lost
+        .map(|mount| LostPlace { path: mount.path.clone().into(), why: why(), mount: Some(mount.clone()) })
+        .collect())
 }
 
 /// Those of these folders in a source in which something was stored. All, if the catalog cannot be read here.

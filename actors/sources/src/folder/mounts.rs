@@ -13,17 +13,15 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, statvfs};
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_consensus::model::SourceMounts;
+use zoneward_consensus::model::{InnerMount, RootMount, SourceMounts};
 use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::kernel;
 use zoneward_sectors::walk::{OWN_MOUNTS, Walk, WalkItem, WalkOptions};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::mounts::birth::FolderBirth;
+use zoneward_zone::mounts::birth::birth_of;
 use zoneward_zone::mounts::probe::silent_in;
 use zoneward_zone::mounts::{Mount, mounts};
-
-use super::root_mount::RootMount;
 
 /// Names of block devices by the UUID of the file system on them.
 const BY_UUID: &str = "/dev/disk/by-uuid";
@@ -31,9 +29,6 @@ const BY_UUID: &str = "/dev/disk/by-uuid";
 const IN_MEMORY: [&str; 2] = ["ramfs", "tmpfs"];
 /// Stands between the kind of such a file system and its place.
 const AT: &str = " at ";
-
-/// Ends the name of a folder that something was mounted on which does not last, such as `tmpfs`.
-const PASSING: char = '/';
 
 /// A mount whose content outlives a restart: not `tmpfs`, `proc` and their like, which come and go.
 fn lasts(m: &Mount) -> bool {
@@ -55,33 +50,26 @@ fn is_remote(m: &Mount) -> bool {
 pub fn ground_of(path: &Path, one_file_system: bool) -> Result<SourceMounts, ZoneError> {
     // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
     let mounts = mounts().unwrap_or_default();
-    let (mount, birth) = mount_of(path, &mounts)?;
-    let mut below = if one_file_system { Vec::new() } else { below(path, &mounts) };
-    // Older releases compare the whole text of `mount`, so the birth cannot stand there.
-    below.extend(birth.map(FolderBirth::to_text));
-    below.sort_unstable();
-    Ok(SourceMounts { mount, below })
-}
-
-/// A ground with only those of its inner mounts that count.
-pub fn with_mounts(ground: &SourceMounts, counts: impl Fn(&String) -> bool) -> SourceMounts {
-    let below = ground.below.iter().filter(|b| FolderBirth::parse(b).is_some() || counts(b));
-    SourceMounts { mount: ground.mount.clone(), below: below.cloned().collect() }
+    let mut found = mount_of(path, &mounts)?;
+    if !one_file_system {
+        found.below = below(path, &mounts);
+    }
+    Ok(found)
 }
 
 /// The network share that a path lies on, if any. Other devices may see the same folder there.
-pub fn share_of(path: &Path) -> Option<String> {
+pub fn share_of(path: &Path) -> Option<RootMount> {
     let mounts = mounts().ok()?;
     let here = kernel::mount_id(path, AtFlags::empty()).ok()??;
     let from = |m: &Mount| m.device.as_os_str().as_bytes().to_vec();
     let network = |m: &&Mount| m.id == here && (from(m).contains(&b':') || from(m).starts_with(b"//"));
     mounts.iter().find(network)?;
-    mount_of(path, &mounts).ok().map(|(mount, _)| mount)
+    mount_of(path, &mounts).ok()?.root
 }
 
 /// Whether a ground lies on a share, as [`share_of`] names it.
-pub(crate) fn is_on_share(ground: &SourceMounts, share: &str) -> bool {
-    RootMount::parse(share).identity.is_some_and(|identity| RootMount::of(ground).identity == Some(identity))
+pub(crate) fn is_on_share(ground: &SourceMounts, share: &RootMount) -> bool {
+    share.identity.is_some() && ground.identity() == share.identity.as_deref()
 }
 
 /// All places where something is mounted that lasts, as text.
@@ -96,7 +84,7 @@ pub fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
     Ok(points.filter(|p| p.starts_with(dir) && (and_on || p != dir)).collect())
 }
 
-fn mount_of(path: &Path, mounts: &[Mount]) -> Result<(String, Option<FolderBirth>), ZoneError> {
+fn mount_of(path: &Path, mounts: &[Mount]) -> Result<SourceMounts, ZoneError> {
     let mount_id = |p: &Path| {
         let id = kernel::mount_id(p, AtFlags::empty());
         // Before Linux 3.15 only the list of mounts tells.
@@ -110,8 +98,8 @@ fn mount_of(path: &Path, mounts: &[Mount]) -> Result<(String, Option<FolderBirth
         None => true,
     };
     let identity = mount.and_then(|m| identity(path, m, mounts));
-    let text = RootMount { is_mount_point, identity: identity.as_deref() }.to_string();
-    Ok((text, mount.and_then(|m| FolderBirth::of(path, m, mounts))))
+    let birth = mount.and_then(|m| birth_of(path, m, mounts));
+    Ok(SourceMounts { root: Some(RootMount { is_mount_point, identity }), birth, ..SourceMounts::default() })
 }
 
 /// Tells a file system from any other that may be mounted in its place, and stays the same across restarts.
@@ -168,7 +156,7 @@ fn short_id(identity: &str) -> Option<(&'static str, u64)> {
 }
 
 /// Folders inside a path that file systems are mounted on. Those that last come first where there is no room for all.
-fn below(path: &Path, mounts: &[Mount]) -> Vec<String> {
+fn below(path: &Path, mounts: &[Mount]) -> BTreeSet<InnerMount> {
     // Another one may never answer: only what lies inside is asked, and of that only what lies on a disk of this machine.
     let is_dir = |m: &Mount| m.may_hang() || m.point.is_dir();
     let inside = |m: &&Mount| m.point.starts_with(path) && m.point != path;
@@ -178,20 +166,8 @@ fn below(path: &Path, mounts: &[Mount]) -> Vec<String> {
     };
     let lasting = of(&lasts);
     let passing = of(&|m| passes(m) && m.device != Path::new(OWN_MOUNTS));
-    let passing = passing.difference(&lasting).map(|b| format!("{b}{PASSING}"));
-    let mut below: Vec<String> = lasting.iter().cloned().chain(passing).take(MOUNTS_MAX).collect();
-    below.sort_unstable();
-    below
-}
-
-/// The folder that something was mounted on, and whether that lasts.
-pub fn point(below: &str) -> (&str, bool) {
-    below.strip_suffix(PASSING).map_or((below, true), |point| (point, false))
-}
-
-/// Whether something is mounted on a folder in a source.
-pub fn is_mounted(now: &SourceMounts, folder: &str) -> bool {
-    now.below.iter().any(|b| point(b).0 == folder)
+    let all = lasting.iter().chain(passing.difference(&lasting)).take(MOUNTS_MAX);
+    all.map(|path| InnerMount { path: path.clone(), is_persistent: lasting.contains(path) }).collect()
 }
 
 fn text(path: &Path) -> String {
@@ -201,23 +177,22 @@ fn text(path: &Path) -> String {
 /// Whether a ground may say nothing: before Linux 5.8, older releases took every place for a plain directory without an
 /// identity.
 pub fn is_blind(was: &SourceMounts) -> bool {
-    RootMount::of(was) == RootMount { is_mount_point: false, identity: None } && !kernel::statx_tells_mounts()
+    !was.is_mount_point() && was.identity().is_none() && !kernel::statx_tells_mounts()
 }
 
 /// Whether a source is a mount point, or has one inside.
 pub fn has_mount_point(ground: &SourceMounts) -> bool {
-    RootMount::of(ground).is_mount_point || ground.below.iter().any(|below| FolderBirth::parse(below).is_none())
+    ground.is_mount_point() || !ground.below.is_empty()
 }
 
 /// Whether a root has become a mount point, or has ceased to be one.
 fn has_other_edge(was: &SourceMounts, now: &SourceMounts) -> bool {
-    RootMount::of(was).is_mount_point != RootMount::of(now).is_mount_point && !is_blind(was)
+    was.is_mount_point() != now.is_mount_point() && !is_blind(was)
 }
 
 /// Whether two grounds lie on one file system; `None` if nothing tells.
 pub fn is_same_disk(a: &SourceMounts, b: &SourceMounts) -> Option<bool> {
-    let known = |g| (RootMount::of(g).identity, g.below.iter().find_map(|b| FolderBirth::parse(b)));
-    match (known(a), known(b)) {
+    match ((a.identity(), a.birth), (b.identity(), b.birth)) {
         ((Some(a), _), (Some(b), _)) => Some(is_same(a, b)),
         ((_, Some(a)), (_, Some(b))) => a.is_same_disk(b),
         // Only XFS has a birth.
@@ -235,19 +210,18 @@ pub fn on_other(was: &SourceMounts, now: &SourceMounts) -> bool {
 
 /// Where the file system in memory was mounted that a source lay on.
 pub fn memory_at(was: &SourceMounts) -> Option<&Path> {
-    let (kind, at) = RootMount::of(was).identity?.split_once(AT)?;
+    let (kind, at) = was.identity()?.split_once(AT)?;
     IN_MEMORY.contains(&kind).then_some(Path::new(at))
 }
 
 /// How two grounds differ: before, and now.
 pub fn in_words(was: &SourceMounts, now: &SourceMounts) -> (String, String) {
-    let before = RootMount::of(was);
-    let after = RootMount::of(now);
-    if before.is_mount_point != after.is_mount_point {
-        return (before.to_string(), after.to_string());
+    if was.is_mount_point() != now.is_mount_point() {
+        let root = |mounts: &SourceMounts| mounts.root.clone().unwrap_or_default().to_string();
+        return (root(was), root(now));
     }
     let on = |identity: Option<&str>| identity.map_or_else(|| "on another file system".into(), |i| format!("on {i}"));
-    match (before.identity, after.identity) {
+    match (was.identity(), now.identity()) {
         (None, None) if on_other(was, now) => (on(None), on(Some("xfs"))),
         (None, None) => (on(None), "on the one around it".into()),
         (was, now) => (on(was), on(now)),
@@ -263,7 +237,7 @@ pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(Pat
         return Some((path.to_owned(), was, now));
     }
     // A person who confirms the change gives up all of them, so all are named.
-    let places = emptied(path, was, now).map(|below| path.join(point(below).0).into_os_string());
+    let places = emptied(path, was, now).map(|below| path.join(&below.path).into_os_string());
     let place = places.reduce(|mut all, next| {
         all.extend([", ".as_ref(), next.as_os_str()]);
         all
@@ -315,16 +289,16 @@ pub(crate) fn emptied<'a>(
     path: &'a Path,
     was: &'a SourceMounts,
     now: &'a SourceMounts,
-) -> impl Iterator<Item = &'a String> {
+) -> impl Iterator<Item = &'a InnerMount> {
     // A mount point that has gone too was made for the mount alone, as for a stick that is pulled out.
     let empty = |p: &Path| std::fs::read_dir(p).is_ok_and(|mut d| d.next().is_none());
-    was.below.iter().filter(|b| now.below.binary_search(b).is_err()).filter(move |b| empty(&path.join(b)))
+    was.below.difference(&now.below).filter(move |mount| empty(&path.join(&mount.path)))
 }
 
 /// Whether the same disk shows itself in another way: as services see it and after a rollback of btrfs, but also where a part
 /// of it that was mounted there is not.
 pub(crate) fn shows_otherwise(was: &SourceMounts, now: &SourceMounts) -> bool {
-    let identities = (RootMount::of(was).identity, RootMount::of(now).identity);
+    let identities = (was.identity(), now.identity());
     // An identity has two forms, which cannot be compared to the end.
     let other = matches!(identities, (Some(a), Some(b)) if a != b && a.len() == b.len());
     has_other_edge(was, now) || other
@@ -342,7 +316,7 @@ mod tests {
     const BTRFS_OTHER_SUBVOLUME: &str = "a mounted file system (btrfs e76e40a8a3dbce29)";
 
     fn ground(mount: &str, below: &[&str]) -> SourceMounts {
-        SourceMounts { mount: mount.into(), below: below.iter().map(|b| (*b).into()).collect() }
+        serde_json::from_value(serde_json::json!({"mount": mount, "below": below})).unwrap()
     }
 
     #[test]
@@ -414,7 +388,7 @@ broken line
             (&service, ground(plain, &[]), None),
         ] {
             assert_eq!((is_same_disk(a, &b), is_same_disk(&b, a)), (same, same), "{a:?}, {b:?}");
-            let told = moved(Path::new("/nowhere"), &with_mounts(a, |_| false), &b);
+            let told = moved(Path::new("/nowhere"), &a.keeping(|_| false), &b);
             assert_eq!(told.is_some_and(|(_, was, now)| was != now), same == Some(false), "{a:?}, {b:?}");
         }
     }
@@ -446,9 +420,8 @@ broken line
 
     #[test]
     fn mounts_that_last_and_others_are_told_apart() {
-        assert_eq!((point("photos"), point("in memory/")), (("photos", true), ("in memory", false)));
         let now = ground("a plain directory", &["disk", "ram/"]);
-        assert!(is_mounted(&now, "disk") && is_mounted(&now, "ram") && !is_mounted(&now, "other"));
+        assert!(now.is_mounted("disk") && now.is_mounted("ram") && !now.is_mounted("other"));
         let was = ground("a plain directory (tmpfs at /dev/shm/x)", &[]);
         assert_eq!((memory_at(&was), memory_at(&now)), (Some(Path::new("/dev/shm/x")), None));
     }

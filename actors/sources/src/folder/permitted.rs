@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Source, SourceMounts, State};
+use zoneward_consensus::model::{RootMount, Source, SourceMounts, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::consent::Consent;
@@ -48,7 +48,7 @@ fn is_common(me: NodeId, source: &Source, place: &Path) -> bool {
     others.iter().any(|ground| is_on_share(ground, &share))
 }
 
-fn share_at(place: &Path) -> Option<String> {
+fn share_at(place: &Path) -> Option<RootMount> {
     share_of(&follow(place).ok()?.path)
 }
 
@@ -59,9 +59,9 @@ pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
     if is_for_others
         && is_new
         && let Some(place) = live_path(state, me, &source.path)
-        && let Some(mount) = share_at(&place)
+        && let Some(share) = share_at(&place)
     {
-        source.grounds.insert(me, SourceMounts { mount, below: Vec::new() });
+        source.grounds.insert(me, SourceMounts { root: Some(share), ..SourceMounts::default() });
     }
 }
 

@@ -22,7 +22,6 @@ use super::lost::LostPlace;
 use super::weigh::Scales;
 use crate::excludes::own::{self, is_own, only_looks_so};
 use crate::excludes::{fits, left_out, patterns_of};
-use crate::folder::mounts::is_mounted;
 use crate::source_path;
 use crate::survey::LeftOut;
 
@@ -150,7 +149,7 @@ impl FolderRules {
         let Some(was) = &self.ground else { return Vec::new() };
         let inside = mounts.iter().filter(|m| m.point != live).filter_map(|m| m.point.strip_prefix(live).ok());
         inside
-            .filter(|at| !is_mounted(was, &at.to_string_lossy()))
+            .filter(|at| !was.is_mounted(&at.to_string_lossy()))
             .map(|at| at.as_os_str().as_bytes().to_vec())
             .collect()
     }

@@ -16,7 +16,7 @@ use zoneward_zone::mounts::probe::is_read;
 use super::lost::stored_in;
 use super::rules::all_left_out;
 use crate::excludes::left_out;
-use crate::folder::mounts::{away, emptied, ground_of, holds, with_mounts};
+use crate::folder::mounts::{away, emptied, ground_of, holds};
 use crate::link::as_led;
 use crate::survey::Survey;
 use crate::{files_of, source_path};
@@ -57,13 +57,13 @@ struct LastBackup {
 }
 
 impl LastBackup {
-    /// A mount inside counts if it is read now and held something. All others may come and go.
+    /// A mount inside counts if it is persistent, is read now and held something. All others may come and go.
     fn of(zone: &Zone, source: &Source, live: &Path, now: &SourceMounts, left_out: &ExcludeFilter) -> Self {
         let ground = source.grounds.get(&zone.node()).map(|was| {
-            let was = with_mounts(was, |mount| is_read(live, &live.join(mount), &|inside| left_out(inside, true)));
-            let lost: BTreeSet<String> = emptied(live, &was, now).cloned().collect();
+            let was = was.keeping(|mount| is_read(live, &live.join(&mount.path), &|inside| left_out(inside, true)));
+            let lost: BTreeSet<String> = emptied(live, &was, now).map(|mount| mount.path.clone()).collect();
             let bare = &lost - &stored_in(zone, source, lost.clone());
-            with_mounts(&was, |mount| !bare.contains(mount))
+            was.keeping(|mount| mount.is_persistent && !bare.contains(&mount.path))
         });
         let files = files_of(zone.state(), source.id);
         Self { path: source_path(source), ground, files, entries: source.last_entries }
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     fn ground(mount: &str) -> SourceMounts {
-        SourceMounts { mount: mount.into(), below: Vec::new() }
+        serde_json::from_value(serde_json::json!({"mount": mount})).unwrap()
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
             let counts = DiffCounts { files: 1, dirs: 1, ..DiffCounts::default() };
             let refused = before.refuse_suspicious(dir.path(), &now, &counts);
             let is_asked = matches!(refused, Err(ZoneError::DiskChanged { .. }));
-            assert_eq!((is_asked, refused.is_err()), (asked, asked), "{was} → {}: {files} → {left}", now.mount);
+            assert_eq!((is_asked, refused.is_err()), (asked, asked), "{was} → {now:?}: {files} → {left}");
         }
     }
 }

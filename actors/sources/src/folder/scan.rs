@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use zoneward_consensus::limits::MOUNTS_MAX;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
 use zoneward_sectors::diff::Differ;
 use zoneward_sectors::entry::Entry;
@@ -82,8 +81,7 @@ pub(super) fn survey(
     let mut ground = ground_of(if rules.is_import { root } else { live }, rules.one_file_system())?;
     // A lost mount stays listed until a person confirms that it is gone for good.
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
-    ground.below.sort_unstable();
-    ground.below.truncate(MOUNTS_MAX);
+    let ground = ground.limited();
     let begin = |entries| {
         let scan = scan(rules, live, root, entries, &base.gone, base.compare, threads)?;
         Ok(scan.completing_forms(base.completes_forms))

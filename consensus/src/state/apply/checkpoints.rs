@@ -12,10 +12,10 @@ use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use super::{ApplyResult, Refusal, StateChange, StateRow, given_up, leases, parallel, rewrites};
 use crate::command::Command;
-use crate::limits::{MOUNTS_MAX, WARNINGS_MAX, WHY_LEN_MAX};
+use crate::limits::{WARNINGS_MAX, WHY_LEN_MAX};
 use crate::model::{
-    Checkpoint, CheckpointKind, CheckpointState, Head, Layer, RefusedSource, SectorState, SourceMounts,
-    SourcePassedOver, State, Task, TaskState,
+    Checkpoint, CheckpointKind, CheckpointState, Head, Layer, RefusedSource, SectorState, SourcePassedOver, State,
+    Task, TaskState,
 };
 use crate::parallel::CheckpointObstacle;
 use crate::planted::{Bug, planted};
@@ -278,9 +278,8 @@ pub fn finish_task(change: &mut StateChange<'_>, command: &Command) -> ApplyResu
             record.fed_ms = Some(as_of_ms);
         }
         if let Some(ground) = ground {
-            let below = ground.below.iter().take(MOUNTS_MAX).cloned().collect();
             record.grounds.retain(|node, _| change.state.nodes.contains_key(node));
-            record.grounds.insert(change.node, SourceMounts { below, ..ground.clone() });
+            record.grounds.insert(change.node, ground.clone().limited());
         }
         record.last_entries = *entries;
         change.rows.insert(StateRow::Source(*source));

@@ -14,7 +14,9 @@ use crate::audits::{AuditResult, AuditedCopy, SILENT_MAX};
 use crate::chosen::copies_within;
 use crate::command::Command;
 use crate::limits::{COPIES_MAX, TROUBLE_LEN_MAX};
-use crate::model::{CheckpointState, Copy, CopySilence, CopyState, LayerPart, RawSector, SectorState, Source, State};
+use crate::model::{
+    CheckpointState, Copy, CopyFault, CopySilence, CopyState, LayerPart, RawSector, SectorState, Source, State,
+};
 use crate::planted::{Bug, planted};
 use crate::system_data::{SystemForm, changes};
 use crate::work::Work;
@@ -381,7 +383,7 @@ pub fn mark(change: &mut StateChange<'_>, copy: CopyId, state: CopyState) -> App
                 CopyState::Damaged => "wrong bytes were read: it is damaged",
                 _ => "its target does not list it",
             };
-            record.trouble = Some(trouble.to_owned());
+            record.trouble = Some(CopyFault::Other(trouble.to_owned()));
         }
         change.rows.insert(StateRow::Copy(copy));
     }
@@ -421,12 +423,14 @@ pub fn audited(change: &mut StateChange<'_>, results: &[AuditedCopy]) -> ApplyRe
         let target = change.state.copies.get(&result.copy).ok_or(Refusal::Unknown("the copy"))?.target;
         let work = Work::Audit { target, copy: result.copy };
         leases::held(change, change.state.lease_of(&work).map(|lease| lease.epoch))?;
-        if let AuditResult::Misproved { why }
-        | AuditResult::Wrong { why }
-        | AuditResult::Gone { why }
-        | AuditResult::Silent { why } = &result.found
-            && !is_plain_text(why, TROUBLE_LEN_MAX)
-        {
+        let is_valid = match &result.found {
+            AuditResult::Whole { .. } | AuditResult::Gone { why: CopyFault::Archived } => true,
+            AuditResult::Misproved { why }
+            | AuditResult::Wrong { why }
+            | AuditResult::Gone { why: CopyFault::Other(why) }
+            | AuditResult::Silent { why } => is_plain_text(why, TROUBLE_LEN_MAX),
+        };
+        if !is_valid {
             return Err(Refusal::Range("what is wrong with a copy"));
         }
     }
@@ -459,11 +463,11 @@ fn record_audit(copy: &mut Copy, found: &AuditResult, now_ms: u64, silence_ms: u
             copy.audited_ms = Some(now_ms);
             copy.read_ms = Some(now_ms);
             copy.silent = None;
-            copy.trouble = Some(why.clone());
+            copy.trouble = Some(why.clone().into());
         }
         AuditResult::Wrong { why } => {
             copy.state = CopyState::Damaged;
-            copy.trouble = Some(why.clone());
+            copy.trouble = Some(why.clone().into());
         }
         AuditResult::Gone { why } => {
             copy.state = CopyState::Lost;
@@ -473,7 +477,7 @@ fn record_audit(copy: &mut Copy, found: &AuditResult, now_ms: u64, silence_ms: u
             let before = copy.silent.unwrap_or(CopySilence { tries: 0, first_ms: now_ms, last_ms: now_ms });
             let silent = CopySilence { tries: before.tries.saturating_add(1), last_ms: now_ms, ..before };
             copy.silent = Some(silent);
-            copy.trouble = Some(why.clone());
+            copy.trouble = Some(why.clone().into());
             if silent.tries >= SILENT_MAX && now_ms.saturating_sub(silent.first_ms) >= silence_ms {
                 copy.state = CopyState::Lost;
             }

@@ -4,6 +4,7 @@
 //! Only a copy in the state [`CopyState::Stored`] is known to be complete.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +100,22 @@ pub struct CopySilence {
     pub last_ms: u64,
 }
 
+/// What is wrong with a copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum CopyFault {
+    /// Its provider has moved it to cold storage.
+    Archived,
+    /// Any other fault, in words.
+    Other(String),
+}
+
+impl fmt::Display for CopyFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from(self.clone()))
+    }
+}
+
 /// The copy whose stored bytes a relayed copy repeats, and the target for which that one was made. The header names
 /// both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,9 +156,9 @@ pub struct Copy {
     /// Set while the copy does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent: Option<CopySilence>,
-    /// The damage that was found, in words.
+    /// The damage that was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trouble: Option<String>,
+    pub trouble: Option<CopyFault>,
     /// The answers that the target must give to challenges about all bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stripes: Option<CopyStripes>,

@@ -208,10 +208,9 @@ pub struct TaskStats {
     /// A source that expects new or changed files had one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_fed: bool,
-    /// Needs feature level 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finding: Option<Box<crate::alarms::AlarmFinding>>,
-    /// Set if this is a part of a long backup. The other figures leave the rest out. Needs feature level 5.
+    /// Set if this is a part of a long backup. The other figures leave the rest out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rest: Option<Box<crate::parts::RemainingFiles>>,
 }

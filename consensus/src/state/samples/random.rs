@@ -14,7 +14,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let found = prop_oneof![
         any::<bool>().prop_map(|all| AuditResult::Whole { all }),
         Just(AuditResult::Wrong { why: why() }),
-        Just(AuditResult::Gone { why: why() }),
+        Just(AuditResult::Gone { why: why().into() }),
         Just(AuditResult::Silent { why: why() }),
     ];
     prop_oneof![

@@ -169,7 +169,7 @@ fn only_an_audit_that_finds_damage_enters_a_difference() {
     let before = state.revision;
     let results = vec![
         AuditedCopy { copy: s::copy(1), found: AuditResult::Whole { all: true } },
-        AuditedCopy { copy: s::copy(2), found: AuditResult::Gone { why: "gone".into() } },
+        AuditedCopy { copy: s::copy(2), found: AuditResult::Gone { why: "gone".to_owned().into() } },
     ];
     let listed = Command::Verified { copies: (1..=30).map(s::copy).collect(), read: false, sampled: false };
     all_done(&mut state, &[listed, Command::Audited { results }]);

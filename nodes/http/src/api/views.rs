@@ -303,7 +303,7 @@ fn copy(c: &Copy) -> CopyView {
         verified: c.verified_ms.map(utc_time),
         audited: c.audited_ms.map(utc_time),
         read: c.read_ms.map(utc_time),
-        trouble: c.trouble.clone(),
+        trouble: c.trouble.clone().map(String::from),
     }
 }
 

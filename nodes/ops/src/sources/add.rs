@@ -214,7 +214,8 @@ fn known<'s>(
     let may_be_shared = !are_named && new.nodes == [me] && !there.is_empty();
     if may_be_shared
         && let Some(share) = share_of(Path::new(OsStr::from_bytes(&new.path)))
-        && let Some(old) = there.iter().find(|old| old.grounds.values().any(|mounts| mounts.mount == share))
+        && let Some(old) =
+            there.iter().find(|old| old.grounds.values().any(|mounts| mounts.root.as_ref() == Some(&share)))
     {
         notes.push(SourceNote::SameShare(whose(state, old)));
         return Ok(Some(old));
