@@ -99,7 +99,7 @@ fn is_late(e: &CallError) -> bool {
 fn hint(device: &str, e: Option<&CallError>) -> String {
     match e {
         Some(e) if refused_as(e, CallStatus::UnknownKind) => {
-            format!("{device} has it, but runs an older release or is still starting: update zoneward there")
+            format!("{device} has it, but is still starting")
         }
         Some(e @ CallError::Refused { source, .. }) if !is_late(e) => format!("{device} refuses it: {}", source.text),
         _ => format!("{device} had it last and does not answer: switch {device} on"),

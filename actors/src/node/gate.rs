@@ -238,8 +238,7 @@ impl RunningNode {
         }
     }
 
-    /// Notes a request, and tells the nodes that are on. It is the body of a call for a report, which older releases
-    /// ignore.
+    /// Notes a request, and tells the nodes that are on. It is the body of a call for a report.
     pub(crate) fn spread_request(&self, request: WorkRequest) {
         self.note_request(request);
         let body = serde_json::json!(request).to_string();

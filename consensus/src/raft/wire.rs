@@ -24,16 +24,15 @@ pub enum RaftRequest {
     /// Asks whether the node hears a leader. This comes before an election, because a node that was cut off must not
     /// unseat a good leader.
     Hear,
-    /// The leader asks the node to stand for election now. The first release refuses it.
+    /// The leader asks the node to stand for election now.
     Lead,
     /// Asks the leader up to which entry a reader must have applied the log, to see everything acknowledged so far.
     ReadIndex,
-    /// Says that the sender lives, has this vote, and waits for its disk. The first release refuses it.
+    /// Says that the sender lives, has this vote, and waits for its disk.
     Writing(Vote),
-    /// The leader says that the node lacks entries which it has acknowledged. Releases below level 3 refuse it.
+    /// The leader says that the node lacks entries which it has acknowledged.
     Forgot,
-    /// A leader asks for the end of the node's history, before it sends any of its own. Releases below level 3 refuse this
-    /// and all that follows.
+    /// A leader asks for the end of the node's history, before it sends any of its own.
     Compare(Vote, Option<Reunion>),
     /// The result of that comparison, if the node has to know it.
     Verdict(Vote, HistoryVerdict),

@@ -22,7 +22,7 @@ use crate::workloads::DrillSchedule;
 pub struct Policy {
     pub schedules: BTreeMap<String, Schedule>,
     pub conditions: Conditions,
-    /// The last pause of all transfers. `None` below feature level 5.
+    /// The last pause of all transfers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause: Option<crate::pause::ZonePause>,
     /// Limits by hour. The first one that includes the hour counts.
@@ -42,7 +42,7 @@ pub struct Policy {
     /// Seconds for which the moments of continuous sources are kept. `None` is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_moments_s: Option<u32>,
-    /// Settings that kept more, and still count. Empty below feature level 5.
+    /// Settings that kept more, and still count.
     #[serde(default, skip_serializing_if = "FormerRules::is_empty")]
     pub former: FormerRules,
     /// The grace, in seconds of credited time, in which a forgotten checkpoint can be taken back.

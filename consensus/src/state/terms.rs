@@ -95,7 +95,7 @@ pub struct Terms {
     pub quota_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_return: Option<InReturn>,
-    /// Bytes that audits may read there in a month. Needs level 5.
+    /// Bytes that audits may read there in a month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_bytes: Option<u64>,
 }

@@ -56,11 +56,6 @@ fn own_catalogs_mib(state: &State, node: NodeId) -> u64 {
 
 /// Measuring and pruning read all catalogs. True if `one` can do that for `other`, and has less of them to fetch.
 fn is_better_placed(state: &State, one: NodeId, other: NodeId) -> bool {
-    // An older release would wait for the leader.
-    let version = |id| state.nodes.get(&id).map(|n| &n.version);
-    if version(one) != version(other) {
-        return false;
-    }
     let lacks_a_target = state.usable_targets().any(|t| t.reached_by.contains(&other) && !t.reached_by.contains(&one));
     !lacks_a_target && own_catalogs_mib(state, one) > own_catalogs_mib(state, other)
 }

@@ -4,9 +4,6 @@
 //! The target has a monthly budget, half for samples and half for full readings. Each half serves a queue, the oldest
 //! copy first. An audit is due only if its estimated cost fits beside the bytes in the [ledger](super::ledger). Nothing
 //! overtakes the head of a queue, so a large copy cannot starve: it is read in pieces, or saved up for.
-//!
-//! Below feature level 5 there is no ledger. It is estimated from the dates of the copies, and the budget holds on
-//! average.
 
 use zoneward_base::ids::CopyId;
 use zoneward_base::limits::SEGMENT_LEN;

@@ -84,7 +84,8 @@ pub struct DeliveryState {
     pub sleepers: Entries<bool>,
 }
 
-/// A release that knows no chats cannot read a list that holds one. So they are written under a name that it skips.
+/// The file lists chats apart from other channels. The digest of the settings covers both lists, and must be the same
+/// on nodes of the previous release.
 mod chats_apart {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

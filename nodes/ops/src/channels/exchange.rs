@@ -1,5 +1,4 @@
-//! Daemons hand each other their states. That needs no majority. An older release does not know the call, and a witness
-//! neither makes nor gets it.
+//! Daemons hand each other their states. That needs no majority. A witness neither makes nor gets the call.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,16 +32,8 @@ pub struct NoticePeer {
     /// It has run for long enough to know how the zone is.
     pub ready: bool,
     pub sending: bool,
-    /// Its release knows chats.
-    #[serde(default)]
+    /// Always true. Release 0.5.0 leaves no work to a node without it.
     pub chats: bool,
-}
-
-impl NoticePeer {
-    /// Whether work may be left to it. One that does not see all channels would leave some of it undone.
-    pub fn can_tell(&self, book: &DeliveryState) -> bool {
-        self.ready && (self.chats || !book.live().any(|(_, channel)| channel.is_chat()))
-    }
 }
 
 #[derive(Serialize, Deserialize)]

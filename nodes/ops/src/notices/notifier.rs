@@ -120,7 +120,7 @@ impl Rounds<'_> {
         let here = LocalObservations::of_node(node, crate::terms::of_reports(&state, &reports, now_ms));
         let troubles =
             troubles(TroubleInputs { state: &state, reports: &reports, levels: &levels, here: &here, now_ms });
-        let ready = peers.iter().filter(|(_, peer)| peer.can_tell(&book)).map(|(id, _)| *id).chain([me]).collect();
+        let ready = peers.iter().filter(|(_, peer)| peer.ready).map(|(id, _)| *id).chain([me]).collect();
         let view = RoundView { state: &state, troubles: &troubles, me, heard: &heard, ready };
         let clock = self.clock();
         let owes = shelf.edit(|book| {

@@ -21,7 +21,7 @@ use crate::commands::recover::rest::await_records;
 use crate::commands::{serving, up};
 use crate::output::warnings;
 
-/// A computer with an older release sends no records.
+/// The other computer may go offline before it sends its records.
 const RECORDS_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]

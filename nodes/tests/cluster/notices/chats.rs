@@ -1,11 +1,6 @@
 //! Robots in group chats, against a server that answers as each service is documented to.
 
-use std::collections::BTreeMap;
-use std::fs;
-
-use serde_json::{Value, json};
-use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState};
-use zoneward_ops::channels::exchange::NoticePeer;
+use serde_json::json;
 
 use super::channels::{add, bench, fail_backup, names, secret};
 use super::servers::Recorder;
@@ -51,26 +46,4 @@ fn each_service_gets_its_own_form_and_only_its_receipt_counts() {
     servers[0].say("");
     b.expect(7, &["notify", "test", "wecom"]);
     assert!(add(&b, 2, &format!("slack {}", servers[3].url("/planted"))).contains("--url-file"));
-}
-
-#[test]
-fn a_release_without_chats_can_read_the_book_and_takes_none_away() {
-    let (b, server) = (bench(), Recorder::start());
-    secret(&b, &server.url("/planted"));
-    add(&b, 0, "slack --url-file secret --no-test");
-    add(&b, 0, &format!("ping {} --no-test", server.url("/check")));
-    let shelf = DeliveryFile::of_home(&b.path("zone"));
-    let mut older: BTreeMap<String, Value> =
-        serde_json::from_slice(&fs::read(b.path("zone/secrets/notices.json")).unwrap()).unwrap();
-    let kinds: Vec<_> = older["channels"].as_object().unwrap().values().map(|entry| &entry[1]["way"]["kind"]).collect();
-    assert_eq!(kinds, ["ping"]);
-
-    older.retain(|name, _| ["channels", "cases", "posts", "told", "sleepers"].contains(&name.as_str()));
-    let older: DeliveryState = serde_json::from_value(json!(older)).unwrap();
-    let peer: NoticePeer = serde_json::from_value(json!({"ready": true, "sending": false})).unwrap();
-    assert!(peer.can_tell(&older) && !peer.can_tell(&shelf.read().unwrap()));
-    shelf.edit(|book| book.merge(older)).unwrap();
-    assert_eq!(names(&b), [json!("ping"), json!("slack")]);
-    b.expect(0, &["notify", "remove", "slack"]);
-    assert_eq!(names(&b), [json!("ping")]);
 }
