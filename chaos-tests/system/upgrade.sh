@@ -4,6 +4,7 @@
 #   behind    `zone upgrade` is typed on a node that has missed a setting and a backup. Each step of it is killed once
 #   absent    one node stays offline during the upgrade, and returns afterwards
 #   pair      the zone has two nodes, of which one votes
+#   witness   `zone upgrade` is typed on a witness
 #   waiting   one node is updated beside two that are not. It backs up by its schedule, and sends a notification
 #   lost      two nodes are lost for good, so `zone recover-quorum` upgrades the zone
 #   joined    the zone is at level 5 with a log from level 1. An updated node joins 0.5.0, and one returns from level 1
@@ -32,9 +33,9 @@ back_up() {
   on "$1" backup "/mnt/zone/$2" || [ $? = 3 ]
 }
 
-# join NODE [old]: node 1 invites with the released program.
+# join NODE [old [OPTION]]: node 1 invites with the released program.
 join() {
-  old on 1 node invite --name "node$1" >"/mnt/code$1" &
+  old on 1 node invite --name "node$1" "${@:3}" >"/mnt/code$1" &
   soon test -s "/mnt/code$1"
   ${2:-} on "$1" join "$(head -1 "/mnt/code$1")"
   wait $!
@@ -81,7 +82,9 @@ old on 1 schedule remove daily
 old back_up 1 papers first
 old up 1
 join 3 old
-if [ "$3" != pair ]; then
+if [ "$3" = witness ]; then
+  join 2 old --witness
+elif [ "$3" != pair ]; then
   join 2 old
   old soon all_vote
 fi
@@ -125,7 +128,7 @@ case $3 in
     up 1 2
     { on 1 zone upgrade 2>&1 || true; } | grep 'earlier release: node3'
     has_problem 1 upgrade-needed
-    on 1 zone upgrade --without-absent
+    on 1 zone upgrade --without-absent 2>&1 | grep 'left out make no backups'
     soon has_problem 1 upgrade-blocked
     has_level 1 5
     soon back_up 1 papers missed
@@ -134,7 +137,7 @@ case $3 in
     ;;
   pair)
     # A package replaces the program before it restarts the daemon.
-    on 1 up --check
+    on 1 up --check 2>&1 | grep 'zoneward zone upgrade'
     { on 1 backup 2>&1 || true; } | grep 'the daemon runs an earlier release'
     down KILL 1
     up 1
@@ -144,11 +147,18 @@ case $3 in
     on 3 zone upgrade
     ends_equal 1 3
     ;;
+  witness)
+    down TERM 1 2
+    up 1 2 3
+    on 2 zone upgrade
+    ends_equal 1 3
+    ;;
   waiting)
     echo scheduled >laptop/file
     up_with_short_days 3
     add_channel 3
-    soon grep -q 'node3 makes only offline backups.*zoneward zone upgrade' /mnt/notifications
+    soon grep -q 'node3 makes only offline backups' /mnt/notifications
+    grep -q 'zoneward zone upgrade' /mnt/notifications
     soon has_text 3 laptop scheduled
     echo 'changed since' >laptop/file
     { on 3 zone upgrade 2>&1 || true; } | grep 'earlier release: node1, node2'

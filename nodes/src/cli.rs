@@ -465,7 +465,7 @@ pub enum ZoneCommand {
     },
     /// Upgrade a zone that is below feature level 5. Run it once, on any device, after all are updated
     Upgrade {
-        /// Go on without devices that are offline or not updated. They follow once they run this release
+        /// Go on without devices that are offline or not updated. They make no backups until they run this release
         #[arg(long)]
         without_absent: bool,
     },

@@ -252,6 +252,10 @@ pub enum LevelCause {
     Electing,
     /// No daemon runs here, so this node cannot decide anything.
     NoDaemon,
+    /// This node has the state of an earlier release, and stays out of raft until `zone upgrade`.
+    UpgradeNeeded {
+        node: String,
+    },
     /// No node takes work.
     NobodyWorks {
         node: String,
@@ -352,6 +356,7 @@ pub enum NextStep {
     },
     SaveAllThatIsLeft,
     StartDaemon,
+    UpgradeZone,
     InviteNode,
     StartNode {
         node: String,
@@ -438,6 +443,7 @@ impl LevelCause {
                 Some(_) => NextStep::ChangeReader { path: source.path.clone() },
             },
             Self::NoDaemon => NextStep::StartDaemon,
+            Self::UpgradeNeeded { .. } => NextStep::UpgradeZone,
             Self::NobodyWorks { node } => NextStep::Undrain { node: node.clone() },
             Self::AllPaused { target } => NextStep::ResumeTarget { target: target.clone() },
             Self::TargetAway { target, .. } | Self::Unreadable { target: Some(target), .. } => {

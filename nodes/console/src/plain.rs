@@ -21,6 +21,7 @@ pub fn cause(v: &Visit, cause: &LevelCause) -> Option<String> {
         LevelCause::NoMajority { node, .. } | LevelCause::NothingWorks { node, .. } => {
             say!(v, "too few computers are on: {node} is off or not connected", "开着的电脑太少：{node} 已关机或未联网")
         }
+        LevelCause::UpgradeNeeded { .. } => say!(v, "the update is not finished", "更新尚未完成"),
         LevelCause::Electing => say!(v, "the computers are finding each other", "各台电脑正在互相联系"),
         LevelCause::NoDaemon => say!(v, "Zoneward is not running on this computer", "这台电脑上的 Zoneward 没有运行"),
         _ => return None,
@@ -37,6 +38,7 @@ fn advice(v: &Visit, next: &NextStep) -> Option<String> {
         NextStep::NamePlace { .. } => say!(v, "say where that target is kept", "请说明该备份目标放在哪里"),
         NextStep::AttachTarget { .. } => say!(v, "plug it in, or check its network", "请把它插好，或检查它的网络"),
         NextStep::StartDaemon
+        | NextStep::UpgradeZone
         | NextStep::ReplaceTarget { .. }
         | NextStep::ChangeReader { .. }
         | NextStep::FixSource { .. } => ask(v),
@@ -137,7 +139,6 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         TroubleKind::PruneDue { .. } | TroubleKind::PruneCut {} | TroubleKind::PruneWaits { .. } => {
             say!(v, "old backups take room that could be freed", "旧备份占用的空间可以释放")
         }
-        TroubleKind::UpgradeNeeded {} => say!(v, "the update is not finished", "更新尚未完成"),
         TroubleKind::UpgradeBlocked { .. } => say!(v, "another computer needs the update too", "另一台电脑也需要更新"),
         TroubleKind::DeviceRemoved { .. } => say!(v, "this computer is no longer backed up", "这台电脑已不再备份"),
         TroubleKind::RecoveryUnfinished {} | TroubleKind::Rollback { .. } | TroubleKind::RollbackUnreported {} => {

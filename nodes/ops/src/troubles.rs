@@ -176,7 +176,6 @@ impl TroubleInputs<'_> {
 pub fn troubles(sight: TroubleInputs<'_>) -> Vec<Trouble> {
     let mut all = causes::of_levels(sight);
     if !sight.here.refused_by.is_empty()
-        || sight.state.awaits_upgrade()
         || sight.reports.get(&sight.here.me).is_some_and(|r| r.signs.forked.contains(&r.node))
     {
         // The zone has not lost its majority, and `recover-quorum` here would make a second one.
@@ -224,8 +223,8 @@ fn explains(state: &State, cause: &Trouble, effect: &Trouble) -> bool {
         (TroubleKind::TransfersPaused { .. }, TroubleKind::MomentsUnsent { .. }) => true,
         (TroubleKind::NoRoom { .. }, TroubleKind::ActorWaits { actor, .. }) => actor == "packer",
         (Level(Refused { .. }), TroubleKind::MomentsStopped { .. }) => cause.subject == effect.subject,
-        (Level(NoMajority { .. }) | TroubleKind::UpgradeNeeded {}, Level(NothingWorks { .. })) => true,
-        (TroubleKind::UpgradeNeeded {}, Level(LevelCause::Electing { .. }) | TroubleKind::ActorWaits { .. }) => true,
+        (Level(NoMajority { .. } | LevelCause::UpgradeNeeded { .. }), Level(NothingWorks { .. })) => true,
+        (Level(LevelCause::UpgradeNeeded { .. }), TroubleKind::ActorWaits { .. }) => true,
         (Level(TargetAway { .. } | WrongTarget { .. }), TroubleKind::TargetUnusable { .. })
         | (Level(Refused { .. }), TroubleKind::BackupLate { .. })
         | (Level(Refused { .. }) | TroubleKind::BackupLate { .. }, TroubleKind::SourceLate { .. })

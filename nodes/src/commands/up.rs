@@ -308,6 +308,12 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let level = state.feature_level();
     out.json(&serde_json::json!({"schema": "zoneward.up-check/1", "version": version, "feature_level": level, "daemon": daemon.is_some()}));
     out.say(format!("zoneward {version} can read this zone (feature level {level})"));
+    if state.awaits_upgrade() {
+        out.warn(
+            "with this release, this device makes only offline backups until the zone is upgraded. Update all devices, \
+             then run on one of them: zoneward zone upgrade",
+        );
+    }
     Ok(0)
 }
 

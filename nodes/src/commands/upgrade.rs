@@ -8,7 +8,7 @@ use zoneward_consensus::raft::UpgradeObstacle;
 use zoneward_ops::errors::{Failure, table};
 
 use super::node::client_failed;
-use super::{daemon_for, open, operate};
+use super::{daemon_for, open, operate, serving};
 use crate::cli::GlobalArgs;
 use crate::daemon::client::DaemonClient;
 use crate::output::Out;
@@ -18,39 +18,52 @@ const RESTART_WAIT: Duration = Duration::from_secs(90);
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
 pub fn upgrade(g: &GlobalArgs, out: Out, without_absent: bool) -> Result<i32, Failure> {
-    let mut zone = open(g)?;
-    if zone.state().awaits_upgrade() {
-        drop(zone);
-        let daemon = daemon_for(g, "the daemons of all devices carry out the upgrade together")?;
-        daemon.upgrade(without_absent).map_err(client_failed)?.map_err(explain)?;
-        out.warn("save the rescue.py of this release: the script of a release before 0.5.0 cannot read new backups");
-        wait_for_nodes(&daemon, without_absent)?;
-        zone = open(g)?;
-    }
-    let level = operate(g, &mut zone, zoneward_ops::level::raise)?;
+    // A witness cannot open the zone, but its daemon has the state.
+    let awaits_upgrade = match serving(g) {
+        Some(daemon) => daemon.state(None).map_err(client_failed)?.is_some_and(|state| state.awaits_upgrade()),
+        None => open(g)?.state().awaits_upgrade(),
+    };
+    let level = if awaits_upgrade {
+        convert(g, out, without_absent)?
+    } else {
+        operate(g, &mut open(g)?, zoneward_ops::level::raise)?
+    };
     out.json(&serde_json::json!({"schema": "zoneward.upgrade/1", "feature_level": level}));
     out.say(format!("the zone has feature level {level}"));
     Ok(0)
 }
 
-/// Waits until the zone has a leader again. If no node was left out, it then rises to the newest level.
-fn wait_for_nodes(daemon: &DaemonClient, without_absent: bool) -> Result<(), Failure> {
+/// Has the daemons convert the zone's state. Returns the new feature level.
+fn convert(g: &GlobalArgs, out: Out, without_absent: bool) -> Result<u32, Failure> {
+    let daemon = daemon_for(g, "the daemons of all devices carry out the upgrade together")?;
+    daemon.upgrade(without_absent).map_err(client_failed)?.map_err(explain)?;
+    out.warn("save the rescue.py of this release: the script of a release before 0.5.0 cannot read new backups");
+    let level = wait_for_nodes(&daemon, without_absent)?;
+    if without_absent && level < LEVEL {
+        out.warn("devices that were left out make no backups until they run this release. zoneward status names them");
+    }
+    Ok(level)
+}
+
+/// Waits until the zone has a leader again, and returns its level. If no node was left out, that is the newest one.
+fn wait_for_nodes(daemon: &DaemonClient, without_absent: bool) -> Result<u32, Failure> {
     let begun = Instant::now();
-    let mut has_leader = false;
+    let mut confirmed_level = None;
     while begun.elapsed() < RESTART_WAIT {
         // The daemon starts again meanwhile, and cannot answer then.
         if let Ok(Some(state)) = daemon.state(None)
             && !state.awaits_upgrade()
+            && (confirmed_level.is_some() || daemon.confirmed_state().is_ok())
         {
-            has_leader = has_leader || daemon.confirmed_state().is_ok();
-            if has_leader && (without_absent || state.feature_level() == LEVEL) {
+            confirmed_level = Some(state.feature_level());
+            if without_absent || state.feature_level() == LEVEL {
                 break;
             }
         }
         std::thread::sleep(POLL_EVERY);
     }
-    if has_leader {
-        return Ok(());
+    if let Some(level) = confirmed_level {
+        return Ok(level);
     }
     Err(Failure::new(table::NO_LEADER, "the upgrade has begun, but this device has not followed yet").help(
         "keep the daemons of all devices running: they finish it by themselves. zoneward status shows the result",
@@ -63,8 +76,8 @@ fn explain(obstacle: UpgradeObstacle) -> Failure {
         |nodes: &[String]| format!("these devices are offline or run an earlier release: {}", nodes.join(", "));
     match obstacle {
         UpgradeObstacle::Absent(nodes) => failure.why(absent(&nodes)).help(
-            "update and start them, then run this command again. To let them follow later: zoneward zone upgrade \
-             --without-absent",
+            "update and start them, then run this command again. To go on without them, which stops their backups until \
+             they are updated: zoneward zone upgrade --without-absent",
         ),
         UpgradeObstacle::Needed(nodes) => failure.why(absent(&nodes)).help(
             "update and start them, then run this command again. If they are lost for good: zoneward zone \

@@ -90,6 +90,10 @@ impl Now<'_> {
 
     /// Whether the zone can decide, and how many nodes it can lose.
     fn of_nodes(&self) -> Vec<LevelFinding> {
+        if self.state.awaits_upgrade() {
+            let cause = LevelCause::UpgradeNeeded { node: node_name(self.state, self.seen.me) };
+            return vec![LevelFinding { number: 5, cause }];
+        }
         if self.lacks_daemon() {
             return vec![LevelFinding { number: 5, cause: LevelCause::NoDaemon }];
         }

@@ -72,7 +72,6 @@ fn others() -> Vec<TroubleKind> {
         TroubleKind::ActorWaits { actor: "packer".into(), why: full() },
         TroubleKind::ChoreFails { chore: "tidy the spool".into(), why: denied() },
         TroubleKind::Searching {},
-        TroubleKind::UpgradeNeeded {},
         TroubleKind::UpgradeBlocked { devices: vec!["laptop".into()] },
         TroubleKind::ReleaseOlder { version: "0.1.0".into() },
         TroubleKind::StateRepaired { what: "Input/output error (os error 5)".into() },

@@ -15,7 +15,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         _ if t.severity == Severity::Info => return None,
 
         // Both pass while somebody updates one node after the other.
-        TroubleKind::UpgradeNeeded {} => (10 * MINUTE_MS, Often),
+        Level(LevelCause::UpgradeNeeded { .. }) => (10 * MINUTE_MS, Often),
         TroubleKind::UpgradeBlocked { .. } => (DAY_MS, Often),
 
         // A laptop that has left the house hears no majority either.

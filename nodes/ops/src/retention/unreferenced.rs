@@ -35,7 +35,7 @@ pub struct TargetReport {
 pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<Vec<TargetReport>>, Failure> {
     if cx.state().feature_level() < LEVEL {
         return Err(Failure::new(table::CHANGE_REFUSED, "freeing unreferenced sectors needs feature level 6")
-            .help("zoneward zone upgrade"));
+            .help("the zone reaches it once all devices run this release. zoneward status names those that do not"));
     }
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;

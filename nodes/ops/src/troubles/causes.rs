@@ -47,6 +47,7 @@ pub(super) fn row(cause: &LevelCause) -> (&'static str, Severity, TroubleArea) {
         LevelCause::SourceWaits { .. } => ("source-waits", Warning, Source),
         LevelCause::Electing => ("electing", Info, Devices),
         LevelCause::NoDaemon => ("no-daemon", Warning, Service),
+        LevelCause::UpgradeNeeded { .. } => ("upgrade-needed", Error, Zone),
         LevelCause::NobodyWorks { .. } => ("nobody-works", Warning, Devices),
         LevelCause::NoMajority { .. } => ("no-majority", Error, Devices),
         LevelCause::AllPaused { .. } => ("all-paused", Warning, Zone),
@@ -90,6 +91,7 @@ pub(super) fn facts(cause: &LevelCause) -> Value {
         | LevelCause::AllLost
         | LevelCause::OneNode
         | LevelCause::Electing
+        | LevelCause::UpgradeNeeded { .. }
         | LevelCause::NoDaemon => json!({}),
         LevelCause::NeverStored { source }
         | LevelCause::StoredInPart { source }
@@ -172,7 +174,9 @@ fn trouble(sight: TroubleInputs<'_>, cause: &LevelCause) -> Trouble {
                 && !state.targets.values().any(|t| holder(state, &t.name).as_ref() == Some(node));
             about(Subject::Device(node.clone())).since(last.map(|r| r.at_ms)).rated_if(naps || rests, Severity::Info)
         }
-        LevelCause::NoDaemon => about(Subject::Device(device_name(state, sight.here.me))),
+        LevelCause::NoDaemon | LevelCause::UpgradeNeeded { .. } => {
+            about(Subject::Device(device_name(state, sight.here.me)))
+        }
         // The levels merge the other causes over all sources and name the first. A key with that name would change when
         // only that source recovers.
         LevelCause::NoMajority { node, .. }

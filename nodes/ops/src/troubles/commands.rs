@@ -42,7 +42,6 @@ impl Trouble {
             TroubleKind::BackupsPushedOut { checkpoints } => {
                 format!("zoneward undelete {}", Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" "))
             }
-            TroubleKind::UpgradeNeeded {} => "zoneward zone upgrade".into(),
             TroubleKind::UpgradeBlocked { .. } => "zoneward node ls".into(),
             TroubleKind::DeletingWaits { device, .. } => {
                 format!("zoneward node excuse {}", typed(device))

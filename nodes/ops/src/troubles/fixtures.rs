@@ -94,6 +94,7 @@ pub fn causes() -> Vec<LevelCause> {
         LevelCause::FewNodes { voters: 3, working: 1 },
         LevelCause::Electing,
         LevelCause::NoDaemon,
+        LevelCause::UpgradeNeeded { node: node() },
         LevelCause::NobodyWorks { node: node() },
         LevelCause::AllPaused { target: target() },
         LevelCause::TargetAway { target: target(), all: true },

@@ -86,7 +86,6 @@ kinds! {
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
     PruneWaits { same_place_as: Option<String> } = "prune-waits", Info, Target;
     ReplacedDataKept { is_needed: bool, devices: Vec<String> } = "replaced-data-kept", Warning, Target;
-    UpgradeNeeded {} = "upgrade-needed", Error, Zone;
     UpgradeBlocked { devices: Vec<String> } = "upgrade-blocked", Warning, Zone;
     Rollback { checkpoint: u64, phase: RollbackPhase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
@@ -248,7 +247,7 @@ impl TroubleKind {
                 | Self::MomentsNeedDaemon {}
                 | Self::PortTaken { .. }
                 | Self::DeviceRemoved { .. }
-                | Self::UpgradeNeeded {}
+                | Self::Level(LevelCause::UpgradeNeeded { .. })
                 | Self::UpgradeBlocked { .. }
                 | Self::SideBackups { .. }
                 | Self::LoadCut { .. }

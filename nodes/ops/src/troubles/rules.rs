@@ -247,10 +247,7 @@ impl TroubleInputs<'_> {
     }
 
     fn of_feature_level(&self) -> Option<Trouble> {
-        if self.state.awaits_upgrade() {
-            return Some(self.on_device(self.here.me, TroubleKind::UpgradeNeeded {}));
-        }
-        if self.state.zone.as_ref()?.feature_level >= LEVEL {
+        if self.state.awaits_upgrade() || self.state.zone.as_ref()?.feature_level >= LEVEL {
             return None;
         }
         let devices = level::holding_back(self.state, self.here.me, self.reports);
@@ -278,8 +275,8 @@ impl TroubleInputs<'_> {
         }
     }
 
-    /// When a source last got a new file, by its own record. Below feature level 5, a date that a wrong clock has left
-    /// stays in the future. Then the earliest possible date counts: a warning may come too soon, but is not lost.
+    /// When a source last got a new file, by its own record. In a zone of an earlier release, a wrong clock may have
+    /// left that date in the future. Then the earliest possible date counts: a warning may come too soon, but is not lost.
     fn recorded_fed_ms(&self, source: &Source) -> Option<u64> {
         let fed_ms = source.fed_ms?;
         let is_ahead = fed_ms > self.now_ms.max(self.state.last_time_ms);

@@ -156,6 +156,7 @@ pub fn cause(c: &LevelCause) -> String {
             _ => format!("the backup of {} waits: no device is left to make it ({node})", source(s)),
         },
         LevelCause::Electing => "the devices are choosing a leader".into(),
+        LevelCause::UpgradeNeeded { node } => format!("{node} makes only offline backups until the zone is upgraded"),
         LevelCause::NoDaemon => {
             "the zone has several devices, and no daemon runs on this one: this status may be out of date".into()
         }
@@ -223,6 +224,7 @@ pub fn next(n: &NextStep) -> &'static str {
             "bring the device back if you can; otherwise see what is lost, save what is left, and forget the source"
         }
         NextStep::SaveAllThatIsLeft => "see what can still be read, and save it; then ask somebody who recovers disks",
+        NextStep::UpgradeZone => "update and start all devices, then upgrade the zone on one of them",
         NextStep::StartDaemon => "run the daemon",
         NextStep::InviteNode => "add a device, or a witness (--witness): with three voters, backups go on if one fails",
         NextStep::StartNode { .. } => "start that device; if it is broken, mark it faulty",

@@ -78,6 +78,7 @@ pub fn commands(next: &NextStep) -> Vec<String> {
         NextStep::SaveAllThatIsLeft => {
             vec!["zoneward check --read-data".into(), "zoneward restore latest --to DIR".into()]
         }
+        NextStep::UpgradeZone => one("zoneward zone upgrade"),
         NextStep::StartDaemon => one("zoneward up"),
         NextStep::InviteNode => one("zoneward node invite"),
         NextStep::StartNode { node } => vec!["zoneward up".into(), on("node mark-faulty", node, "")],

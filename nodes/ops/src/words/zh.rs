@@ -141,6 +141,7 @@ fn with_spaces(c: &LevelCause) -> String {
             _ => format!("{} 的备份正在等待：可以读取它的设备都不在了（{node}）", source(s)),
         },
         LevelCause::Electing => "各设备正在选举领导者".into(),
+        LevelCause::UpgradeNeeded { node } => format!("区域升级之前，{node} 只能做离线备份"),
         LevelCause::NoDaemon => "区域有多台设备，而本设备没有运行守护进程：这里显示的状态可能已经过时".into(),
         LevelCause::NobodyWorks { node } => format!("没有设备接受工作：{node} 已设为不接受工作"),
         LevelCause::NoMajority { heard, voters, node, standing } => format!(
@@ -195,6 +196,7 @@ pub fn next(n: &NextStep) -> &'static str {
         NextStep::Restore { .. } => "如果文件已丢失，请把它们恢复到完好的磁盘上，再备份新的位置",
         NextStep::SaveWhatIsLeft { .. } => "请尽量找回该设备；否则请查看丢失了什么，抢救剩余内容，再移除这个备份源",
         NextStep::SaveAllThatIsLeft => "请查看还能读取什么并抢救出来，然后求助于专业的数据恢复服务",
+        NextStep::UpgradeZone => "请更新并启动所有设备，然后在其中一台上升级区域",
         NextStep::StartDaemon => "运行守护进程",
         NextStep::InviteNode => "可以增加一台设备或见证设备（--witness）：有三台投票设备时，坏掉一台也能继续工作",
         NextStep::StartNode { .. } => "请启动该设备；如果它坏了，请标记为故障",

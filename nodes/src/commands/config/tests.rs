@@ -129,7 +129,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "id created_ms owner_fingerprint owner_public owner_sign_public sector_max_log2 secret_epoch secret_check \
          secret_stale secret_next owner_files owner_file_by generation vouched credit_ms owner_words last_word \
          former_nodes parallel separate roster cut_off mandates awaited overtaken departure reunion journals alarms \
-         parts_due given_up",
+         parts_due given_up feature_level awaits_upgrade",
     );
     has_fields::<model::TargetRecord>(
         "target",

@@ -237,7 +237,7 @@ fn a_file_that_cannot_be_read_is_kept() {
 fn a_zone_below_level_6_is_told_to_upgrade() {
     let mut b = Bench::at_previous_level();
     b.expect(0, &["init", "--target", "a"]);
-    b.says(4, &APPLY, "zoneward zone upgrade");
+    b.says(4, &APPLY, "once all devices run this release");
     b.switch = None;
     b.expect(0, &["zone", "upgrade"]);
     b.says(0, &APPLY, "no unreferenced sectors");

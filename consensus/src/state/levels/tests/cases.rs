@@ -408,6 +408,11 @@ cases! {
         z.make_good();
         z.cluster().leader = None;
     };
+    "the zone waits for its upgrade": 1 AllSurvives, 5 UpgradeNeeded, [], |z| {
+        z.make_good();
+        z.cluster().leader = None;
+        z.state.zone.as_mut().unwrap().awaits_upgrade = true;
+    };
     "no majority": 1 AllSurvives, 5 NoMajority, [], |z| {
         z.make_good();
         z.cluster().leader = None;

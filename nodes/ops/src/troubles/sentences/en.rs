@@ -163,12 +163,8 @@ day(since_ms)
         TroubleKind::Searching {} => {
             "this device still looks for the others at new addresses: wait 30 s before you give them up".into()
         }
-        TroubleKind::UpgradeNeeded {} => format!(
-            "{name} makes only offline backups until the zone is upgraded. Update and start all devices, then run on \
-             one of them: zoneward zone upgrade"
-        ),
         TroubleKind::UpgradeBlocked { devices } => format!(
-            "the upgrade waits for {}: install this release there and start it. Until then, release 0.5.0 may prune \
+            "the upgrade waits for {}: install this release there and start it. Until then, an older release may prune \
              data that a backup still needs, and you cannot repair backups from replaced data or delete unreferenced \
              files. If a device is lost for good: zoneward node mark-faulty NAME",
             devices.join(", ")

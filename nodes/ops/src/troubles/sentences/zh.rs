@@ -150,13 +150,8 @@ pub fn text(t: &Trouble) -> String {
             format!("本设备的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
         }
         TroubleKind::Searching {} => "本设备仍在新地址上寻找其他设备：请先等待 30 秒".into(),
-        TroubleKind::UpgradeNeeded {} => {
-            format!(
-                "区域升级之前，{name} 只能做离线备份。请更新并启动所有设备，然后在其中一台上运行：zoneward zone upgrade"
-            )
-        }
         TroubleKind::UpgradeBlocked { devices } => format!(
-            "升级正在等待 {}：请在那里安装并启动本版本。在此之前，0.5.0 版可能清理掉备份仍然需要的数据，\
+            "升级正在等待 {}：请在那里安装并启动本版本。在此之前，旧版本可能清理掉备份仍然需要的数据，\
              也无法用被替换的数据修复备份或删除未被引用的文件。如果设备已永久丢失：zoneward node mark-faulty NAME",
             devices.join("、")
         ),
