@@ -5,6 +5,7 @@ mod backup;
 mod browse;
 mod check;
 mod config;
+mod confirm_kit;
 mod console;
 mod damage;
 mod dfs;
@@ -291,11 +292,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         matches!(cli.command, CliCommand::Restore(_) | CliCommand::Undo(_) | CliCommand::Check(_) | CliCommand::Cat(_));
     let _reader = if reads_long { zoneward_backup::repack::readers::ReaderLock::in_home(&home(g)?) } else { None };
     match cli.command {
-        CliCommand::Init(a) => {
-            let code = begin(g, out, init::init(g, out, &a)?)?;
-            console::tell_of_service(g, &home(g)?, out);
-            Ok(code)
-        }
+        CliCommand::Init(a) => init::init(g, out, &a),
         CliCommand::Backup(a) => {
             let done = backup::backup(g, out, &a);
             notify::after_backup(g, out, &a, done.as_ref().err());

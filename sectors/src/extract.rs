@@ -59,6 +59,8 @@ pub enum ExtractError {
     InTheWay,
     #[error("it is not moved: the zone works with {0}")]
     Needed(String),
+    #[error("it is not restored, because whoever holds the target {0} could read it there")]
+    InTarget(String),
     #[error("it is not moved: restored files lie there, behind the link {0}")]
     LedTo(String),
     #[error("{0} uses this database, and would keep using the old one: stop it first")]
@@ -150,6 +152,8 @@ pub struct ExtractRoot {
     known_parents: Vec<(Vec<u8>, ParentFolder)>,
     /// Paths that the zone uses. They and the folders above them are never replaced or moved.
     needed: Vec<PathBuf>,
+    /// The canonical paths of targets. Nothing is created in them.
+    targets: Vec<PathBuf>,
     /// The file systems to sync, by device number, each with a readable directory on it if there is one.
     disks: Mutex<BTreeMap<u64, Option<OwnedFd>>>,
     /// Another directory whose files have the same paths, and may have much of the content.
@@ -200,6 +204,7 @@ impl ExtractRoot {
             plain_parents: false,
             known_parents: Vec::new(),
             needed: Vec::new(),
+            targets: Vec::new(),
             disks: Mutex::default(),
             older: None,
         }

@@ -6,6 +6,7 @@ mod resume;
 mod smb;
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub use self::address::{AddressError, RemoteAddress};
@@ -17,6 +18,11 @@ pub use crate::remote_client::{
 };
 use crate::remote_client::{RemoteClient, below};
 
+/// The key in a share's credentials that says whether its server must encrypt, and its two values.
+pub const ENCRYPTION: &str = "encryption";
+pub const ENCRYPTION_REQUIRED: &str = "required";
+const ENCRYPTION_OPTIONAL: &str = "optional";
+
 type Names = HashSet<Vec<u8>>;
 
 /// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed, every
@@ -24,6 +30,8 @@ type Names = HashSet<Vec<u8>>;
 pub struct Remote {
     address: RemoteAddress,
     credentials: Credentials,
+    /// Set by the credentials, or by the first encrypted login.
+    must_encrypt: AtomicBool,
     client: Mutex<Option<Result<Arc<dyn RemoteClient>, RemoteFault>>>,
     /// The folder that was last listed again, with its names.
     listed_again: Mutex<Option<(Vec<u8>, Names)>>,
@@ -31,15 +39,28 @@ pub struct Remote {
 
 impl Remote {
     pub fn new(address: RemoteAddress, credentials: Credentials) -> Self {
-        Self { address, credentials, client: Mutex::default(), listed_again: Mutex::default() }
+        let must_encrypt = AtomicBool::new(credentials.get(ENCRYPTION) == Some(ENCRYPTION_REQUIRED));
+        Self { address, credentials, must_encrypt, client: Mutex::default(), listed_again: Mutex::default() }
     }
 
     fn connect(&self) -> Result<Arc<dyn RemoteClient>, RemoteFault> {
         Ok(match &self.address {
-            RemoteAddress::Smb(share) => Arc::new(smb::Smb::connect(share, &self.credentials)?),
+            RemoteAddress::Smb(share) => Arc::new(self.connect_smb(share)?),
             RemoteAddress::Sftp(url) => Arc::new(crate::sftp::files::SftpFiles::connect(url, &self.credentials)?),
             RemoteAddress::Rclone(url) => Arc::new(crate::rclone::files::RcloneFiles::connect(url)?),
         })
+    }
+
+    fn connect_smb(&self, share: &address::SmbShare) -> Result<smb::Smb, RemoteFault> {
+        let choice = self.credentials.get(ENCRYPTION);
+        if !matches!(choice, None | Some(ENCRYPTION_REQUIRED | ENCRYPTION_OPTIONAL)) {
+            return Err(RemoteFault::Refused("encryption in its credentials must be required or optional".into()));
+        }
+        let smb = smb::Smb::connect(share, &self.credentials, self.must_encrypt.load(Ordering::Relaxed))?;
+        if choice.is_none() && !smb.caveats().is_unencrypted {
+            self.must_encrypt.store(true, Ordering::Relaxed);
+        }
+        Ok(smb)
     }
 
     /// The connection. One that is `broken` is replaced, unless another thread has done that.

@@ -71,6 +71,8 @@ pub enum UrlError {
     LikeWindows,
     #[error("~ is not replaced here: write the whole path of the user folder")]
     Tilde,
+    #[error("variables are not replaced here: write the whole path")]
+    Variable,
     #[error("it begins or ends with a blank or a quote, or has a wide colon: type it again without them")]
     Pasted,
     #[error(
@@ -126,9 +128,20 @@ impl Url {
         if text.chars().any(char::is_control) {
             return Err(UrlError::BadByte);
         }
+        Url::check_path(text, Path::new(""))?;
+        Url::from_path(Path::new(text))
+    }
+
+    /// Whether a text begins like a URL.
+    pub fn has_scheme(text: &str) -> bool {
+        scheme_of(text).is_some()
+    }
+
+    /// Refuses a path that was meant as another place, unless it exists as written. A relative one starts at `base`.
+    pub fn check_path(text: &str, base: &Path) -> Result<(), UrlError> {
         match no_folder(text) {
-            Some(slip) if !Path::new(text).exists() => Err(slip),
-            _ => Url::from_path(Path::new(text)),
+            Some(slip) if !base.join(text).exists() => Err(slip),
+            _ => Ok(()),
         }
     }
 
@@ -183,13 +196,23 @@ fn no_folder(text: &str) -> Option<UrlError> {
     let is_stray = |c| is_blank(c) || "\"'“”‘’<".contains(c);
     if is_share || is_drive {
         Some(UrlError::LikeWindows)
-    } else if text == "~" || text.starts_with("~/") {
+    } else if text.starts_with('~') {
         Some(UrlError::Tilde)
+    } else if has_variable(text) {
+        Some(UrlError::Variable)
     } else if text.starts_with(is_stray) || text.ends_with(is_blank) || text.contains("：/") {
         Some(UrlError::Pasted)
     } else {
         is_like_scp(text).then_some(UrlError::LikeScp)
     }
+}
+
+/// Whether a path has `$NAME`, `${NAME}` or `$(COMMAND)` as a shell writes them, or `%NAME%` as Windows does.
+fn has_variable(text: &str) -> bool {
+    let begins_name = |c: char| c.is_ascii_alphabetic() || "_{(".contains(c);
+    let of_windows = text.strip_prefix('%').and_then(|rest| rest.split_once('%'));
+    text.split('$').skip(1).any(|rest| rest.starts_with(begins_name))
+        || of_windows.is_some_and(|(name, _)| name.starts_with(begins_name))
 }
 
 /// Whether a text names a server as `scp` does.
@@ -418,7 +441,11 @@ mod tests {
             assert_eq!(Url::parse_or_path(text), Err(UrlError::Pasted), "{text}");
         }
         assert_eq!(Url::parse_or_path("~/backup"), Err(UrlError::Tilde));
-        for text in ["//tmp/backup", r"./\\nas", "/mnt/my disk", "./~"] {
+        assert_eq!(Url::parse_or_path("~ann/backup"), Err(UrlError::Tilde));
+        for text in ["$HOME/backup", "/media/${USER}/usb", r"%USERPROFILE%\backup"] {
+            assert_eq!(Url::parse_or_path(text), Err(UrlError::Variable), "{text}");
+        }
+        for text in ["/mnt/c$/backup", "//tmp/backup", r"./\\nas", "/mnt/my disk", "./~"] {
             assert!(matches!(Url::parse_or_path(text), Ok(Url::File(_))), "{text}");
         }
     }

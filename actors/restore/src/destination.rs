@@ -86,6 +86,18 @@ pub fn check_request(zone: &Zone, request: &RestoreRequest<'_>) -> Result<(), Zo
     }
 }
 
+/// The real paths of the targets that are folders of this device and are there now.
+pub(super) fn local_targets(zone: &Zone) -> Vec<PathBuf> {
+    let mut folders = Vec::new();
+    for target in zone.state().targets.values() {
+        let is_away = zone.not_at_hand().any(|away| away.target == target.id);
+        if !is_away && let Ok(Url::File(folder)) = target.url.parse() {
+            folders.push(real(&folder));
+        }
+    }
+    folders
+}
+
 /// For a dry run or a queue: the path at or above `to` that would keep the folder from being made, and why.
 pub fn obstacle(to: &Path) -> Option<(&Path, io::Error)> {
     let there = to.ancestors().find(|path| path.symlink_metadata().is_ok())?;

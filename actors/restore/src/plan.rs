@@ -21,7 +21,7 @@ use zoneward_sources::live_path;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
 use zoneward_zone::copy_reader::SectorOpener;
-use zoneward_zone::errors::ZoneError;
+use zoneward_zone::errors::{BadDestination, ZoneError};
 use zoneward_zone::home::real;
 use zoneward_zone::paths::{absolute, is_within};
 
@@ -99,6 +99,7 @@ impl RestorePlan {
                 return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()));
             }
         }
+        let targets = super::destination::local_targets(zone);
         for (i, SourcePlace { held, at, stays, .. }) in near.into_iter().enumerate() {
             let is_closed = closed_positions.contains(&i);
             match (at, stays) {
@@ -116,6 +117,7 @@ impl RestorePlan {
                 }
                 (Ok(at), None) => {
                     refuse_other_disk(zone, catalogs, request, &held, &at)?;
+                    refuse_in_target(&targets, catalogs, request, &held, &at)?;
                     placed.push(PlacedSource { at, held, mute: false });
                 }
                 // A source without a place on this device is an error only if something of it is wanted.
@@ -193,6 +195,24 @@ fn refuse_other_disk(
         if wants_any(catalogs, held, request, &|e| is_below(&e.path, &disk.inside))? {
             return Err(ZoneError::SourceMoved { path: disk.at, was: disk.was, now: disk.now });
         }
+    }
+    Ok(())
+}
+
+/// Fails if a restore in place would write a source into a target.
+fn refuse_in_target(
+    targets: &[PathBuf],
+    catalogs: Catalogs<'_>,
+    request: &RestoreRequest<'_>,
+    held: &HeldSource,
+    at: &[u8],
+) -> Result<(), ZoneError> {
+    let place = Path::new("/").join(OsStr::from_bytes(at));
+    if request.to.is_none()
+        && let Some(target) = targets.iter().find(|target| place.starts_with(target))
+        && wants_any(catalogs, held, request, &|_| true)?
+    {
+        return Err(ZoneError::Destination { to: place, why: BadDestination::InTarget(target.clone()) });
     }
     Ok(())
 }

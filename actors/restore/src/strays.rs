@@ -72,7 +72,7 @@ impl Own {
         if self.folders.iter().any(|folder| path.starts_with(folder) || holds(folder)) {
             return true;
         }
-        if self.kits.iter().any(|kit| *kit == path || holds(kit)) {
+        if self.kits.iter().any(|kit| *kit == path || holds(kit)) || kits::is_copy(&path) {
             return true;
         }
         let is_in_store = path.iter().any(|name| self.stores.contains(name.as_bytes()));

@@ -48,6 +48,7 @@ pub(crate) struct RestoreRun<'a> {
     aside: Arc<AsideFolders>,
     /// The zone's home and local targets, which the restore must not move.
     needed: Vec<PathBuf>,
+    targets: Vec<PathBuf>,
     /// The destination, or `/` for a restore in place. No stored path can lead out of it.
     pub dir: &'a Path,
     was_empty: bool,
@@ -80,7 +81,8 @@ impl<'a> RestoreRun<'a> {
             }
         }
         let needed = in_use(zone);
-        Self { zone, request, opener, plan, aside, needed, dir, was_empty, keeps_dir, access, ruined: &[] }
+        let targets = crate::destination::local_targets(zone);
+        Self { zone, request, opener, plan, aside, needed, targets, dir, was_empty, keeps_dir, access, ruined: &[] }
     }
 
     /// The places of a branch's fetched sources, from its top on. The source `/` has all others in its branch.
@@ -279,7 +281,10 @@ impl<'a> RestoreRun<'a> {
     /// Applies the request's rule for existing files. A restore in place puts them aside in the source, any other in
     /// the destination folder.
     pub fn over(&self, place: ExtractRoot, branch: &Branch) -> ExtractRoot {
-        let place = place.with_overwrite(self.request.options.overwrite).with_needed(self.needed.clone());
+        let place = place
+            .with_overwrite(self.request.options.overwrite)
+            .with_needed(self.needed.clone())
+            .with_targets(self.targets.clone());
         let place = place.with_link_policy(self.plan.link_policy.clone());
         match self.request.to {
             Some(_) => place.with_aside(self.aside.clone(), b""),

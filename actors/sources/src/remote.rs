@@ -6,6 +6,7 @@
 mod contact;
 mod containers;
 mod download;
+mod encryption;
 mod fetch;
 mod files;
 mod hidden;
@@ -45,7 +46,7 @@ use crate::preparation::begin_workload;
 use crate::ready::ReadySource;
 use crate::shared::tool::WaitLimits;
 use crate::survey::Survey;
-use crate::{Pass, ReadingDevice, files_of};
+use crate::{Pass, PassPurpose, ReadingDevice, files_of};
 
 /// The note of a backup whose computer fell asleep.
 pub const CUT: &str = "it stopped answering. What has come is stored, and the next backup fetches the rest";
@@ -82,16 +83,24 @@ fn unfit(source: &Source, why: impl Into<String>) -> ZoneError {
     WorkloadError::Unfit(why.into()).of(&source.path)
 }
 
-/// Logs in, and lists the top folder. Gives the warnings about that server.
-pub fn try_out(
-    address: RemoteAddress,
+/// Logs in, and lists the top folder. Gives the warnings about that server, and remembers whether it encrypts.
+pub fn try_source(
+    home: &Path,
+    source: &Source,
     credentials: Credentials,
     stop: &Arc<AtomicBool>,
-) -> Result<Vec<String>, WorkloadError> {
-    let protocol = contact::protocol_of(&address);
-    let line = RemoteLine::new(address, credentials, stop)?;
-    let warnings = contact::log_in(&line, protocol)?;
-    line.wait(&line.list(Vec::new())).map_err(|fault| refusal(&line, fault))?;
+) -> Result<Vec<String>, ZoneError> {
+    let Some(address) = address_of(source) else { return Ok(Vec::new()) };
+    let credentials = encryption::requiring(home, &address, credentials)?;
+    let line = RemoteLine::new(address.clone(), credentials, stop).map_err(|e| e.of(&source.path))?;
+    let warnings = try_line(&line, contact::protocol_of(&address)).map_err(|e| e.of(&source.path))?;
+    encryption::remember(home, &address, &line)?;
+    Ok(warnings)
+}
+
+fn try_line(line: &RemoteLine, protocol: Protocol) -> Result<Vec<String>, WorkloadError> {
+    let warnings = contact::log_in(line, protocol)?;
+    line.wait(&line.list(Vec::new())).map_err(|fault| refusal(line, fault))?;
     Ok(warnings)
 }
 
@@ -156,7 +165,7 @@ impl SourceKind for RemoteKind {
     /// A computer may sleep, and a login can lock an account. So only a drive is tried.
     fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<String>, WorkloadError> {
         if let Some(drive @ RemoteAddress::Rclone(_)) = address_of(source) {
-            try_out(drive, Credentials::default(), &patience.stop)?;
+            try_line(&RemoteLine::new(drive, Credentials::default(), &patience.stop)?, Protocol::Rclone)?;
         }
         Ok(Vec::new())
     }
@@ -166,9 +175,13 @@ impl SourceKind for RemoteKind {
         let open = |sealed: &String| open_credentials(pass.zone.keys(), seal_id(&seal_text(source)), sealed);
         let credentials = source.reading.credentials.as_ref().map(open).transpose();
         let credentials = credentials.map_err(|_| unfit(source, "its credentials were given for another address"))?;
+        let home = pass.zone.home.dir();
+        let credentials = encryption::requiring(home, &address, credentials.unwrap_or_default())?;
         let prepared = begin_workload(pass, source)?;
-        let line =
-            RemoteLine::new(address, credentials.unwrap_or_default(), pass.stop).map_err(|e| e.of(&source.path))?;
+        let line = RemoteLine::new(address.clone(), credentials, pass.stop).map_err(|e| e.of(&source.path))?;
+        if pass.purpose == PassPurpose::Backup {
+            encryption::remember(home, &address, &line)?;
+        }
         let excludes = without_backups(pass.zone, filter(source).map_err(|e| e.of(&source.path))?);
         Ok(Box::new(RemoteFiles::new(pass, source, prepared, line, excludes)))
     }

@@ -8,6 +8,7 @@ pub mod consent;
 pub mod files;
 pub(crate) mod fresh;
 mod json_file;
+pub mod kit_proof;
 pub mod kits;
 pub mod mirrors;
 

@@ -10,6 +10,7 @@
 mod disks;
 mod folders;
 mod hardware;
+mod kit;
 pub mod logins;
 mod network;
 mod router;
@@ -113,9 +114,15 @@ impl Places {
     pub fn look(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
         self.look_at_places(state, me, is_open);
         // A command may have written a kit since the last look.
-        let home = self.0.lock().home.clone();
-        let logins = home.map(|home| logins::read(&home)).unwrap_or_default();
-        self.0.lock().all.entry(me).or_default().logins = logins;
+        let Some(home) = self.0.lock().home.clone() else { return };
+        let logins = logins::read(&home);
+        let confirmed_key_file = kit::confirmed_key_file(&home);
+        let holds_kit = kit::holds_kit(&home, state);
+        let mut known = self.0.lock();
+        let own = known.all.entry(me).or_default();
+        own.logins = logins;
+        own.confirmed_key_file = confirmed_key_file;
+        own.holds_kit = holds_kit;
     }
 
     fn look_at_places(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
@@ -187,6 +194,8 @@ fn find(state: &State, subjects: &Subjects, before: &PlaceFindings) -> PlaceFind
         machine: machine.hashes(),
         hosts: machine.network.own_hosts(),
         logins: before.logins.clone(),
+        holds_kit: before.holds_kit,
+        confirmed_key_file: before.confirmed_key_file,
         ..PlaceFindings::default()
     };
     for target in state.targets.values() {

@@ -18,6 +18,8 @@ MAIL_PASSWORD = "planted pässword"
 PATIENCE = 300
 #: The questions that Ann knows an answer to, in English and Chinese. The first one that fits counts.
 QUESTIONS = {
+    "kit word": r"(Enter to postpone\):|按回车键推迟）：) ?$",
+    "passphrase on targets": r"(on the targets\? |备份目标上的备份吗？)\[y/N\] $",
     "yes": r"\[(Y/n|y/N)\] $",
     "words": r"^(24 words|24 个恢复单词|恢复套件上的)[^\n]*[:：] ?$",
     "passphrase": r"^[^\n]*(passphrase|once more|口令|再输入)[^\n]*[:：] ?$",
@@ -48,6 +50,7 @@ class House:
         self.work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="zoneward-manual.")))
         stack.callback(self.call, "remove_containers")
         self.answers = {"yes": "y", "passphrase": PASSPHRASE, "password": MAIL_PASSWORD}
+        self.answers |= {"kit word": "", "passphrase on targets": "n"}
 
     def call(self, *words: str | Path) -> str:
         """Calls a function of `containers.sh`."""

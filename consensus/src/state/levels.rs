@@ -172,6 +172,10 @@ pub enum LevelCause {
     LoginUnprinted {
         target: String,
     },
+    /// The file of the recovery kit is still on this node, and the owner has not confirmed that they have its words.
+    KitUnconfirmed {
+        node: String,
+    },
     /// Paths of the source could not be read, so no checkpoint has their current content.
     Unread {
         source: AffectedSources,
@@ -309,6 +313,7 @@ pub enum NextStep {
         path: Vec<u8>,
     },
     PrintKit,
+    ConfirmKit,
     DropTarget {
         target: String,
     },
@@ -412,6 +417,7 @@ impl LevelCause {
                 SpareTarget::Copies(copies) => NextStep::RaiseCopies { path: source.path.clone(), copies },
             },
             Self::LoginUnprinted { .. } => NextStep::PrintKit,
+            Self::KitUnconfirmed { .. } => NextStep::ConfirmKit,
             Self::TargetMissing { target } => NextStep::DropTarget { target: target.clone() },
             Self::OneDevice { .. } => NextStep::AddTargetOnOtherDevice,
             Self::SameDisk { .. } => NextStep::AddTargetOnOtherDisk,

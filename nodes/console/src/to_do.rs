@@ -36,7 +36,9 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
             NextStep::Restore { .. } | NextStep::SaveWhatIsLeft { .. } | NextStep::SaveAllThatIsLeft => {
                 return open("files", say!(v, "Restore files", "恢复文件"));
             }
-            NextStep::PrintKit => return open("recovery#kit", say!(v, "Show me how", "查看方法")),
+            NextStep::PrintKit | NextStep::ConfirmKit => {
+                return open("recovery#kit", say!(v, "Show me how", "查看方法"));
+            }
             NextStep::LookAtCopies => return open("checks", say!(v, "Check now", "立即检查")),
             NextStep::FixPaths { .. } => return open("activity#past", say!(v, "See which files", "查看是哪些文件")),
             _ => {}

@@ -70,6 +70,7 @@ pub fn init(home: &Path, request: &InitRequest<'_>, voice: &dyn Voice) -> Result
     }
     for url in &urls {
         if let Url::File(at) = url {
+            folder::refuse_unmounted(at)?;
             folder::warn_of_doubts(voice, url, &folder::of_place(at));
         }
     }

@@ -6,16 +6,17 @@
 //! The fourth is for a family that has only Windows or a Mac left, or no Zoneward.
 //! Names and URLs may come from strangers; nothing in them becomes markup or moves a terminal's cursor.
 
+pub mod confirmation;
 pub mod file;
 pub mod logins;
 pub mod printing;
-pub mod proof;
 
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};
 use zeroize::Zeroizing;
 use zoneward_sectors::ids::{Digest, ZoneId};
 use zoneward_sectors::keyfile::{Words, printed};
+use zoneward_zone::home::kits;
 
 use crate::words::Lang;
 
@@ -58,7 +59,7 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
     let address_qr = qr_svg(&address_text(kit));
     let words = words_html(kit.words);
     let sheets = either(kit.lang, include_str!("kit/sheets.en.html"), include_str!("kit/sheets.zh.html"));
-    fill(&PAGE.replacen("{{sheets}}", sheets, 1), |key| {
+    let mut html = fill(&PAGE.replacen("{{sheets}}", sheets, 1), |key| {
         Some(match key {
             "lang" => Zeroizing::new(either(kit.lang, "en", "zh-CN").into()),
             "title" => Zeroizing::new(either(kit.lang, "Zoneward recovery kit", "Zoneward 恢复套件").into()),
@@ -79,7 +80,12 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
             "version" => Zeroizing::new(VERSION.to_owned()),
             _ => return None,
         })
-    })
+    });
+    // By its length, a backup notices a copy under any name.
+    for _ in 0..kits::padding_for(html.len() as u64) {
+        html.push('\n');
+    }
+    html
 }
 
 fn either<T>(lang: Lang, english: T, chinese: T) -> T {

@@ -106,7 +106,7 @@ pub(crate) fn path_of(folder: &MirrorFolder) -> &Path {
 
 /// A source as a word of a command that is typed on its device.
 fn word(path: &[u8]) -> String {
-    typed(&show_path(path))
+    crate::words::next::path(path)
 }
 
 fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {

@@ -33,6 +33,7 @@ use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Target;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
+use zoneward_zone::home::kit_proof::KitProof;
 use zoneward_zone::home::{Home, HomeError};
 use zoneward_zone::init::{TargetAccess, put_owner_key};
 use zoneward_zone::log::{chain, dropped};
@@ -247,7 +248,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     if !file.has_passphrase() && !fresh {
         // Only the words open such a file, so the kit has just been tried.
-        dropped("note that the kit was tried", crate::kit::proof::KitProof::of(&state).write(&Home::guest(dir)));
+        dropped("note that the kit was tried", KitProof::of(&state).write(&Home::guest(dir)));
     }
     for line in &channels {
         person.say(line);

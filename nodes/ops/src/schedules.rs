@@ -70,7 +70,7 @@ pub fn set(cx: &OpContext, request: SetSchedule) -> Result<OpOutcome<Option<Sche
             format!(
                 "{} drills only what is allowed there: zoneward source allow {}",
                 state.label(id),
-                show_path(&s.path)
+                crate::words::next::path(&s.path)
             )
         })
         .collect();
@@ -125,10 +125,12 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+pub const NIGHTLY_CRON: &str = "0 1 * * *";
+
 /// The defaults of a new schedule: each night at one, busy or not.
 fn nightly() -> Schedule {
     Schedule {
-        cron: "0 1 * * *".into(),
+        cron: NIGHTLY_CRON.into(),
         time_zone: None,
         window: None,
         sources: Vec::new(),

@@ -50,7 +50,9 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
     if is_source(&real) {
         let note = format!(
             "the link {shown} leads to {there}, which is a source itself and stays that one; to follow the link: zoneward \
-             source remove {there}, then zoneward backup {shown}"
+             source remove {}, then zoneward backup {}",
+            crate::words::next::path(real.as_os_str().as_bytes()),
+            crate::words::next::path(link.as_os_str().as_bytes())
         );
         return Ok((real, Some(note)));
     }

@@ -122,9 +122,19 @@ pub fn shown(path: &std::path::Path) -> String {
     show_path(std::os::unix::ffi::OsStrExt::as_bytes(path.as_os_str()))
 }
 
-/// Reads a rate in bytes a second: `5MiB`, `5MiB/s`.
+/// Reads a rate in bytes a second: `5MiB`, `5MB/s`. A rate in bits is refused, because it would allow eight times as much.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
-    match parse_size(text.trim().trim_end_matches("/s").trim_end_matches("/S"))? {
+    let plain: String = zoneward_sectors::text::plain(text).collect();
+    let size = plain.trim().trim_end_matches("/s").trim_end_matches("/S").trim_end();
+    let unit = size.trim_start_matches(|c: char| !c.is_alphabetic());
+    // Providers write bits with a small b. Nobody writes them as `mib`.
+    let has_small_b = unit.ends_with('b') && !matches!(unit, "kib" | "mib" | "gib" | "tib");
+    if has_small_b || unit.ends_with("bps") || unit.to_lowercase().contains("bit") {
+        return Err(format!(
+            "{text:?} looks like bits per second, but a rate is given in bytes. Divide by 8: for 20 Mbit/s, write 2.5MB/s"
+        ));
+    }
+    match parse_size(size)? {
         0 => Err("a rate must be above 0".into()),
         n => Ok(n),
     }
@@ -257,6 +267,17 @@ mod tests {
         );
         assert_eq!(parse_percent("5%"), Ok(5.0));
         assert!(parse_percent("0").is_err() && parse_percent("101%").is_err() && parse_percent("nan").is_err());
+    }
+
+    #[test]
+    fn a_rate_in_bits_is_refused() {
+        for bits in ["20Mb/s", "20 Mb", "20mb/s", "500kb/s", "1Gb/S", "20Mib/s", "20Mbit/s", "20Mbps", "２０Ｍｂ／ｓ"]
+        {
+            assert!(parse_rate(bits).is_err_and(|why| why.contains("bits per second")), "{bits}");
+        }
+        for bytes in ["20MB/s", "20MiB", "20mib/s", "20M", "20m/s", "20971520"] {
+            assert_eq!(parse_rate(bytes), Ok(20 << 20), "{bytes}");
+        }
     }
 
     #[test]

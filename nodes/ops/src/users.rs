@@ -59,7 +59,7 @@ pub fn refuse_locked(u: &User) -> Result<(), Failure> {
     match u.locked {
         false => Ok(()),
         true => Err(Failure::new(table::USER_LOCKED, format!("the user {} is locked", u.name))
-            .help(format!("zoneward user lock {} --undo", u.name))),
+            .help(format!("zoneward user lock {} --undo", crate::errors::typed(&u.name)))),
     }
 }
 
@@ -78,7 +78,11 @@ fn allowed(state: &State, user: &User) -> Result<(), Failure> {
         let path = show_path(&state.full_name(s));
         if let Some(other) = state.user_of(s.id).filter(|u| u.id != user.id) {
             return Err(Failure::new(table::SOURCE_OF_OTHER_USER, format!("{path} is a source of {}", other.name))
-                .help(format!("zoneward user set {} --drop-source {path} first", other.name)));
+                .help(format!(
+                    "zoneward user set {} --drop-source {} first",
+                    crate::errors::typed(&other.name),
+                    crate::words::next::path(&state.full_name(s))
+                )));
         }
         if user.rights.exceeded(state, s).is_some() {
             let copies = state.copies_wanted(s);

@@ -271,15 +271,16 @@ pub fn proof_lines(state: &State) -> Vec<String> {
 /// The commands that would prove a source by a drill, now or each week.
 pub fn proof_advice(state: &State, source: &Source) -> Vec<String> {
     let name = show_path(&source.path);
+    let word = crate::words::next::path(&source.path);
     let mut lines = Vec::new();
     let is_proven = source.drill.as_ref().is_some_and(|last| last.proven_ms.is_some());
     if source.takes_drills() && !is_proven && drill::newest_of(state, source).is_some() {
-        let words = if source.write_only { format!("{name} --with-owner-key") } else { name.clone() };
+        let words = if source.write_only { format!("{word} --with-owner-key") } else { word.clone() };
         lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
     }
     let is_undecided = source.drills.is_on.is_none();
     if is_undecided && state.may_drill_unasked(source) {
-        lines.push(format!("to have {name} drilled each week: zoneward source set {name} --auto-drill"));
+        lines.push(format!("to have {name} drilled each week: zoneward source set {word} --auto-drill"));
     }
     lines
 }

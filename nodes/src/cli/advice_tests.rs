@@ -51,6 +51,7 @@ fn number(c: &LevelCause) -> usize {
         LevelCause::TargetMissing { .. } => 37,
         LevelCause::OnlyPart { .. } => 38,
         LevelCause::UpgradeNeeded { .. } => 39,
+        LevelCause::KitUnconfirmed { .. } => 40,
     }
 }
 
@@ -74,7 +75,7 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn every_advice_is_a_command_that_the_program_takes() {
     let known: std::collections::BTreeSet<usize> = causes().iter().map(number).collect();
-    assert_eq!(known, (0..40).collect());
+    assert_eq!(known, (0..41).collect());
     for c in causes() {
         let commands = next::commands(&c.next());
         assert!(!commands.is_empty(), "{c:?}");

@@ -61,7 +61,7 @@ struct AssistantDesk {
     /// The task that outlasts its request.
     job: Mutex<Option<JoinHandle<()>>>,
     is_closed: AtomicBool,
-    kit: kit::Asked,
+    kit_words: [usize; 3],
     computers: computers::Board,
     loss: loss::Board,
     rest: rest::Board,
@@ -236,7 +236,7 @@ pub fn assistant(g: &GlobalArgs, out: Out, listen: &str) -> Result<i32, Failure>
         turn: Mutex::default(),
         job: Mutex::default(),
         is_closed: false.into(),
-        kit: kit::Asked::random(),
+        kit_words: zoneward_ops::kit::confirmation::random_word_numbers(),
         computers: Default::default(),
         loss: Default::default(),
         rest: Default::default(),

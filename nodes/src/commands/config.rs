@@ -9,6 +9,8 @@
 //! | [`start`] | making a zone from a file, and `up --config` |
 //! | [`tables`] | for each kind of table: how the zone's settings are read, and which operations change them |
 //! | [`plan`] | finding the changes by a rehearsal, and making them |
+//! | [`reset`] | resetting what is gone from the file, when a daemon starts from it |
+//! | [`previous`] | the tables and keys that the file had when it was last applied |
 //! | [`record`] | settings as the zone has them, their differences, and their TOML |
 //! | [`keys`] | from a command's options to keys, their values, and the JSON Schema |
 //! | [`mod@file`] | the TOML with its line numbers, and the secrets that it names |
@@ -16,13 +18,14 @@
 mod file;
 mod keys;
 mod plan;
+mod previous;
 mod record;
+mod reset;
 pub(super) mod start;
 mod tables;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -33,7 +36,7 @@ use zoneward_ops::retention::OwnerKeyPrompt;
 use zoneward_ops::units::shown;
 
 use self::file::SettingsFile;
-use self::plan::{Applier, ConfigAction, ConfigPlan, ConfigSession, ConfigStep};
+use self::plan::{Applier, ConfigAction, ConfigPlan, ConfigSession, ConfigStep, PlanScope};
 use super::forget::owner_keys;
 use super::{ZoneUse, home, open, open_for};
 use crate::cli::{ConfigArgs, ConfigCommand, GlobalArgs};
@@ -74,10 +77,14 @@ fn export(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     Ok(exit::OK)
 }
 
+fn scope(args: &ConfigArgs) -> PlanScope<'static> {
+    if args.remove { PlanScope::All } else { PlanScope::Named }
+}
+
 fn diff(g: &GlobalArgs, out: Out, args: &ConfigArgs) -> Result<i32, Failure> {
     let file = SettingsFile::read(&args.file)?;
     let mut zone = open_for(g, ZoneUse::Report)?;
-    let plan = Applier { g, file: &file, owner: None }.plan(&mut zone, args.remove, &BTreeSet::new())?;
+    let plan = Applier { g, file: &file, owner: None }.plan(&mut zone, scope(args))?;
     for step in &plan.steps {
         show_step(out, step);
     }
@@ -102,12 +109,14 @@ fn apply(g: &GlobalArgs, out: Out, args: &ConfigArgs, init: bool, owner: bool) -
         let plan = made.plan?;
         show_rest(out, &plan);
         out.json(&to_json("zoneward.config-apply/1", &plan, Some(&made.kit)));
-        return super::begin(g, out, exit::OK);
+        let code = super::begin(g, out, exit::OK)?;
+        super::confirm_kit::ask(g, out, &made.kit, false)?;
+        return Ok(code);
     }
     let mut zone = open(g)?;
     let keys = owner_keys(g);
     let applier = Applier { g, file: &file, owner: owner.then_some::<OwnerKeyPrompt<'_>>(&keys) };
-    let plan = applier.plan(&mut zone, args.remove, &BTreeSet::new())?;
+    let plan = applier.plan(&mut zone, scope(args))?;
     applier.try_out(&mut zone, &plan)?;
     applier.carry_out(&mut zone, &plan, &|step| show_step(out, step))?;
     show_rest(out, &plan);

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use zoneward_ops::errors::Failure;
-use zoneward_ops::init::{InitRequest, usual};
+use zoneward_ops::init::{CreatedZone, InitRequest, usual};
 use zoneward_ops::targets::disks;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_zone::Zone;
 use zoneward_zone::init::{NewZone, TargetAccess};
 
-use super::home;
 use super::question::{agrees, is_person};
 use super::target::code::given;
+use super::{confirm_kit, home};
 use crate::cli::{GlobalArgs, InitArgs, RetentionArg};
 use crate::output::Out;
 use crate::passphrase;
@@ -31,6 +31,7 @@ pub(super) fn new_zone(a: &InitArgs, targets: Vec<TargetAccess>) -> NewZone {
     }
 }
 
+/// Makes the zone, starts its service, and then has a person confirm the kit.
 pub fn init(g: &GlobalArgs, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let credentials = a.credentials_file.as_deref();
@@ -42,8 +43,15 @@ pub fn init(g: &GlobalArgs, out: Out, a: &InitArgs) -> Result<i32, Failure> {
         &|| a.retention.map_or_else(|| is_person(g, out) && wants_rules(out), |r| r == RetentionArg::Standard);
     let request = InitRequest { zone, passphrase, kit: a.kit.as_deref(), has_rules, prepare: &|_| Ok(()) };
     let made = zoneward_ops::init::init(&dir, &request, &out)?;
-    report(out, &made.zone, &made.kit);
-    made.ruled.map(|()| 0)
+    let CreatedZone { zone, kit, ruled } = made;
+    report(out, &zone, &kit);
+    drop(zone);
+    ruled?;
+    // Printing takes time, and Ctrl-C must not leave a zone without its service.
+    let code = super::begin(g, out, 0)?;
+    super::console::tell_of_service(g, &dir, out);
+    confirm_kit::ask(g, out, &kit, a.passphrase_on_targets)?;
+    Ok(code)
 }
 
 fn wants_rules(out: Out) -> bool {

@@ -22,6 +22,7 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::ObjectName;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::home::files::OWNER_KEY;
+use zoneward_zone::home::kit_proof::KitProof;
 use zoneward_zone::init::{put_owner_key, try_owner_key};
 use zoneward_zone::log::chain;
 use zoneward_zone::{Zone, sealed_key};
@@ -327,7 +328,7 @@ fn same_words(g: &GlobalArgs, out: Out, kit: Option<&Path>) -> Result<i32, Failu
     stage(&zone.home, kit_for(&zone, &words, &opened.file, &kit)?.as_bytes(), &kit, &bytes)?;
     settle(&zone.home, false)?;
     zoneward_ops::kit::logins::note(&zone)?;
-    if let Err(e) = zoneward_ops::kit::proof::KitProof::of(zone.state()).write(&zone.home) {
+    if let Err(e) = KitProof::of(zone.state()).write(&zone.home) {
         out.warn(format!("the home cannot note that the words were tried, so status will ask for them again: {e}"));
     }
     out.json(&serde_json::json!({

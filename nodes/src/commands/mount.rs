@@ -44,18 +44,19 @@ const CALLED: &str = zoneward_sectors::walk::OWN_MOUNTS;
 /// An empty directory that is neither in a target nor among the zone's own files.
 fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     let shown = dir.display();
+    let word = zoneward_ops::words::next::path(dir.as_os_str().as_encoded_bytes());
     let wrong = |what: String| Failure::new(table::NO_MOUNT_POINT, what);
     match std::fs::metadata(dir) {
         Ok(m) if m.is_dir() => {}
         Ok(_) => return Err(wrong(format!("{shown} is not a directory")).help("name an empty directory")),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return Err(wrong(format!("{shown} is not there")).help(format!("make it: mkdir {shown}")));
+            return Err(wrong(format!("{shown} is not there")).help(format!("make it: mkdir {word}")));
         }
         // The kernel returns this for a mount whose program was killed.
         Err(e) if e.kind() == io::ErrorKind::NotConnected => {
             return Err(wrong(format!("the mount at {shown} is dead"))
                 .why("the program that served it was killed")
-                .help(format!("unmount it: fusermount3 -u {shown}, or as root umount {shown}")));
+                .help(format!("unmount it: fusermount3 -u {word}, or as root umount {word}")));
         }
         Err(e) => return Err(wrong(format!("{shown} cannot be used")).why(e.to_string())),
     }

@@ -66,7 +66,7 @@ fn recover_quorum(g: &GlobalArgs, out: Out, confirm: Option<&str>, history: Hist
         .help(format!(
             "switch them off first; then: zoneward zone recover-quorum --confirm {}; never start them again with their \
              old homes",
-            record.name
+            zoneward_ops::errors::typed(&record.name)
         )));
     }
     let zone = open(g)?;

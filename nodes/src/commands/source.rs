@@ -54,7 +54,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             Some(match change.source.is_piped() {
                 true => format!(
                     "it has no --command, so only this backs it up: zoneward backup {} --stdin",
-                    show_path(&change.source.path)
+                    zoneward_ops::words::next::path(&change.source.path)
                 ),
                 false => format!("source {} added; zoneward backup includes it from now on", change.source.id),
             })

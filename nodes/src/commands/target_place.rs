@@ -45,7 +45,10 @@ pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
         )
     })?;
     if given_file::others_can_read(path) {
-        tell(&format!("warning: others can read {0}: chmod 600 {0}", path.display()));
+        tell(&format!(
+            "warning: others can read {0}: chmod 600 {0}",
+            zoneward_ops::words::next::path(path.as_os_str().as_encoded_bytes())
+        ));
     }
     Ok(credentials)
 }

@@ -67,7 +67,11 @@ fn add(zone: &mut Zone, a: &UserArgs) -> Result<String, Failure> {
         key: None,
     };
     put(&OpContext::of_zone(zone, || None), user)?;
-    Ok(format!("user {0} added; zoneward user key {0} --kit FILE gives them a key of their own", a.name))
+    Ok(format!(
+        "user {} added; zoneward user key {} --kit FILE gives them a key of their own",
+        a.name,
+        zoneward_ops::errors::typed(&a.name)
+    ))
 }
 
 fn set(zone: &mut Zone, a: &SetUserArgs) -> Result<String, Failure> {
@@ -127,7 +131,7 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     out.say(
         "It is theirs: let them print it or write the 24 words down, then delete the file. The zone keeps no words.",
     );
-    out.say(format!("next: zoneward user export {} --to PLACE", name));
+    out.say(format!("next: zoneward user export {} --to PLACE", zoneward_ops::errors::typed(&name)));
     Ok(0)
 }
 

@@ -96,7 +96,10 @@ pub fn restore_into(g: &GlobalArgs, out: Out, mut zone: Zone, a: &RestoreArgs, i
                 out.say(format!("{into} runs. Leave this command running until its disks are filled"));
             }
             let files = watched(g, stored, |watch| machine.fill(&watch.read)).map_err(|e| {
-                out.warn(format!("{into} waits, and keeps what it has written. To go on: zoneward restore {seq}:{stored} --into {into}"));
+                out.warn(format!(
+                    "{into} waits, and keeps what it has written. To go on: zoneward restore {seq}:{stored} --into {}",
+                    zoneward_ops::errors::typed(into)
+                ));
                 e.of(stored.as_bytes())
             })?;
             machine.finish().map_err(|e| {
@@ -197,9 +200,12 @@ pub fn drill(g: &GlobalArgs, out: Out, named: &[OsString]) -> Result<i32, Failur
                 None
             }
             Ok((seq, Err(why))) => Some(
-                Failure::new(table::DRILL_FAILED, format!("the drill of {name} in backup {seq} failed"))
-                    .why(why)
-                    .help(format!("to look into it: zoneward start {seq}:{name} /var/tmp/copy")),
+                Failure::new(table::DRILL_FAILED, format!("the drill of {name} in backup {seq} failed")).why(why).help(
+                    format!(
+                        "to look into it: zoneward start {seq}:{} /var/tmp/copy",
+                        zoneward_ops::errors::typed(&name)
+                    ),
+                ),
             ),
             Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
             Err(e) => Some(e),

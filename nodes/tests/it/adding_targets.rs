@@ -94,3 +94,33 @@ fn a_share_that_cannot_sync_folders_is_a_target_and_one_that_cannot_sync_files_i
         assert_eq!(found, [usable; 3], "{path} {error}: {}", text(&o));
     }
 }
+
+#[test]
+fn no_target_is_made_on_a_disk_that_fstab_names_and_that_is_not_mounted() {
+    let b = Bench::new();
+    fs::create_dir(b.path("usb")).unwrap();
+    b.write("fstab", format!("LABEL=backup {} ext4 nofail 0 2\n", b.arg("usb")));
+    b.write("zone.toml", "[[target]]\nname = 'usb'\nurl = 'usb/backup'\n");
+    // Runs the program in a mount namespace of its own, which has that fstab.
+    let run = |first: &str, args: &[&str]| {
+        let like = b.command(args);
+        let mut command = Command::new("unshare");
+        let script = format!("mount --bind fstab /etc/fstab && {first} && exec \"$@\"");
+        command.args(["--mount", "sh", "-c", &script, "sh"]).arg(program()).args(args).current_dir(b.path(""));
+        command.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?)))).output().unwrap()
+    };
+    if !run("true", &["--version"]).status.success() {
+        return zoneward_support::skip(format_args!("it needs root, and a file /etc/fstab"));
+    }
+    let refuses = |args: &[&str]| {
+        let done = run("true", args);
+        assert!(done.status.code() == Some(4) && text(&done).contains("ZW-1336"), "{}", text(&done));
+        assert!(!b.path("usb/backup").exists());
+    };
+    refuses(&["init", "--target", "usb/backup"]);
+    refuses(&["config", "apply", "--init", "zone.toml"]);
+    b.init();
+    refuses(&["target", "add", "usb/backup"]);
+    let mounted = run("mount -t tmpfs none usb", &["target", "add", "usb/backup"]);
+    assert!(mounted.status.success(), "{}", text(&mounted));
+}

@@ -323,3 +323,111 @@ fn a_daemon_makes_its_zone_once_and_applies_only_edits() {
     let _daemon = started(&b, &file);
     b.expect(0, &["backup"]);
 }
+
+/// Starts a daemon from a file, and returns its log up to the line that says whether the file is applied.
+fn restart(b: &Bench, file: &str) -> String {
+    let log = b.path("log");
+    let mut up =
+        b.command(&["up", "--listen", "127.0.0.1:0", "--api", "off", "--no-discovery", "--config", "zone.toml"]);
+    b.write("zone.toml", file);
+    let to = fs::File::create(&log).unwrap();
+    let _daemon = Running(up.stdout(to.try_clone().unwrap()).stderr(to).spawn().unwrap());
+    let ends = |said: &String| said.contains("the file is applied") || said.contains("is not applied");
+    until("the file is read", || fs::read_to_string(&log).ok().filter(ends))
+}
+
+#[test]
+fn a_start_resets_what_is_gone_from_its_file_and_nothing_else() {
+    let b = bench();
+    let file = format!(
+        "{SMALL}exclude = ['Videos']\npriority = 5\ncopies = 1\n[[source]]\npath = 'share'\n[[schedule]]\nname = 'often'\n\
+         cron = '0 0 1 1 *'\n[[limit]]\nwindow = '08:00-18:00'\nupload = '1MiB'\n[[person]]\nname = 'Ann'\nrole = 'owner'\n\
+         [audits]\nevery = '3d'\n[retention]\nkeep-last = 3\nprune = 'auto'\n"
+    );
+    expect(&b, 0, &file, &["apply", "--init"]);
+    b.expect(0, &["backup"]);
+    b.expect(0, &["source", "set", "src", "--priority", "7", "--exclude-caches"]);
+    b.expect(0, &["schedule", "audits", "--read-all", "50d"]);
+    b.expect(0, &["source", "add", "private"]);
+    let before = export(&b);
+    for empty in ["", "# nothing\n", "[zone]\nsector-min = '1MiB'\n", "[[source"] {
+        restart(&b, empty);
+        assert_eq!(export(&b), before, "{empty}");
+    }
+
+    let log = restart(&b, SMALL);
+    let after = export(&b);
+    for gone in ["Videos", "copies", "share", "often", "upload", "Ann", "3d", "keep-last", "prune"] {
+        assert!(before.contains(gone) && !after.contains(gone), "{gone}: {after}{log}");
+    }
+    for stays in ["priority = 7", "exclude-caches", "50d", "private", "daily"] {
+        assert!(after.contains(stays), "{stays}: {after}");
+    }
+    assert!(b.expect(0, &["cat", "1", &b.arg("share/film")]).contains("film"));
+
+    // A typed `apply` resets nothing, and does not keep the next start from doing so.
+    expect(&b, 0, &format!("{SMALL}copies = 1\n[[schedule]]\ncron = '0 0 2 2 *'"), &["apply"]);
+    let edited = format!("{SMALL}[[schedule]]\n");
+    expect(&b, 0, &edited, &["apply"]);
+    assert_ne!(export(&b), after);
+    restart(&b, &edited);
+    assert_eq!(export(&b), after);
+}
+
+#[test]
+fn a_start_resets_nothing_that_protects_backups() {
+    let b = bench();
+    b.write("src/secret/diary", "dear");
+    let file = format!(
+        "{SMALL}[[source]]\npath = 'src/secret'\nwrite-only = true\n[[source]]\npath = 'private'\nwrite-only = true\n\
+         target = 'usb'\n[[target]]\nname = 'new'\nurl = 'new'\n\
+         [retention]\nkeep-last = 1\nkeep-monthly = 12\ngrace = '30d'\nkeep-moments = '30d'\n"
+    );
+    expect(&b, 0, &file, &["apply", "--init"]);
+    let before = export(&b);
+    let log = restart(&b, &format!("{SMALL}[[source]]\npath = 'private'\n[retention]\nkeep-last = 1\n"));
+    assert_eq!(export(&b), before);
+    for named in ["src/secret", ": write-only", ": target", "[[target]] new", "keep-monthly", "grace", "keep-moments"] {
+        assert!(log.contains(&format!("{named} is no longer in the settings file")), "{named}: {log}");
+    }
+}
+
+#[test]
+fn a_drill_in_the_file_leaves_the_nightly_backup() {
+    let b = bench();
+    let unnamed = format!("{SMALL}[[schedule]]\nkind = 'drill'\ncron = '0 4 * * 0'\n");
+    assert!(expect(&b, 2, &unnamed, &["apply", "--init"]).contains("would replace the nightly backup"));
+    let file = format!("{unnamed}name = 'test'\n");
+    for args in [["apply", "--init"], ["apply", "--remove"]] {
+        expect(&b, 0, &file, &args);
+        assert!(export(&b).contains("name = \"daily\"\ncron = \"0 1 * * *\""), "{}", export(&b));
+    }
+}
+
+#[test]
+fn paths_in_the_file_pass_the_checks_of_the_command_line() {
+    let b = bench();
+    for path in ["~/backup", "$HOME/backup", r"\\nas.invalid\backup", r"D:\backup", " usb"] {
+        for file in [
+            SMALL.replace("url = 'usb'", &format!("url = '{path}'")),
+            SMALL.replace("[zone]", &format!("[zone]\nkit = '{path}'")),
+            format!("{SMALL}[[source]]\nnode = 'laptop'\npath = '{path}'"),
+            format!("{SMALL}[[dfs]]\nname = 'share'\npath = '{path}'"),
+        ] {
+            assert!(expect(&b, 2, &file, &["apply", "--init"]).contains("this path cannot be used"), "{file}");
+        }
+    }
+    // A colon does not make a path count from the current directory.
+    b.write("etc/zone.toml", "[[target]]\nname = 'usb'\nurl = './a:b'\n");
+    b.expect(0, &["config", "apply", "--init", "etc/zone.toml"]);
+    assert!(b.path("etc/a:b").exists());
+}
+
+#[test]
+fn a_limit_in_bits_is_refused_in_the_file_and_on_the_command_line() {
+    let b = Bench::with_zone();
+    b.says(2, &["schedule", "limit", "08:00-18:00", "--upload", "20Mb/s"], "bits per second");
+    assert!(
+        expect(&b, 2, "[[limit]]\nwindow = '08:00-18:00'\nupload = '20Mb/s'", &["apply"]).contains("bits per second")
+    );
+}

@@ -163,6 +163,8 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
     assert_eq!(number("reliability"), 5, "the target lies on the disk of the source");
     b.expect(0, &["target", "add", far.to_str().unwrap(), "--domain", "uncle"]);
     b.expect(0, &["backup"]);
+    assert_eq!(number("reliability"), 3, "the recovery kit would be lost with this device");
+    fs::rename(b.path("zone/recovery-kit.html"), b.path("printed.html")).unwrap();
     assert_eq!(number("reliability"), 1, "a copy lies at another place");
     let english = b.says(0, &["--lang", "en", "status"], "reliability 1 of 7  safe: even the loss of the whole site");
     assert!(english.contains("zoneward node invite"), "{english}");

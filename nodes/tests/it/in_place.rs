@@ -425,3 +425,27 @@ fn further_names_of_a_file_outside_keep_their_mode() {
     assert_eq!((i.mode() & 0o777, o.mode() & 0o777), (0o600, 0o644));
     assert_ne!(i.ino(), o.ino());
 }
+
+#[test]
+fn nothing_is_restored_into_a_folder_that_has_become_a_target() {
+    let b = Bench::with_zone();
+    for name in ["src/letter", "src/old/diary", "src/old/deep/photo", "disk/thesis"] {
+        b.write(name, name);
+    }
+    b.expect(0, &["backup", "src", "disk"]);
+    b.expect(0, &["source", "remove", "disk"]);
+    fs::remove_file(b.path("src/letter")).unwrap();
+    for folder in ["src/old", "disk"] {
+        fs::remove_dir_all(b.path(folder)).unwrap();
+        b.expect(0, &["target", "add", &b.arg(folder)]);
+    }
+
+    for dry_run in [&["-n"][..], &[]] {
+        b.says(4, &[&["restore", "1", &b.arg("disk"), "--in-place"], dry_run].concat(), "whoever holds the target");
+        let said = text(&b.run(&[&["restore", "1", &b.arg("src"), "--in-place"], dry_run].concat()));
+        assert!(said.contains("whoever holds the target"), "{said}");
+    }
+    assert!(!b.run(&["restore", "1", &b.arg("src"), "--in-place"]).status.success());
+    assert!(b.path("src/letter").exists());
+    assert!(["src/old/diary", "src/old/deep", "disk/thesis"].iter().all(|name| !b.path(name).exists()));
+}

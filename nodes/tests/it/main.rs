@@ -47,6 +47,7 @@ mod path_in_checkpoint;
 mod placing;
 mod promises;
 mod recover;
+mod recovery_kit;
 mod restore_reports;
 mod retention;
 mod rollback;

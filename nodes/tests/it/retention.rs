@@ -313,8 +313,8 @@ fn init_offers_rules_to_a_person_and_gives_them_to_a_script_that_asks() {
         terminal.type_secret(prompt, "walnut ferry cobalt meadow trumpet");
     }
     terminal.between("Keep the last", "[y/N]");
-    // The second line answers a question about a TPM, if there is one.
-    terminal.type_line("y\nn");
+    // The empty lines decline a TPM, if there is one, and postpone the recovery kit.
+    terminal.type_line("y\n\n");
     assert_eq!(terminal.exit_code(), Some(0));
     assert_eq!(rules(&plain).1, "auto");
     assert_eq!([rules(&script), rules(&person)], [rules(&plain), rules(&plain)]);

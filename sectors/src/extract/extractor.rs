@@ -356,6 +356,9 @@ impl<'a> Extractor<'a> {
         op: impl Fn(&ExtractDir, &[u8]) -> rustix::io::Result<T>,
     ) -> Result<(Rc<ExtractDir>, rustix::io::Result<T>), ExtractError> {
         let (dir, name) = self.dir_of(path)?;
+        if matches!(call, FileCall::Create | FileCall::Mkdir) {
+            self.root.refuse_new_in_target(&dir, &name)?;
+        }
         gate(call).map_err(ExtractError::of(what))?;
         match op(&dir, &name) {
             Err(Errno::NOENT) => {

@@ -105,11 +105,12 @@ impl Extractor<'_> {
     /// Checks that permissions allow creating an entry at `path`.
     pub fn may_write_beside(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let what = "write in the directory above";
-        let (dir, _) = match self.dir_of(path) {
+        let (dir, name) = match self.dir_of(path) {
             // The restore will create the parent itself.
             Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             r => r?,
         };
+        self.root.refuse_new_in_target(&dir, &name)?;
         match accessat(&dir.fd, c".", Access::WRITE_OK | Access::EXEC_OK, AtFlags::empty()) {
             // The restore adds write permission to a directory of this user.
             Err(Errno::ACCESS) if fstat(&dir.fd).is_ok_and(|stat| stat.st_uid == self.root.uid) => Ok(()),

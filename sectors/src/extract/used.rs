@@ -1,5 +1,7 @@
 //! A restore must not move the folders that it depends on: the zone's home, its targets, and folders that it fills
 //! through a symlink. Before an entry is replaced or put aside, its canonical path is compared with those.
+//!
+//! Restored files are not encrypted, so none is created in a target either, by whatever path or link it is reached.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -9,6 +11,7 @@ use rustix::fs::readlink;
 
 use super::dirs::ExtractDir;
 use super::metadata::held;
+use super::over::existing_meta;
 use super::{ExtractError, ExtractRoot, Extractor};
 use crate::shown::show_path;
 
@@ -24,6 +27,21 @@ impl ExtractRoot {
     /// Protects these canonical paths, their ancestors and their content from being replaced or moved.
     pub fn with_needed(self, needed: Vec<PathBuf>) -> Self {
         Self { needed, ..self }
+    }
+
+    /// Creates nothing in the targets at these canonical paths.
+    pub fn with_targets(self, targets: Vec<PathBuf>) -> Self {
+        Self { targets, ..self }
+    }
+
+    /// Fails if this entry would be a new one in a target.
+    pub(super) fn refuse_new_in_target(&self, dir: &ExtractDir, name: &[u8]) -> Result<(), ExtractError> {
+        let is_around = |target: &&PathBuf| dir.path().is_some_and(|path| path.starts_with(target));
+        let Some(target) = self.targets.iter().find(is_around) else { return Ok(()) };
+        if existing_meta(dir, name)?.is_some() {
+            return Ok(());
+        }
+        Err(ExtractError::InTarget(show_path(target.as_os_str().as_bytes())))
     }
 
     /// Fails if the zone needs this entry, or if a followed symlink leads to it.

@@ -82,7 +82,7 @@ impl RemoteAddress {
     }
 
     /// Its host and port. `None` for a drive.
-    pub(super) fn computer(&self) -> Option<(&str, u16)> {
+    pub fn computer(&self) -> Option<(&str, u16)> {
         match self {
             Self::Smb(share) => Some((share.host.as_str(), share.port)),
             Self::Sftp(url) => Some((url.host.as_str(), url.port)),

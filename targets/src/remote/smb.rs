@@ -174,8 +174,9 @@ fn is_steady(opened: &CreateResponse, closed: &CloseResponse) -> bool {
 }
 
 impl Smb {
-    pub fn connect(share: &SmbShare, credentials: &Credentials) -> Result<Self, RemoteFault> {
-        let ShareConnection { connection, params, tree, hides_closed } = login::connect(share, credentials)?;
+    pub fn connect(share: &SmbShare, credentials: &Credentials, must_encrypt: bool) -> Result<Self, RemoteFault> {
+        let ShareConnection { connection, params, tree, hides_closed } =
+            login::connect(share, credentials, must_encrypt)?;
         // No request is under way, so these are all credits that the server grants. Half of them pay for one read.
         let credits = u32::from(connection.credits());
         let read_credits = if params.capabilities.contains(Capabilities::LARGE_MTU) { credits / 2 } else { 1 };

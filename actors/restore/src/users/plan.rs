@@ -257,7 +257,11 @@ fn place_one(
     let place = match asked.at.get(was) {
         Some(asked_place) => real_parent(asked_place),
         None if names::SourceName::parse(was).has_scheme() => {
-            said.clashes.push(format!("{} needs a place here: --at {0}=PATH", show_path(was)));
+            said.clashes.push(format!(
+                "{} needs a place here: --at {}=PATH",
+                show_path(was),
+                zoneward_zone::paths::typed(&show_path(was))
+            ));
             return None;
         }
         None => real_parent(Path::new(&OsString::from_vec(offered.source.path.clone()))),

@@ -9,9 +9,12 @@ use parking_lot::Mutex;
 use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::diff::DiffCounts;
+use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};
 use zoneward_sectors::homes;
-use zoneward_sectors::walk::{ExcludeFilter, NameSpill, PathSelection, SkipReason, Walk, WalkItem, WalkOptions};
+use zoneward_sectors::walk::{
+    ExcludeFilter, NameSpill, PathSelection, ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions,
+};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{files, kits, real};
@@ -76,7 +79,7 @@ pub(super) fn refuse_own(home: &Path, source: &Source, live: &Path) -> Result<()
     let place = real(live);
     let why = match homes::keys_around(&place) {
         Some(home) => format!("{} is the home of a zone", home.display()),
-        None if kits::among(home, |kit| kit == place)?.is_empty() => return Ok(()),
+        None if kits::among(home, |kit| kit == place)?.is_empty() && !kits::is_copy(&place) => return Ok(()),
         None => "it is a recovery kit".to_owned(),
     };
     Err(ZoneError::OwnSource { path: source_path(source), why })
@@ -226,6 +229,12 @@ pub(super) fn copies_databases(root: &Path, live: bool) -> bool {
     live || !root.is_dir()
 }
 
+fn is_recovery_kit(seen: &ScannedEntry) -> bool {
+    seen.meta.kind == EntryKind::File
+        && kits::may_be_copy(&seen.path, seen.meta.size)
+        && seen.open().is_ok_and(|file| kits::is_kit_file(&file))
+}
+
 /// A walk that separates Zoneward's own files from those that patterns exclude.
 #[derive(Debug)]
 pub struct WatchedWalk {
@@ -252,6 +261,9 @@ impl WatchedWalk {
                 // The comparison keeps what it holds there.
                 WalkItem::Skipped { path, why: SkipReason::Excluded } if self.rules.is_lost(&path) => {}
                 WalkItem::Skipped { path, why: SkipReason::Excluded } => break path,
+                WalkItem::Entry(seen) if is_recovery_kit(&seen) => {
+                    return Some(WalkItem::Skipped { path: seen.path, why: SkipReason::Own });
+                }
                 found => return Some(found),
             }
         };

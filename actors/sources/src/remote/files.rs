@@ -376,6 +376,6 @@ impl SourceShape for RemoteFiles {
         if is_cut {
             verdict.notes.push(CUT.into());
         }
-        SourceVerdict { is_cut, ..verdict }
+        SourceVerdict { is_cut, own_files: crate::excludes::own::line(counts.own, &counts.own_paths), ..verdict }
     }
 }

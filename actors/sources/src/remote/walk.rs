@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use zoneward_sectors::entry::{EntryKind, Meta, Stamp};
 use zoneward_sectors::walk::{ExcludeFilter, LOOK_AT, ScannedEntry, SkipReason, WalkItem};
 use zoneward_targets::remote::{ItemKind, RemoteFault, RemoteItem, RemoteTime};
+use zoneward_zone::home::kits;
 
 use super::line::{RemoteAnswer, RemoteLine};
 use super::listing::{Listings, is_of_programs};
@@ -116,6 +117,16 @@ impl RemoteWalk {
         // The stored length of a drive's file can differ from the listed one, which its inode number keeps.
         let ino = if self.line.is_drive { size + 1 } else { 1 };
         let meta = Meta { kind, mode, uid, gid, mtime, ctime, ino, nlink: 1, size, rdev: (0, 0) };
+        if kind == EntryKind::File && kits::may_be_copy(&path, size) {
+            match self.line.wait(&self.line.read_head(remote_path.clone(), meta)) {
+                Ok(head) if kits::is_head_of_kit(&head) => {
+                    return (WalkItem::Skipped { path, why: SkipReason::Own }, None);
+                }
+                // Fetching it fails in the same way, and reports that.
+                Ok(_) | Err(RemoteFault::Gone | RemoteFault::Denied | RemoteFault::Silent(_)) => {}
+                Err(fault) => return (problem(path, "read", fault), None),
+            }
+        }
         let listing = match kind {
             EntryKind::Dir if !is_unsaved && self.saved.lock().may_have(&path) => Some(Listing::Saved),
             EntryKind::Dir => Some(Listing::Asked(self.line.list(remote_path.clone()))),

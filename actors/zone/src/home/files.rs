@@ -174,6 +174,8 @@ table! {
     PRUNE = "prune/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
     /// Hashes of the tables of the settings file that were last applied here (decision 0467).
     APPLIED_TABLES = "applied-tables.json", Then, len_max(4 * MIB), synced(), unreadable(Error);
+    /// The tables and keys that each settings file had when it was last applied here (decision 0467).
+    APPLIED_SETTINGS = "applied-settings.json", Then, len_max(16 * MIB), synced(), unreadable(Empty);
     /// The files of each target that parity has mended (decision 0340).
     MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The id of a zone that a release up to 0.4.0 made here. Nothing reads it any more.
@@ -212,6 +214,8 @@ table! {
     LOADS = "loads/", Then, len_max(MIB), synced(), unreadable(Empty);
     /// A folder for each source on another computer: its last listing, and the encrypted beginnings of files that were cut (decision 0450).
     FETCHING = "fetching/", Then, len_max(8 * MIB), unsynced(), unreadable(Empty);
+    /// An empty file for each SMB server that has encrypted, named by a hash of its address. It must do so from then on.
+    ENCRYPTING_SERVERS = "encrypting-servers/", Then, synced();
     /// A record of each group of containers that a backup stopped, until they run again.
     STOPPED_CONTAINERS = "stopped-containers/", Then, len_max(MIB), synced(), unreadable(Error);
     /// The disks and firmware files that each machine behind a QMP socket had last. The folder is locked while a stored disk is served.

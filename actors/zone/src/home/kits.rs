@@ -1,17 +1,23 @@
 //! Keeps recovery kits out of backups. Their words open everything, and people save them in folders that are backed up.
 //!
-//! So the home's file `kits` lists each kit outside the home, one path on each line, as JSON: a string, or an array of
+//! A copy is recognised by its first bytes. Reading those of every file would slow each scan down, so only files with a
+//! kit's name or a kit's length are opened. Kits are padded to a length that one other file in 4,096 has.
+//!
+//! The home's file `kits` also lists each kit outside the home, one path on each line, as JSON: a string, or an array of
 //! bytes if the path is not text. The path is recorded before the kit is written. A damaged list is an error, and a
 //! listed file on a share that does not answer counts as a kit.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use zoneward_sectors::beneath::split;
 use zoneward_sectors::fsx;
+use zoneward_sectors::ids::ZoneId;
 
 use crate::home::{HomeError, files, io_at, real};
 use crate::mounts::probe::Shares;
@@ -20,6 +26,74 @@ use crate::mounts::probe::Shares;
 const KIT_LEN_MAX: u64 = 4 << 20;
 /// A text that every kit contains.
 const TITLE: &[u8] = b"Recovery kit";
+/// The size of the smallest kit, in bytes.
+const KIT_LEN_MIN: u64 = 32 << 10;
+/// A kit's length leaves this remainder when it is divided by [`LEN_MODULUS`].
+const LEN_REMAINDER: u64 = 2731;
+const LEN_MODULUS: u64 = 4096;
+/// A kit's title is within this many bytes of its start.
+pub const HEAD_LEN: usize = 1024;
+
+/// The number of bytes to append to a kit of this length, so that [`may_be_copy`] finds it under any name.
+pub fn padding_for(len: u64) -> u64 {
+    (LEN_REMAINDER + LEN_MODULUS - len % LEN_MODULUS) % LEN_MODULUS
+}
+
+/// Whether a file is worth opening to see if it is a kit. The name finds kits that a browser has saved again, and those
+/// of releases that did not pad them.
+pub fn may_be_copy(path: &[u8], len: u64) -> bool {
+    if !(KIT_LEN_MIN..=KIT_LEN_MAX).contains(&len) {
+        return false;
+    }
+    let name = split(path).1;
+    padding_for(len) == 0 || contains(name, "kit") || contains(name, "套件")
+}
+
+/// Whether a file that begins with these bytes is a recovery kit, of any zone or user.
+pub fn is_head_of_kit(head: &[u8]) -> bool {
+    let head = &head[..head.len().min(HEAD_LEN)];
+    // An archive or a mailbox that begins with a kit holds other data too.
+    let is_page = head.get(..15).is_some_and(|start| start.eq_ignore_ascii_case(b"<!DOCTYPE html>"));
+    is_page && (contains(head, "<title>Zoneward recovery kit · ") || contains(head, "<title>Zoneward 恢复套件 · "))
+}
+
+/// Whether an open file is a recovery kit. One that cannot be read cannot be backed up either.
+pub fn is_kit_file(file: &File) -> bool {
+    let mut head = [0; HEAD_LEN];
+    fsx::read_full_at(file, &mut head, 0).is_ok_and(|len| is_head_of_kit(&head[..len]))
+}
+
+/// Whether a path leads to a recovery kit.
+pub fn is_copy(path: &Path) -> bool {
+    let Ok(meta) = path.symlink_metadata() else { return false };
+    meta.is_file()
+        && may_be_copy(path.as_os_str().as_bytes(), meta.len())
+        && File::open(path).is_ok_and(|file| is_kit_file(&file))
+}
+
+/// Ignores the case of ASCII letters.
+fn contains(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|window| window.eq_ignore_ascii_case(text.as_bytes()))
+}
+
+/// Whether this device still has a kit of the zone where it was written: in the home, or at a recorded path.
+pub fn is_on_device(home: &Path, zone: ZoneId) -> Result<bool, HomeError> {
+    if files::RECOVERY_KIT.path(home).exists() {
+        return Ok(true);
+    }
+    let id = zone.to_string();
+    let mut shares = Shares::default();
+    for path in read(home)? {
+        // A share is another machine, and so is of no concern while it does not answer.
+        if shares.answer_at(&path).unwrap_or(false)
+            && let Ok(bytes) = fsx::read_limited(&path, KIT_LEN_MAX).map(zeroize::Zeroizing::new)
+            && contains(&bytes, &id)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]

@@ -98,7 +98,8 @@ pub fn read_kit(world: &World, file: &str) -> Result<()> {
     let value = words.collect::<Vec<_>>().join(" ");
     lock(&world.words).clone_from(&value);
     world.history.note("", What::Secret { name: "the 24 words".into(), value });
-    Ok(())
+    // A kit that stays on a device lowers the safety rating.
+    Ok(fs::remove_file(file)?)
 }
 
 pub fn make_token(host: &Host) -> Result<()> {

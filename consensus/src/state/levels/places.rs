@@ -54,6 +54,12 @@ pub struct PlaceFindings {
     /// Each [`TargetRecord::login`] on the last recovery kit that this node wrote.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub logins: BTreeSet<Digest>,
+    /// This node has the file of the recovery kit, and only the kit's words open the targets.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_kit: bool,
+    /// The hash of the key file whose words the owner has typed on this node; all zeros for the zone's first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed_key_file: Option<Digest>,
 }
 
 impl PlaceFindings {

@@ -49,6 +49,12 @@ pub fn level<'a>(
     if !sources.is_empty() && sources.iter().all(|source| world.is_all_lost(source)) {
         found.push(LevelFinding { number: 7, cause: LevelCause::AllLost });
     }
+    // The kit has a reminder of its own, so it is a finding only where it lowers the level.
+    if let Some(kit) = world.of_kit()
+        && found.iter().all(|other| other.number < kit.number)
+    {
+        found.push(kit);
+    }
     worst(found, LevelCause::AllSurvives)
 }
 
@@ -167,6 +173,21 @@ impl<'a> World<'a> {
             found.push(LevelFinding { number: 1, cause });
         }
         found
+    }
+
+    /// Without the words of the recovery kit, no backup can be read once all nodes are lost.
+    fn of_kit(&self) -> Option<LevelFinding> {
+        let key_file = self.state.zone.as_ref()?.owner_files.last().copied().unwrap_or_default();
+        if self.seen.places.values().any(|found| found.confirmed_key_file == Some(key_file)) {
+            return None;
+        }
+        let holds_kit = |id: &&NodeId| self.seen.places.get(*id).is_some_and(|found| found.holds_kit);
+        let holder = *self.state.nodes.keys().find(holds_kit)?;
+        let device = KnownPlace::of_node(&self.seen.places, holder).nodes;
+        let has_keys = |n: &&Node| !matches!(n.standing, Standing::Faulty | Standing::Witness) && n.wipe.is_none();
+        let has_other_device = self.state.nodes.values().filter(has_keys).any(|n| !device.contains(&n.id));
+        let cause = LevelCause::KitUnconfirmed { node: node_name(self.state, holder) };
+        Some(LevelFinding { number: if has_other_device { 2 } else { 3 }, cause })
     }
 
     /// After a fire, one target must open with what is on paper. Its system data has the logins of the others.

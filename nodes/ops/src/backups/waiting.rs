@@ -50,7 +50,7 @@ impl WaitingSources {
 
     /// Says which device is waited for, and until when.
     pub fn text(&self) -> String {
-        let name = &self.name;
+        let name = crate::errors::typed(&self.name);
         let said = self.how.text(&self.name);
         if let Some(seq) = self.behind
             && self.how != WaitReason::Nobody

@@ -61,6 +61,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | TroubleKind::NoticeUndelivered { .. } => (2 * HOUR_MS, Often),
 
         Level(LevelCause::SameDisk { .. } | LevelCause::DiskUnknown { .. } | LevelCause::LoginUnprinted { .. })
+        | Level(LevelCause::KitUnconfirmed { .. })
         | TroubleKind::KitInHome { .. }
         | TroubleKind::DeletingWaits { .. }
         | TroubleKind::HandoversMany {}

@@ -93,7 +93,7 @@ fn is_back(zone: &Zone, source: &Source, recovery: &PendingRecovery, voice: &dyn
         ));
         // After the next backup, `latest` has the folder as it is now.
         let stored = if source.continuous { "latest".to_owned() } else { newest.seq.to_string() };
-        let mut command = format!("zoneward restore {stored} {} --in-place", typed(&name));
+        let mut command = format!("zoneward restore {stored} {} --in-place", crate::words::next::path(&source.path));
         if source.write_only {
             command += " --with-owner-key";
         }

@@ -19,6 +19,7 @@ use super::settings::{SourceSettings, checked_readers};
 use crate::errors::{Failure, table};
 use crate::source_paths;
 use crate::units::show_path;
+use crate::words::next;
 use crate::{OpContext, OpOutcome};
 
 #[derive(Debug)]
@@ -116,7 +117,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
     {
         return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(&state, old)).help(format!(
             "choose another name, or change that source: zoneward source set {}",
-            show_path(&old.path)
+            next::path(&old.path)
         )));
     }
     let source = match (old, &request.readers) {
@@ -204,7 +205,7 @@ fn known<'s>(
     if let Some(old) = there.iter().find(|old| !old.clashes(new)) {
         let drops_a_reader = old.nodes.iter().any(|id| is_member(id) && !new.nodes.contains(id));
         if are_named && drops_a_reader {
-            let set = format!("zoneward source set {}", show_path(&state.full_name(old)));
+            let set = format!("zoneward source set {}", next::path(&state.full_name(old)));
             return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(state, old))
                 .help(format!("name all of them, or change its devices: {set} --node NAME")));
         }

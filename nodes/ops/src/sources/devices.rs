@@ -8,6 +8,7 @@ use zoneward_sources::devices_of;
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::units::show_path;
+use crate::words::next;
 
 /// Checks a source against those of other devices, before it is added or gets other readers.
 pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
@@ -30,15 +31,16 @@ fn check(state: &State, source: &Source) -> Result<(), Failure> {
         Failure::new(table::SOURCE_OF_OTHER_DEVICE, format!("{} is a source of {of}", show_path(&s.path)))
     };
     if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| s.id != source.id && !s.clashes(source)) {
-        let help = format!("remove that one first: zoneward source remove {}", show_path(&state.full_name(s)));
+        let help = format!("remove that one first: zoneward source remove {}", next::path(&state.full_name(s)));
         return Err(taken(s).why("a device cannot read two sources of one path").help(help));
     }
     let old = state.sources.get(&source.id);
     if let Some((old, other)) = old.and_then(|old| Some((old, mixed_with(state, old, source)?))) {
         let name = show_path(&state.full_name(old));
+        let word = next::path(&state.full_name(old));
         return Err(taken(other)
             .why(format!("stored backups would show its files and those of {name} as one tree"))
-            .help(format!("run zoneward source remove {name}, and add the path as a new source. The backups stay")));
+            .help(format!("run zoneward source remove {word}, and add the path as a new source. The backups stay")));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use zoneward_consensus::model::Source;
 use zoneward_consensus::workloads::{Protocol, Workload};
-use zoneward_sources::remote::{self, address_of};
+use zoneward_sources::remote;
 use zoneward_targets::Credentials;
 use zoneward_targets::remote::RemoteAddress;
 
@@ -85,6 +85,5 @@ pub(super) fn try_login(
     given: Option<&Credentials>,
 ) -> Result<Vec<String>, zoneward_zone::errors::ZoneError> {
     let Some(credentials) = given else { return Ok(Vec::new()) };
-    let Some(address) = address_of(source) else { return Ok(Vec::new()) };
-    remote::try_out(address, credentials.clone(), &cx.stop()).map_err(|e| e.of(&source.path))
+    remote::try_source(cx.home(), source, credentials.clone(), &cx.stop())
 }

@@ -45,6 +45,9 @@ impl TargetCandidate {
                 t.is_disk().then(|| "another disk at the same mount point needs a folder of another name".into());
             return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
+        if let Url::File(at) = url {
+            folder::refuse_unmounted(at)?;
+        }
         Ok(Self { name: state.free_target_name(), address, domain: None })
     }
 

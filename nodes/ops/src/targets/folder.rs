@@ -12,6 +12,7 @@ use zoneward_zone::places::on_disk_of;
 
 use super::disks;
 use crate::Voice;
+use crate::errors::{Failure, table};
 use crate::units::shown;
 
 /// The folders in which disks are usually mounted.
@@ -105,12 +106,23 @@ fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) 
     }
 }
 
+/// Refuses a new target on a disk that `/etc/fstab` names and that is not mounted. Its backups would fill the disk that
+/// has the mount point, and vanish from sight once the right one is mounted.
+pub fn refuse_unmounted(folder: &Path) -> Result<(), Failure> {
+    let doubts = of_place(folder);
+    let Some(doubt) = doubts.iter().find(|doubt| matches!(doubt, FolderDoubt::NotMounted(_))) else { return Ok(()) };
+    Err(Failure::new(table::TARGET_NOT_MOUNTED, format!("the disk for the target {} is not mounted", shown(folder)))
+        .why(doubt.text())
+        .help("mount it, and try again. If that disk is no longer used, remove its line from /etc/fstab")
+        .in_field("/address"))
+}
+
 /// Warns of the grave doubts about a folder that is about to become a target.
 pub fn warn_of_doubts(voice: &dyn Voice, url: &Url, doubts: &[FolderDoubt]) {
     for doubt in doubts.iter().filter(|doubt| doubt.is_grave()) {
         voice.warn(&format!("target {url}: {}", doubt.text()));
     }
-    if doubts.iter().any(|doubt| matches!(doubt, FolderDoubt::NotMounted(_) | FolderDoubt::NoDisk(_))) {
+    if doubts.iter().any(|doubt| matches!(doubt, FolderDoubt::NoDisk(_))) {
         for line in disks::not_mounted() {
             voice.warn(&line);
         }

@@ -40,6 +40,7 @@ pub(super) fn row(cause: &LevelCause) -> (&'static str, Severity, TroubleArea) {
         LevelCause::WrongTarget { .. } => ("target-exchanged", Warning, Target),
         LevelCause::TargetMissing { .. } => ("target-missing", Warning, Target),
         LevelCause::LoginUnprinted { .. } => ("login-unprinted", Warning, Kit),
+        LevelCause::KitUnconfirmed { .. } => ("kit-unconfirmed", Warning, Kit),
         LevelCause::OneNode => ("one-node", Info, Devices),
         LevelCause::OneWay { .. } => ("one-way", Info, Zone),
         LevelCause::FewNodes { .. } => ("few-nodes", Info, Zone),
@@ -66,6 +67,7 @@ pub(super) fn is_advice(cause: &LevelCause) -> bool {
                 | LevelCause::OneDevice { .. }
                 | LevelCause::OneSite { .. }
                 | LevelCause::LoginUnprinted { .. }
+                | LevelCause::KitUnconfirmed { .. }
                 | LevelCause::OneNode
                 | LevelCause::OneWay { .. }
                 | LevelCause::FewNodes { .. }
@@ -115,7 +117,9 @@ pub(super) fn facts(cause: &LevelCause) -> Value {
         | LevelCause::TargetMissing { target }
         | LevelCause::LoginUnprinted { target }
         | LevelCause::AllPaused { target } => json!({"target": target}),
-        LevelCause::OneWay { node } | LevelCause::NobodyWorks { node } => json!({"node": node}),
+        LevelCause::OneWay { node } | LevelCause::KitUnconfirmed { node } | LevelCause::NobodyWorks { node } => {
+            json!({"node": node})
+        }
         LevelCause::FewNodes { voters, working } => json!({"voters": voters, "working": working}),
         LevelCause::NodeDown { node, standing } | LevelCause::NothingWorks { node, standing } => {
             json!({"node": node, "standing": standing})

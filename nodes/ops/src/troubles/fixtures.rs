@@ -67,6 +67,7 @@ pub fn causes() -> Vec<LevelCause> {
         LevelCause::OneDevice { source: source(), device: node(), spare: Some(SpareTarget::Copies(3)) },
         LevelCause::OneDevice { source: source(), device: node(), spare: Some(SpareTarget::Choice) },
         LevelCause::LoginUnprinted { target: target() },
+        LevelCause::KitUnconfirmed { node: "nas".into() },
         LevelCause::TargetMissing { target: target() },
         LevelCause::SameDisk { source: source(), target: target(), spare: None },
         LevelCause::DiskUnknown { source: source(), target: target(), spare: None },

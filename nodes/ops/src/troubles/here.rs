@@ -21,11 +21,11 @@ use zoneward_sources::{discovery, remote};
 use zoneward_zone::Zone;
 use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::home::Home;
+use zoneward_zone::home::kit_proof::KitProof;
 use zoneward_zone::log::chain;
 
 use super::{Severity, Subject, Trouble, TroubleKind, TroubleNotes};
 use crate::channels::delivery_state::{DeliveryFile, DeliveryState};
-use crate::kit::proof::KitProof;
 use crate::status::NodeStatus;
 
 /// The observations of one device.
@@ -153,7 +153,7 @@ impl LocalObservations {
             rollback: RollbackLog::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
             recovery: pending(home.dir()).transpose().map(|note| note.ok().map(|p| p.begun_ms)),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
-            proof: KitProof::read(home),
+            proof: KitProof::read(home.dir()),
             notes: TroubleNotes::read(home.dir()),
             side_backups: side.side_backups().iter().filter(|c| c.is_complete()).count() as u64,
             side_alarms: side.alarm_records().filter(|it| it.is_open() && it.is_of_ruin()).cloned().collect(),

@@ -22,10 +22,10 @@ use zoneward_consensus::{deletion, redundancy};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::database::log_archive::NEEDS_ROWS;
 use zoneward_sources::remote::{is_excluded, too_wide_excludes};
+use zoneward_zone::home::kit_proof::KitProof;
 
 use super::here::OwnRollback;
 use super::{Severity, Subject, Trouble, TroubleInputs, TroubleKind, device_name, reader};
-use crate::kit::proof::KitProof;
 use crate::level;
 use crate::mirrors::{FolderState, MirrorView, behind_since};
 use crate::words::next::path_text;

@@ -139,6 +139,9 @@ pub fn cause(c: &LevelCause) -> String {
         LevelCause::LoginUnprinted { target } => {
             format!("the recovery kit lacks the login of target {target}: after a fire, nobody could get in")
         }
+        LevelCause::KitUnconfirmed { node } => format!(
+            "the recovery kit may exist only on {node}: if all devices were lost, nobody could read the backups"
+        ),
         LevelCause::AllWorks => "all needed devices and targets answer, with one device to spare".into(),
         LevelCause::OneWay { node } => {
             format!("only {node} reaches a target by itself: backups stop if this device fails")
@@ -200,6 +203,7 @@ pub fn next(n: &NextStep) -> &'static str {
         NextStep::ChooseTargets { .. } => "another target of the zone would mend this: let the source use it",
         NextStep::AttachChosen { .. } => "bring back a target that the source has chosen, then back the source up",
         NextStep::RaiseCopies { .. } => "another target of the zone would mend this: ask for one more copy",
+        NextStep::ConfirmKit => "print the recovery kit, and confirm it by typing its words",
         NextStep::PrintKit => "print the recovery kit again; its words stay the same",
         NextStep::DropTarget { .. } => {
             "attach it; if it is destroyed, remove it, so that its copies are made elsewhere"

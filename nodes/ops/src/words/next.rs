@@ -47,7 +47,7 @@ pub fn commands(next: &NextStep) -> Vec<String> {
             vec![format!("zoneward source set {} --target all", path(p)), "zoneward backup".into()]
         }
         NextStep::AttachChosen { path: p } => vec!["zoneward target ls".into(), format!("zoneward backup {}", path(p))],
-        NextStep::PrintKit => one("zoneward key show-recovery --same-words"),
+        NextStep::PrintKit | NextStep::ConfirmKit => one("zoneward key show-recovery --same-words"),
         NextStep::DropTarget { target } => {
             vec!["zoneward target ls".into(), on("target remove", target, " --lose-copies")]
         }

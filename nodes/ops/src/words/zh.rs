@@ -126,6 +126,9 @@ fn with_spaces(c: &LevelCause) -> String {
         LevelCause::LoginUnprinted { target } => {
             format!("恢复套件上没有备份目标 {target} 的登录码：火灾之后将无法登录")
         }
+        LevelCause::KitUnconfirmed { node } => {
+            format!("恢复套件可能只存在于 {node} 上：如果所有设备都丢失，将没有人能读取备份")
+        }
         LevelCause::AllWorks => "所需的设备和备份目标都有应答，而且有一台设备的余量".into(),
         LevelCause::OneWay { node } => format!("只有 {node} 能直接访问备份目标：这台设备一旦故障，备份就会停止"),
         LevelCause::OneNode => "区域只有一台设备".into(),
@@ -178,6 +181,7 @@ pub fn next(n: &NextStep) -> &'static str {
         NextStep::ChooseTargets { .. } => "区域里的另一个备份目标可以解决这个问题：请允许该备份源使用它",
         NextStep::AttachChosen { .. } => "请接回该备份源选定的某个备份目标，再重新备份",
         NextStep::RaiseCopies { .. } => "区域里的另一个备份目标可以解决这个问题：请多要求一个副本",
+        NextStep::ConfirmKit => "请打印恢复套件，并输入上面的单词加以确认",
         NextStep::PrintKit => "请重新打印恢复套件；单词不变",
         NextStep::DropTarget { .. } => "请接上它；如果它已损毁，请移除它，以便在别处重新制作副本",
         NextStep::InviteHeir { .. } => "请让一台新设备接替丢失的设备",

@@ -20,7 +20,7 @@ use zoneward_ops::stored_names::lower_scheme;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::text;
-use zoneward_targets::given_file;
+use zoneward_targets::{Url, given_file};
 
 use super::tables::{self, ConfigTable};
 
@@ -57,6 +57,11 @@ pub struct ConfigEntry {
 }
 
 impl ConfigEntry {
+    /// A table that the file lacks.
+    pub fn absent(table: &'static ConfigTable) -> Self {
+        Self { table, line: NO_LINE, values: BTreeMap::new(), resets: Vec::new() }
+    }
+
     pub fn has(&self, key: &str) -> bool {
         self.values.contains_key(key)
     }
@@ -199,12 +204,12 @@ impl SettingsFile {
             let entries = match root.get(table.name) {
                 Some(value) => file.entries_in(table, value, &lines)?,
                 None if table.is_list => Vec::new(),
-                None => vec![ConfigEntry { table, line: NO_LINE, values: BTreeMap::new(), resets: Vec::new() }],
+                None => vec![ConfigEntry::absent(table)],
             };
             file.entries.extend(entries);
         }
         for entry in &file.entries {
-            super::keys::check(entry).map_err(|failure| file.locate(entry, failure))?;
+            super::keys::check(&file, entry).map_err(|failure| file.locate(entry, failure))?;
         }
         Ok(file)
     }
@@ -258,6 +263,22 @@ impl SettingsFile {
             NO_LINE => failure,
             line => self.at_line(line, failure),
         }
+    }
+
+    /// The absolute path of the file, or `env:NAME`. It is the same for each version of the file.
+    pub fn identity(&self) -> String {
+        match (variable_in(&self.name), Path::new(&self.name).file_name()) {
+            (None, Some(name)) => self.folder.join(name).display().to_string(),
+            _ => self.name.clone(),
+        }
+    }
+
+    /// Refuses a path that only a shell or Windows would understand. It would become a folder beside the file.
+    pub fn check_path(&self, text: &str) -> Result<(), Failure> {
+        if Url::has_scheme(text) {
+            return Ok(());
+        }
+        Url::check_path(text, &self.folder).map_err(|e| mistake("this path cannot be used").why(e.to_string()))
     }
 
     /// A path of the file, made absolute. A URL or `KIND://NAME` stays as it is.

@@ -128,13 +128,33 @@ fn refused(e: &clap::Error) -> Failure {
 }
 
 /// Checks the keys and values of an entry, and reads no secret. A missing key may be a secret that the zone has.
-pub fn check(entry: &ConfigEntry) -> Result<(), Failure> {
+pub fn check(file: &SettingsFile, entry: &ConfigEntry) -> Result<(), Failure> {
     let command = command(entry.table);
     let words = words(&command, entry, None)?;
+    check_paths(file, &command, entry)?;
     match command.try_get_matches_from(words) {
         Err(e) if e.kind() != ErrorKind::MissingRequiredArgument => Err(refused(&e)),
         _ => Ok(()),
     }
+}
+
+fn check_paths(file: &SettingsFile, command: &Command, entry: &ConfigEntry) -> Result<(), Failure> {
+    let kind = entry.text(KIND).and_then(|kind| command.find_subcommand(kind.to_lowercase()));
+    for arg in keys(kind.unwrap_or(command)) {
+        let key = key_of(arg);
+        let names_new_place = matches!(
+            (entry.table.name, key),
+            ("target", "url") | ("zone", "kit") | ("mirror", "to") | ("store-disk", "path")
+        );
+        let is_path = takes::<PathBuf>(arg) || key.ends_with("-file");
+        for text in entry.texts(key) {
+            // A folder of another device may have any name, and cannot be looked up here.
+            if names_new_place || (is_path && !text.starts_with('/')) {
+                file.check_path(text).map_err(|failure| at_key(key, failure))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// `T` is the type whose options the entry's table has.

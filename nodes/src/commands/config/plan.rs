@@ -21,7 +21,9 @@ use zoneward_zone::home::{HomeFile, files};
 use zoneward_zone::rehearsal::Rehearsal;
 
 use super::file::{ConfigEntry, SettingsFile, mistake};
+use super::previous::PreviousVersion;
 use super::record::{ConfigRecord, IfUnnamed, KeyDifference, texts};
+use super::reset;
 use super::tables::{self, ConfigTable};
 use crate::cli::GlobalArgs;
 use crate::commands::operate;
@@ -34,6 +36,24 @@ pub struct ConfigPlan {
     pub steps: Vec<ConfigStep>,
     pub only_in_zone: Vec<Extra>,
     pub waiting: Vec<Waiting>,
+    /// A message for each setting that is gone from the file, and stays because a reset could cost backups.
+    pub not_reset: Vec<String>,
+    /// The hashes of the tables that were left out, because they have not changed.
+    pub unchanged: BTreeSet<Digest>,
+    /// Whether all that is gone from the file was considered for a reset.
+    pub has_resets: bool,
+}
+
+/// The settings that a plan may change.
+#[derive(Clone, Copy)]
+pub enum PlanScope<'a> {
+    /// Those that the file names.
+    Named,
+    /// Also those that it does not name: they are removed or reset.
+    All,
+    /// Those of the tables whose hashes are not among the `applied` ones, and those that only the `previous` version of
+    /// the file had.
+    Edits { applied: &'a BTreeSet<Digest>, previous: Option<&'a PreviousVersion> },
 }
 
 pub struct ConfigStep {
@@ -78,19 +98,24 @@ pub fn applied_tables(home: &std::path::Path) -> HomeFile<BTreeSet<Digest>> {
 }
 
 impl Applier<'_> {
-    /// Finds the changes, and changes nothing. The tables with a hash in `skipped` are left out.
-    pub fn plan(self, zone: &mut Zone, remove: bool, skipped: &BTreeSet<Digest>) -> Result<ConfigPlan, Failure> {
+    /// Finds the changes, and changes nothing.
+    pub fn plan(self, zone: &mut Zone, scope: PlanScope<'_>) -> Result<ConfigPlan, Failure> {
         zone.confirm()?;
         zone.rehearse(Rehearsal::Offline, |zone| {
             let mut session = ConfigSession::new(self, zone)?;
+            if let PlanScope::Edits { applied, previous } = scope {
+                return reset::plan_edits(&mut session, applied, previous);
+            }
+            let remove = matches!(scope, PlanScope::All);
             let mut plan = ConfigPlan::default();
-            for entry in self.file.entries.iter().filter(|entry| !skipped.contains(&entry.digest())) {
-                session.plan_entry(entry, remove, &mut plan).map_err(|failure| self.file.locate(entry, failure))?;
-                self.file.drop_secrets();
+            for entry in &self.file.entries {
+                session.plan_entry(
+                    entry,
+                    &mut plan,
+                    |record| if remove { keys_not_in(entry, record) } else { Vec::new() },
+                )?;
             }
-            if skipped.is_empty() {
-                session.plan_unnamed(remove, &mut plan)?;
-            }
+            session.plan_unnamed(remove, &mut plan)?;
             Ok(plan)
         })
     }
@@ -117,6 +142,7 @@ impl Applier<'_> {
             }
             show(step);
         }
+        PreviousVersion::store(&session, plan)?;
         if !plan.steps.is_empty() {
             // A source may have become write-only.
             zoneward_zone::cache::sweep_indexes(&zone.home, zone.state(), zone.node());
@@ -192,10 +218,32 @@ impl<'a> ConfigSession<'a> {
         self.named.contains(&(table.name, id.to_owned()))
     }
 
-    fn plan_entry(&mut self, entry: &ConfigEntry, remove: bool, plan: &mut ConfigPlan) -> Result<(), Failure> {
+    /// Counts a record as named, although its table is not applied.
+    pub fn mark_named(&mut self, table: &ConfigTable, id: &str) {
+        self.named.insert((table.name, id.to_owned()));
+    }
+
+    /// Plans one table. `resets` picks the keys of its present record that go back to their initial values.
+    pub fn plan_entry(
+        &mut self,
+        entry: &ConfigEntry,
+        plan: &mut ConfigPlan,
+        resets: impl FnOnce(&ConfigRecord) -> Vec<&'static str>,
+    ) -> Result<(), Failure> {
+        let planned = self.plan_table(entry, plan, resets).map_err(|failure| self.file.locate(entry, failure));
+        self.file.drop_secrets();
+        planned
+    }
+
+    fn plan_table(
+        &mut self,
+        entry: &ConfigEntry,
+        plan: &mut ConfigPlan,
+        resets: impl FnOnce(&ConfigRecord) -> Vec<&'static str>,
+    ) -> Result<(), Failure> {
         let table = entry.table;
         let before = (table.find)(self, entry)?;
-        if entry.own_line().is_none() && before.is_none() {
+        if entry.own_line().is_none() && before.is_none() && !table.is_list {
             return Ok(());
         }
         if let Some(why) = (table.waits)(self, entry)? {
@@ -207,8 +255,8 @@ impl<'a> ConfigSession<'a> {
             return Err(twice());
         }
         let entry = match &before {
-            Some(before) if remove => with_resets(entry, before),
-            _ => entry.clone(),
+            Some(before) => with_resets(entry, before, &resets(before)),
+            None => entry.clone(),
         };
         let after = (table.put)(self, &entry)?;
         self.named.insert((table.name, after.id.clone()));
@@ -234,22 +282,36 @@ impl<'a> ConfigSession<'a> {
                 if record.if_unnamed == IfUnnamed::Ignore || self.is_named(table, &record.id) {
                     continue;
                 }
-                let name = record.name.clone();
                 if may_remove && record.if_unnamed == IfUnnamed::Remove && table.remove.is_some() {
-                    let step =
-                        ConfigStep { table, name, action: ConfigAction::Remove(record), differences: Vec::new() };
-                    self.take(&step)?;
-                    plan.steps.push(step);
+                    self.plan_removal(table, record, plan)?;
                 } else {
-                    plan.only_in_zone.push(Extra { table, name, setting: None });
+                    plan.only_in_zone.push(Extra { table, name: record.name, setting: None });
                 }
             }
         }
         if remove {
-            // This fails for an entry that refers to a source which is gone now.
-            for entry in &self.file.entries {
-                (entry.table.waits)(self, entry).map_err(|failure| self.file.locate(entry, failure))?;
-            }
+            self.check_references()?;
+        }
+        Ok(())
+    }
+
+    pub fn plan_removal(
+        &mut self,
+        table: &'static ConfigTable,
+        record: ConfigRecord,
+        plan: &mut ConfigPlan,
+    ) -> Result<(), Failure> {
+        let name = record.name.clone();
+        let step = ConfigStep { table, name, action: ConfigAction::Remove(record), differences: Vec::new() };
+        self.take(&step)?;
+        plan.steps.push(step);
+        Ok(())
+    }
+
+    /// Fails for an entry that refers to a source which is gone now.
+    pub fn check_references(&self) -> Result<(), Failure> {
+        for entry in &self.file.entries {
+            (entry.table.waits)(self, entry).map_err(|failure| self.file.locate(entry, failure))?;
         }
         Ok(())
     }
@@ -273,10 +335,15 @@ pub fn twice() -> Failure {
     mistake("an earlier table describes the same thing")
 }
 
-/// The entry, with the initial value of each setting that it leaves out and the zone has.
-fn with_resets(entry: &ConfigEntry, record: &ConfigRecord) -> ConfigEntry {
+/// The keys of a record that an entry leaves out.
+pub fn keys_not_in(entry: &ConfigEntry, record: &ConfigRecord) -> Vec<&'static str> {
+    record.settings.iter().map(|setting| setting.key).filter(|key| !entry.has(key)).collect()
+}
+
+/// The entry, with the initial value of each of these settings.
+fn with_resets(entry: &ConfigEntry, record: &ConfigRecord, keys: &[&str]) -> ConfigEntry {
     let mut whole = entry.clone();
-    for setting in record.settings.iter().filter(|setting| !entry.has(setting.key)) {
+    for setting in record.settings.iter().filter(|setting| keys.contains(&setting.key)) {
         match setting.reset() {
             Some(initial) if initial.is_null() => whole.resets.push(setting.key),
             Some(initial) => whole.set(setting.key, texts(initial)),

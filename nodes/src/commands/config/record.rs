@@ -46,6 +46,8 @@ pub enum Kind {
     Plain,
     /// It is exported unless it has this initial value.
     Optional(Value),
+    /// It has this initial value, and is exported all the same.
+    Exported(Value),
     /// The value is a hash. An export has only the key, in a comment.
     Secret,
     /// It is no key, and shows only in a difference.
@@ -66,7 +68,7 @@ impl Setting {
     /// Its initial value, if it has one and differs from it.
     pub fn reset(&self) -> Option<&Value> {
         match &self.kind {
-            Kind::Optional(initial) if *initial != self.value => Some(initial),
+            Kind::Optional(initial) | Kind::Exported(initial) if *initial != self.value => Some(initial),
             _ => None,
         }
     }
@@ -96,6 +98,10 @@ impl ConfigRecord {
 
     pub fn optional<T: Into<Value>>(self, key: &'static str, value: T, initial: T) -> Self {
         self.with(key, value.into(), Kind::Optional(initial.into()))
+    }
+
+    pub fn exported<T: Into<Value>>(self, key: &'static str, value: T, initial: T) -> Self {
+        self.with(key, value.into(), Kind::Exported(initial.into()))
     }
 
     /// A setting that an empty text removes.
@@ -152,7 +158,9 @@ impl ConfigRecord {
         let mut lines = String::new();
         for Setting { key, value, kind } in self.settings.iter().filter(|setting| setting.is_set()) {
             match kind {
-                Kind::Plain | Kind::Optional(_) => lines += &format!("{key} = {}\n", toml_value(value)),
+                Kind::Plain | Kind::Optional(_) | Kind::Exported(_) => {
+                    lines += &format!("{key} = {}\n", toml_value(value))
+                }
                 Kind::Secret => lines += &format!("# {key} = {HIDDEN}\n"),
                 Kind::Implied => {}
             }

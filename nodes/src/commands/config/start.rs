@@ -1,5 +1,5 @@
 //! A container has nobody who types `init`, and it restarts without being asked. So `up --config` makes the zone at the
-//! first start, and later applies only the tables that a person has edited (decision 0467).
+//! first start. Later it applies only the tables that a person has edited, and resets what they have deleted (decision 0467).
 //!
 //! An empty home does not prove that the zone is new: its volume may be lost. So the targets are asked first.
 
@@ -25,7 +25,8 @@ use zoneward_zone::init::{NewZone, TargetAccess, never_used};
 use zoneward_zone::log::chain;
 
 use super::file::{ConfigEntry, SettingsFile, at_key, mistake};
-use super::plan::{Applier, ConfigPlan, applied_tables};
+use super::plan::{Applier, ConfigPlan, PlanScope, applied_tables};
+use super::previous::PreviousVersion;
 use super::tables::zone::ZoneEntry;
 use super::{keys, show_step, show_waiting, tables};
 use crate::cli::GlobalArgs;
@@ -79,7 +80,7 @@ pub(super) fn make_zone(
     let prepare = |zone: &mut Zone| {
         name_targets(g, zone, file, &own, &places)?;
         drop_initial_schedules(g, zone, file)?;
-        let plan = applier.plan(zone, false, &BTreeSet::new())?;
+        let plan = applier.plan(zone, PlanScope::Named)?;
         applier.try_out(zone, &plan)
     };
     let request = InitRequest {
@@ -94,7 +95,7 @@ pub(super) fn make_zone(
     tell_of_kit(out, &made.kit);
     let zone = &mut made.zone;
     let plan = applier
-        .plan(zone, false, &BTreeSet::new())
+        .plan(zone, PlanScope::Named)
         .and_then(|plan| applier.carry_out(zone, &plan, &|step| show_step(out, step)).map(|()| plan));
     Ok(Made { kit: made.kit, plan })
 }
@@ -156,12 +157,12 @@ fn name_targets(
     Ok(())
 }
 
-/// A file with schedules of its own gets no other. One without keeps the nightly backup.
+/// A file that schedules backups gets no other schedule. Any other file keeps the nightly backup.
 fn drop_initial_schedules(g: &GlobalArgs, zone: &mut Zone, file: &SettingsFile) -> Result<(), Failure> {
     let named = Vec::from_iter(file.of(&tables::schedules::TABLE).map(tables::schedules::name));
     let initial = Vec::from_iter(zone.state().policy.schedules.keys().cloned());
     for name in initial {
-        if !named.is_empty() && !named.contains(&name.as_str()) {
+        if tables::schedules::has_backups(file) && !named.contains(&name.as_str()) {
             operate(g, zone, |cx| schedules::remove(cx, &name, None))?;
         }
     }
@@ -241,16 +242,21 @@ fn apply_edits(g: &GlobalArgs, out: Out, home: &Path, place: &Path) -> Result<()
                 .help("zoneward config apply writes it again")
         })?
         .unwrap_or_default();
-    if file.entries.iter().all(|entry| applied.contains(&entry.digest())) {
+    let previous = PreviousVersion::load(home, &file);
+    let is_applied = file.entries.iter().all(|entry| applied.contains(&entry.digest()));
+    if is_applied && previous.as_ref().is_some_and(|previous| previous.is_same_as(&file)) {
         return forget_other_tables(home, &file);
     }
     await_majority(home)?;
     let mut zone = open(g)?;
     let applier = Applier { g, file: &file, owner: None };
-    let plan = applier.plan(&mut zone, false, &applied)?;
+    let plan = applier.plan(&mut zone, PlanScope::Edits { applied: &applied, previous: previous.as_ref() })?;
     applier.try_out(&mut zone, &plan)?;
     applier.carry_out(&mut zone, &plan, &|step| show_step(out, step))?;
     show_waiting(out, &plan);
+    for stays in &plan.not_reset {
+        out.warn(stays);
+    }
     notify::after_change(g);
     forget_other_tables(home, &file)?;
     out.say("the file is applied");

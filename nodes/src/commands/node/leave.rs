@@ -17,7 +17,7 @@ use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::mirrors;
 use zoneward_consensus::model::{Source, Standing, State};
-use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::nodes::roster::LastMomentsPolicy;
 use zoneward_ops::nodes::votes::{ZoneVotes, is_heard};
 use zoneward_ops::nodes::{self, roster};
@@ -237,9 +237,10 @@ fn taken_back(g: &GlobalArgs, zone: &mut Zone, id: NodeId, node: &str, before: S
     let back = nodes::set_standing(&context(g, zone), id, before);
     match back {
         Ok(()) => failed.help(format!("{node} stays in the zone, as it was; try again")),
-        Err(_) => {
-            failed.help(format!("{node} stays in the zone and takes no new work: zoneward node drain {node} --undo"))
-        }
+        Err(_) => failed.help(format!(
+            "{node} stays in the zone and takes no new work: zoneward node drain {} --undo",
+            typed(node)
+        )),
     }
 }
 
@@ -287,7 +288,7 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
     let standing = |id| zone.state().nodes.get(&id).map(|n| n.standing);
     if standing(new_id) != Some(Standing::Member) {
         return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, format!("{new} takes no work"))
-            .help(format!("let it take work: zoneward node drain {new} --undo")));
+            .help(format!("let it take work: zoneward node drain {} --undo", typed(new))));
     }
     if keep {
         nodes::refuse_witness(zone.state(), old_id)?;
@@ -302,9 +303,10 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
     }
     if keep {
         nodes::set_standing(&context(g, &mut zone), old_id, Standing::Standby)?;
+        let word = typed(old);
         out.say(format!(
-            "{old} is on standby: it takes no work and keeps its data. To undo that: zoneward node standby {old} \
-             --undo. To wipe it: zoneward node wipe {old}"
+            "{old} is on standby: it takes no work and keeps its data. To undo that: zoneward node standby {word} \
+             --undo. To wipe it: zoneward node wipe {word}"
         ));
         let status = need_daemon(g)?.status().map_err(client_failed)?;
         show(out, &zone, Some(&status));
@@ -336,7 +338,7 @@ pub(super) fn lost_device(zone: &Zone, name: &str) -> Result<(NodeId, String), F
     }
     let failure = Failure::new(table::NO_SUCH_NODE, format!("no lost device is called {name:?}"));
     if state.nodes.values().any(|n| n.name == name) {
-        let name = zoneward_ops::errors::typed(name);
+        let name = typed(name);
         return Err(failure
             .help(format!("it is still in the zone. Invite without --as, then: zoneward node replace {name} NEW")));
     }
@@ -371,7 +373,8 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
             let other = show_path(&other.path);
             out.warn(format!(
                 "{name} does not move, because {label} has {other} itself. Its backups stay. If nobody needs new \
-                 ones: zoneward source remove {name}"
+                 ones: zoneward source remove {}",
+                zoneward_ops::words::next::path(&zone.state().full_name(source))
             ));
             continue;
         }

@@ -11,7 +11,7 @@ use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::node::wipe;
 use zoneward_consensus::model::{Node, Standing, State, WipeState};
 use zoneward_consensus::roster::RosterRole;
-use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::nodes::votes::is_heard;
 use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::units::plural;
@@ -98,7 +98,7 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
     let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no device is called {node:?}")))?;
     if !matches!(known.standing, Standing::Standby | Standing::Faulty) {
         return Err(Failure::new(table::NOT_ON_STANDBY, format!("{node} is not on standby"))
-            .help(format!("zoneward node replace {node} NEW --keep, or zoneward node standby {node}")));
+            .help(format!("zoneward node replace {0} NEW --keep, or zoneward node standby {0}", typed(node))));
     }
     if confirm != Some(known.name.as_str()) {
         let only = state.sources.values().filter(|s| s.nodes == [id]).count();
@@ -108,7 +108,7 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
                 "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
                  this device reads would no longer be backed up. The files of sources and targets stay"
             ))
-            .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
+            .help(format!("zoneward node wipe {} --confirm {}", typed(node), typed(&known.name))));
     }
     Ok(known)
 }
@@ -181,7 +181,8 @@ pub(super) fn finish_all(out: Out, client: &DaemonClient, zone: &mut Zone, owner
         if !is_done {
             out.warn(format!(
                 "{node} is not heard, and wipes its home when it is back. If it will not come back: zoneward node \
-                 remove {node}"
+                 remove {}",
+                typed(node)
             ));
             continue;
         }

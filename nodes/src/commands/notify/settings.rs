@@ -29,7 +29,10 @@ fn unusable(path: &Path, why: &str) -> Failure {
 
 fn first_line(out: Out, path: &Path) -> Result<String, Failure> {
     if passphrase::others_can_read(path) {
-        out.warn(format!("others can read {0}: chmod 600 {0}", path.display()));
+        out.warn(format!(
+            "others can read {0}: chmod 600 {0}",
+            zoneward_ops::words::next::path(path.as_os_str().as_encoded_bytes())
+        ));
     }
     passphrase::line_of(path).map(|line| line.to_string()).map_err(|why| unusable(path, &why))
 }

@@ -87,7 +87,7 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
     match s.write_only {
         true => out.say(format!(
             "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
-            show_path(&state.full_name(s))
+            zoneward_ops::words::next::path(&state.full_name(s))
         )),
         false => out.say("its earlier data stays as it is: only the owner's key opens it"),
     }
@@ -99,7 +99,7 @@ pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
         out.say_elsewhere(format!(
             "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
-            show_path(&state.full_name(source))
+            zoneward_ops::words::next::path(&state.full_name(source))
         ));
     }
 }

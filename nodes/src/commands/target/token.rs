@@ -81,6 +81,7 @@ fn next_step(url: Option<&Url>, code: bool) -> String {
     if code {
         return format!("It opens {url}\non the other device: zoneward target add -   (paste it, and end with Ctrl-D)");
     }
+    let url = zoneward_ops::errors::typed(&url.to_string());
     format!(
         "on the other device, put it in a file that only you can read: zoneward target add {url} --credentials-file FILE\n\
          With --code you get the URL and a token as one text, zwt1-…, for zoneward target add -"

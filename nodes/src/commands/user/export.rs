@@ -166,7 +166,10 @@ fn tell(
         duration(seconds)
     ));
     out.say(format!("It lies in {}; their 24 words open it, and no key of this zone does", wish.place.url));
-    out.say(format!("in the other zone: zoneward user import {} -n", wish.place.url));
+    out.say(format!(
+        "in the other zone: zoneward user import {} -n",
+        zoneward_ops::errors::typed(&wish.place.url.to_string())
+    ));
     if complete { 0 } else { exit::INCOMPLETE }
 }
 
@@ -187,11 +190,12 @@ pub(super) fn failed(e: UserError) -> Failure {
         }
         UserError::Zone(e) => e.into(),
         UserError::Recover(e) => zoneward_ops::recover::notes::failed(e),
-        UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text)
-            .help(format!("zoneward user key {name} --kit FILE makes one, and a kit for them to keep")),
-        UserError::Locked(name) => {
-            Failure::new(table::USER_LOCKED, text).help(format!("zoneward user lock {name} --undo"))
-        }
+        UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text).help(format!(
+            "zoneward user key {} --kit FILE makes one, and a kit for them to keep",
+            zoneward_ops::errors::typed(&name)
+        )),
+        UserError::Locked(name) => Failure::new(table::USER_LOCKED, text)
+            .help(format!("zoneward user lock {} --undo", zoneward_ops::errors::typed(&name))),
         UserError::Nothing { .. } => Failure::new(table::NOTHING_TO_EXPORT, text)
             .help("zoneward checkpoints --source PATH lists the backups of a source"),
         UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text)

@@ -186,7 +186,7 @@ fn refusal(plan: &ImportPlan, said: &ImportFindings, fewer: bool) -> Option<Fail
             "--grant gives them their old rights; --fewer-rights accepts the lower ones. Or first run zoneward user \
              {} {} --max-priority N --max-copies N. Nothing was changed",
             if plan.new { "add" } else { "set" },
-            plan.name
+            zoneward_ops::errors::typed(&plan.name)
         );
         let what = format!("{} would have fewer rights here than they had", plan.name);
         return Some(Failure::new(table::USER_LACKS_RIGHTS, what).why(said.fewer.join("; ")).help(help));

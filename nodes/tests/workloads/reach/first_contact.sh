@@ -128,6 +128,33 @@ files_are_encrypted_where_the_server_can_and_else_it_is_said() {
     done
 }
 
+a_server_that_has_stopped_encrypting_is_refused() {
+    share
+    local setting
+    for setting in 'server smb encrypt = off' 'server max protocol = SMB2_10'; do
+        end_server smb; rm -r samba
+        serve_smb "$port" '[global]' "$setting"
+        not zoneward backup >said 2>&1
+        grep 'no longer offers encryption' said
+        says 8 'no longer offers encryption' source set "$source" --credentials-file login.json
+    done
+    (umask 077; jq '.encryption = "optional"' login.json >plain.json)
+    says 0 'does not encrypt' source set "$source" --credentials-file plain.json
+    settle
+    zoneward -q backup
+    is_equal
+}
+
+a_recovery_kit_on_the_share_is_left_out() {
+    install -m 644 zone/recovery-kit.html "$files/to print.html"
+    settle
+    share
+    says 0 "left out as Zoneward's own: 1 (to print.html)" backup
+    zoneward ls latest >listed
+    grep letter listed
+    not grep print listed
+}
+
 a_server_with_few_credits_gives_all_files() {
     for n in {1..60}; do noise $((n * 99)) >"$files/$n"; done
     for size in 65536 65537 1200000; do noise $size >"$files/size-$size"; done

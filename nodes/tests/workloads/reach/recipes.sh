@@ -96,10 +96,32 @@ a_bucket_as_a_network_drive() {
     zoneward -q store disk add "$PWD/disk" --size 2GiB
     till zoneward -q store bucket add shared --credentials-file shared.json
     unset AWS_CA_BUNDLE
-    follow recipes.md 'rclone mount' "/bucket add/d; s|/mnt/shared|$PWD/mnt|"
-    mkdir mnt/letters; echo hello >mnt/letters/bo.txt
-    till rclone cat shared:shared/letters/bo.txt --error-on-no-transfer=false --count 1
+    export XDG_CACHE_HOME=$PWD/cache
+    # mounts FOLDER WORDS [OPTIONS]: types the block with these words. rclone stays a child, so that it can be killed.
+    mounts() {
+        eval "exec $(block recipes.md "$2" | grep '^rclone' | sed "s|/mnt/shared|$PWD/$1|; s|--daemon|${3:-}|")" &
+        till mountpoint -q "$1"
+    }
+    configure() { follow recipes.md 'shared.conf)' '/bucket add/d'; }
+    configure
+    mounts mnt vfs-cache-mode '--vfs-write-back 1h'
+    mkdir mnt/letters mnt/empty; echo hello >mnt/letters/bo.txt
+    # The file is saved and not sent when rclone dies, and the key is renewed before the next mount.
+    kill -9 $!
+    fusermount3 -uz mnt
+    follow recipes.md --renew
+    configure
+    mounts mnt vfs-cache-mode
     till eval 'zoneward -q backup dfs://shared && zoneward cat latest dfs://shared/letters/bo.txt | grep hello'
+
+    mkdir reader
+    XDG_CACHE_HOME=$PWD/other-cache mounts reader --read-only
+    grep hello reader/letters/bo.txt
+    test -d reader/empty
+    not touch reader/new
+    echo later >mnt/letters/ann.txt
+    till grep -s later reader/letters/ann.txt
+    fusermount3 -u reader
     fusermount3 -u mnt
     down
 }

@@ -27,6 +27,9 @@ use crate::remote_client::reach::{CONNECT_TIME, reach};
 /// The account may not log in over the network.
 const LOGON_TYPE_NOT_GRANTED: NtStatus = NtStatus(0xC000_015B);
 
+const NO_LONGER_ENCRYPTS: &str = "its server no longer offers encryption, so nothing is fetched. Switch SMB encryption \
+    on there. To fetch without it, add \"encryption\": \"optional\" to the credentials";
+
 /// A connection to a share.
 pub(super) struct ShareConnection {
     pub connection: Connection,
@@ -164,14 +167,25 @@ fn account(credentials: &Credentials) -> Result<NtlmCredentials, RemoteFault> {
     Ok(NtlmCredentials { username: user.into(), password: password.into(), domain: domain.into() })
 }
 
-pub(super) fn connect(share: &SmbShare, credentials: &Credentials) -> Result<ShareConnection, RemoteFault> {
+pub(super) fn connect(
+    share: &SmbShare,
+    credentials: &Credentials,
+    must_encrypt: bool,
+) -> Result<ShareConnection, RemoteFault> {
     let account = account(credentials)?;
     let address = reach(&share.host, share.port, CONNECT_TIME).map_err(|why| RemoteFault::Silent(why.to_string()))?;
     let server = share.host.trim_matches(['[', ']']);
     let steps = async {
         let (mut connection, line) = negotiated(address, server).await?;
         let params = connection.params().ok_or_else(missing)?;
+        // Such a server gets no proof of the password either.
+        if must_encrypt && cipher_of(&params).is_none() {
+            return Ok(None);
+        }
         log_in(&mut connection, &line, &params, account).await?;
+        if must_encrypt && !connection.should_encrypt() {
+            return Ok(None);
+        }
         // The library's own call drops the share's flags.
         let path = format!(r"\\{server}\{}", share.name);
         let request = TreeConnectRequest { flags: TreeConnectRequestFlags::default(), path };
@@ -179,7 +193,7 @@ pub(super) fn connect(share: &SmbShare, credentials: &Credentials) -> Result<Sha
         let tree = frame.header.tree_id;
         let answer: TreeConnectResponse = parsed(Some(Ok(frame)))?;
         let hides_closed = answer.share_flags.contains(ShareFlags::ACCESS_BASED_DIRECTORY_ENUM);
-        Ok(ShareConnection { connection, params, tree: tree.ok_or_else(missing)?, hides_closed })
+        Ok(Some(ShareConnection { connection, params, tree: tree.ok_or_else(missing)?, hides_closed }))
     };
-    block_on(within(OPEN_TIME, steps)).map_err(refusal)
+    block_on(within(OPEN_TIME, steps)).map_err(refusal)?.ok_or_else(|| RemoteFault::Refused(NO_LONGER_ENCRYPTS.into()))
 }

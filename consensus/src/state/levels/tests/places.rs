@@ -185,6 +185,20 @@ fn a_fire_is_survived_only_if_a_kit_has_the_login_of_today() {
 }
 
 #[test]
+fn an_unconfirmed_kit_on_a_node_is_lost_with_the_nodes() {
+    let mut z = house();
+    add(&mut z, 1, "s3://s3.example.org/a", None, &[(1, at(Elsewhere))]);
+    z.backup(&[1], &[1]);
+    z.seen.places.entry(n(1)).or_default().holds_kit = true;
+    assert_eq!(level(&z), "2 KitUnconfirmed");
+    z.seen.places.entry(n(2)).or_default().confirmed_key_file = Some(Default::default());
+    assert_eq!(level(&z), "1 AllSurvives");
+    // New words need a new confirmation.
+    z.state.zone.as_mut().unwrap().owner_files.push(zoneward_base::ids::Digest([7; 32]));
+    assert_eq!(level(&z), "2 KitUnconfirmed");
+}
+
+#[test]
 fn a_target_that_may_have_burnt_counts_again_when_it_answers() {
     let recovered = |z: &mut Z| {
         z.state.zone.as_mut().unwrap().generation = 1;

@@ -348,7 +348,7 @@ impl Steps<'_> {
         let newest = self.newest(row)?;
         let loaded =
             self.watched(row, |watch| self.load(newest.of(self.zone), &source, DroppableDatabases::Empty, watch));
-        let again = format!("zoneward recover --rest {}", typed(&show_path(&row.name)));
+        let again = format!("zoneward recover --rest {}", crate::words::next::path(&row.name));
         match loaded {
             Ok(_) => Ok(()),
             Err(failure) if failure.is(table::DESTINATION_EXISTS) => {

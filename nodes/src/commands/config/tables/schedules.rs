@@ -10,9 +10,9 @@ use zoneward_ops::window::{parse_window, show_window};
 
 use super::{ConfigTable, device, gone, never_waits, source, source_names, waits_for_join, waits_for_sources};
 use crate::cli::{AuditArgs, ConditionArgs, LimitArgs, ScheduleArgs};
-use crate::commands::config::file::{ConfigEntry, at_key};
+use crate::commands::config::file::{ConfigEntry, SettingsFile, at_key, mistake};
 use crate::commands::config::plan::ConfigSession;
-use crate::commands::config::record::{ConfigRecord, IfUnnamed, size, time};
+use crate::commands::config::record::{ConfigRecord, IfUnnamed, size, texts, time};
 use crate::commands::schedule;
 use crate::output::Out;
 
@@ -65,8 +65,20 @@ pub static LIMIT: ConfigTable = ConfigTable {
     remove: Some(remove_limit),
 };
 
+/// The name of the schedule that each zone begins with.
+pub const NIGHTLY: &str = "daily";
+
 pub fn name(entry: &ConfigEntry) -> &str {
-    entry.text("name").unwrap_or("daily")
+    entry.text("name").unwrap_or(NIGHTLY)
+}
+
+fn is_drill(entry: &ConfigEntry) -> bool {
+    entry.text("kind").is_some_and(|kind| kind.eq_ignore_ascii_case("drill"))
+}
+
+/// Whether a file schedules backups. One that does not means the nightly backup, whatever drills it has.
+pub fn has_backups(file: &SettingsFile) -> bool {
+    file.of(&TABLE).any(|entry| !is_drill(entry))
 }
 
 /// The schedule that each zone begins with waits for idle devices, and a new one does not.
@@ -74,9 +86,9 @@ fn initial_idle_wait(name: &str) -> u32 {
     Policy::default().schedules.get(name).map_or(0, |schedule| schedule.idle_wait_min)
 }
 
-/// A file without schedules means the nightly one, as for a new zone. It must not end all backups.
+/// A file that schedules no backups must not end all of them.
 fn if_unnamed(session: &ConfigSession, name: &str, schedule: &Schedule) -> IfUnnamed {
-    if session.file.of(&TABLE).next().is_some() {
+    if has_backups(session.file) || schedule.drill.is_some() {
         return IfUnnamed::Remove;
     }
     if is_initial(name, schedule) {
@@ -99,7 +111,7 @@ fn record(session: &ConfigSession, name: &str, schedule: &Schedule) -> ConfigRec
     ConfigRecord::new(name, name)
         .if_unnamed(if_unnamed(session, name, schedule))
         .plain("name", name)
-        .plain("cron", schedule.cron.as_str())
+        .exported("cron", schedule.cron.as_str(), schedules::NIGHTLY_CRON)
         .optional("time-zone", schedule.time_zone.as_deref().unwrap_or("local"), "local")
         .optional("window", schedule.window.map(show_window).as_deref().unwrap_or("any"), "any")
         .optional("source", sources, all)
@@ -125,6 +137,11 @@ fn named_sources(entry: &ConfigEntry) -> &[String] {
 
 fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
     entry.refuse_empty("source")?;
+    let replaces_nightly = session.state().policy.schedules.get(NIGHTLY).is_some_and(|old| old.drill.is_none());
+    if is_drill(entry) && name(entry) == NIGHTLY && replaces_nightly && !has_backups(session.file) {
+        let failure = mistake("this drill would replace the nightly backup, and no other schedule makes backups");
+        return Err(at_key("name", failure.help("give it a name of its own, such as: name = \"drill\"")));
+    }
     match waits_for_sources(session, named_sources(entry))? {
         None if entry.text("node") != Some("") => waits_for_join(session, entry),
         why => Ok(why),
@@ -181,7 +198,17 @@ fn audits(session: &ConfigSession) -> ConfigRecord {
 }
 
 fn put_audits(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord, Failure> {
-    let args = AuditArgs { reset: !entry.resets.is_empty(), ..session.parse(entry)? };
+    let mut entry = entry.clone();
+    let reset = !entry.resets.is_empty();
+    if reset {
+        // The command resets all periods at once, so those that stay are named again.
+        for setting in audits(session).settings {
+            if !entry.has(setting.key) && !entry.resets.contains(&setting.key) {
+                entry.set(setting.key, texts(&setting.value));
+            }
+        }
+    }
+    let args = AuditArgs { reset, ..session.parse(&entry)? };
     let new = schedule::audits(session.state().policy.audits, &args);
     session.operate(|cx| settings::set_audits(cx, new, None))?;
     Ok(audits(session))

@@ -100,7 +100,7 @@ fn record(session: &ConfigSession, target: &TargetRecord) -> ConfigRecord {
 
 fn url_text(file: &SettingsFile, entry: &ConfigEntry) -> Result<String, Failure> {
     let text = entry.required("url")?;
-    let is_relative = !text.is_empty() && !text.contains(':') && !is_code(text);
+    let is_relative = !text.is_empty() && !Url::has_scheme(text) && !is_code(text);
     Ok(if is_relative { file.path(text).display().to_string() } else { text.to_owned() })
 }
 

@@ -1,12 +1,14 @@
 //! The note that the owner typed words of the kit on this device, and which targets the kit listed then.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::home::{Home, HomeFile, files};
+
+use crate::home::{Home, HomeFile, files};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct KitProof {
@@ -25,15 +27,15 @@ impl KitProof {
         }
     }
 
-    /// The proof of a kit that was written earlier. It lacks the targets that have come since.
-    pub fn of_kit(state: &State, html: &str) -> Self {
-        let listed = state.targets.values().filter(|t| super::covers(html, &t.url));
+    /// The proof of a kit that was written earlier. It has only the targets whose URLs that kit `lists`.
+    pub fn of_earlier_kit(state: &State, lists: impl Fn(&str) -> bool) -> Self {
+        let listed = state.targets.values().filter(|t| lists(&t.url));
         Self { targets: listed.map(|t| sha256(&[t.url.as_bytes()])).collect(), ..Self::of(state) }
     }
 
     /// A note that cannot be read proves nothing, so the owner is asked again.
-    pub fn read(home: &Home) -> Option<Self> {
-        HomeFile::of(&files::KIT_PROOF, home.dir()).load_if_readable()
+    pub fn read(home: &Path) -> Option<Self> {
+        HomeFile::of(&files::KIT_PROOF, home).load_if_readable()
     }
 
     pub fn write(&self, home: &Home) -> std::io::Result<()> {
