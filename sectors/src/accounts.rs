@@ -6,7 +6,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{Entry, Xattrs};
+use crate::above::ParentFolder;
+use crate::entry::Entry;
 use crate::ids::LayerId;
 use crate::shown::show_path;
 
@@ -22,6 +23,10 @@ const INDEX_SHARE: u64 = 4 << 20;
 const LAYER_LEN: u64 = 35;
 /// Numbers from here on belong to people, those below to services.
 const PEOPLE: u32 = 1000;
+/// The numbers that systems give to `nobody`.
+const NOBODY: [u32; 3] = [65_534, 65_535, u32::MAX - 1];
+const SET_UID: u32 = 0o4000;
+const SET_GID: u32 = 0o2000;
 
 /// The tags of entries of an access list that name a user, and a group.
 const ACL_USER: [u8; 2] = [2, 0];
@@ -134,7 +139,28 @@ impl IndexAccounts {
     }
 }
 
-/// Compares the owners of entries with this system's accounts, and renumbers them if that is asked for.
+/// Which users and groups are matched by name. All others keep their stored numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OwnerMapping {
+    /// The accounts of people. Those of services often stand for an account in a container.
+    #[default]
+    Personal,
+    All,
+    Numeric,
+}
+
+impl OwnerMapping {
+    /// The mapping for the options `--owners-by-name` and `--numeric-owners`.
+    pub fn of_options(by_name: bool, numeric: bool) -> Self {
+        match (by_name, numeric) {
+            (true, _) => Self::All,
+            (false, true) => Self::Numeric,
+            (false, false) => Self::Personal,
+        }
+    }
+}
+
+/// Gives the owners of entries the numbers that their names have on this system.
 #[derive(Debug)]
 pub struct Renumbering {
     users: Change,
@@ -147,9 +173,11 @@ struct Change {
     kind: &'static str,
     stored: Numbers,
     here: Numbers,
-    by_name: bool,
-    /// The stored numbers that were met, with those that they get.
-    met: BTreeMap<u32, u32>,
+    mapping: OwnerMapping,
+    /// The number that owns the destination now.
+    present: Option<u32>,
+    /// The stored numbers that were met, with those that they get. `None` if that would be another person's.
+    met: BTreeMap<u32, Option<u32>>,
     warnings: BTreeSet<String>,
 }
 
@@ -157,8 +185,12 @@ fn names_of(all: &Numbers, number: u32) -> impl Iterator<Item = &String> {
     all.iter().filter(move |(_, n)| **n == number).map(|(name, _)| name)
 }
 
+fn is_personal(number: u32) -> bool {
+    number >= PEOPLE && !NOBODY.contains(&number)
+}
+
 impl Change {
-    fn number(&mut self, was: u32) -> u32 {
+    fn number(&mut self, was: u32) -> Option<u32> {
         if let Some(now) = self.met.get(&was) {
             return *now;
         }
@@ -167,24 +199,65 @@ impl Change {
         now
     }
 
-    fn judge(&mut self, was: u32) -> u32 {
+    fn judge(&mut self, was: u32) -> Option<u32> {
         let names = names_of(&self.stored, was).map(|name| (name, self.here.get(name).copied()));
         // Of several names of one number, that counts which differs least.
-        let Some((name, now)) = names.min_by_key(|(_, now)| (*now != Some(was), now.is_none())) else { return was };
+        let Some((name, now)) = names.min_by_key(|(_, now)| (*now != Some(was), now.is_none())) else {
+            return Some(was);
+        };
+        let is_by_name = match self.mapping {
+            OwnerMapping::Personal => is_personal(was),
+            OwnerMapping::All => true,
+            OwnerMapping::Numeric => false,
+        };
         let kind = self.kind;
         let name = show_path(name.as_bytes());
-        let (fact, advice) = match now {
-            Some(now) if now == was || self.by_name => return now,
-            Some(now) => (format!("the {kind} {name} has the number {now} here"), "restore them with --owners-by-name"),
-            None => (format!("this system lists no {kind} {name}"), "add it, and restore them with --owners-by-name"),
+        let fact = match now {
+            Some(now) if now == was || is_by_name => return Some(now),
+            Some(now) => format!("the {kind} {name} has the number {now} here"),
+            None => format!("this system lists no {kind} {name}"),
         };
-        let whose = match names_of(&self.here, was).next() {
+        let holder = names_of(&self.here, was).next();
+        if let Some(holder) = holder
+            && is_by_name
+            && is_personal(was)
+        {
+            let is_renamed = self.present == Some(was) && !self.stored.contains_key(holder);
+            if is_renamed {
+                return Some(was);
+            }
+            let whose = format!("its files go to root, because the {kind} {holder} has its old number {was}");
+            let advice = "add it and restore them again, or keep the numbers with --numeric-owners";
+            self.warnings.insert([fact, whose, advice.into()].join("; "));
+            return None;
+        }
+        let whose = match holder {
             Some(other) => format!("files with its old number {was} go to the {kind} {other}"),
             None => format!("its files keep the old number {was}"),
         };
+        let advice = match now {
+            Some(_) => "restore them with --owners-by-name",
+            None => "add it, and restore them with --owners-by-name",
+        };
         self.warnings.insert([fact, whose, advice.into()].join("; "));
-        was
+        Some(was)
     }
+
+    /// Renumbers an owner. One without an account becomes root, and loses the bit `set_id`, which would now give root's
+    /// rights.
+    fn pass(&mut self, id: &mut u32, mode: &mut u32, set_id: u32) {
+        match self.number(*id) {
+            Some(now) => *id = now,
+            None => {
+                *id = 0;
+                *mode &= !set_id;
+            }
+        }
+    }
+}
+
+pub fn has_access_list(entry: &Entry) -> bool {
+    entry.xattrs.iter().any(|(name, _)| is_access_list(name))
 }
 
 fn is_access_list(name: &[u8]) -> bool {
@@ -192,44 +265,64 @@ fn is_access_list(name: &[u8]) -> bool {
 }
 
 impl Renumbering {
-    pub fn new(stored: SystemAccounts, here: SystemAccounts, by_name: bool) -> Self {
-        let change = |kind, stored, here| Change {
+    /// `present` has the user and the group that own the destination now. If one has a stored number under a new name,
+    /// it is the same account, renamed.
+    pub fn new(
+        stored: SystemAccounts,
+        here: SystemAccounts,
+        mapping: OwnerMapping,
+        present: Option<(u32, u32)>,
+    ) -> Self {
+        let change = |kind, stored, here, present| Change {
             kind,
             stored,
             here,
-            by_name,
+            mapping,
+            present,
             met: BTreeMap::new(),
             warnings: BTreeSet::new(),
         };
-        Self { users: change("user", stored.users, here.users), groups: change("group", stored.groups, here.groups) }
+        Self {
+            users: change("user", stored.users, here.users, present.map(|(uid, _)| uid)),
+            groups: change("group", stored.groups, here.groups, present.map(|(_, gid)| gid)),
+        }
     }
 
-    /// Whether an entry may name anybody but root.
-    pub fn concerns(entry: &Entry) -> bool {
-        (entry.meta.uid, entry.meta.gid) != (0, 0) || entry.xattrs.iter().any(|(name, _)| is_access_list(name))
+    /// Renumbers the owner, the group and the ACLs of an entry.
+    pub fn pass(&mut self, entry: &mut Entry) {
+        self.users.pass(&mut entry.meta.uid, &mut entry.meta.mode, SET_UID);
+        self.groups.pass(&mut entry.meta.gid, &mut entry.meta.mode, SET_GID);
+        for (_, list) in entry.xattrs.iter_mut().filter(|(name, _)| is_access_list(name)) {
+            self.pass_list(list);
+        }
     }
 
-    /// Judges an owner, a group, and the access lists among attributes.
-    pub fn pass(&mut self, uid: &mut u32, gid: &mut u32, xattrs: &mut Xattrs) {
-        *uid = self.users.number(*uid);
-        *gid = self.groups.number(*gid);
-        for (_, list) in xattrs.iter_mut().filter(|(name, _)| is_access_list(name)) {
-            // A version, and entries of a tag, rights and a number.
-            let (entries, _) = list.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
-            let number = |e: &[u8; 8]| u32::from_le_bytes([e[4], e[5], e[6], e[7]]);
-            let mut is_changed = false;
-            for entry in entries.iter_mut() {
-                let now = match [entry[0], entry[1]] {
-                    ACL_USER => self.users.number(number(entry)),
-                    ACL_GROUP => self.groups.number(number(entry)),
-                    _ => continue,
-                };
-                is_changed |= now != number(entry);
+    pub fn pass_folder(&mut self, folder: &mut ParentFolder) {
+        self.users.pass(&mut folder.uid, &mut folder.mode, SET_UID);
+        self.groups.pass(&mut folder.gid, &mut folder.mode, SET_GID);
+    }
+
+    /// An ACL has a version, and entries of a tag, rights and a number. An entry that would name another person is
+    /// removed.
+    fn pass_list(&mut self, list: &mut Vec<u8>) {
+        let number = |e: &[u8; 8]| u32::from_le_bytes([e[4], e[5], e[6], e[7]]);
+        let (stored, _) = list.get(4..).unwrap_or_default().as_chunks::<8>();
+        let mut entries = Vec::new();
+        for mut entry in stored.iter().copied() {
+            let now = match [entry[0], entry[1]] {
+                ACL_USER => self.users.number(number(&entry)),
+                ACL_GROUP => self.groups.number(number(&entry)),
+                _ => Some(number(&entry)),
+            };
+            if let Some(now) = now {
                 entry[4..].copy_from_slice(&now.to_le_bytes());
+                entries.push(entry);
             }
-            if is_changed {
-                entries.sort_by_key(|entry| (entry[0], number(entry)));
-            }
+        }
+        if entries != stored {
+            entries.sort_by_key(|entry| (entry[0], number(entry)));
+            list.truncate(4);
+            list.extend(entries.concat());
         }
     }
 
@@ -247,41 +340,51 @@ mod tests {
         SystemAccounts { users: numbers(&users.replace(' ', "\n")), groups: numbers(&groups.replace(' ', "\n")) }
     }
 
-    fn renumbering(by_name: bool) -> Renumbering {
-        let old = system("root:x:0 ann:x:1000 ben:x:1001 cat:x:1002 dan:x:1003 al:x:1004 eve:x:1004", "staff:x:50");
-        Renumbering::new(old, system("root:x:0 ben:x:1000 ann:x:1001 dan:x:1003 eve:x:1004", "staff:x:60"), by_name)
+    /// Ann and Ben have swapped their numbers. Cat and Fay have no account, and Gus has Fay's number.
+    fn renumbering(mapping: OwnerMapping, present: Option<(u32, u32)>) -> Renumbering {
+        let old = "root:x:0 ann:x:1000 ben:x:1001 cat:x:1002 al:x:1004 eve:x:1004 fay:x:1005 nobody:x:65534";
+        let new = "root:x:0 ben:x:1000 ann:x:1001 eve:x:1004 gus:x:1005 nobody:x:99";
+        Renumbering::new(system(old, "staff:x:50"), system(new, "staff:x:60"), mapping, present)
+    }
+
+    fn passed(renumbering: &mut Renumbering, uid: u32) -> ParentFolder {
+        let mut folder = ParentFolder { mode: 0o6755, uid, gid: 50 };
+        renumbering.pass_folder(&mut folder);
+        folder
     }
 
     #[test]
-    fn numbers_change_only_on_request_and_names_that_are_not_met_are_told() {
-        let all = |by_name| {
-            let mut r = renumbering(by_name);
-            let ids = [0, 1000, 1002, 1003, 1004, 7].map(|mut uid| {
-                let mut gid = 50;
-                r.pass(&mut uid, &mut gid, &mut Xattrs::new());
-                (uid, gid)
-            });
-            (ids, r.warnings().collect::<Vec<_>>())
-        };
-        let (ids, told) = all(false);
-        assert_eq!(ids, [0, 1000, 1002, 1003, 1004, 7].map(|uid| (uid, 50)));
-        assert_eq!(told.len(), 3, "{told:?}");
-        assert!(told[0].starts_with("the user ann has the number 1001 here") && told[0].contains("the user ben"));
-        assert!(told[1].contains("no user cat") && told[2].contains("group staff"), "{told:?}");
-        let (ids, by_name) = all(true);
-        assert_eq!(ids, [0, 1001, 1002, 1003, 1004, 7].map(|uid| (uid, 60)));
-        assert_eq!(by_name, told[1..2]);
+    fn each_mapping_renumbers_its_own_accounts_and_warns_of_the_rest() {
+        let stored = [0, 1000, 1002, 1004, 1005, 7, 65_534];
+        for (mapping, users, group, warnings) in [
+            (OwnerMapping::Numeric, stored, 50, 5),
+            (OwnerMapping::Personal, [0, 1001, 1002, 1004, 0, 7, 65_534], 50, 4),
+            (OwnerMapping::All, [0, 1001, 1002, 1004, 0, 7, 99], 60, 2),
+        ] {
+            let mut renumbering = renumbering(mapping, None);
+            let owners = stored.map(|uid| passed(&mut renumbering, uid)).map(|folder| (folder.uid, folder.gid));
+            assert_eq!(owners, users.map(|uid| (uid, group)), "{mapping:?}");
+            assert_eq!(renumbering.warnings().count(), warnings, "{mapping:?}");
+        }
+    }
+
+    #[test]
+    fn a_missing_person_becomes_root_without_set_uid_unless_the_account_was_renamed() {
+        let missing = passed(&mut renumbering(OwnerMapping::Personal, Some((1000, 50))), 1005);
+        assert_eq!((missing.uid, missing.mode), (0, 0o2755));
+        let renamed = passed(&mut renumbering(OwnerMapping::Personal, Some((1005, 50))), 1005);
+        assert_eq!((renamed.uid, renamed.mode), (1005, 0o6755));
     }
 
     #[test]
     fn access_lists_follow_the_names_and_stay_in_order() {
-        let list = |entries: [(u8, u8, u32); 4]| {
-            let bytes = entries.map(|(tag, rights, id)| [[tag, 0, rights, 0], id.to_le_bytes()].concat());
-            vec![(b"system.posix_acl_default".to_vec(), [vec![2, 0, 0, 0], bytes.concat()].concat())]
+        let list = |entries: &[(u8, u8, u32)]| {
+            let bytes = entries.iter().flat_map(|(tag, rights, id)| [[*tag, 0, *rights, 0], id.to_le_bytes()].concat());
+            Vec::from_iter([2, 0, 0, 0].into_iter().chain(bytes))
         };
-        let mut xattrs = list([(1, 7, u32::MAX), (2, 6, 1000), (2, 4, 1001), (8, 5, 50)]);
-        renumbering(true).pass(&mut 0, &mut 0, &mut xattrs);
-        assert_eq!(xattrs, list([(1, 7, u32::MAX), (2, 4, 1000), (2, 6, 1001), (8, 5, 60)]));
+        let mut acl = list(&[(1, 7, u32::MAX), (2, 6, 1000), (2, 4, 1001), (2, 7, 1005), (8, 5, 50)]);
+        renumbering(OwnerMapping::All, None).pass_list(&mut acl);
+        assert_eq!(acl, list(&[(1, 7, u32::MAX), (2, 4, 1000), (2, 6, 1001), (8, 5, 60)]));
     }
 
     #[test]

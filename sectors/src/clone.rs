@@ -20,6 +20,17 @@ pub fn clone_in(dir: impl AsFd, file: &File) -> io::Result<File> {
     Ok(clone)
 }
 
+/// Whether a file is on a type of file system that can have reflinks. On any other, an attempt would create a temporary
+/// file for nothing.
+pub fn may_support(file: &File) -> bool {
+    const XFS: i64 = 0x5846_5342;
+    const BTRFS: i64 = 0x9123_683e;
+    const ZFS: i64 = 0x2fc1_2fc1;
+    const BCACHEFS: i64 = 0xca45_1a4e;
+    const OCFS2: i64 = 0x7461_636f;
+    matches!(rustix::fs::fstatfs(file).map(|stats| stats.f_type), Ok(XFS | BTRFS | ZFS | BCACHEFS | OCFS2))
+}
+
 /// Whether files can be cloned in a directory, or beside a file.
 pub fn probe(path: &Path) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

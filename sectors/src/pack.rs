@@ -36,6 +36,7 @@ mod untold;
 mod work;
 
 pub use disk::is_zero;
+pub use image::CloneUse;
 pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts, IndexSystem};
 pub use moving::{LiveContent, Overlaps};
 pub use tracking::HashUse;
@@ -146,8 +147,7 @@ pub struct PackTask {
     pub above: Vec<crate::above::ParentFolder>,
     /// The names of the owners in it.
     pub accounts: crate::accounts::SystemAccounts,
-    /// Each file is read through a clone of it, where its file system makes any.
-    pub clones: bool,
+    pub clones: CloneUse,
     /// The source is a snapshot, so no file can change.
     pub still: bool,
     /// Makes consistent copies of databases in use. `None` if all files show one moment, as in a snapshot.

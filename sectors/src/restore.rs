@@ -160,6 +160,29 @@ impl FailureCause {
     }
 }
 
+/// A restored file that changed while it was backed up, so that it may mix two states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TornFile {
+    pub path: Vec<u8>,
+    /// The path at which its last intact version is restored, if a backup has one.
+    pub intact: Option<Vec<u8>>,
+}
+
+impl TornFile {
+    /// The warning for the user, without the file's own path.
+    pub fn warning(&self) -> String {
+        match &self.intact {
+            Some(intact) => format!(
+                "this file changed during its backup, and may be corrupt. Its last intact version is beside it: {}",
+                crate::shown::show_path(crate::beneath::split(intact).1)
+            ),
+            None => {
+                "this file changed during its backup, and may be corrupt. No earlier intact version was found".into()
+            }
+        }
+    }
+}
+
 /// The result of a restore.
 #[derive(Debug, Default)]
 pub struct RestoreReport {
@@ -185,6 +208,10 @@ pub struct RestoreReport {
     /// The other warnings.
     pub flaws: Vec<(Vec<u8>, String)>,
     pub flaws_count: u64,
+    /// Each of these is a flaw too.
+    pub torn: Vec<TornFile>,
+    /// Entries that lost permissions, because a parent folder that protected them was not restored.
+    pub restricted: u64,
     /// Existing entries that the overwrite rule left alone.
     pub stayed: u64,
     /// The first entries that were put aside because no checkpoint holds them.
@@ -219,6 +246,8 @@ impl RestoreReport {
         self.unreachable_count += other.unreachable_count;
         self.warnings_count += other.warnings_count;
         self.flaws_count += other.flaws_count;
+        self.torn.extend(other.torn.iter().cloned());
+        self.restricted += other.restricted;
         self.stayed += other.stayed;
         self.no_room |= other.no_room;
         self.put_aside_count += other.put_aside_count;
@@ -299,6 +328,11 @@ impl RestoreReport {
             self.flaws.push((path.to_vec(), why.clone()));
         }
         self.miss(path, why);
+    }
+
+    pub fn note_torn(&mut self, file: TornFile) {
+        self.warn(&file.path, file.warning());
+        self.torn.push(file);
     }
 
     fn miss(&mut self, path: &[u8], why: String) {

@@ -8,6 +8,7 @@
 //! by a guess does not replace the others of its day. In doubt, a checkpoint is kept.
 
 pub mod flood;
+mod torn;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,6 +49,8 @@ struct PeriodRule {
 
 /// The reason of a checkpoint that stays only because the owner has not confirmed shorter rules.
 pub const FORMER: &str = "former rules";
+/// The reason of an imported backup under the zone's own policy.
+pub const IMPORTED: &str = "imported";
 /// The most checkpoints that [`within_limits`] skips because only the owner may forget them.
 const PASSED_MAX: usize = 8;
 
@@ -104,6 +107,21 @@ pub fn judge(state: &State, rules: &RetentionRules, zone: &TimeZone) -> Vec<Judg
         });
     }
     keep_last_content(state, &all, &mut out);
+    for at in torn::last_intact(&all, |at| is_kept(&out, at)) {
+        keep(&mut out, at, "last intact version of a file");
+    }
+    out
+}
+
+/// Like [`judge`], for the zone's own retention policy. That never deletes an imported backup: the user has just asked
+/// to keep it, and may delete the original next. Rules that are given to `forget` apply to imports too.
+pub fn judge_by_policy(state: &State, rules: &RetentionRules, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
+    let mut out = judge(state, rules, zone);
+    for judged in &mut out {
+        if state.checkpoints.get(&judged.id).is_some_and(|checkpoint| checkpoint.taken_ms.is_some()) {
+            judged.reasons.push(IMPORTED);
+        }
+    }
     out
 }
 
@@ -323,7 +341,7 @@ fn due_by(state: &State, rules: Option<&RetentionRules>) -> Vec<CheckpointId> {
         None => RetentionRules { daily: u32::MAX, ..RetentionRules::default() },
     };
     let mut due = Vec::new();
-    for judged in judge(state, &applied, &TimeZone::system()) {
+    for judged in judge_by_policy(state, &applied, &TimeZone::system()) {
         if judged.reasons.is_empty()
             && let Some(checkpoint) = state.checkpoints.get(&judged.id)
             && may_go(checkpoint)

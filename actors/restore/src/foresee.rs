@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{PathFate, RestoreError, RestoreProgress, WantedEntry, WithoutRights, dry_run};
+use zoneward_sectors::restore::{
+    PathFate, RestoreError, RestoreProgress, RestoreReport, TornFile, WantedEntry, WithoutRights, dry_run,
+};
 use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -29,6 +31,7 @@ pub struct ForeseenFindings {
     pub left_by_cut: BTreeSet<Vec<u8>>,
     /// Warnings about users and groups whose files would belong to another name here.
     pub owners: BTreeSet<String>,
+    pub torn: Vec<TornFile>,
 }
 
 /// Reports what a restore would do with each path, and changes nothing. `each` gets stored names. The places to which
@@ -78,6 +81,8 @@ pub fn foresee_checkpoint(
         let mut filter = WithoutRights::default();
         let mut owners = run.owners(branch);
         let entries = run.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
+        let mut intact = run.intact_versions(branch);
+        let entries = intact.added_to(entries);
         let settings = settings(zone, request, false);
         let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
             let wish = wish.filter(|wish| !wish.above);
@@ -86,6 +91,10 @@ pub fn foresee_checkpoint(
                 each(&branch.name(path), with_local_paths(fate), wish);
             }
         })?;
+        let mut report = RestoreReport::default();
+        intact.report(&mut report);
+        let intact = Vec::from_iter(report.torn.iter().filter_map(|file| file.intact.clone()));
+        foresight.torn.extend(report.torn.into_iter().map(|file| TornFile { path: below(dir, &file.path), ..file }));
         foresight.owners.extend(owners.warnings());
         foresight.left_by_cut.extend(around.left_by_cut.iter().map(|folder| below(dir, folder)));
         for (path, fate) in around.above {
@@ -97,12 +106,12 @@ pub fn foresee_checkpoint(
         if request.options.delete
             && let Some(place) = place
         {
-            to_clean.push((branch, place));
+            to_clean.push((branch, place, intact));
         }
     }
-    for (branch, place) in &to_clean {
+    for (branch, place, intact) in &to_clean {
         let shut = strays_of(zone, catalogs, request, (branch, &plan.unknown), dir, place, &mut |extractor, at| {
-            if extractor.is_led_to(at) {
+            if extractor.is_led_to(at) || intact.iter().any(|path| path == at) {
                 return;
             }
             let fate = match extractor.would_put_aside(at) {

@@ -19,6 +19,7 @@
 //! | `restored_links`, `claims`, `destination`, `disks` | where a restore may write |
 //! | `in_place`, `source_places`, `plan` | which sources a restore reads, and where each goes |
 //! | `filter`, `origin`, `owners` | which entries come back, and with which rights and owners |
+//! | `closed_parents`, `torn` | the protection of parent folders that are not restored; intact versions of torn files |
 //! | `newest` | the files on disk that a checkpoint holds already |
 //! | `way_in`, `strays` | the folders above a destination; the files that `--delete` puts aside |
 //! | `remains` | the ruined files that an undo puts aside |
@@ -31,6 +32,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod claims;
+mod closed_parents;
 pub mod destination;
 mod disks;
 pub mod dry_run_summary;
@@ -56,6 +58,7 @@ pub mod size;
 mod source_places;
 pub mod stored_files;
 mod strays;
+mod torn;
 pub mod tree;
 pub mod undo;
 pub mod unreferenced;
@@ -72,6 +75,7 @@ use zoneward_backup::ruin::RuinedFile;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_consensus::parts::RemainingFiles;
+pub use zoneward_sectors::accounts::OwnerMapping;
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport};
@@ -118,10 +122,9 @@ pub struct RestoreOptions {
     pub keep_replaced: bool,
     /// Puts aside the files in the requested directories that the checkpoint does not hold.
     pub delete: bool,
-    /// Files of other devices keep their special rights too.
+    /// Files of other devices keep their special rights too, and files from closed folders keep their modes.
     pub as_stored: bool,
-    /// Owners and groups get the numbers that their names have on this system.
-    pub owners_by_name: bool,
+    pub owners: OwnerMapping,
     pub verify: bool,
 }
 
@@ -304,9 +307,10 @@ fn restore_over_ruin(
             let back = Vec::from_iter(branch.sources().filter(is_whole).map(|held| held.source));
             dropped("note that sources are back", note_back(zone, &back));
         }
+        let intact = Vec::from_iter(report.torn.iter().filter_map(|file| file.intact.clone()));
         tell(report);
         match done {
-            Ok(Some(place)) if request.options.delete => to_clear_of_strays.push((branch, place)),
+            Ok(Some(place)) if request.options.delete => to_clear_of_strays.push((branch, place, intact)),
             Ok(_) => {}
             // A catalog that cannot be read stops no other source.
             Err(e @ (ZoneError::Catalogs(_) | ZoneError::Restore(RestoreError::Catalog(_)))) => {
@@ -325,9 +329,9 @@ fn restore_over_ruin(
         return Err(e);
     }
     // The target of a followed link must stay, in whichever source it lies. Only now are all such links known.
-    for (branch, place) in &to_clear_of_strays {
+    for (branch, place, intact) in &to_clear_of_strays {
         let mut report = RestoreReport::default();
-        let done = run.put_strays_aside(branch, place, &mut report);
+        let done = run.put_strays_aside(branch, place, intact, &mut report);
         tell(report);
         done?;
     }

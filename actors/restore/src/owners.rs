@@ -1,54 +1,121 @@
-//! A user's number on this system may differ from the one in the backup. This file warns of that, or maps owners and
-//! groups by their names if the request says so.
+//! A user's number on this system may differ from the one in the backup. This file decides which entries get their owners
+//! and groups by name.
 //!
-//! The stored names lie in a sector. It is read only when an entry belongs to somebody other than root, and only if the
-//! restore runs as root or asks for names. Unreadable names are an error only if they were asked for.
+//! By default that holds for the accounts of people. Numbers stay wherever this system's names do not define them: in
+//! containers, on shared file systems, and beside a restored `/etc/passwd`.
+//!
+//! The stored names are in a sector, which is read only when an entry names somebody other than the restoring user.
+//! Unreadable names are an error only with `--owners-by-name`.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 
-use zoneward_consensus::model::State;
+use rustix::process::{getegid, geteuid};
 use zoneward_sectors::above::ParentFolder;
-use zoneward_sectors::accounts::{Renumbering, SystemAccounts};
+use zoneward_sectors::accounts::{OwnerMapping, Renumbering, SystemAccounts, has_access_list};
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::{Entry, Xattrs, is_at_or_below};
+use zoneward_sectors::entry::{Entry, is_at_or_below};
+use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::WantedEntry;
 use zoneward_sectors::shown::show_path;
+use zoneward_sources::live_path;
+use zoneward_zone::Zone;
 use zoneward_zone::catalogs::accounts_of;
 use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::log::chain;
+use zoneward_zone::paths::{absolute, is_within};
 
-use super::HeldSource;
+use super::{HeldSource, sources_of};
+use crate::tree::below;
 
-/// Checks or maps the owners in the entries of nested sources.
+const PASSWD: &[u8] = b"/etc/passwd";
+/// The folders in which container engines keep the files of their containers.
+const CONTAINER_STORES: [&[u8]; 9] = [
+    b"/var/lib/docker",
+    b"/var/lib/containerd",
+    b"/var/lib/containers",
+    b"/var/lib/lxc",
+    b"/var/lib/lxd",
+    b"/var/lib/incus",
+    b"/var/lib/machines",
+    b"/var/snap/docker",
+    b"/var/snap/lxd",
+];
+
+/// The mapping for a whole restore. One that brings back `/etc/passwd` brings back the meaning of the stored numbers too.
+/// `is_restored` tells whether a source's file of that name is selected.
+pub(super) fn mapping_for(
+    zone: &Zone,
+    checkpoint: CheckpointId,
+    asked: OwnerMapping,
+    is_restored: impl Fn(&HeldSource, &[u8]) -> bool,
+) -> OwnerMapping {
+    if asked != OwnerMapping::Personal {
+        return asked;
+    }
+    let opener = zone.opener();
+    for held in sources_of(zone, checkpoint).iter().filter(|held| is_within(PASSWD, &held.path)) {
+        let inside = below(PASSWD, &held.path);
+        if !is_restored(held, &absolute(&held.name, inside)) {
+            continue;
+        }
+        // A catalog that cannot be read restores nothing, and the restore reports that.
+        let Ok(catalog) = zone.catalogs(&opener).seek(&held.layers) else { continue };
+        if matches!(catalog.get(inside), Ok(Some(_))) {
+            return OwnerMapping::Numeric;
+        }
+    }
+    asked
+}
+
+/// Maps the owners in the entries of nested sources.
 pub(super) struct Owners<'a> {
-    state: &'a State,
+    zone: &'a Zone,
     opener: &'a SectorOpener,
-    by_name: bool,
+    mapping: OwnerMapping,
+    is_in_place: bool,
+    /// The user and the group of this process.
+    own_ids: (u32, u32),
     /// Each source with its path among the entries, and its names once they are read. The deepest comes first.
     sources: Vec<(Vec<u8>, &'a HeldSource, Option<Renumbering>)>,
+    /// The paths among the entries whose content belongs to containers.
+    containers: Vec<Vec<u8>>,
     warnings: BTreeSet<String>,
 }
 
 impl<'a> Owners<'a> {
+    /// Each source comes with its path among the entries, and with the absolute stored path of the entry there.
     pub fn new(
-        state: &'a State,
+        zone: &'a Zone,
         opener: &'a SectorOpener,
-        by_name: bool,
-        sources: impl Iterator<Item = (Vec<u8>, &'a HeldSource)>,
+        mapping: OwnerMapping,
+        is_in_place: bool,
+        placed: impl Iterator<Item = (Vec<u8>, Vec<u8>, &'a HeldSource)>,
     ) -> Self {
-        let needs_names = by_name || rustix::process::geteuid().is_root();
-        let mut sources: Vec<_> =
-            if needs_names { sources.map(|(at, held)| (at, held, None)).collect() } else { Vec::new() };
+        let mut sources = Vec::new();
+        let mut containers = Vec::new();
+        for (at, stored, held) in placed {
+            for store in CONTAINER_STORES {
+                let overlaps = is_within(store, &stored) || is_within(&stored, store);
+                if overlaps && mapping == OwnerMapping::Personal {
+                    containers.push(crate::tree::join(&at, below(store, &stored)));
+                }
+            }
+            sources.push((at, held, None));
+        }
         sources.sort_by_key(|(at, ..)| std::cmp::Reverse(at.len()));
-        Self { state, opener, by_name, sources, warnings: BTreeSet::new() }
+        let own_ids = (geteuid().as_raw(), getegid().as_raw());
+        Self { zone, opener, mapping, is_in_place, own_ids, sources, containers, warnings: BTreeSet::new() }
     }
 
-    /// Fails if names are asked for and cannot be read.
+    /// Fails if all names are asked for and cannot be read.
     pub fn pass(&mut self, entry: &mut Entry) -> Result<(), CatalogError> {
-        if Renumbering::concerns(entry)
+        let names_others = (entry.meta.uid, entry.meta.gid) != self.own_ids || has_access_list(entry);
+        if names_others
+            && !self.containers.iter().any(|store| is_at_or_below(&entry.path, store))
             && let Some(names) = self.names_at(&entry.path)?
         {
-            names.pass(&mut entry.meta.uid, &mut entry.meta.gid, &mut entry.xattrs);
+            names.pass(entry);
         }
         Ok(())
     }
@@ -61,7 +128,7 @@ impl<'a> Owners<'a> {
     /// Like [`Self::pass`], for a folder above the outermost source.
     pub fn pass_above(&mut self, folder: &mut ParentFolder) -> Result<(), CatalogError> {
         if let Some(names) = self.names_at(b"")? {
-            names.pass(&mut folder.uid, &mut folder.gid, &mut Xattrs::new());
+            names.pass_folder(folder);
         }
         Ok(())
     }
@@ -71,26 +138,38 @@ impl<'a> Owners<'a> {
             return Ok(None);
         };
         if names.is_none() {
+            let state = self.zone.state();
             let source = show_path(&held.name);
-            let stored = match accounts_of(self.state, self.opener, &held.layers) {
+            let stored = match accounts_of(state, self.opener, &held.layers) {
                 Ok(stored) => stored,
-                Err(e) if self.by_name => return Err(e),
+                Err(e) if self.mapping == OwnerMapping::All => return Err(e),
                 Err(e) => {
                     self.warnings.insert(format!("the names of the owners in {source} cannot be read: {}", chain(&e)));
                     SystemAccounts::default()
                 }
             };
-            if self.by_name && stored.is_empty() {
+            if self.mapping == OwnerMapping::All && stored.is_empty() {
                 self.warnings
                     .insert(format!("this backup of {source} has no names of owners: its files keep their numbers"));
             }
-            *names = Some(Renumbering::new(stored, SystemAccounts::here(), self.by_name));
+            let is_local_folder = held.path.starts_with(b"/");
+            let mapping = match self.mapping {
+                OwnerMapping::Personal if !is_local_folder => OwnerMapping::Numeric,
+                mapping => mapping,
+            };
+            let place = if self.is_in_place { live_path(state, self.zone.node(), &held.path) } else { None };
+            let present = place.and_then(|place| place.metadata().ok()).map(|meta| (meta.uid(), meta.gid()));
+            *names = Some(Renumbering::new(stored, SystemAccounts::here(), mapping, present));
         }
         Ok(names.as_mut())
     }
 
-    /// Warnings about the owners of the entries that have passed.
+    /// Warnings about the owners of the entries that have passed. Only root can give files away, so other users get
+    /// them only if they ask for names.
     pub fn warnings(self) -> BTreeSet<String> {
+        if self.own_ids.0 != 0 && self.mapping != OwnerMapping::All {
+            return BTreeSet::new();
+        }
         let of_names = self.sources.into_iter().filter_map(|(.., names)| names).flat_map(Renumbering::warnings);
         self.warnings.into_iter().chain(of_names).collect()
     }

@@ -14,6 +14,7 @@ mod logs;
 mod plan;
 pub(super) mod remove;
 mod room;
+mod spared;
 mod stage;
 mod swap;
 
@@ -51,6 +52,8 @@ pub enum RollbackError {
     Move { what: &'static str, path: PathBuf, source: io::Error },
     #[error("the folder {folder} is not there: is the right disk mounted?")]
     Gone { folder: PathBuf },
+    #[error("the replaced files include paths that backups leave out")]
+    NotBackedUp(Vec<PathBuf>),
     #[error("the rollback is at another step than this needs")]
     WrongStep,
 }
@@ -156,6 +159,7 @@ pub fn go_on(
     refuse_merged_places(intent_log)?;
     begin_maintenance(zone, intent_log.seq)?;
     let mut restored = RestoreReport::default();
+    let mut told = Vec::new();
     if intent_log.phase == RollbackPhase::Staging {
         match stage::stage(zone, intent_log, threads, progress) {
             Ok(report) => restored = report,
@@ -165,9 +169,12 @@ pub fn go_on(
                 return Err(e);
             }
         }
+        for swap in &mut intent_log.swaps {
+            told.extend(spared::before_swap(zone, intent_log.checkpoint, swap)?);
+        }
         fsx::point("rollback-staged");
     }
-    let done = run_swap(zone, |effects| swap::forward(intent_log, effects))?;
+    let done = run_swap(zone, told, |effects| swap::forward(intent_log, effects))?;
     end_maintenance(zone)?;
     fsx::point("rollback-lowered");
     Ok(RollbackReport { restored, ..done })
@@ -194,9 +201,25 @@ pub fn undo(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<Option<Roll
         give_up(zone, intent_log)?;
         return Ok(None);
     }
-    let done = run_swap(zone, |effects| swap::back(intent_log, effects))?;
+    let mut told = Vec::new();
+    for swap in &mut intent_log.swaps {
+        // Only a finished swap has both trees complete.
+        if intent_log.phase != RollbackPhase::Undoing && swap.step == SwapStep::Swapped {
+            told.extend(spared::before_undo(zone, intent_log.checkpoint, swap)?);
+        }
+    }
+    let done = run_swap(zone, told, |effects| swap::back(intent_log, effects))?;
     end_maintenance(zone)?;
     Ok(Some(done))
+}
+
+/// Fails if a release would delete paths that backups leave out.
+pub fn refuse_release(zone: &Zone, intent_log: &RollbackLog) -> Result<(), RollbackError> {
+    let mut paths = Vec::new();
+    for swap in &intent_log.swaps {
+        paths.extend(spared::among_replaced(zone, intent_log.checkpoint, swap)?);
+    }
+    if paths.is_empty() { Ok(()) } else { Err(RollbackError::NotBackedUp(paths)) }
 }
 
 /// Deletes the kept files, for good.
@@ -205,6 +228,7 @@ pub fn release(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<(), Roll
         return Err(RollbackError::WrongStep);
     }
     end_maintenance(zone)?;
+    refuse_release(zone, intent_log)?;
     intent_log.phase = RollbackPhase::Releasing;
     intent_log.write(&zone.home)?;
     fsx::point("rollback-release:before");
@@ -224,9 +248,10 @@ fn give_up(zone: &mut Zone, intent_log: &RollbackLog) -> Result<(), RollbackErro
     RollbackLog::remove(&zone.home)
 }
 
-/// Runs the steps of a swap with the home's intent log, and collects their warnings.
+/// Runs the steps of a swap with the home's intent log, and adds their warnings to `told`.
 fn run_swap(
     zone: &Zone,
+    told: Vec<String>,
     steps: impl FnOnce(&mut swap::SwapEffects<'_>) -> Result<(), RollbackError>,
 ) -> Result<RollbackReport, RollbackError> {
     let home = zone.home.clone();
@@ -235,7 +260,7 @@ fn run_swap(
         fsx::point(name);
         Ok(())
     };
-    let mut effects = swap::SwapEffects { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
+    let mut effects = swap::SwapEffects { save: &mut save, pass: &mut pass, told, natural: 0 };
     steps(&mut effects)?;
     Ok(RollbackReport { told: effects.told, natural: effects.natural, ..RollbackReport::default() })
 }

@@ -112,7 +112,7 @@ pub(super) fn strays_of(
 }
 
 /// Whether a folder is tagged as a cache. A backup stores only the tag of such a folder.
-fn is_cache(dir: &Path) -> bool {
+pub(super) fn is_cache(dir: &Path) -> bool {
     use std::io::Read;
     let tag = dir.join("CACHEDIR.TAG");
     let mut head = Vec::new();

@@ -10,7 +10,7 @@
 pub(crate) mod dates;
 mod entries;
 mod logs;
-mod looked;
+pub(crate) mod looked;
 mod relink;
 mod seek;
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Carries out the plan of a restore, one branch of nested sources at a time.
 //!
 //! A catalog's entries cannot be written as they are. They pass a pipeline: the request selects them, another
-//! checkpoint says which existing files are stored, foreign sources lose their special rights, and owners are mapped.
-//! Then the extractor writes them. Files that were put aside must be reported even if the restore fails.
+//! checkpoint says which existing files are stored, foreign sources lose their special rights, owners are mapped, files
+//! from closed folders are restricted, and torn files get their intact versions. Then the extractor writes them. Files
+//! that were put aside must be reported even if the restore fails.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -26,18 +27,22 @@ use zoneward_zone::catalogs::above_of;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::real;
 use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::paths::absolute;
 
+use crate::closed_parents::{Audience, ClosedParents, stored_parents};
 use crate::fetched::{AccessInheritance, InheritedAccess};
 use crate::filter::RequestedPart;
 use crate::newest::WithNewest;
-use crate::owners::Owners;
+use crate::owners::{Owners, mapping_for};
 use crate::plan::RestorePlan;
 use crate::remains::put_remains_aside;
 use crate::strays::{in_use, strays_of};
-use crate::tree::{Branch, ancestors, join};
+use crate::torn::IntactVersions;
+use crate::tree::{Branch, ancestors, below, join};
 use crate::way_in::WayIn;
-use crate::{RestoreRequest, date, origin};
+use crate::{HeldSource, OwnerMapping, RestoreRequest, date, origin};
 
 /// A restore under way.
 pub(crate) struct RestoreRun<'a> {
@@ -56,6 +61,7 @@ pub(crate) struct RestoreRun<'a> {
     keeps_dir: bool,
     /// The owner and permissions that each fetched source inherits. They are read before any folder is made.
     access: Vec<(SourceId, InheritedAccess)>,
+    mapping: OwnerMapping,
     /// Empty unless this is an undo in place.
     pub ruined: &'a [RuinedFile],
 }
@@ -82,7 +88,12 @@ impl<'a> RestoreRun<'a> {
         }
         let needed = in_use(zone);
         let targets = crate::destination::local_targets(zone);
-        Self { zone, request, opener, plan, aside, needed, targets, dir, was_empty, keeps_dir, access, ruined: &[] }
+        let is_restored = |held: &HeldSource, name: &[u8]| {
+            let is_planned = plan.branches.iter().flat_map(Branch::sources).any(|other| other.source == held.source);
+            is_planned && (request.wanted)(name, false)
+        };
+        let mapping = mapping_for(zone, request.checkpoint, request.options.owners, is_restored);
+        Self { zone, request, opener, plan, aside, needed, targets, dir, was_empty, keeps_dir, access, mapping, ruined: &[] }
     }
 
     /// The places of a branch's fetched sources, from its top on. The source `/` has all others in its branch.
@@ -161,9 +172,41 @@ impl<'a> RestoreRun<'a> {
     }
 
     pub fn owners<'w>(&'w self, branch: &'w Branch) -> Owners<'w> {
-        let sources = branch.tops().into_iter().zip(branch.sources());
-        let sources = sources.filter_map(|(at, held)| Some((branch.relative(&at)?, held)));
-        Owners::new(self.zone.state(), self.opener, self.request.options.owners_by_name, sources)
+        let top = branch.in_tree(b"");
+        let placed = |(at, held): (Vec<u8>, &'w HeldSource)| {
+            Some((branch.relative(&at)?, absolute(&held.path, below(&top, &at)), held))
+        };
+        let sources = branch.tops().into_iter().zip(branch.sources()).filter_map(placed);
+        Owners::new(self.zone, self.opener, self.mapping, self.request.to.is_none(), sources)
+    }
+
+    pub fn intact_versions<'w>(&'w self, branch: &'w Branch) -> IntactVersions<'w> {
+        let sources = branch.tops().into_iter().zip(branch.sources()).collect();
+        let checkpoint = self.request.checkpoint;
+        IntactVersions::new((self.zone, self.opener), checkpoint, branch.in_tree(b""), sources, &branch.top)
+    }
+
+    /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of the
+    /// destination.
+    fn closed_parents(&self, branch: &Branch, owners: &mut Owners<'_>) -> Result<Option<ClosedParents>, ZoneError> {
+        let state = self.zone.state();
+        let is_workload = |held: &HeldSource| state.source_ever(held.source).is_some_and(|it| it.workload().is_some());
+        if self.request.to.is_none() || self.request.options.as_stored || branch.sources().any(is_workload) {
+            return Ok(None);
+        }
+        let top = real(self.dir).join(OsStr::from_bytes(&branch.top));
+        let around = top.parent().unwrap_or(&top);
+        let mut outer = Audience::Nobody.unenforced_in(around);
+        // The stored folders are read only if the destination is open. If they cannot be read, they count as closed.
+        if outer != Audience::Everybody
+            && let Ok(mut parents) = stored_parents(self.zone.catalogs(self.opener), branch)
+        {
+            for folder in &mut parents {
+                owners.pass_above(folder)?;
+            }
+            outer = Audience::behind(&parents).unenforced_in(around);
+        }
+        Ok(Some(ClosedParents::new(top, outer)))
     }
 
     /// Restores one branch, and returns the opened destination. If nothing of the branch is wanted, nothing is made.
@@ -211,15 +254,25 @@ impl<'a> RestoreRun<'a> {
         let place = if has_fetched { self.with_way_to_fetched(place, branch) } else { place.with_known_parents(known) };
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
         let mut filter = WithoutRights::default();
-        let entries = self.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
-        let done = restore(entries, top, &place, self.opener, &settings(zone, request, fresh), progress);
-        let done = match done {
-            Ok(all) => {
-                *report = all;
-                Ok(())
+        let mut closed_parents = self.closed_parents(branch, &mut owners)?;
+        let entries = self.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| {
+            let mut wish = owners.pass_wish(wish?)?;
+            if let Some(closed_parents) = &mut closed_parents {
+                closed_parents.pass(&mut wish);
             }
-            Err(e) => Err(e),
-        };
+            Ok(wish)
+        });
+        let mut intact = self.intact_versions(branch);
+        let settings = settings(zone, request, fresh);
+        let mut done =
+            restore(intact.added_to(entries), top, &place, self.opener, &settings, progress).map(|all| *report = all);
+        if let Some((beside, entry)) = intact.beside_top.take()
+            && done.is_ok()
+        {
+            let settings = RestoreSettings { fresh: false, ..settings };
+            let entries = std::iter::once(Ok(entry));
+            done = restore(entries, &beside, &place, self.opener, &settings, progress).map(|more| report.add(&more));
+        }
         // Also after a failure: once a file is back, nothing ties its remains to it.
         put_remains_aside(&place, top, self.ruined, report);
         if done.is_err() || !self.ruined.is_empty() {
@@ -228,6 +281,8 @@ impl<'a> RestoreRun<'a> {
         done?;
         report.limits.add(&filter.taken);
         report.owners = owners.warnings();
+        report.restricted = closed_parents.map_or(0, |closed_parents| closed_parents.restricted);
+        intact.report(report);
         if let Some(e) = unread {
             report.warn(
                 top,
@@ -253,16 +308,18 @@ impl<'a> RestoreRun<'a> {
         Ok(above::placed(&names::inside(&held.name), &branch.top, &all))
     }
 
-    /// Puts aside the files in the requested part of a branch that the checkpoint does not hold.
+    /// Puts aside the files in the requested part of a branch that the checkpoint does not hold. The `intact` versions
+    /// of torn files stay.
     pub fn put_strays_aside(
         &self,
         branch: &Branch,
         place: &ExtractRoot,
+        intact: &[Vec<u8>],
         report: &mut RestoreReport,
     ) -> Result<(), ZoneError> {
         let catalogs = self.zone.catalogs(self.opener);
         let put_aside = &mut |extractor: &mut Extractor<'_>, at: &[u8]| {
-            if extractor.is_led_to(at) {
+            if extractor.is_led_to(at) || intact.iter().any(|path| path == at) {
                 return;
             }
             if let Err(e) = extractor.put_aside(at) {

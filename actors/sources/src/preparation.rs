@@ -19,6 +19,7 @@ use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
 use zoneward_sectors::child::{ChildRole, RunError, run};
 use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::pack::CloneUse;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
@@ -52,8 +53,7 @@ impl HookOutcome {
 pub struct PreparedFolder {
     /// The folder to read.
     pub root: PathBuf,
-    /// Each file is read through a clone that shares its blocks.
-    pub clones: bool,
+    pub clones: CloneUse,
     /// Notes for the summary.
     pub notes: Vec<String>,
     /// How many of the notes are of commands that failed, and of snapshots that are still there.
@@ -65,7 +65,7 @@ pub struct PreparedFolder {
 impl PreparedFolder {
     /// The live tree, without commands.
     pub fn live(root: PathBuf) -> Self {
-        Self { root, clones: false, notes: Vec::new(), failed: 0, after: None, taken: None }
+        Self { root, clones: CloneUse::Never, notes: Vec::new(), failed: 0, after: None, taken: None }
     }
 
     /// The source is no longer needed: `after` runs, unless it has, and the snapshot goes.
@@ -253,6 +253,9 @@ pub fn make_ready(
         return Ok(ready);
     }
     let done = take(host, source, reading, &live, &mut ready);
+    if reading.snapshot == SnapshotKind::Auto && ready.taken.is_none() {
+        ready.clones = CloneUse::WhenWritten;
+    }
     match done {
         Ok(()) => Ok(ready),
         Err(e) if reading.snapshot == SnapshotKind::Auto => {
@@ -280,7 +283,7 @@ fn take(
             zoneward_sectors::clone::probe(live).map_err(|e| {
                 SnapshotError::Unfit(format!("its file system makes no clones of files, or may not be written: {e}"))
             })?;
-            ready.clones = true;
+            ready.clones = CloneUse::Always;
             return Ok(());
         }
         kind => kind,

@@ -80,9 +80,11 @@ pub struct RestoreOrder {
     /// Files of other devices keep their special rights too.
     #[serde(default)]
     pub as_stored: bool,
-    /// Owners and groups get the numbers that their names have on this system.
+    /// All owners and groups are matched by name, or none. Without both, the personal ones are.
     #[serde(default)]
     pub owners_by_name: bool,
+    #[serde(default)]
+    pub numeric_owners: bool,
     /// The restore makes `to` itself, and `to` stands for this stored folder: see [`folder_around`].
     #[serde(default)]
     pub new_folder_for: Option<Vec<u8>>,
@@ -187,6 +189,9 @@ pub struct RestoreJob {
     /// Users and groups whose files did not get their name, in words; the first ones.
     #[serde(default)]
     pub owner_warnings: Vec<String>,
+    /// The first files that changed during their backup, each with its warning.
+    #[serde(default)]
+    pub torn: Vec<(String, String)>,
     /// The moments that its last run took, and why later ones may exist.
     #[serde(default)]
     pub taken: Vec<TakenState>,
@@ -267,6 +272,7 @@ impl RestoreJob {
         self.put_aside.extend(all.map(|(from, to)| (show_path(from), show_path(to))));
         self.put_aside.truncate(FAILURES_MAX);
         self.owner_warnings = run.owners.iter().take(FAILURES_MAX).cloned().collect();
+        self.torn = run.torn.iter().take(FAILURES_MAX).map(|file| (show_path(&file.path), file.warning())).collect();
         let apart = |(path, why): &(Vec<u8>, String)| (show_path(path), why.clone());
         self.failed_paths = run.failed.iter().take(FAILURES_MAX).map(apart).collect();
         self.failures = self.failed_paths.iter().map(|(path, why)| format!("{path}: {why}")).collect();

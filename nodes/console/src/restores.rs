@@ -69,7 +69,7 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     let action = match r.state {
         // Only its own device stops or repeats it.
         _ if r.elsewhere.is_some() => html! {},
-        "incomplete" => again(say!(v, "Try the failed ones again", "重试失败的文件")),
+        "incomplete" if r.failed > 0 => again(say!(v, "Try the failed ones again", "重试失败的文件")),
         "failed" => again(say!(v, "Try again", "重试")),
         "stopped" => again(say!(v, "Restore the rest", "恢复其余文件")),
         _ => html! {},
@@ -114,6 +114,15 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 say!(v, "{files}, {size}, in the folder below.", "共 {files}，{size}，位于下面的文件夹中。"),
             )
         }
+        "incomplete" if r.failed == 0 => (
+            Tone::Warn,
+            say!(v, "Some restored files may be corrupt", "部分恢复的文件可能已损坏"),
+            say!(
+                v,
+                "They changed during their backup, and are listed below.",
+                "它们在备份期间发生了变化，详见下方列表。"
+            ),
+        ),
         "incomplete" => {
             let why = match (r.unreachable, r.damaged) {
                 (1.., _) => {
@@ -224,7 +233,13 @@ fn failures(v: &Visit, r: &RestoreView) -> Markup {
     let row = |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
     let rows = fitting(r.failed_paths.iter().map(row), facts(v, r).0.len() + 2000);
     let rest = r.failed.saturating_sub(rows.len() as u64);
+    let used: usize = rows.iter().map(|row| row.0.len()).sum();
+    let torn = fitting(r.torn.iter().map(row), facts(v, r).0.len() + used + 2000);
     html! {
+        @if !torn.is_empty() {
+            h2 { (say!(v, "Possibly corrupt", "可能已损坏的文件")) }
+            table { tbody { @for row in torn { (row) } } }
+        }
         @if !rows.is_empty() {
             h2 { (say!(v, "Not restored", "未能恢复的文件")) }
             table { tbody { @for row in rows { (row) } } }

@@ -2,6 +2,7 @@
 //!
 //! It lies in the home, one JSON object a line. Losing it loses nothing else.
 
+pub mod days;
 mod repairs;
 
 use std::collections::BTreeSet;
@@ -148,9 +149,19 @@ pub struct ActivityLine {
     pub at_ms: u64,
     #[serde(flatten)]
     pub event: ActivityEvent,
+    /// The sources that a backup refused, or could not read completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incomplete: Vec<String>,
+    /// The sources that a recent backup had left incomplete, and that this one read completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub completed: Vec<String>,
 }
 
 impl ActivityLine {
+    pub fn new(at_ms: u64, event: ActivityEvent) -> Self {
+        Self { at_ms, event, incomplete: Vec::new(), completed: Vec::new() }
+    }
+
     fn text(&self) -> Vec<u8> {
         serde_json::to_vec(self).map_or_else(|_| Vec::new(), |text| [text, b"\n".into()].concat())
     }
@@ -217,7 +228,7 @@ impl ActivityLog {
 
     /// Notes something that happens now.
     pub fn note(&self, event: ActivityEvent) {
-        self.note_all(vec![ActivityLine { at_ms: now_ms(), event }]);
+        self.note_all(vec![ActivityLine::new(now_ms(), event)]);
     }
 
     pub fn note_all(&self, lines: Vec<ActivityLine>) {
@@ -229,15 +240,16 @@ impl ActivityLog {
         self.with(|list| {
             if list.revision.replace(state.revision) != Some(state.revision) {
                 let before = std::mem::replace(&mut list.noted, state.checkpoints.clone());
-                let mut lines = Vec::new();
+                let mut ended = Vec::new();
                 for c in state.checkpoints.changes_since(&before).filter_map(|(_, _, new)| new) {
                     if c.started_ms >= list.floor_ms
                         && !list.ids.contains(&c.id.to_string())
                         && let Some(event) = ActivityEvent::of_checkpoint(state, c)
                     {
-                        lines.push(ActivityLine { at_ms: c.started_ms, event });
+                        ended.push((&**c, event));
                     }
                 }
+                let mut lines = days::lines_of(state, &list.lines, ended);
                 lines.extend(repairs::since(state, &list.lines));
                 self.add(list, lines);
             }

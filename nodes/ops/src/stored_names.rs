@@ -13,6 +13,7 @@ use zoneward_restore::moment::ZoneAtTime;
 use zoneward_restore::sources_of;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_sources::database::stored::StoredDump;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::paths::is_within;
@@ -23,6 +24,7 @@ use crate::moments::RestoreTime;
 use crate::patterns::resolver::PatternResolver;
 use crate::source_paths::other_names;
 use crate::units::{show_path, shown};
+use crate::words::next;
 
 /// A typed name with its kind in lower case: `SMB://ann` is `smb://ann`, also behind a device or a backup.
 pub fn lower_scheme(typed: &[u8]) -> Vec<u8> {
@@ -178,6 +180,28 @@ pub(crate) fn first_missing(
         }
     }
     Ok(None)
+}
+
+/// Fails if a name such as `postgres://main/shop` is a database in the checkpoint. It has no file of that name, but must not
+/// be reported as missing.
+pub fn refuse_database(zone: &Zone, checkpoint: CheckpointId, name: &[u8]) -> Result<(), Failure> {
+    let state = zone.state();
+    let Some(record) = state.checkpoints.get(&checkpoint) else { return Ok(()) };
+    for held in sources_of(zone, checkpoint) {
+        let Some(source) = state.source_ever(held.source).filter(|source| source.is_database()) else { continue };
+        let Some(inside) = name.strip_prefix(&held.name[..]).and_then(|rest| rest.strip_prefix(b"/")) else { continue };
+        let databases = StoredDump::open(zone, record, source, Default::default())?.databases();
+        let databases = databases.map_err(|e| e.of(&source.path))?;
+        if databases.keys().any(|database| database.as_bytes() == inside) {
+            let backup = record.seq;
+            let database = next::path(name);
+            let server = next::path(&held.name);
+            return Err(Failure::new(table::WORKLOAD_UNFIT, format!("{} is a database, not a file", show_path(name))).help(format!(
+                "to load it: zoneward restore {backup}:{database} --into KIND://SERVER/NAME. For the dumps of its server: zoneward restore {backup}:{server} --to DIR"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Whether one of these checkpoints holds a path.

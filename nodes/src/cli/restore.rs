@@ -120,7 +120,7 @@ pub struct RestoreArgs {
     pub exclude: Vec<String>,
     /// Load a stored server, database, volume or machine into a new one, as in postgres://main/shop_old or vm://web2. Or
     /// write a stored disk onto a device or file: one that holds data needs --overwrite always
-    #[arg(long, value_name = "DESTINATION", conflicts_with_all = ["include", "exclude", "delete", "owners_by_name", "verify", "dry_run"], value_parser = super::values::source)]
+    #[arg(long, value_name = "DESTINATION", conflicts_with_all = ["include", "exclude", "delete", "owners_by_name", "numeric_owners", "verify", "dry_run"], value_parser = super::values::source)]
     pub into: Option<String>,
     /// Keep only this table or collection in the new database
     #[arg(long, value_name = "TABLE", requires = "into", conflicts_with_all = ["to", "in_place"])]
@@ -138,10 +138,12 @@ pub struct RestoreArgs {
     /// Keep set-uid bits, capabilities and device files in the files of other devices too
     #[arg(long)]
     pub as_stored: bool,
-    /// Give files to the users and groups of the same names, which may have other numbers on this system [default: the
-    /// stored numbers]
+    /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
     #[arg(long)]
     pub owners_by_name: bool,
+    /// Keep the stored numbers of all users and groups
+    #[arg(long, conflicts_with = "owners_by_name")]
+    pub numeric_owners: bool,
     /// Read the restored files again and compare them
     #[arg(long)]
     pub verify: bool,
@@ -265,10 +267,12 @@ pub struct RecoverArgs {
     /// Keep set-uid bits, capabilities and device files in the files of other devices too
     #[arg(long)]
     pub as_stored: bool,
-    /// Give files to the users and groups of the same names, which may have other numbers on this system [default: the
-    /// stored numbers]
+    /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
     #[arg(long)]
     pub owners_by_name: bool,
+    /// Keep the stored numbers of all users and groups
+    #[arg(long, conflicts_with = "owners_by_name")]
+    pub numeric_owners: bool,
     /// Address of the page that shows the progress, on this device only. It is served if the output is a terminal. Use off
     /// to turn it off [default: 127.0.0.1:7440, or any free port]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]

@@ -28,7 +28,7 @@ pub enum SourceCommand {
         #[command(flatten)]
         settings: SourceArgs,
     },
-    /// Store the old backups of restic, BorgBackup or rsnapshot with their dates. Each must be a folder, so mount them first
+    /// Store the old backups of restic, BorgBackup or rsnapshot with their dates. Each must be a folder, so mount or extract them first
     Import(ImportArgs),
     /// Let the zone back up a path of this device, and run the commands of its source. Needed if another device set them
     Allow {
@@ -62,6 +62,9 @@ pub struct ImportArgs {
     /// Take each date from the folder's path, or from the time of the folder by which the paths differ
     #[arg(long, value_name = "FROM", default_value = "path")]
     pub dates: DatesArg,
+    /// Accept a mount of BorgBackup, which hides the ACLs of files
+    #[arg(long)]
+    pub without_acls: bool,
     /// Store them. Without this, only the folders and their dates are shown
     #[arg(long)]
     pub apply: bool,

@@ -401,18 +401,26 @@ fn print_file(
         found => found,
     };
     let shown = show_path(&wanted);
-    let Some(e) = found else { return Err(spot.lacks_to_show(g, own, "cat", &shown, &[wanted])?) };
+    let Some(e) = found else { return Err(spot.lacks_to_show(g, own, "cat", &shown, std::slice::from_ref(&wanted))?) };
     if e.meta.kind != EntryKind::File {
         return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is a {}, not a file", kind_name(e.meta.kind)))
             .help("cat shows files; zoneward ls lists directories"));
     }
+    let mut code = 0;
+    if e.unsteady {
+        let path = zoneward_ops::words::next::path(&wanted);
+        g.out().warn(format!(
+            "{shown} changed during its backup, and may be corrupt. To list its versions: zoneward versions {path}"
+        ));
+        code = zoneward_ops::errors::exit::INCOMPLETE;
+    }
     let mut stdout = std::io::stdout().lock();
     for piece in content(zone, e, AHEAD_LEN) {
         if !is_taken(stdout.write_all(&piece.map_err(ZoneError::from)?))? {
-            return Ok(0);
+            return Ok(code);
         }
     }
-    is_taken(stdout.flush()).map(|_| 0)
+    is_taken(stdout.flush()).map(|_| code)
 }
 
 /// Judges a write to standard output. `false`: the reader closed the pipe, as `head` does.

@@ -125,6 +125,7 @@ pub(super) fn restore(
         || a.dry_run
         || a.as_stored
         || a.owners_by_name
+        || a.numeric_owners
         || a.paths.len() + a.include.len() + a.exclude.len() > 0;
     let to = if has_more { None } else { a.to.as_deref() };
     let to = to.ok_or_else(|| {

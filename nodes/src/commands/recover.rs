@@ -113,7 +113,7 @@ fn recover_zone(g: &GlobalArgs, out: Out, a: &RecoverArgs) -> Result<i32, Failur
 fn options(a: &RecoverArgs) -> RestoreOptions {
     RestoreOptions {
         as_stored: a.as_stored,
-        owners_by_name: a.owners_by_name,
+        owners: zoneward_restore::OwnerMapping::of_options(a.owners_by_name, a.numeric_owners),
         verify: a.verify,
         ..RestoreOptions::default()
     }

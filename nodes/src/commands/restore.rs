@@ -115,7 +115,7 @@ fn restore_from(
         keep_replaced: false,
         delete: a.delete,
         as_stored: a.as_stored,
-        owners_by_name: a.owners_by_name,
+        owners: zoneward_restore::OwnerMapping::of_options(a.owners_by_name, a.numeric_owners),
         other_disk: a.allow_other_disk,
         verify: a.verify,
     };
@@ -279,19 +279,21 @@ fn foreseen_line(path: &str, word: &str, kept: Option<String>, why: Option<&str>
 fn dry_run(zone: &Zone, out: Out, plan: &CheckedRestore) -> Result<i32, Failure> {
     let mut sums = DryRunTotals::default();
     let progress = RestoreProgress { stop: zoneward_ops::interrupt::stop(), ..RestoreProgress::default() };
-    let ForeseenFindings { left_by_cut: left, owners } = plan.foresee(zone, &progress, &mut |path, fate, wish| {
-        let DryRunItem { action: word, kept, why } = sums.add(&fate, wish);
-        let plain = show_path(bare(path));
-        let path = show_path(path);
-        out.json(&serde_json::json!({
-            "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
-        }));
-        out.say_of(&path, &foreseen_line(&path, word, kept.map(show_path), why));
-    })?;
+    let ForeseenFindings { left_by_cut: left, owners, torn } =
+        plan.foresee(zone, &progress, &mut |path, fate, wish| {
+            let DryRunItem { action: word, kept, why } = sums.add(&fate, wish);
+            let plain = show_path(bare(path));
+            let path = show_path(path);
+            out.json(&serde_json::json!({
+                "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
+            }));
+            out.say_of(&path, &foreseen_line(&path, word, kept.map(show_path), why));
+        })?;
     for folder in &left {
         tell_left(out, folder);
     }
     limits::tell_owners(out, &owners);
+    out.warn_some(torn.iter().map(|file| format!("{}: {}", show_path(&file.path), file.warning())), torn.len() as u64);
     let DryRunTotals { entries, bytes: size, put_aside: kept_count, impossible } = sums;
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.restore/1", "dry_run": true, "entries": entries, "bytes": size,
@@ -324,10 +326,12 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.restore/1", "dry_run": false, "to": to.map(zoneward_ops::units::shown), "files": r.files, "dirs": r.dirs,
         "others": r.others, "bytes": r.bytes, "kept": r.kept, "failed": r.failed_count, "damaged": r.damage_count,
-        "unreachable": r.unreachable_count, "warnings": r.warnings_count, "seconds": seconds, "complete": r.failed_count == 0, "homes": r.homes.iter().map(|p| show_path(p)).collect::<Vec<_>>(), "bad_copies": r.bad_copies,
+        "unreachable": r.unreachable_count, "warnings": r.warnings_count, "seconds": seconds, "complete": r.failed_count == 0 && r.torn.is_empty(), "homes": r.homes.iter().map(|p| show_path(p)).collect::<Vec<_>>(), "bad_copies": r.bad_copies,
         "stayed": r.stayed, "owner_warnings": r.owners, "put_aside_count": r.put_aside_count,
         "put_aside": r.put_aside.iter().map(|m| serde_json::json!({"path": show_path(&m.from), "kept": show_path(&m.to)})).collect::<Vec<_>>(),
         "failures": r.failed.iter().map(|(p, why)| serde_json::json!({"path": shown(p, in_place), "why": why})).collect::<Vec<_>>(),
+        "torn": r.torn.iter().map(|file| serde_json::json!({"path": shown(&file.path, in_place), "intact": file.intact.as_ref().map(|path| shown(path, in_place))})).collect::<Vec<_>>(),
+        "restricted": r.restricted,
         "limits": limits::as_json(r, in_place), "left_by_cut": r.left_by_cut.iter().map(|p| show_path(p)).collect::<Vec<_>>(),
     }));
     let kept = if r.kept > 0 { format!(" ({} already right)", plural(r.kept, "was", "were")) } else { String::new() };
@@ -339,6 +343,10 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
         duration(seconds),
         bytes((r.bytes as f64 / seconds.max(0.001)) as u64)
     ));
+    if r.restricted > 0 {
+        let entries = plural(r.restricted, "entry", "entries");
+        out.say(format!("closed to other users, as in the original parent folder: {entries}"));
+    }
     if r.stayed > 0 {
         out.say(format!("left as they are: {}", plural(r.stayed, "entry", "entries")));
     }

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::units::{bytes, count, show_path};
+use zoneward_ops::units::{bytes, count, show_path, shown};
 use zoneward_ops::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
 use zoneward_ops::{alarms, backups};
 use zoneward_restore::rollback::{
@@ -188,6 +188,7 @@ fn release(out: Out, zone: &mut Zone, intent_log: &mut RollbackLog, apply: bool)
         return Err(refuse_second(intent_log));
     }
     if !apply {
+        rollback::refuse_release(zone, intent_log).map_err(|e| explained(out, zone, e))?;
         report::kept(out, intent_log);
         return Ok(0);
     }
@@ -215,6 +216,9 @@ pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
 fn explained(out: Out, zone: &Zone, e: RollbackError) -> Failure {
     if let RollbackError::Incomplete(r) = &e {
         out.warn_some(r.failed.iter().map(|(p, why)| format!("{}: {why}", show_path(p))), r.failed_count);
+    }
+    if let RollbackError::NotBackedUp(paths) = &e {
+        out.warn_some(paths.iter().map(|path| format!("in no backup: {}", shown(path))), paths.len() as u64);
     }
     let help = match RollbackLog::read(&zone.home) {
         Ok(None) => "nothing was changed",
@@ -251,6 +255,8 @@ fn failure(e: RollbackError) -> Failure {
             let why = r.failed.first().map(|(p, why)| format!("{}: {why}", show_path(p)));
             Failure::new(table::ROLLBACK_INCOMPLETE.with_exit(code), text).why(why.unwrap_or_default())
         }
+        RollbackError::NotBackedUp(_) => Failure::new(table::ROLLBACK_EXISTS, text)
+            .help("move or delete the paths above, and run the command again. Nothing was deleted"),
         RollbackError::NoCheckpoint(_) => Failure::new(table::ROLLBACK_INCOMPLETE.with_exit(exit::FAILED), text),
         RollbackError::Running(_) => Failure::new(table::CHECKPOINT_RUNNING, text)
             .why("its sources are being read")

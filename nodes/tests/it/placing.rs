@@ -103,42 +103,89 @@ fn a_copied_link_in_a_source_still_stands_for_its_folder() {
 }
 
 #[test]
-fn owners_keep_their_numbers_with_a_warning_or_follow_their_names() {
+fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers() {
     let b = Bench::new();
     let script = r#"mount --bind "$0.users" /etc/passwd && mount --bind "$0.groups" /etc/group && exec "$@""#;
-    for (system, ann, ben, staff) in [("old", 7001, 7002, 7050), ("new", 7002, 7001, 7060)] {
-        let users = format!("root:x:0:0::/:\nann:x:{ann}:1::/:\nben:x:{ben}:1::/:\n");
-        b.write(&format!("{system}.users"), users);
-        b.write(&format!("{system}.groups"), format!("root:x:0:\nstaff:x:{staff}:\n"));
+    for (system, users, groups) in [
+        ("old", "ann:x:7001 ben:x:7002 cat:x:7003 db:x:120", "staff:x:7050"),
+        ("new", "ann:x:7002 ben:x:7001 dan:x:7003 db:x:121", "staff:x:7060"),
+    ] {
+        b.write(&format!("{system}.users"), format!("root:x:0 {users} ").replace(' ', ":1::/:\n"));
+        b.write(&format!("{system}.groups"), format!("root:x:0:\n{groups}:\n"));
     }
     if !works(&["unshare", "-m", "sh", "-c", script, &b.arg("old")]) {
         return;
     }
     let on = |system: &str, args: &[&str]| through(&b, &["unshare", "-m", "sh", "-c", script, &b.arg(system)], args);
-    let owner = |top: &Path| fs::metadata(top.join("a/f")).map(|m| (m.uid(), m.gid())).unwrap();
-    furnish(&b.path("src"), &["a"]);
-    chown(b.path("src/a/f"), Some(7001), Some(7050)).unwrap();
+    let owners = |top: &Path| ["ann", "cat", "db"].map(|name| fs::metadata(top.join(name).join("f")).unwrap().uid());
+    let group = |top: &Path| fs::metadata(top.join("ann/f")).unwrap().gid();
+    furnish(&b.path("src"), &["ann", "cat", "db"]);
+    for (path, uid) in [("src", 7001), ("src/ann/f", 7001), ("src/cat/f", 7003), ("src/db/f", 120)] {
+        chown(b.path(path), Some(uid), Some(7050)).unwrap();
+    }
     b.init();
     ended_with(0, &on("old", &["backup", "src"]));
     assert!(!ended_with(0, &on("old", &["restore", "latest", "--to", "out"])).contains("warning"));
 
     for args in [&["restore", "latest", "--to", "out", "-n"][..], &["restore", "latest", "--to", "out"]] {
         let said = ended_with(0, &on("new", args));
-        assert!(said.contains("ann has the number 7002 here") && said.contains("go to the user ben"), "{said}");
-        assert!(said.contains("group staff") && said.contains("--owners-by-name"), "{said}");
+        assert!(said.contains("no user cat; its files go to root") && said.contains("db has the number 121"), "{said}");
+        assert!(!said.contains("user ann"), "{said}");
     }
-    assert_eq!(owner(&b.restored("out")), (7001, 7050));
-    let done = last_json(&on("new", &["--json", "restore", "latest", "--to", "out", "--owners-by-name"]));
-    assert_eq!((owner(&b.restored("out")), &done["owner_warnings"]), ((7002, 7060), &serde_json::json!([])));
+    assert_eq!((owners(&b.restored("out")), group(&b.restored("out"))), ([7002, 0, 120], 7060));
+    ended_with(0, &on("new", &["restore", "latest", "--to", "out", "--owners-by-name"]));
+    assert_eq!(owners(&b.restored("out")), [7002, 0, 121]);
+    ended_with(0, &on("new", &["restore", "latest", "--to", "out", "--numeric-owners"]));
+    assert_eq!((owners(&b.restored("out")), group(&b.restored("out"))), ([7001, 7003, 120], 7050));
     assert!(kept_folders(&b.path("out")).is_empty());
 
     // The names outlive a layer that is written anew, and the home.
     ended_with(0, &on("new", &["backup", "--synthetic"]));
     b.write("words", b.words());
     let recover = ["--home", "new-home", "--passphrase-file", "words", "recover", "--target", "target"];
-    ended_with(0, &on("new", &[&recover[..], &["--to", "back", "--owners-by-name"]].concat()));
-    assert_eq!(owner(&b.restored("back")), (7002, 7060));
-    assert!(ended_with(0, &on("new", &["rollback", "1", "--apply"])).contains("ann has the number 7002 here"));
+    ended_with(0, &on("new", &[&recover[..], &["--to", "back"]].concat()));
+    assert_eq!(owners(&b.restored("back")), [7002, 0, 120]);
+    ended_with(0, &on("new", &["rollback", "1", "--apply"]));
+    assert_eq!((owners(&b.path("src")), b.path("src").metadata().unwrap().uid()), ([7002, 0, 120], 7002));
+
+    // A restored list of accounts gives the stored numbers their meaning again.
+    ended_with(0, &on("old", &["backup", "/etc/passwd"]));
+    ended_with(0, &on("new", &["restore", "latest", "--to", "system"]));
+    assert_eq!(owners(&b.restored("system")), [7001, 7003, 120]);
+}
+
+#[test]
+fn a_restore_to_an_open_folder_opens_nothing_that_a_closed_parent_protected() {
+    let b = Bench::new();
+    b.write("ann/docs/sub/file", "private");
+    b.write("ann/docs/top", "private");
+    fs::hard_link(b.path("ann/docs/sub/file"), b.path("ann/docs/twin")).unwrap();
+    b.write("src/closed/dir/file", "private");
+    b.write("src/team/file", "of the group");
+    b.write("src/open/file", "public");
+    for name in ["there", "mine", "file"] {
+        fs::create_dir(b.path(name)).unwrap();
+    }
+    assert!(Command::new("chmod").args(["-R", "u=rwX,go=rX", &b.arg("")]).status().unwrap().success());
+    for (name, mode) in [("ann", 0o700), ("src/closed", 0o700), ("src/team", 0o750), ("mine", 0o700)] {
+        set_mode(b.path(name), mode);
+    }
+    b.init();
+    b.expect(0, &["backup", "src", "ann/docs"]);
+    let modes =
+        |names: &[&str]| Vec::from_iter(names.iter().map(|name| b.path(name).metadata().unwrap().mode() & 0o777));
+
+    b.says(0, &["restore", "latest:ann/docs", "--to", "new"], "closed to other users");
+    assert_eq!(modes(&["new", "new/top", "new/sub"]), [0o700, 0o644, 0o755]);
+    b.expect(0, &["restore", "latest:ann/docs", "--to", "there"]);
+    assert_eq!(modes(&["there", "there/top", "there/sub", "there/twin"]), [0o755, 0o600, 0o700, 0o600]);
+    b.expect(0, &["restore", "latest:ann/docs", "--to", "mine/docs"]);
+    b.expect(0, &["restore", "latest:ann/docs", "--to", "stored", "--as-stored"]);
+    assert_eq!(modes(&["mine/docs", "stored"]), [0o755, 0o755]);
+    for (path, mode) in [("src/closed/dir/file", 0o600), ("src/team/file", 0o640), ("src/open/file", 0o644)] {
+        b.expect(0, &["restore", path, "--to", "file"]);
+        assert_eq!(modes(&["file/file"]), [mode], "{path}");
+    }
 }
 
 #[test]

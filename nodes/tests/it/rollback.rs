@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::{
-    ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, furnished, give, noise,
+    ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, exits, fill, fill_round, furnish, furnished, give, noise,
     replace_by_link, set_mode, stop_when, text, thaw, tree, until, write_file,
 };
 
@@ -505,4 +505,78 @@ fn a_rollback_by_an_ordinary_user_warns_of_lost_owners_and_succeeds() {
     let done: Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert!(done["warnings"].as_u64() >= Some(50), "{done}");
     assert_eq!(fs::read(b.path("src/file-1")).unwrap(), b"1");
+}
+
+#[test]
+fn a_rollback_its_undo_and_its_release_spare_excluded_paths_at_any_depth() {
+    let b = Bench::new();
+    b.write("src/ann/docs/letter", "good");
+    b.write("src/ann/Videos/wedding", "the only copy");
+    b.write("src/ann/app/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55");
+    b.write("src/ann/app/cached", "cached");
+    set_mode(b.path("src/ann"), 0o750);
+    b.init();
+    b.expect(0, &["backup", "src", "--exclude", "Videos", "--exclude", "*.iso", "--exclude-caches"]);
+    let was = tree(&b.path("src"));
+    b.write("src/ann/docs/letter", "bad");
+    b.write("src/ann/added", "goes");
+    set_mode(b.path("src/ann"), 0o700);
+    b.says(0, &["rollback", "1"], "stay as they are: ann/Videos, ann/app/cached");
+    b.expect(0, &["rollback", "1", "--apply"]);
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    assert!(tree(&b.path("src")) == was);
+
+    // The checkpoint lacks the folder of one, and the other is created after the rollback.
+    b.write("src/new/deep/a.iso", "a");
+    b.write("src/new/deep/note", "note");
+    b.expect(0, &["rollback", "1", "--apply"]);
+    assert!(b.path("src/new/deep/a.iso").exists() && !b.path("src/new/deep/note").exists());
+    b.write("src/ann/docs/b.iso", "b");
+    b.expect(0, &["rollback", "--undo"]);
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    for path in ["new/deep/a.iso", "new/deep/note", "ann/docs/b.iso", "ann/docs/letter", "ann/Videos/wedding"] {
+        assert!(b.path("src").join(path).exists(), "{path}");
+    }
+}
+
+#[test]
+fn a_release_does_not_delete_an_excluded_file_that_had_to_be_moved_aside() {
+    let b = Bench::new();
+    b.write("src/a/b", "a file");
+    b.init();
+    b.expect(0, &["backup", "src", "--exclude", "*.iso"]);
+    fs::remove_file(b.path("src/a/b")).unwrap();
+    b.write("src/a/b/only.iso", "the only copy");
+    b.says(3, &["rollback", "1", "--apply"], "only.iso is in no backup");
+    assert_eq!(fs::read(b.path("src/a/b")).unwrap(), b"a file");
+    b.says(4, &["rollback", "--release", "--apply"], "old/a/b/only.iso");
+    fs::rename(b.path("src").join(FOLDER).join("old/a/b/only.iso"), b.path("only.iso")).unwrap();
+    b.expect(0, &["rollback", "--release", "--apply"]);
+}
+
+#[test]
+fn a_rollback_spares_paths_that_are_or_were_unreadable() {
+    let b = Bench::new();
+    let Some(()) = admit_ann(&b) else { return };
+    for name in ["letter", "then", "roots/file"] {
+        b.write(&format!("src/a/b/{name}"), name);
+    }
+    b.init();
+    b.expect(0, &["source", "add", "src"]);
+    ["zone", "target", "src"].iter().for_each(|name| give(&b.path(name), ANN));
+    give(&b.path("src/a/b/roots"), 0);
+    set_mode(b.path("src/a/b/roots"), 0o700);
+    set_mode(b.path("src/a/b/then"), 0o000);
+    let ann = |code: i32, args: &[&str]| exits(code, &mut as_ann(&b, args));
+    ann(3, &["backup"]);
+    set_mode(b.path("src/a/b/then"), 0o600);
+    b.write("src/a/b/letter", "bad");
+    b.write("src/a/b/now", "now");
+    set_mode(b.path("src/a/b/now"), 0o600);
+    set_mode(b.path("src/a/b"), 0o555);
+    ann(0, &["rollback", "1", "--apply"]);
+    ann(0, &["rollback", "--release", "--apply"]);
+    for name in ["letter", "then", "now", "roots/file"] {
+        assert_eq!(fs::read(b.path("src/a/b").join(name)).unwrap(), name.as_bytes());
+    }
 }

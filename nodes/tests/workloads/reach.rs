@@ -110,9 +110,10 @@ scripted! {
         a_full_drive_says_so_and_our_advice_frees_its_room,
         a_listing_that_lags_is_no_damage_and_a_lost_copy_is,
     }
-    import in "imports" with "restic borg rsnapshot fusermount3" after "true" {
+    import in "imports" with "restic borg rsnapshot fusermount3 setfacl" after "true" {
         the_backups_of_restic_keep_their_dates,
         the_backups_of_borg_keep_their_dates,
+        the_backups_of_borg_keep_their_acls,
         the_backups_of_rsnapshot_keep_their_dates,
         an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date,
         each_series_of_restic_is_kept,

@@ -20,7 +20,7 @@ use super::spans::{DataSpan, DataSpans, split};
 use super::stream::StreamOrigin;
 use super::tracking::{BlockTracking, HashUse, is_written_in_place};
 use super::work::{LargeEnd, LargeFile, PieceBody, StoreMode, is_too_deep};
-use super::{PackContext, PackError, PackTask};
+use super::{CloneUse, PackContext, PackError, PackTask};
 use crate::attrs;
 use crate::blocks::{BlockHashes, TRACKED_MIN};
 use crate::catalog::CatalogError;
@@ -101,7 +101,8 @@ where
     I: Iterator<Item = Result<EntryChange, CatalogError>>,
 {
     let mut feed = Feed { shared, task, out, batch: Vec::new(), batch_bytes: 0, whole_databases: Vec::new() };
-    for change in PrefetchedChanges::new(changes, DiskFetcher::new(&shared.progress.stop, task.clones)) {
+    let fetcher = DiskFetcher::new(&shared.progress.stop, task.clones == CloneUse::Always);
+    for change in PrefetchedChanges::new(changes, fetcher) {
         if feed.out.is_stopped() {
             return Err(PackError::Interrupted);
         }

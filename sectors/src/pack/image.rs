@@ -9,7 +9,18 @@ use super::{PackContext, PackTask};
 use crate::attrs;
 use crate::database::{self, NoDatabaseCopy};
 use crate::entry::{Meta, Stamp};
+use crate::limits::SMALL_FILE_MAX;
 use crate::walk::{InUse, ScannedEntry};
+
+/// Which files are read from a reflink copy, where their file system supports that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CloneUse {
+    Never,
+    /// Only files that are being written. A copy flushes the file and bypasses the page cache, which would slow down
+    /// the reading of all others.
+    WhenWritten,
+    Always,
+}
 
 /// The content to read for one file.
 #[derive(Default)]
@@ -32,9 +43,15 @@ impl PackTask {
         again: bool,
         shared: &PackContext<'_>,
     ) -> FileImage {
-        let clone = || if self.clones { seen.image(file) } else { None };
         // A file that changed just now may change again while it is read, and keep the same times.
         let may_be_written = again || shared.settings.is_racy(now);
+        // Reading a small file twice is cheaper than a copy.
+        let is_worth_a_clone = again || (may_be_written && now.size >= SMALL_FILE_MAX);
+        let clone = || match self.clones {
+            CloneUse::Always => seen.image(file),
+            CloneUse::WhenWritten if is_worth_a_clone && crate::clone::may_support(file) => seen.image(file),
+            CloneUse::WhenWritten | CloneUse::Never => None,
+        };
         let has_active_log = seen.in_use == Some(InUse::Database);
         let is_database_in_use = has_active_log || (may_be_written && database::is_one(file).unwrap_or(false));
         let databases = match &self.databases {

@@ -235,7 +235,7 @@ fn task(src: &Path, layer: LayerId) -> PackTask {
         root: src.to_owned(),
         above: Vec::new(),
         accounts: Default::default(),
-        clones: false,
+        clones: CloneUse::Never,
         still: false,
         databases: None,
         estimate: 1 << 20,

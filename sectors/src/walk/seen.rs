@@ -93,9 +93,6 @@ const LEASE_MAX: Duration = Duration::from_secs(60);
 /// The pause between two attempts to open a leased file.
 const LEASE_LOOK: Duration = Duration::from_millis(20);
 
-/// How often a file is cloned again when it changed at that very moment.
-const IMAGE_TRIES: u32 = 3;
-
 static ROOTS: AtomicU64 = AtomicU64::new(1);
 
 /// Opens the root of a scan: a directory, or the directory of a single file.
@@ -248,18 +245,18 @@ impl ScannedEntry {
         self.with_dir(open).ok()
     }
 
-    /// A clone (reflink) of an opened file, with the metadata of its content. `None` if cloning fails, or the file
-    /// keeps changing.
+    /// A clone (reflink) of an opened file, with the metadata of its content. `None` if cloning fails. Writes wait for
+    /// the kernel to finish the clone, so it shows one point in time however often the file changes.
     pub fn image(&self, file: &File) -> Option<(File, Meta)> {
-        for _ in 0..IMAGE_TRIES {
-            let before = attrs::meta_of(file).ok()?;
-            let clone = self.with_dir(|dir, _| crate::clone::clone_in(dir, file)).ok()?;
-            let after = attrs::meta_of(file).ok()?;
-            if before.has_size_and_times_of(&after) {
-                return Some((clone, after));
-            }
+        let before = attrs::meta_of(file).ok()?;
+        let clone = self.with_dir(|dir, _| crate::clone::clone_in(dir, file)).ok()?;
+        let after = attrs::meta_of(file).ok()?;
+        if before.has_size_and_times_of(&after) {
+            return Some((clone, after));
         }
-        None
+        // The times may be those of a later write. The inode 0 makes the next backup read the file again.
+        let size = attrs::meta_of(&clone).ok()?.size;
+        Some((clone, Meta { size, ino: 0, ..after }))
     }
 
     /// Whether an opened file may be stored for this entry. Editors replace a file by a new inode, which is fine. With

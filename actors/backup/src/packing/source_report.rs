@@ -33,6 +33,17 @@ use super::plan_source::PlannedSource;
 /// Notes that a checkpoint keeps of one source.
 const NOTES_MAX: usize = 100;
 
+/// The warning for a torn file.
+const CHANGED: &str = "changed while it was read";
+
+/// The path in a stored warning about a torn file, as it is shown. `None` for any other warning.
+pub(crate) fn torn_path(warning: &str) -> Option<&str> {
+    match warning.strip_suffix(CHANGED) {
+        Some(start) => start.strip_suffix(": "),
+        None => warning.split_once(": this database is in use").map(|(path, _)| path),
+    }
+}
+
 /// The result of one source.
 #[derive(Debug)]
 pub struct SourceReport {
@@ -213,7 +224,7 @@ fn warnings_of(report: &SourceReport) -> Vec<String> {
     let unread = report.packed.unread.iter().map(|(p, why)| told(p, why));
     let unsteady = report.packed.unsteady.iter().map(|p| match report.doubtful.get(p) {
         Some(why) => told(p, &format!("this database is in use, and its copy may not open: {why}")),
-        None => told(p, "changed while it was read"),
+        None => told(p, CHANGED),
     });
     // The notes get their room first: they are few, and none is counted elsewhere.
     let mut room = limits::WARNINGS_LEN_MAX;

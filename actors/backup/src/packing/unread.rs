@@ -396,7 +396,7 @@ pub(crate) fn keep(
                 root: std::path::PathBuf::new(),
                 above: Vec::new(),
                 accounts: zoneward_sectors::accounts::SystemAccounts::to_keep(),
-                clones: false,
+                clones: zoneward_sectors::pack::CloneUse::Never,
                 still: true,
                 databases: None,
                 estimate: kept.bytes,

@@ -451,7 +451,7 @@ fn task_of(view: &RepackView, todo: &Todo) -> PackTask {
         root: std::path::PathBuf::new(),
         above,
         accounts,
-        clones: false,
+        clones: zoneward_sectors::pack::CloneUse::Never,
         still: true,
         databases: None,
         estimate: 0,

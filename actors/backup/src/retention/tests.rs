@@ -241,3 +241,25 @@ fn within_the_limits_the_oldest_go_and_only_much_waits_for_a_person() {
     let both = |goes: &[CheckpointId]| checked(goes).or((goes.len() > 2).then(|| much.clone()));
     assert_eq!(within_limits(&due, &both), Unkept { goes: ids(&[1, 3]), waits: Some((3, much.clone())) });
 }
+
+#[test]
+fn the_last_intact_version_of_each_torn_file_is_kept() {
+    const TORN: &str = ": changed while it was read";
+    let kept_of = |readings: &[(u64, u64, &[&str])]| {
+        let mut all = Vec::new();
+        for (n, (unread, unsteady, warnings)) in (1..).zip(readings) {
+            let mut task = Task::new(SourceId([1; 16]), TaskState::Done, vec![LayerId([n; 16])], 0);
+            task.stats.unread = *unread;
+            task.stats.unsteady = *unsteady;
+            task.warnings = warnings.iter().map(|text| text.replace('!', TORN)).collect();
+            all.push(Checkpoint { tasks: vec![task], ..checkpoint(n, u64::from(n) * DAY_MS, u64::from(n) * DAY_MS) });
+        }
+        kept(&state(all), &RetentionRules { last: 1, ..RetentionRules::default() })
+    };
+    let intact = (0, 0, &[][..]);
+    assert_eq!(kept_of(&[intact, intact, (0, 1, &["a!"]), (0, 2, &["a!", "b!"]), (0, 2, &["a!", "b!"])]), [5, 3, 2]);
+    assert_eq!(kept_of(&[intact, (0, 1, &["a!"]), intact]), [3], "it is intact again");
+    let unread = (1, 0, &["d: cannot list: denied"][..]);
+    assert_eq!(kept_of(&[intact, (0, 1, &["d/a!"]), unread, (0, 1, &["d/a!"])]), [4, 1]);
+    assert_eq!(kept_of(&[intact, (0, 1, &["a!"]), (0, 2, &["b!"])]), [3, 2, 1], "one has no name");
+}

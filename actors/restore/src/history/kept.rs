@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, Zoned};
-use zoneward_backup::retention::judge;
+use zoneward_backup::retention::{IMPORTED, judge_by_policy};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules::{PINNED_MS, RetentionRules};
 use zoneward_sectors::ids::CheckpointId;
@@ -65,14 +65,14 @@ impl RetentionOutlook {
         let kept_for = |checkpoint: &Checkpoint, reason: &str| match reason {
             "newest" => KeptUntil::WhileNewest,
             // No newer backup of a removed source will come.
-            "tag" | "removed source" => KeptUntil::NoEnd,
+            "tag" | "removed source" | IMPORTED => KeptUntil::NoEnd,
             _ => match safe_until(checkpoint.date_ms(), reason, rules, (now_ms, zone)) {
                 Some(ms) if ms > now_ms => KeptUntil::AtLeast(ms.saturating_add(grace_ms)),
                 _ => KeptUntil::UntilReplaced,
             },
         };
         let mut judged = HashMap::new();
-        for verdict in judge(state, rules, zone) {
+        for verdict in judge_by_policy(state, rules, zone) {
             let Some(checkpoint) = state.checkpoints.get(&verdict.id) else { continue };
             let longest = verdict.reasons.iter().map(|reason| kept_for(checkpoint, reason)).max();
             judged.insert(verdict.id, longest.unwrap_or(KeptUntil::UntilReplaced));
@@ -88,7 +88,7 @@ impl RetentionOutlook {
     }
 }
 
-/// The time before which a reason of [`judge`] cannot end. A rule for N periods needs N newer ones to push one out.
+/// The time before which a reason of [`judge_by_policy`] cannot end. A rule for N periods needs N newer ones to push one out.
 fn safe_until(started_ms: u64, reason: &str, rules: &RetentionRules, (now_ms, zone): (u64, &TimeZone)) -> Option<u64> {
     let at = Timestamp::from_millisecond(started_ms.try_into().ok()?).ok()?.to_zoned(zone.clone());
     let ms = |at: Zoned| u64::try_from(at.timestamp().as_millisecond()).ok();
@@ -152,7 +152,7 @@ mod tests {
                 let now_ms = (500_000 + seq * hours) * HOUR_MS + 600_000;
                 back_up(&mut state, seq, now_ms);
                 let outlook = RetentionOutlook::at(&state, now_ms, &zone);
-                for j in judge(&state, &rules, &zone) {
+                for j in judge_by_policy(&state, &rules, &zone) {
                     let kept = outlook.of(&state.checkpoints[&j.id]);
                     assert_eq!(kept == KeptUntil::WhileNewest, state.checkpoints[&j.id].seq == seq);
                     if let KeptUntil::AtLeast(ms) = kept {

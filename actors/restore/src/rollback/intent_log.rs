@@ -4,12 +4,14 @@
 //! It is one JSON file in the home, replaced atomically and durably before the step that it announces. Its field names
 //! are a stored format. A file of an unknown format is an error, and never counts as "no rollback".
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::path_text;
+use zoneward_sectors::attrs::{meta_of, read_xattrs};
 use zoneward_sectors::entry::{EntryKind, Meta, Stamp, Xattrs};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
@@ -98,6 +100,11 @@ impl DirAttributes {
         }
     }
 
+    pub fn read(dir: &Path) -> std::io::Result<Self> {
+        let fd = rustix::fs::open(dir, super::swap::LIST, rustix::fs::Mode::empty())?;
+        Ok(Self::of(&meta_of(&fd)?, &read_xattrs(&fd)?))
+    }
+
     /// The same, in the form of a catalog's entry.
     pub fn parts(&self) -> (Meta, Xattrs) {
         let mtime = Stamp { secs: self.mtime_s, nanos: self.mtime_ns };
@@ -117,6 +124,31 @@ impl DirAttributes {
     }
 }
 
+/// A subfolder that stays because it leads to a spared path. Its other entries are swapped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HeldDir {
+    pub before: DirAttributes,
+    /// Its attributes in the checkpoint, if they differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<DirAttributes>,
+}
+
+/// Stores a map as a list of pairs, because a path need not be valid as a key in JSON.
+mod pairs {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::{BTreeMap, HeldDir, PathBytes};
+
+    pub fn serialize<S: Serializer>(map: &BTreeMap<PathBytes, HeldDir>, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(map)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<PathBytes, HeldDir>, D::Error> {
+        Vec::<(PathBytes, HeldDir)>::deserialize(from).map(BTreeMap::from_iter)
+    }
+}
+
 /// The three directories between which a swap moves entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -130,6 +162,7 @@ pub enum SwapSide {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UnlockedDir {
+    /// Its path in the swap's directory.
     pub name: PathBytes,
     pub ino: u64,
     pub mode: u32,
@@ -155,6 +188,12 @@ pub struct Swap {
     /// Names that stay as they are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stay: Vec<PathBytes>,
+    /// Further paths that stay, at any depth. They are found just before the swap.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub spared: BTreeSet<PathBytes>,
+    /// The subfolders above them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "pairs")]
+    pub held: BTreeMap<PathBytes, HeldDir>,
     /// Name of the folder in the directory that has `new` and `old` in it.
     pub folder: String,
     pub step: SwapStep,
@@ -203,7 +242,7 @@ impl RollbackLog {
     }
 
     fn file(home: &Home) -> HomeFile<Self> {
-        HomeFile::of(&files::ROLLBACK, home.dir()).indented()
+        HomeFile::of(&files::ROLLBACK, home.dir())
     }
 
     /// The rollback that is under way in a home, or whose replaced files are kept.
@@ -253,6 +292,8 @@ mod tests {
             only: None,
             logs: Vec::new(),
             stay: vec![bytes("cache")],
+            spared: BTreeSet::new(),
+            held: BTreeMap::new(),
             folder: ".zoneward-rollback-7".to_owned(),
             step: SwapStep::Waiting,
             before: None,

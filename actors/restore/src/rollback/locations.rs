@@ -20,8 +20,9 @@ use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
+use crate::owners::{Owners, mapping_for};
 use crate::tree::{Region, ancestors, region};
-use crate::{HeldSource, origin, sources_of};
+use crate::{HeldSource, OwnerMapping, origin, sources_of};
 
 /// A source, and its place here.
 pub(super) struct SourceLocation {
@@ -69,7 +70,7 @@ impl SourceLocation {
 /// The places of all sources that a checkpoint holds, and of those that are read here and that it does not hold.
 pub(super) struct SourceLocations<'a> {
     pub zone: &'a Zone,
-    checkpoint: CheckpointId,
+    pub checkpoint: CheckpointId,
     all: Vec<SourceLocation>,
 }
 
@@ -110,6 +111,27 @@ impl<'a> SourceLocations<'a> {
 
     pub fn of(&self, source: SourceId) -> Option<&SourceLocation> {
         self.all.iter().find(|location| location.held.source == source)
+    }
+
+    /// A source and the stored ones inside it, each with its path there.
+    pub fn within(&self, source: &HeldSource) -> Vec<(Vec<u8>, &HeldSource)> {
+        let Some(outer) = self.of(source.source) else { return Vec::new() };
+        let mut all = Vec::new();
+        for location in self.all.iter().filter(|location| location.is_stored()) {
+            if let Ok(path) = location.place().strip_prefix(outer.place()) {
+                all.push((path.as_os_str().as_bytes().to_vec(), &location.held));
+            }
+        }
+        all
+    }
+
+    /// How owners are matched when these sources are rolled back.
+    pub fn owner_mapping(&self, sources: &[SourceId]) -> OwnerMapping {
+        mapping_for(self.zone, self.checkpoint, OwnerMapping::Personal, |held, _| sources.contains(&held.source))
+    }
+
+    pub fn owners<'o>(&'o self, opener: &'o SectorOpener, held: &'o HeldSource, mapping: OwnerMapping) -> Owners<'o> {
+        Owners::new(self.zone, opener, mapping, true, std::iter::once((Vec::new(), held.path.clone(), held)))
     }
 
     /// Whether another device has stored a source, or one that lies in or around it.

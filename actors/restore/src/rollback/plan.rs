@@ -3,7 +3,7 @@
 //!
 //! This file finds such cases before anything changes. Each source gets either a [`Swap`] or a reason why it is left
 //! alone. A nested source goes back with the outer one. Excluded names at the top of a source stay where they are,
-//! because the backup has nothing to put in their place. Planning only reads.
+//! and `spared.rs` finds the deeper ones. Planning only reads.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -14,7 +14,6 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use zoneward_backup::copies::keyless::closed;
 use zoneward_consensus::model::{Source, State, Task};
-use zoneward_sectors::attrs::{meta_of, read_xattrs};
 use zoneward_sectors::entry::{Entry, EntryKind};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::restore::WithoutRights;
@@ -37,6 +36,7 @@ use super::intent_log::{DirAttributes, PathBytes, Swap, SwapStep};
 use super::locations::{SourceLocation, SourceLocations};
 use super::logs::{keep_with_databases, logs_of};
 use super::room::{SpaceAndEntries, SpaceShortage, short};
+use super::spared;
 use crate::{HeldSource, sources_of};
 
 /// A source that would go back.
@@ -268,11 +268,15 @@ fn plan_source(
         Ok(swap) => swap,
         Err(why) => return Ok(Err(why)),
     };
+    let opener = zone.opener();
+    let sources = Vec::from_iter(others.iter().copied().chain([candidate]).map(|it| it.source.id));
+    let mut owners = candidate.places.owners(&opener, candidate.held, candidate.places.owner_mapping(&sources));
+    owners.pass(&mut root).map_err(ZoneError::from)?;
     let counts = count(candidate, &|path| goes_along(&swap, path))?;
     let after = if swap.only.is_none() { Some(DirAttributes::of(&root.meta, &root.xattrs)) } else { None };
     let swap = Swap { after, files: counts.files, bytes: counts.bytes, ..swap };
     let task = task_of(zone.state(), checkpoint, candidate.source.id);
-    let mut notes = notes(candidate.source, &swap, task);
+    let mut notes = notes(&swap, spared::preview(zone, checkpoint, &swap)?, task);
     let is_link = live_path(zone.state(), zone.node(), &candidate.source.path).is_some_and(|place| place.is_symlink());
     if is_link {
         notes.push(format!("it is a link, and its current destination goes back: {}", candidate.real.display()));
@@ -284,14 +288,19 @@ fn task_of(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<
     state.checkpoints.get(&checkpoint)?.task(source)
 }
 
-fn notes(source: &Source, swap: &Swap, task: Option<&Task>) -> Vec<String> {
+fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Task>) -> Vec<String> {
+    const NAMED_MAX: usize = 20;
     let mut notes = Vec::new();
-    if !swap.stay.is_empty() {
-        let names: Vec<String> = swap.stay.iter().map(|name| show_path(&name.0)).collect();
+    let staying = swap.stay.iter().map(|name| &name.0).chain(&spared);
+    let mut names = Vec::from_iter(staying.take(NAMED_MAX).map(|path| show_path(path)));
+    if swap.stay.len() + spared.len() > NAMED_MAX {
+        names.push("…".into());
+    }
+    if !names.is_empty() {
         notes.push(format!("not backed up, so these stay as they are: {}", names.join(", ")));
     }
-    if swap.only.is_none() && (!source.excludes.is_empty() || source.exclude_caches) {
-        notes.push("excluded files in its subfolders are moved aside with the rest: --undo brings them back".into());
+    if has_gaps {
+        notes.push("it is not known which paths the backup left out, so all files that it lacks stay".into());
     }
     if let Some(unread) = task.map(|task| task.stats.unread)
         && unread > 0
@@ -322,6 +331,8 @@ fn swap_of(
         only,
         logs: Vec::new(),
         stay: Vec::new(),
+        spared: BTreeSet::new(),
+        held: Default::default(),
         folder,
         step: SwapStep::Waiting,
         before: None,
@@ -334,7 +345,7 @@ fn swap_of(
         // The directory stays, and its entries are swapped.
         require_same_disk(zone, candidate, place, false)?;
         let stay = names_that_stay(candidate, &ours, others)?;
-        let before = Some(attributes_of(place).map_err(|e| format!("it cannot be looked at: {e}"))?);
+        let before = Some(DirAttributes::read(place).map_err(|e| format!("it cannot be looked at: {e}"))?);
         Swap { stay, before, ..new_swap(place, None, format!("{FOLDER_PREFIX}{seq}")) }
     } else {
         // The source is swapped as one name in its parent.
@@ -414,8 +425,8 @@ fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_pare
     }
 }
 
-/// The names at the top of a source that stay: excluded ones, and the zone's own. A deeper path cannot stay while its
-/// parent is swapped. So this fails if the zone's own files, or an excluded source, lie deeper.
+/// The names at the top of a source that stay: excluded ones, and the zone's own. Fails if the zone's own files, or an
+/// excluded source, are deeper.
 fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candidate<'_>]) -> OrReason<Vec<PathBytes>> {
     let place = &candidate.real;
     let is_excluded = left_out(candidate.source).map_err(|e| e.to_string())?;
@@ -458,11 +469,6 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
 /// `path` relative to `dir`. `None` if it is `dir` itself, or not in it.
 fn strictly_inside<'p>(dir: &Path, path: &'p Path) -> Option<&'p Path> {
     path.strip_prefix(dir).ok().filter(|rest| *rest != Path::new(""))
-}
-
-fn attributes_of(dir: &Path) -> std::io::Result<DirAttributes> {
-    let fd = rustix::fs::open(dir, super::swap::LIST, rustix::fs::Mode::empty())?;
-    Ok(DirAttributes::of(&meta_of(&fd)?, &read_xattrs(&fd)?))
 }
 
 /// Refuses to move a mount point, or a folder that contains one.

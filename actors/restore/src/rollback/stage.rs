@@ -11,7 +11,7 @@ use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::Entry;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WithoutRights, restore,
+    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights, restore,
 };
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
@@ -22,8 +22,8 @@ use super::locations::SourceLocations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
 use crate::filter::WantedEntries;
-use crate::owners::Owners;
-use crate::{HeldSource, sources_of};
+use crate::torn::IntactVersions;
+use crate::{HeldSource, OwnerMapping, sources_of};
 
 /// Stages all sources of a rollback. The files of an earlier run are compared, and not restored again.
 pub(super) fn stage(
@@ -34,11 +34,13 @@ pub(super) fn stage(
 ) -> Result<RestoreReport, RollbackError> {
     let held = sources_of(zone, intent_log.checkpoint);
     let places = SourceLocations::new(zone, intent_log.checkpoint)?;
+    let sources = Vec::from_iter(intent_log.swaps.iter().map(|swap| swap.source));
+    let mapping = places.owner_mapping(&sources);
     let mut total = RestoreReport::default();
     for swap in &intent_log.swaps {
         let held = held.iter().find(|held| held.source == swap.source);
         let held = held.ok_or(RollbackError::NoCheckpoint(intent_log.seq))?;
-        total.add(&stage_source(&places, swap, held, threads, progress)?);
+        total.add(&stage_source(&places, swap, held, mapping, threads, progress)?);
         if total.failed_count > 0 {
             return Err(RollbackError::Incomplete(Box::new(total)));
         }
@@ -50,13 +52,14 @@ fn stage_source(
     places: &SourceLocations<'_>,
     swap: &Swap,
     held: &HeldSource,
+    mapping: OwnerMapping,
     threads: usize,
     progress: &RestoreProgress,
 ) -> Result<RestoreReport, RollbackError> {
     let dir = swap.dir.path();
     let kept = swap.kept();
     let place = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
-    make_dir(place.as_fd(), &swap.folder).map_err(failed("make", &kept))?;
+    make_dir(place.as_fd(), swap.folder.as_str()).map_err(failed("make", &kept))?;
     let folder = openat(&place, swap.folder.as_str(), LIST, Mode::empty()).map_err(failed("open", &kept))?;
     for name in [OLD, NEW] {
         make_dir(folder.as_fd(), name).map_err(failed("make", &kept))?;
@@ -90,14 +93,17 @@ fn stage_source(
         }
         Some(Ok(entry))
     });
-    let mut owners = Owners::new(places.zone.state(), &opener, false, [(Vec::new(), held)].into_iter());
-    let entries = entries.map(|entry| -> Result<Entry, CatalogError> {
-        let mut entry = entry?;
-        owners.pass(&mut entry)?;
-        Ok(entry)
-    });
+    let mut owners = places.owners(&opener, held, mapping);
+    let entries = entries.map(|entry| owners.pass_wish(WantedEntry::from(entry?)));
+    let mut intact =
+        IntactVersions::new((places.zone, &opener), places.checkpoint, Vec::new(), places.within(held), top);
     let root = ExtractRoot::at(new).with_older(place);
-    let mut report = restore(entries, top, &root, &opener, &settings, progress).map_err(of_restore)?;
+    let mut report = restore(intact.added_to(entries), top, &root, &opener, &settings, progress).map_err(of_restore)?;
+    if let Some((beside, entry)) = intact.beside_top.take() {
+        let entries = std::iter::once(Ok(entry));
+        report.add(&restore(entries, &beside, &root, &opener, &settings, progress).map_err(of_restore)?);
+    }
+    intact.report(&mut report);
     report.limits.add(&without_rights.taken);
     report.owners = owners.warnings();
     report.bad_copies = opener.take_told();

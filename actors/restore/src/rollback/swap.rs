@@ -1,6 +1,6 @@
 //! The second phase of a rollback: the current files move to `old`, and the staged ones from `new` into their place.
 //! The source's directory itself must stay, because it may be a mount point or have excluded entries. So the swap is a
-//! series of renames, and a crash can come between any two.
+//! series of renames, and a crash can come between any two. The same holds for each subfolder that leads to a spared path.
 //!
 //! The intent log records the direction before the first rename. The next run moves the rest in that direction: `old`
 //! and `new` show how far the last one came. No rename may overwrite anything. If a program has meanwhile created a
@@ -13,12 +13,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chmod, mkdirat, open, openat, statat};
 use rustix::io::Errno;
+use zoneward_sectors::beneath::open_beneath;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::fsx::{self, FileCall, gate};
 use zoneward_sectors::kernel::rename_free;
 
 use super::RollbackError;
-use super::intent_log::{DirAttributes, PathBytes, RollbackLog, RollbackPhase, Swap, SwapSide, SwapStep, UnlockedDir};
+use super::intent_log::{PathBytes, RollbackLog, RollbackPhase, Swap, SwapSide, SwapStep, UnlockedDir};
+use crate::tree::join;
 
 pub(super) const OLD: &str = "old";
 pub(super) const NEW: &str = "new";
@@ -54,9 +56,11 @@ pub(super) fn failed<E: Into<io::Error>>(what: &'static str, path: &Path) -> imp
     move |e| RollbackError::Move { what, path: path.to_owned(), source: e.into() }
 }
 
-/// The open directories of one swap.
+/// The open directories of one swap, or of one of its held subfolders.
 struct Sides {
     dir: PathBuf,
+    /// The subfolder's path in the swap's directory.
+    below: Vec<u8>,
     place: OwnedFd,
     folder: OwnedFd,
     old: OwnedFd,
@@ -75,7 +79,36 @@ impl Sides {
         let side = |name: &str| openat(&folder, name, LIST, Mode::empty()).map_err(failed("open", &kept.join(name)));
         let old = side(OLD)?;
         let new = side(NEW)?;
-        Ok(Self { dir, place, folder, old, new })
+        Ok(Self { dir, below: Vec::new(), place, folder, old, new })
+    }
+
+    /// The sides of a held subfolder. `None` if a program has removed or replaced it. It is made writable, and gets its
+    /// recorded mode at the end of the swap.
+    fn enter(&self, name: &CStr) -> io::Result<Option<Self>> {
+        let open = |side: &OwnedFd| -> io::Result<OwnedFd> {
+            let held = hold_dir(side.as_fd(), name.to_bytes())?;
+            let stat = rustix::fs::fstat(&held)?;
+            if stat.st_mode & 0o700 != 0o700 && stat.st_uid == rustix::process::geteuid().as_raw() {
+                set_mode(&held, stat.st_mode & 0o7777 | 0o700)?;
+            }
+            Ok(openat(&held, c".", LIST, Mode::empty())?)
+        };
+        let place = match open(&self.place) {
+            Err(e) if matches!(Errno::from_io_error(&e), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP)) => {
+                return Ok(None);
+            }
+            place => place?,
+        };
+        make_dir(self.old.as_fd(), name)?;
+        make_dir(self.new.as_fd(), name)?;
+        Ok(Some(Self {
+            dir: self.dir.join(PathBytes(name.to_bytes().to_vec()).path()),
+            below: join(&self.below, name.to_bytes()),
+            place,
+            folder: self.folder.try_clone()?,
+            old: open(&self.old)?,
+            new: open(&self.new)?,
+        }))
     }
 
     fn fd(&self, side: SwapSide) -> BorrowedFd<'_> {
@@ -91,7 +124,7 @@ impl Sides {
         make_dir(self.folder.as_fd(), LATE)?;
         let late = openat(&self.folder, LATE, LIST, Mode::empty())?;
         for n in 0..LATE_MAX {
-            make_dir(late.as_fd(), &n.to_string())?;
+            make_dir(late.as_fd(), n.to_string())?;
             let free = openat(&late, n.to_string(), LIST, Mode::empty())?;
             match rename_free(self.place.as_fd(), name, free.as_fd(), name) {
                 Err(Errno::EXIST | Errno::NOTEMPTY) => {}
@@ -102,7 +135,7 @@ impl Sides {
     }
 }
 
-pub(super) fn make_dir(dir: BorrowedFd<'_>, name: &str) -> io::Result<()> {
+pub(super) fn make_dir(dir: BorrowedFd<'_>, name: impl rustix::path::Arg) -> io::Result<()> {
     gate(FileCall::Mkdir)?;
     match mkdirat(dir, name, Mode::RWXU) {
         Ok(()) | Err(Errno::EXIST) => Ok(()),
@@ -139,10 +172,11 @@ pub(super) fn hold_dir(dir: BorrowedFd<'_>, name: &[u8]) -> rustix::io::Result<O
 /// Restores the mode of a directory that was made writable for its rename, on whichever side a crash has left it.
 fn close_again(sides: &Sides, ajar: &UnlockedDir) -> io::Result<()> {
     for side in [ajar.to, ajar.from] {
-        match hold_dir(sides.fd(side), &ajar.name.0) {
+        match open_beneath(sides.fd(side), &ajar.name.0, OFlags::PATH | OFlags::DIRECTORY, Mode::empty()) {
             Ok(fd) if rustix::fs::fstat(&fd)?.st_ino == ajar.ino => return set_mode(&fd, ajar.mode),
-            Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
-            Err(e) => return Err(e.into()),
+            Ok(_) => {}
+            Err(e) if matches!(Errno::from_io_error(&e), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP)) => {}
+            Err(e) => return Err(e),
         }
     }
     Ok(())
@@ -192,7 +226,7 @@ pub(super) fn forward(intent_log: &mut RollbackLog, effects: &mut SwapEffects<'_
                 }
                 SwapStep::In => {
                     carry(intent_log, index, SwapSide::New, SwapSide::Place, effects)?;
-                    set_attributes(intent_log, index, |swap| swap.after.as_ref(), effects)?;
+                    set_attributes(intent_log, index, SwapSide::New, effects)?;
                     set_step(intent_log, index, SwapStep::Swapped, effects)?;
                 }
                 SwapStep::Swapped => break,
@@ -229,7 +263,7 @@ pub(super) fn back(intent_log: &mut RollbackLog, effects: &mut SwapEffects<'_>) 
                 }
                 SwapStep::Back => {
                     carry(intent_log, index, SwapSide::Old, SwapSide::Place, effects)?;
-                    set_attributes(intent_log, index, |swap| swap.before.as_ref(), effects)?;
+                    set_attributes(intent_log, index, SwapSide::Old, effects)?;
                     set_step(intent_log, index, SwapStep::Undone, effects)?;
                 }
                 SwapStep::Undone => break,
@@ -255,19 +289,49 @@ fn carry(
     if let Some(ajar) = &swap.ajar {
         close_again(&sides, ajar).map_err(failed("close", &sides.dir.join(ajar.name.path())))?;
     }
-    let mut all = names(sides.fd(from)).map_err(failed("list", &sides.dir))?;
-    if from == SwapSide::Place {
-        all.retain(|name| swap.moves(name.to_bytes()));
-    }
-    for name in &all {
-        (effects.pass)("rollback-move:before")?;
-        carry_one(intent_log, index, &sides, name, (from, to), effects)?;
-        (effects.pass)("rollback-move:after")?;
+    let has_subfolders = !swap.held.is_empty();
+    carry_entries(intent_log, index, &sides, (from, to), effects)?;
+    if has_subfolders {
+        return sync_all(&sides.place).map_err(failed("make durable", &sides.dir));
     }
     for side in [to, from] {
         gate(FileCall::Sync)
             .and_then(|()| Ok(rustix::fs::fsync(sides.fd(side))?))
             .map_err(failed("make durable", &sides.dir))?;
+    }
+    Ok(())
+}
+
+/// Syncs a whole file system, which is much faster than syncing thousands of its folders.
+fn sync_all(dir: &OwnedFd) -> io::Result<()> {
+    gate(FileCall::Sync)?;
+    Ok(rustix::fs::syncfs(dir)?)
+}
+
+/// Moves the entries of one directory, except the spared ones.
+fn carry_entries(
+    intent_log: &mut RollbackLog,
+    index: usize,
+    sides: &Sides,
+    (from, to): (SwapSide, SwapSide),
+    effects: &mut SwapEffects<'_>,
+) -> Result<(), RollbackError> {
+    for name in &names(sides.fd(from)).map_err(failed("list", &sides.dir))? {
+        let swap = swap_mut(intent_log, index)?;
+        let path = PathBytes(join(&sides.below, name.to_bytes()));
+        let stays_at_top = from == SwapSide::Place && sides.below.is_empty() && !swap.moves(&path.0);
+        if stays_at_top || swap.spared.contains(&path) {
+            continue;
+        }
+        if swap.held.contains_key(&path)
+            && let Some(inner) = sides.enter(name).map_err(failed("open", &swap.dir.path().join(path.path())))?
+        {
+            carry_entries(intent_log, index, &inner, (from, to), effects)?;
+            continue;
+        }
+        (effects.pass)("rollback-move:before")?;
+        carry_one(intent_log, index, sides, name, (from, to), effects)?;
+        (effects.pass)("rollback-move:after")?;
     }
     Ok(())
 }
@@ -299,7 +363,7 @@ fn carry_one(
                 effects.told.push(format!(
                     "{} was created again meanwhile: it is now in {}",
                     at().display(),
-                    sides.dir.join(&swap_mut(intent_log, index)?.folder).join(LATE).display()
+                    swap_mut(intent_log, index)?.kept().join(LATE).display()
                 ));
                 if from == SwapSide::Place {
                     return Ok(());
@@ -333,7 +397,7 @@ fn carry_closed(
     let fd = hold_dir(sides.fd(from), name.to_bytes()).map_err(failed("open", &at))?;
     let stat = rustix::fs::fstat(&fd).map_err(failed("look at", &at))?;
     let mode = stat.st_mode & 0o7777;
-    let name_bytes = PathBytes(name.to_bytes().to_vec());
+    let name_bytes = PathBytes(join(&sides.below, name.to_bytes()));
     swap_mut(intent_log, index)?.ajar = Some(UnlockedDir { name: name_bytes, ino: stat.st_ino, mode, from, to });
     effects.save(intent_log)?;
     set_mode(&fd, mode | OWNER_WRITES).map_err(failed("open for its move", &at))?;
@@ -345,23 +409,46 @@ fn carry_closed(
     Ok(())
 }
 
-/// Sets the attributes of the directory itself. This comes after the renames, which change its time.
+/// Gives the directory and its held subfolders the attributes of the tree that came from `side`. This comes after the
+/// renames, which change their times.
 fn set_attributes(
     intent_log: &RollbackLog,
     index: usize,
-    which: impl Fn(&Swap) -> Option<&DirAttributes>,
+    side: SwapSide,
     effects: &mut SwapEffects<'_>,
 ) -> Result<(), RollbackError> {
     let swap = intent_log.swaps.get(index).ok_or(RollbackError::WrongStep)?;
-    let Some(attributes) = which(swap) else { return Ok(()) };
+    let is_undo = side == SwapSide::Old;
+    // A subfolder comes before its parent, which may be closed afterwards.
+    let mut all = Vec::new();
+    for (path, held) in swap.held.iter().rev() {
+        let after = if is_undo { None } else { held.after.as_ref() };
+        all.push((&path.0[..], after.unwrap_or(&held.before)));
+    }
+    let own = if is_undo { &swap.before } else { &swap.after };
+    all.extend(own.iter().map(|attributes| (&b""[..], attributes)));
+    if all.is_empty() {
+        return Ok(());
+    }
     let dir = swap.dir.path();
-    let place = ExtractRoot::at(open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?);
-    let (meta, xattrs) = attributes.parts();
-    let lacks = place.worker().finish_dir(b"", &meta, &xattrs);
-    let lacks = lacks.map_err(|e| failed("set the attributes of", &dir)(io::Error::other(e)))?;
-    effects.natural += lacks.iter().filter(|lack| lack.is_natural()).count();
-    effects.told.extend(lacks.into_iter().map(|w| format!("{}: {w}", dir.display())));
-    fsx::sync_dir(&dir).map_err(failed("make durable", &dir))
+    let fd = open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?;
+    let place = ExtractRoot::at(fd.try_clone().map_err(failed("open", &dir))?);
+    let mut worker = place.worker();
+    for (path, attributes) in all {
+        let at = if path.is_empty() { dir.clone() } else { dir.join(PathBytes(path.to_vec()).path()) };
+        let (meta, xattrs) = attributes.parts();
+        match worker.finish_dir(path, &meta, &xattrs) {
+            Ok(lacks) => {
+                effects.natural += lacks.iter().filter(|lack| lack.is_natural()).count();
+                effects.told.extend(lacks.into_iter().map(|w| format!("{}: {w}", at.display())));
+            }
+            Err(e) if path.is_empty() => return Err(failed("set the attributes of", &dir)(io::Error::other(e))),
+            // A program may have removed the subfolder.
+            Err(e) => effects.told.push(format!("{}: {e}", at.display())),
+        }
+    }
+    let synced = if swap.held.is_empty() { fsx::sync_dir(&dir) } else { sync_all(&fd) };
+    synced.map_err(failed("make durable", &dir))
 }
 
 /// Whether programs created files again during the swap.

@@ -14,10 +14,10 @@ use zoneward_sources::excludes::left_out;
 
 /// When a source was read, and the number of that checkpoint. The number breaks ties: the zone's time stands still
 /// after a clock was ahead.
-pub(super) type ScanTime = (u64, Option<u64>);
+pub(crate) type ScanTime = (u64, Option<u64>);
 
 /// When, on which nodes and with which exclusions a source was scanned.
-pub(super) struct ScanRecord {
+pub(crate) struct ScanRecord {
     last: Reading,
     /// Earlier readings, the newest first, as long as the one after them lacks something.
     before: Vec<Reading>,
@@ -132,6 +132,16 @@ impl ScanRecord {
             Some(is_excluded) => is_excluded(path, is_dir),
             None => true,
         }
+    }
+
+    /// Whether the last scan is known to have failed at a path, or at a folder above it.
+    pub fn is_named_unread(&self, path: &[u8]) -> bool {
+        self.last.unread.names(path)
+    }
+
+    /// Whether the last scan left out paths of which nobody knows the names.
+    pub fn has_unnamed_gaps(&self) -> bool {
+        self.unknown || self.last.unread.is_incomplete
     }
 
     /// Whether a path may be one that the last scan could not read.

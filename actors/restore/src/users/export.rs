@@ -493,7 +493,7 @@ fn pack(
                 // The folders around the source and the names of other users are not this user's to take along.
                 above: Vec::new(),
                 accounts: Default::default(),
-                clones: false,
+                clones: zoneward_sectors::pack::CloneUse::Never,
                 still: true,
                 databases: None,
                 estimate: bytes,

@@ -57,7 +57,7 @@ const ID: &str = "07070707070707070707070707070707";
 fn a_source_is_read_between_its_commands() {
     let place = Fixture::new(hooks("true"));
     let mut ready = place.ready(false).unwrap();
-    assert_eq!((ready.root.clone(), ready.clones), (place.path("data"), false));
+    assert_eq!((ready.root.clone(), ready.clones), (place.path("data"), CloneUse::Never));
     assert_eq!(place.log(), format!("before  attic {ID}\n"));
     ready.end(HookOutcome::Read);
     ready.end(HookOutcome::Failed);

@@ -47,7 +47,7 @@ pub fn task(source: &Source, layer: LayerId, estimate: u64) -> PackTask {
         root,
         above,
         accounts,
-        clones: false,
+        clones: zoneward_sectors::pack::CloneUse::Never,
         still: false,
         databases: None,
         estimate,

@@ -133,7 +133,8 @@ fn run_and_record(node: &Arc<RunningNode>, job: &RestoreJob, folder: Option<&New
     }
     let met = total.files + total.dirs + total.others + total.kept + total.stayed + total.failed_count;
     let found_nothing = met == 0 && !job.ask.paths.is_empty();
-    let (stage, why) = stage_after(&done, found_nothing, total.failed_count, node.stopping());
+    let faults = total.failed_count + total.torn.len() as u64;
+    let (stage, why) = stage_after(&done, found_nothing, faults, node.stopping());
     let restore = job.id;
     let files = total.files;
     let bytes = total.bytes;
@@ -201,7 +202,7 @@ fn request<'a>(
             keep_replaced: ask.in_place,
             delete: ask.delete,
             as_stored: ask.as_stored,
-            owners_by_name: ask.owners_by_name,
+            owners: zoneward_restore::OwnerMapping::of_options(ask.owners_by_name, ask.numeric_owners),
             other_disk: false,
             verify: ask.verify,
         },

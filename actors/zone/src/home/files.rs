@@ -233,7 +233,7 @@ table! {
     /// The sources that this device has taken over and restored, until it has backed them up.
     SOURCES_BACK = "sources-back.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The intent log of a rollback, until the files that it replaced are deleted.
-    ROLLBACK = "rollback.json", Then, len_max(16 * MIB), synced(), unreadable(Error);
+    ROLLBACK = "rollback.json", Then, len_max(1024 * MIB), synced(), unreadable(Error);
     /// A record of each restore that was requested through the REST API.
     RESTORES = "restores/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
     /// The private state of this node's side backups, until the zone has adopted them (decision 0137).

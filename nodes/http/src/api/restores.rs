@@ -54,9 +54,12 @@ pub struct NewRestore {
     /// Files of other devices keep their set-uid bits, capabilities and devices too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_stored: bool,
-    /// Files go to the users and groups of the same names, which may have other numbers on this node.
+    /// All users and groups are matched by name. By default, only personal accounts are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub owners_by_name: bool,
+    /// All users and groups keep their stored numbers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub numeric_owners: bool,
     /// `to` must not exist yet, and may lie in a source. It stands for the folder around `paths`, so that the files lie
     /// directly in it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -144,11 +147,15 @@ fn ask_of(node: &Arc<RunningNode>, state: &State, new: &NewRestore, asker: Asker
     };
     let escaped = |(i, text): (usize, &String)| unescaped(text).map_or(Ok(Vec::new()), |path| names(i, &path));
     let escaped = new.paths.iter().enumerate().map(escaped).collect::<Result<Vec<_>, _>>()?;
+    if new.numeric_owners && new.owners_by_name {
+        return Err(Problem::value("/numeric_owners", "owners are matched either by name or by number"));
+    }
     let ask = RestoreOrder {
         checkpoint: found.id,
         when,
         as_stored: new.as_stored,
         owners_by_name: new.owners_by_name,
+        numeric_owners: new.numeric_owners,
         paths: escaped.concat(),
         to: on_this_device(&new.to),
         overwrite: match new.overwrite {

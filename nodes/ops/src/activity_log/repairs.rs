@@ -21,7 +21,7 @@ pub fn since(state: &State, known: &[ActivityLine]) -> Vec<ActivityLine> {
         let noted_ms = known.iter().rfind(|line| line.repaired() == Some(&target)).map(|line| line.at_ms);
         times.retain(|at_ms| Some(*at_ms) > noted_ms);
         let event = ActivityEvent::Repair { target, target_name, copies: times.len() as u64 };
-        Some(ActivityLine { at_ms: times.into_iter().max()?, event })
+        Some(ActivityLine::new(times.into_iter().max()?, event))
     };
     ended.into_iter().filter_map(line).collect()
 }

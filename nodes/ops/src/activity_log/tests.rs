@@ -1,7 +1,7 @@
 use std::fs;
 
 use serde_json::json;
-use zoneward_consensus::model::RefusedSource;
+use zoneward_consensus::model::{RefusedSource, Task};
 use zoneward_sectors::ids::{CopyId, SectorId, SourceId, TargetId};
 
 use super::*;
@@ -11,6 +11,35 @@ fn outcomes(past: &ActivityLog) -> Vec<Outcome> {
     let outcome =
         |line: &ActivityLine| if let ActivityEvent::Backup { outcome, .. } = line.event { Some(outcome) } else { None };
     past.read(|lines| lines.iter().filter_map(outcome).collect())
+}
+
+#[test]
+fn a_days_problem_ends_when_any_backup_reads_its_source() {
+    let (home, mut state, now) = (tempfile::tempdir().unwrap(), House::new().state, now_ms());
+    state.checkpoints.clear();
+    // The last one is beyond those that a line names.
+    let ids = Vec::from_iter((11..=15).map(|n| SourceId([n; 16])));
+    for id in &ids {
+        state.sources.insert(*id, Source::new(*id, format!("/{id}").into_bytes(), Vec::new()));
+    }
+    let mut at_ms = now - 10;
+    let mut after = |read: &[SourceId], refused: &[SourceId]| {
+        at_ms += 1;
+        let c = add_checkpoint(&mut state, at_ms);
+        c.tasks = read.iter().map(|id| Task::new(*id, TaskState::Done, Vec::new(), at_ms)).collect();
+        c.refused = refused
+            .iter()
+            .map(|id| RefusedSource { source: *id, code: RefusedSource::EMPTY, why: String::new() })
+            .collect();
+        let past = ActivityLog::new(home.path());
+        past.catch_up(&state);
+        past.read(days::outcome_of)
+    };
+    assert_eq!(after(&[], &ids[4..]), Some(Outcome::Failed));
+    assert_eq!(after(&ids[..4], &[]), Some(Outcome::Partial));
+    assert_eq!(after(&ids, &[]), Some(Outcome::Done));
+    assert_eq!(after(&ids[1..], &ids[..1]), Some(Outcome::Partial));
+    assert_eq!(after(&ids[..1], &[]), Some(Outcome::Done));
 }
 
 #[test]
@@ -60,7 +89,7 @@ fn the_file_stays_within_its_size_and_keeps_the_newest() {
     let (home, now) = (tempfile::tempdir().unwrap(), now_ms());
     let past = ActivityLog { len_max: 2000, ..ActivityLog::new(home.path()) };
     for n in 0..200 {
-        past.note_all(vec![ActivityLine { at_ms: now + n, event: ActivityEvent::SignIn { browser: n.to_string() } }]);
+        past.note_all(vec![ActivityLine::new(now + n, ActivityEvent::SignIn { browser: n.to_string() })]);
         assert!(fs::metadata(ACTIVITY_LOG.path(home.path())).unwrap().len() <= 2000);
     }
     let kept =
@@ -71,7 +100,7 @@ fn the_file_stays_within_its_size_and_keeps_the_newest() {
 #[test]
 fn a_clock_that_jumps_costs_one_day_and_old_days_still_go() {
     let (home, now) = (tempfile::tempdir().unwrap(), now_ms());
-    let line = |at_ms| ActivityLine { at_ms, event: ActivityEvent::Level { from: None, to: 1 } };
+    let line = |at_ms| ActivityLine::new(at_ms, ActivityEvent::Level { from: None, to: 1 });
     let kept = || ActivityLog::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms).collect::<Vec<_>>());
     // These were noted before the clock jumped three years ahead.
     let before: Vec<_> = (0..DAYS_MAX + 7).map(|day| now - 1600 * DAY_MS + day * DAY_MS).collect();

@@ -12,7 +12,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::paths::is_within as within;
 
 use crate::errors::{Failure, table};
-use crate::stored_names::{first_missing, meant, name, patterns};
+use crate::stored_names::{first_missing, meant, name, patterns, refuse_database};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false).map_err(|e| {
@@ -89,7 +89,11 @@ impl FileSelection {
     }
 }
 
-/// A path that was asked for and is not there.
+/// A path that was asked for and is not there. Fails if it names a database of a stored server.
 pub fn missing(zone: &Zone, checkpoint: CheckpointId, selection: &FileSelection) -> Result<Option<Vec<u8>>, Failure> {
-    first_missing(zone, checkpoint, &selection.paths)
+    let missing = first_missing(zone, checkpoint, &selection.paths)?;
+    if let Some(name) = &missing {
+        refuse_database(zone, checkpoint, name)?;
+    }
+    Ok(missing)
 }

@@ -9,7 +9,9 @@
 use std::collections::BTreeSet;
 
 use jiff::tz::TimeZone;
-use zoneward_backup::retention::{FORMER, JudgedCheckpoint, UNDELETED, judge, kept_by_former, own_rules, would_keep};
+use zoneward_backup::retention::{
+    FORMER, JudgedCheckpoint, UNDELETED, judge, judge_by_policy, kept_by_former, own_rules, would_keep,
+};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -82,6 +84,7 @@ fn by_rules(
             .why("rules that keep nothing would forget everything")
             .help("name backups, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5"));
     };
+    let judge = if uses_own_rules { judge_by_policy } else { judge };
     let mut judged = judge(state, &rules, &TimeZone::system());
     for kept in judged.iter_mut().filter(|j| by_former.contains(&j.id)) {
         kept.reasons.push(FORMER);

@@ -16,6 +16,7 @@ use zoneward_sectors::ids::SourceId;
 use zoneward_sources::import::FolderStamp;
 use zoneward_sources::link::follow;
 use zoneward_zone::clock::now_ms;
+use zoneward_zone::mounts::{mount_of, mounts};
 
 use self::series::BackupOutline;
 use super::change::{ChangedSource, SourcePut};
@@ -203,6 +204,17 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
     }
     all.sort_by_key(|old| old.series);
     Ok(all)
+}
+
+/// Borg's mount hides ACLs. Without its ACL, a file gives its group the rights of the ACL's mask, which may be far more.
+pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
+    let mounts = mounts().map_err(unreadable(Path::new("/proc/self/mountinfo")))?;
+    let is_of_borg =
+        |old: &&OldBackup| mount_of(&mounts, &old.place).is_some_and(|mount| mount.device == Path::new("borgfs"));
+    let Some(old) = all.iter().find(is_of_borg) else { return Ok(()) };
+    Err(Failure::new(table::CONFLICT, format!("{} is in a mount of BorgBackup, which hides ACLs", shown(&old.folder)))
+        .why("without its ACL, a private file can become readable by its group")
+        .help("import the archives with borg extract, as docs/moving-in.md shows. If no file has an ACL, add --without-acls"))
 }
 
 /// The stored form of the name under which they are kept. It must be of no living source.

@@ -19,6 +19,9 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
     };
     let name = import::name(zone.state(), &a.name)?;
     let all = import::dated(&a.folders, dates)?;
+    if !a.without_acls {
+        import::refuse_borg_mount(&all)?;
+    }
     let args = SourceArgs { rules: super::with_pattern_files(&a.rules)?, ..SourceArgs::default() };
     let mut code = exit::OK;
     let mut moved = 0;
@@ -70,21 +73,10 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
     if series > 1 {
         out.say(format!("these are {series} series, of other folders or computers. The rules count each by itself"));
     }
-    let is_forgotten = |old: &&_| import::stored(zone.state(), &name, old).is_none_or(|c| c.forgotten.is_some());
-    let forgotten = all.iter().filter(is_forgotten).count() as u64;
     if !a.apply {
         out.say("nothing was stored. --apply stores them");
-        if zone.state().policy.retention.is_some() {
-            out.warn("the zone has rules, and they will thin these out by their dates: zoneward retention show");
-        }
         return Ok(code);
     }
     out.say(format!("{} moved in. To see them: zoneward checkpoints", plural(moved, "backup", "backups"),));
-    if forgotten > 0 {
-        out.warn(format!(
-            "the zone's rules have forgotten {}. To keep them, change the rules and undelete them: zoneward checkpoints --forgotten",
-            plural(forgotten, "backup", "backups")
-        ));
-    }
     Ok(code)
 }

@@ -81,6 +81,7 @@ fn options(a: &RestoreArgs) -> Vec<String> {
         (a.allow_other_disk, "--allow-other-disk"),
         (a.as_stored, "--as-stored"),
         (a.owners_by_name, "--owners-by-name"),
+        (a.numeric_owners, "--numeric-owners"),
         (a.verify, "--verify"),
         (a.dry_run, "--dry-run"),
     ];
@@ -168,6 +169,7 @@ impl CheckpointPath {
         names: &[Vec<u8>],
     ) -> Result<Failure, Failure> {
         for name in names {
+            zoneward_ops::stored_names::refuse_database(zone, self.checkpoint, name)?;
             if let Some(failure) =
                 self.lacks_then(g, zone, (name, shown), |on, path| vec![format!("{verb} {on} {path}")])?
             {

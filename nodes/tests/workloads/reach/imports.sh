@@ -79,6 +79,25 @@ the_backups_of_borg_keep_their_dates() {
     each_date_is_equal
 }
 
+the_backups_of_borg_keep_their_acls() {
+    borg init -e none
+    echo salaries >"$home/pay"; chmod 600 "$home/pay"; noise 3M >"$home/big"
+    for n in 1 2; do
+        setfacl -m "u:1234$n:rw" "$home/pay"
+        getfacl -cn "$home/pay" >"acl-$n"
+        borg create --timestamp "${dates[n]}" "::my laptop $n" "$home"
+    done
+    borg mount repo old
+    says 4 'hides ACLs' source import /old/laptop old/*"$home" --dates mtime --apply
+    borg umount old
+    follow moving-in.md 'borg extract' "s|/var/tmp/borg|$PWD/extracted|g; s|home/ann|${home#/}|; s|/backup/repo|$PWD/repo|"
+    for n in 1 2; do
+        zoneward -q restore "$(number_of "${dates[n]}"):/old/laptop" --to "back-$n"
+        diff "acl-$n" <(getfacl -cn "back-$n/pay")
+    done
+    below "$(stored)" $((5 << 20))
+}
+
 the_backups_of_rsnapshot_keep_their_dates() {
     printf '%s\t%s\n' config_version 1.2 link_dest 1 snapshot_root "$PWD/old/" cmd_rsync "$(command -v rsync)" cmd_cp "$(command -v cp)" \
         retain $'daily\t3' retain $'weekly\t3' backup "$home/"$'\tlocalhost/' >rsnapshot.conf
@@ -130,11 +149,6 @@ an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
     not test -e name
     status '.last_checkpoint.content > "2021"'
 
-    zoneward -q retention set --keep-last 1
-    says 0 'will thin these out' source import /thinned real/*
-    says 0 'have forgotten 2 backups' source import /thinned real/* --apply
-    zoneward -q retention clear
-
     # A daemon does it too, and what is stored already is passed over.
     up --api off
     zoneward source import /old real/2020-01-03 real/2020-01-01@2020-02-01 --apply
@@ -142,10 +156,10 @@ an_import_goes_on_after_a_cut_and_fills_nothing_from_another_date() {
     down
 }
 
-# kept FILE: its versions in the backups that the rules keep.
+# kept FILE: its versions in the backups that `forget --keep-last 1` keeps.
 kept() {
     local seq
-    for seq in $(zoneward --json checkpoints | jq '.checkpoints[] | select(.taken) | .seq'); do
+    for seq in $(zoneward --json forget --keep-last 1 | jq '.keep[].seq'); do
         zoneward cat "$seq" "/old/laptop/$1" 2>/dev/null || true
     done | sort | xargs
 }
@@ -161,7 +175,6 @@ each_series_of_restic_is_kept() {
         restic -q backup --host laptop --time "2024-05-0$day 03:00:00" "$home/Pictures"
         write Documents "desk-$day"; restic -q backup --host desk --time "2024-05-0$day 04:00:00" "$home/Documents"
     done
-    zoneward -q retention set --keep-last 1
     follow moving-in.md 'restic mount' "s|/mnt/old|$PWD/old|g; s|/home/ann|$home|; /restic mount/a till test -d old/snapshots" >told 2>&1
     fusermount3 -u old
     grep 'these are 3 series' told
@@ -174,10 +187,9 @@ each_series_of_borg_is_kept() {
         write Documents "laptop-$day"; borg create --timestamp "2024-05-0${day}T03:00:00" "::laptop-2024-05-0$day" "$home"
         write Documents "desk-$day"; borg create --timestamp "2024-05-0${day}T04:00:00" "::desk-2024-05-0$day" "$home"
     done
-    zoneward -q retention set --keep-last 1
     borg mount repo old
     # A cut between two series joins none of them.
-    ZONEWARD_POINT=store-checkpoint:before:3 not zoneward source import /old/laptop old/*"$home" --dates mtime --apply
+    ZONEWARD_POINT=store-checkpoint:before:3 not zoneward source import /old/laptop old/*"$home" --dates mtime --without-acls --apply
     follow moving-in.md 'borg mount' "/borg mount/d; s|/mnt/old|$PWD/old|g; s|/home/ann|$home|"
     borg umount old
     same "$(kept Documents/file)" 'desk-2 laptop-2'

@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
+use super::super::intent_log::{DirAttributes, HeldDir};
 use super::*;
 
 const FOLDER: &str = ".zoneward-rollback-7";
@@ -71,6 +72,8 @@ impl Bench {
         for (p, text) in [("src/a", "new a"), ("src/d/x", "x"), ("src/only-now", "1"), ("src/cache/c", "c")] {
             file(p, text);
         }
+        file("src/d/e/film", "the only copy");
+        file("src/closed/x", "x");
         symlink("a", d.join("src/link")).unwrap();
         fs::hard_link(d.join("src/a"), d.join("src/hard")).unwrap();
         file("file", "what is there");
@@ -94,6 +97,11 @@ impl Bench {
         }
         mode(&d.join("src"), 0o750);
         at(&d.join("src"), 2_000_000);
+        let held = |path: &str, after: u32| {
+            mode(&d.join("src").join(path), 0o755);
+            let dir = HeldDir { before: dress(0o755, 1_000_000).unwrap(), after: dress(after, 700_000) };
+            (PathBytes(path.into()), dir)
+        };
         let swap = |i: u8, sub: &str, only: Option<&str>| Swap {
             source: SourceId([i; 16]),
             path: PathBytes(b"/s".to_vec()),
@@ -101,6 +109,8 @@ impl Bench {
             only: only.map(|n| PathBytes(n.as_bytes().to_vec())),
             logs: Vec::new(),
             stay: if only.is_none() { vec![PathBytes(b"cache".to_vec())] } else { Vec::new() },
+            spared: if only.is_none() { [PathBytes(b"d/e/film".to_vec())].into() } else { Default::default() },
+            held: if only.is_none() { [held("d", 0o750), held("d/e", 0o755)].into() } else { Default::default() },
             folder: if only.is_none() { FOLDER.into() } else { format!("{FOLDER}-{i}") },
             step: SwapStep::Waiting,
             before: only.is_none().then(|| dress(0o750, 2_000_000)).flatten(),
@@ -170,10 +180,22 @@ fn a_rollback_swaps_all_entries_except_those_that_stay() {
     let b = Bench::new();
     b.to_the_end(forward);
     let names: Vec<String> = after.keys().map(|p| p.display().to_string()).filter(|p| p.starts_with("src")).collect();
-    let wanted = ["src", "src/a", "src/cache", "src/cache/c", "src/d", "src/d/y", "src/only-then", "src/only-then/z"];
+    let wanted = [
+        "src",
+        "src/a",
+        "src/cache",
+        "src/cache/c",
+        "src/d",
+        "src/d/e",
+        "src/d/e/film",
+        "src/d/y",
+        "src/only-then",
+        "src/only-then/z",
+    ];
     assert_eq!(names, wanted);
     let src = &after[Path::new("src")];
     assert_eq!((src.0 & 0o7777, src.1), (0o711, 500_000));
+    assert_eq!(after[Path::new("src/d")].0 & 0o7777, 0o750);
     assert_eq!(after[Path::new("src/a")].2, b"old a");
     assert_eq!(after[Path::new("file")].2, b"as it was");
     assert_eq!(after[Path::new("file-not")], before[Path::new("file-not")]);
@@ -265,15 +287,15 @@ fn files_created_during_a_rollback_are_kept_and_reported() {
 #[test]
 fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was_cut() {
     let closed = |b: &Bench| {
-        mode(&b.path("src/d"), 0o500);
+        mode(&b.path("src/closed"), 0o500);
         b.disk.borrow_mut().phase = RollbackPhase::Swapping;
         b.disk.borrow_mut().swaps[0].step = SwapStep::Aside;
     };
     // Root may move it as it is, so the way that others need is gone by hand.
     let move_d = |intent_log: &mut RollbackLog, effects: &mut SwapEffects<'_>| {
         let sides = Sides::open(&intent_log.swaps[0])?;
-        assert!(is_closed(sides.fd(SwapSide::Place), c"d") && !is_closed(sides.fd(SwapSide::Place), c"a"));
-        carry_closed(intent_log, 0, &sides, c"d", (SwapSide::Place, SwapSide::Old), effects)
+        assert!(is_closed(sides.fd(SwapSide::Place), c"closed") && !is_closed(sides.fd(SwapSide::Place), c"a"));
+        carry_closed(intent_log, 0, &sides, c"closed", (SwapSide::Place, SwapSide::Old), effects)
     };
     let mode_of = |p: PathBuf| fs::metadata(p).unwrap().mode() & 0o7777;
     for cut in 1..=4 {
@@ -282,12 +304,12 @@ fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was
         let end = b.run(cut, move_d);
         assert_eq!(end.is_ok(), cut == 4, "{end:?}");
         if cut == 3 {
-            assert_eq!((end, mode_of(b.path("src/d"))), (Err("rollback-ajar"), 0o700));
+            assert_eq!((end, mode_of(b.path("src/closed"))), (Err("rollback-ajar"), 0o700));
         }
         b.to_the_end(forward);
-        assert_eq!(mode_of(b.path(&format!("src/{FOLDER}/old/d"))), 0o500, "{cut}");
+        assert_eq!(mode_of(b.path(&format!("src/{FOLDER}/old/closed"))), 0o500, "{cut}");
         b.to_the_end(back);
-        assert_eq!(mode_of(b.path("src/d")), 0o500, "{cut}");
+        assert_eq!(mode_of(b.path("src/closed")), 0o500, "{cut}");
     }
 }
 

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use zoneward_backup::retention::UNDELETED;
 use zoneward_consensus::limits::STAGED_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
+use zoneward_ops::activity_log::days::outcome_of;
 use zoneward_ops::activity_log::{ActivityEvent, ActivityLine, Outcome, devices_of};
 use zoneward_ops::troubles::{Trouble, TroubleKind, holds};
 use zoneward_ops::units::{show_path, utc_time};
@@ -144,7 +145,7 @@ impl RunningSource {
 pub struct DayView {
     #[schema(format = Date)]
     pub date: String,
-    /// The worst of the last results of the day's sources; `null` without a backup.
+    /// `failed` if no backup stored anything, `partial` if a source's last backup was incomplete; `null` without a backup.
     pub outcome: Option<Outcome>,
     /// A backup could have been made: the zone had made its first, and the day is over.
     pub due: bool,
@@ -171,10 +172,10 @@ pub fn catch_up(api: &Data<Api>, state: &State) {
             _ => Outcome::Failed,
         };
         let at_ms = r.ended?.parse::<Timestamp>().ok()?.as_millisecond().try_into().ok()?;
-        Some(ActivityLine {
+        Some(ActivityLine::new(
             at_ms,
-            event: ActivityEvent::Restore { id: r.id, outcome, files: r.files, bytes: r.done_bytes },
-        })
+            ActivityEvent::Restore { id: r.id, outcome, files: r.files, bytes: r.done_bytes },
+        ))
     };
     api.past.note_all(super::restores::all(api).into_iter().filter_map(line).collect());
 }
@@ -207,22 +208,13 @@ fn sum_up(lines: &[ActivityLine], count: u64, now_ms: u64, zone: &TimeZone) -> V
     let is_backup = |line: &&ActivityLine| matches!(line.event, ActivityEvent::Backup { .. });
     let from = today.saturating_sub((count as i64 - 1).days());
     let first = lines.iter().find(is_backup).map(|line| date(line.at_ms));
-    // A later backup of the same sources mends an earlier one of that day. One that was stopped changes nothing.
-    let worst = |day: Date| {
+    let outcome = |day: Date| {
         let of_day = lines.partition_point(|l| date(l.at_ms) < day)..lines.partition_point(|l| date(l.at_ms) <= day);
-        let mut last: BTreeMap<&[String], Outcome> = BTreeMap::new();
-        for line in lines.get(of_day)? {
-            if let ActivityEvent::Backup { outcome, sources, .. } = &line.event
-                && *outcome != Outcome::Stopped
-            {
-                last.insert(sources, *outcome);
-            }
-        }
-        last.into_values().max()
+        outcome_of(lines.get(of_day)?)
     };
     let day = |day: Date| DayView {
         date: day.to_string(),
-        outcome: worst(day),
+        outcome: outcome(day),
         due: first.is_some_and(|first| first <= day) && day < today,
     };
     from.series(1.day()).take(count as usize).map(day).collect()
@@ -425,20 +417,22 @@ mod tests {
 
     #[test]
     fn a_day_shows_the_last_result_of_each_source_in_the_local_calendar() {
-        let line = |(hour, source, outcome): (u64, &str, Outcome)| ActivityLine {
-            at_ms: hour * 3_600_000,
-            event: ActivityEvent::Backup {
-                id: String::new(),
-                seq: 0,
-                outcome,
-                sources: vec![source.into()],
-                others: 0,
-                devices: Vec::new(),
-                files: 0,
-                bytes: 0,
-                unread: 0,
-                refused: 0,
-            },
+        let line = |(hour, source, outcome): (u64, &str, Outcome)| {
+            ActivityLine::new(
+                hour * 3_600_000,
+                ActivityEvent::Backup {
+                    id: String::new(),
+                    seq: 0,
+                    outcome,
+                    sources: vec![source.into()],
+                    others: 0,
+                    devices: Vec::new(),
+                    files: 0,
+                    bytes: 0,
+                    unread: 0,
+                    refused: 0,
+                },
+            )
         };
         // Eight hours east, the day changes at hours 16, 40, 64 …
         let lines =

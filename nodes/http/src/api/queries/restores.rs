@@ -109,6 +109,8 @@ pub struct RestoreView {
     pub failures: Vec<String>,
     /// The same, with the path below `to` and the reason apart.
     pub failed_paths: Vec<FailedPath>,
+    /// The first restored files that changed during their backup, and may be corrupt. Each makes the state `incomplete`.
+    pub torn: Vec<FailedPath>,
     /// Why it failed.
     pub why: Option<String>,
 }
@@ -182,6 +184,7 @@ impl RestoreView {
                 .collect(),
             failures: j.failures.clone(),
             failed_paths: j.failed_paths.iter().cloned().map(|(path, why)| FailedPath { path, why }).collect(),
+            torn: j.torn.iter().cloned().map(|(path, why)| FailedPath { path, why }).collect(),
             why: j.why.clone(),
         }
     }
