@@ -6,6 +6,7 @@
 pub mod awake;
 pub mod chores;
 mod cleaner;
+mod database_finder;
 pub mod garage;
 pub(crate) mod journaler;
 mod knocker;
@@ -35,9 +36,10 @@ pub trait Service: Send + Sync + 'static {
 }
 
 pub(crate) fn of_every_node() -> impl Iterator<Item = Arc<dyn Service>> {
-    let all: [Arc<dyn Service>; 6] = [
+    let all: [Arc<dyn Service>; 7] = [
         Arc::new(chores::Chores::default()),
         Arc::new(cleaner::Cleaner::default()),
+        Arc::new(database_finder::DatabaseFinder),
         Arc::new(awake::Recorder),
         Arc::new(journaler::Journaler),
         Arc::new(watcher::Watcher),

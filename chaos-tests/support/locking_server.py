@@ -80,7 +80,11 @@ def overwrite(name, key):
     keys["node"].put_object(Bucket=name, Key=key, Body=b"junk")
 
 
-DO = {"bucket": bucket, "versions": versions, "remove": remove, "overwrite": overwrite}
+def suspend(name: str) -> None:
+    keys["owner"].put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Suspended"})
+
+
+DO = {"bucket": bucket, "suspend": suspend, "versions": versions, "remove": remove, "overwrite": overwrite}
 for line in sys.stdin:
     name, args = json.loads(line)
     try:

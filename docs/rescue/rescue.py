@@ -1809,6 +1809,7 @@ class Timeline:
 # ---- sources that lie in each other (§6) ------------------------------------------------------------------------
 
 HOLDS, GONE, SILENT = "holds", "gone", "silent"
+RESTRICTED = ": left out, because it is write-only or restricted to other targets"
 OWN = b".zoneward-rollback-", b".zoneward-import-", b".zoneward-snapshot-"
 
 
@@ -1892,8 +1893,11 @@ class Voice:
         self.caches, self.one = source.get("exclude_caches") is True, source.get("one_file_system") is True
         excludes = source.get("excludes") or []
         cut = any("\u2026" in text and len(text.encode()) > 1000 for text in unread(task))
+        notes = [str(text) for text in task.get("warnings") or [] if str(text).endswith(RESTRICTED)]
+        self.restricted = {text[:-len(RESTRICTED)] for text in notes}
+        cut = cut or "" in self.restricted or any("\u2026" in text for text in notes)
         self.blind = cut or "rest" in stats or stats.get("unread", 0) > len(task.get("warnings") or []) or (
-            stats.get("excluded", 0) > 0 and not (excludes or self.caches or self.one) and path != b"/")
+            stats.get("excluded", 0) > len(notes) and not (excludes or self.caches or self.one) and path != b"/")
         try:
             self.patterns = [pattern(text) for text in excludes]
         except (Bad, re.error):
@@ -1915,7 +1919,7 @@ class Voice:
     def leaves_out(self, path, folder):
         """Whether its patterns of today leave out a path inside it."""
         full = as_text(b"/".join((self.root.rstrip(b"/"), path)))
-        if folder and path.rsplit(b"/", 1)[-1].startswith(OWN):
+        if shown(path) in self.restricted or (folder and path.rsplit(b"/", 1)[-1].startswith(OWN)):
             return True
         return any(fits.fullmatch("/" + full.lstrip("/")) and (folder or not only) for fits, only in self.patterns)
 

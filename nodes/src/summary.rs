@@ -12,7 +12,7 @@ use zoneward_ops::backups::WaitingSources;
 use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sources::excludes::own;
+use zoneward_sources::excludes::{own, restricted};
 use zoneward_sources::survey::LeftOut;
 
 use crate::output::Out;
@@ -31,6 +31,8 @@ pub struct SourceSummary {
     pub left_out: Vec<LeftOut>,
     /// The line that names what was left out as Zoneward's own.
     pub own: Option<String>,
+    /// The notes on folders that were left to stricter sources.
+    restricted: Vec<String>,
 }
 
 /// The result of a backup or a prune.
@@ -271,7 +273,8 @@ impl SourceSummary {
     fn new(id: SourceId, path: String, stats: TaskStats, mut warnings: Vec<String>) -> Self {
         // The line about Zoneward's own files is stored among the warnings, but is no warning.
         let own = warnings.iter().position(|w| w.starts_with(own::OWN)).map(|at| warnings.remove(at));
-        Self { id, name: path.clone(), path, stats, warnings, left_out: Vec::new(), own }
+        let restricted = warnings.extract_if(.., |w| restricted::is_note(w)).collect();
+        Self { id, name: path.clone(), path, stats, warnings, left_out: Vec::new(), own, restricted }
     }
 
     fn tell(&self, out: Out) {
@@ -292,8 +295,8 @@ impl SourceSummary {
         if !left_out.is_empty() {
             out.say(format!("  left out: {}", left_out.join(", ")));
         }
-        if let Some(own) = &self.own {
-            out.say(format!("  {own}"));
+        for line in self.own.iter().chain(&self.restricted) {
+            out.say(format!("  {line}"));
         }
         for l in &self.left_out {
             let pattern = zoneward_ops::escape::one_line(&l.pattern);

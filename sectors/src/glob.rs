@@ -18,7 +18,8 @@
 //! elsewhere one byte. A pattern without `[ ]` fits its accents composed and decomposed, as macOS writes them.
 //!
 //! Whoever walks the tree leaves out what fits with all that lies below it. The source's own root is never left out:
-//! an exclude rule must not turn a source into an empty one. There is no negation: a rule that brings back what
+//! an exclude rule must not turn a source into an empty one. For the same reason, `foo/**` excludes nothing from a
+//! source that is somewhere below `foo`. There is no negation: a rule that brings back what
 //! another one takes away makes it hard to tell what is backed up, so `!` is refused by name.
 
 mod names;
@@ -140,7 +141,8 @@ impl Excludes {
             return false;
         }
         let path: Vec<&[u8]> = abs_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).collect();
-        self.patterns.iter().any(|p| (is_dir || !p.dirs_only) && p.fits(&path))
+        let root_depth = path.len().saturating_sub(rel_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).count());
+        self.patterns.iter().any(|p| (is_dir || !p.dirs_only) && p.fits(&path, root_depth))
     }
 }
 
@@ -237,20 +239,34 @@ impl Pattern {
         Ok(Pattern { components, dirs_only })
     }
 
-    /// Whether the pattern fits the whole path.
-    fn fits(&self, path: &[&[u8]]) -> bool {
+    /// Whether the pattern fits the whole path, whose first `root_depth` components name the source.
+    fn fits(&self, path: &[&[u8]], root_depth: usize) -> bool {
         // The commonest patterns are one name: no need to look at more than the last component.
         if let ([GlobComponent::Any, only], Some(name)) = (self.components.as_slice(), path.last()) {
             return only.fits(name);
         }
-        spread(
-            &self.components,
-            path,
-            |c| *c == GlobComponent::Any,
-            |path| path.split_first().map(|(_, rest)| rest),
-            |c, path| path.split_first().filter(|(name, _)| c.fits(name)).map(|(_, rest)| rest),
-        )
+        if !fits_path(&self.components, path) {
+            return false;
+        }
+        match self.components.as_slice() {
+            // `foo/**` selects the whole content of a folder, which must be the source or a folder in it.
+            [folder @ .., GlobComponent::Any, GlobComponent::Glob(last)] if *last == [GlobToken::Star] => {
+                let is_that_folder = |depth: usize| fits_path(folder, &path[..depth]);
+                folder.is_empty() || (root_depth..path.len()).any(is_that_folder)
+            }
+            _ => true,
+        }
     }
+}
+
+fn fits_path(components: &[GlobComponent], path: &[&[u8]]) -> bool {
+    spread(
+        components,
+        path,
+        |c| *c == GlobComponent::Any,
+        |path| path.split_first().map(|(_, rest)| rest),
+        |c, path| path.split_first().filter(|(name, _)| c.fits(name)).map(|(_, rest)| rest),
+    )
 }
 
 impl GlobComponent {

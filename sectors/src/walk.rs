@@ -74,6 +74,8 @@ pub const LOOK_AT: &str = "look at";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
     Excluded,
+    /// It belongs to a source that is write-only, or restricted to fewer targets.
+    Restricted,
     Socket,
     OtherFileSystem,
     /// A virtual file system of the kernel: `/proc`, `/sys` and the like.

@@ -151,7 +151,7 @@ impl S3Target {
         let op = Op::List;
         let what = object_names::ZONES.to_owned();
         self.run(op, &what, |c| async move {
-            if c.protection(op, object_names::ZONES).await?.versions != Some(true) {
+            if !c.may_have_versions(op, object_names::ZONES).await? {
                 return Ok(Vec::new());
             }
             let prefix = format!("{}/", object_names::ZONES);

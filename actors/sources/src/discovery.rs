@@ -14,6 +14,7 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_consensus::workloads::Workload;
+use zoneward_sectors::accounts::SystemAccounts;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::mounts::probe::is_read;
 
@@ -21,6 +22,7 @@ use crate::database::{address_of, private_copy};
 use crate::docker::client::{self, Container, PROJECT};
 use crate::docker::project::name_of;
 use crate::excludes::left_out;
+use crate::excludes::restricted::path_in;
 use crate::shared::server_address::ServerAddress;
 use crate::shared::tool::WaitLimits;
 
@@ -34,6 +36,8 @@ const PROGRAMS: [(&str, &str); 7] = [
     ("redis-server", "redis"),
     ("valkey-server", "valkey"),
 ];
+/// The accounts that packages make for these servers.
+const SERVER_ACCOUNTS: [&str; 6] = ["postgres", "mysql", "mongodb", "mongod", "redis", "valkey"];
 /// How long a list of servers is used.
 const FRESH: Duration = Duration::from_secs(300);
 /// Seconds that Docker gets to answer.
@@ -49,6 +53,8 @@ pub struct Running {
     pub folder: Option<PathBuf>,
     /// The Compose project and the volume that hold this folder.
     holders: Vec<String>,
+    /// The user that it runs as.
+    uid: u32,
 }
 
 /// The servers whose processes this user may look into.
@@ -96,7 +102,10 @@ fn server_in(process: &Path) -> Option<Running> {
             .map(|(path, names)| (Some(path), names))
             .unwrap_or_default();
     }
-    Some(Running { scheme, addresses, folder, holders })
+    // The owner of the folder in `/proc` is root for any process that has made itself undumpable.
+    let status = text("status");
+    let uid = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().next()?.parse().ok()?;
+    Some(Running { scheme, addresses, folder, holders, uid })
 }
 
 /// The listening sockets of a process, from the kernel's lists.
@@ -188,7 +197,23 @@ impl Running {
         state.sources.values().any(|source| source.is_on(me) && self.is_dumped_by(source))
     }
 
-    fn is_dumped_by(&self, source: &Source) -> bool {
+    /// Whether the administrator runs it. Any user can start a program that looks like a server, and this device must
+    /// not log in there unasked.
+    pub(crate) fn is_trusted(&self) -> bool {
+        let is_in_container = matches!(self.addresses[0], ServerAddress::Container(_));
+        let accounts = SystemAccounts::here();
+        is_in_container
+            || [0, rustix::process::geteuid().as_raw()].contains(&self.uid)
+            || SERVER_ACCOUNTS.iter().any(|name| accounts.users.get(*name) == Some(&self.uid))
+    }
+
+    /// The innermost folder source of this device that reads its data folder.
+    pub fn folder_source<'a>(&self, state: &'a State, me: NodeId) -> Option<&'a Source> {
+        let around = state.sources.values().filter(|source| self.lies_in(state, me, source));
+        around.max_by_key(|source| state.folder_read_by(me, source))
+    }
+
+    pub fn is_dumped_by(&self, source: &Source) -> bool {
         source.workload() == SourceName::parse(format!("{}://", self.scheme).as_bytes()).workload()
             && address_of(source).is_ok_and(|address| self.addresses.iter().any(|own| leads_to(&address, own)))
     }
@@ -197,7 +222,16 @@ impl Running {
     pub fn lies_in(&self, state: &State, me: NodeId, source: &Source) -> bool {
         let Some(folder) = &self.folder else { return false };
         let Some(top) = state.folder_read_by(me, source) else { return false };
-        folder.starts_with(&top) && left_out(source).is_ok_and(|out| is_read(&top, folder, &|inside| out(inside, true)))
+        if !folder.starts_with(&top) {
+            return false;
+        }
+        let device = |path: &Path| path.metadata().ok().map(|meta| meta.dev());
+        if source.one_file_system && device(folder) != device(&top) {
+            return false;
+        }
+        let restricted = Vec::from_iter(state.sources.values().filter_map(|inner| path_in(state, source, inner)));
+        let is_restricted = |inside: &[u8]| restricted.iter().any(|path| path == inside);
+        left_out(source).is_ok_and(|out| is_read(&top, folder, &|inside| out(inside, true) || is_restricted(inside)))
     }
 }
 
@@ -264,7 +298,7 @@ mod tests {
         ] {
             let list = String::from_iter(bound.iter().map(|ip| format!("0: {ip}:18EB 0:0 0A 0:0 0:0 0 0 0 7\n")));
             let addresses = listeners("", &list, |inode| inode == "7");
-            let server = Running { scheme: "redis", addresses, folder: None, holders: Vec::new() };
+            let server = Running { scheme: "redis", addresses, folder: None, holders: Vec::new(), uid: 0 };
             let covers =
                 |host: &str| server.addresses.iter().any(|own| leads_to(&ServerAddress::Tcp(host.into(), 6379), own));
             assert_eq!((&*server.from(), covers(covering), covers(other)), (advised, true, false));

@@ -16,14 +16,17 @@ mod variables;
 
 use std::path::Path;
 
-use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::mounts::probe::is_read;
 
 use self::passes::Passes;
 use self::project::Project;
 use self::sizes::RootSizes;
 use crate::admission::AdmissionChecks;
+use crate::excludes::left_out;
 use crate::facts::{SourceFacts, SourceNature};
 use crate::kind::{Cleaning, LeavingSources, SourceKind};
 use crate::preparation::begin_workload;
@@ -31,6 +34,22 @@ use crate::ready::ReadySource;
 use crate::shared::tool::WaitLimits;
 use crate::survey::Survey;
 use crate::{Pass, PassPurpose};
+
+/// The writable mounts that the last backup of a project found, and that no source stores now.
+pub fn unsaved_mounts<'a>(state: &'a State, source: &Source) -> Vec<&'a Path> {
+    let Some(task) = state.newest_task(source.id) else { return Vec::new() };
+    let is_stored = |mount: &Path| source.nodes.iter().any(|node| is_in_folder_source(state, *node, mount));
+    let mounts = task.warnings.iter().filter_map(|warning| project::unsaved_mount_in(warning));
+    mounts.filter(|mount| project::needs_backup(source, mount) && !is_stored(mount)).collect()
+}
+
+/// Whether a folder source of a node reads this path.
+fn is_in_folder_source(state: &State, node: NodeId, path: &Path) -> bool {
+    state.sources.values().any(|source| {
+        let Some(top) = state.folder_read_by(node, source).filter(|top| path.starts_with(top)) else { return false };
+        left_out(source).is_ok_and(|is_left_out| is_read(&top, path, &|inside| is_left_out(inside, true)))
+    })
+}
 
 pub(super) struct Docker;
 
@@ -52,8 +71,7 @@ impl SourceKind for Docker {
         let project = Project::of(source, &WaitLimits::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
         let state = pass.zone.state();
         let me = pass.zone.node();
-        let folders: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
-        prepared.notes.extend(project.warnings(|path| folders.iter().any(|folder| path.starts_with(folder))));
+        prepared.notes.extend(project.warnings(|path| is_in_folder_source(state, me, path)));
         Ok(Box::new(Passes::new(pass, source, prepared, project)?))
     }
 

@@ -1,16 +1,18 @@
-//! The paths that a source leaves out: those that its patterns match, and Zoneward's own files. For a database or a
-//! machine, the patterns match the names of its databases or disks.
+//! The paths that a source leaves out: those that its patterns match, Zoneward's own files, and restricted sources
+//! inside it. For a database or a machine, the patterns match the names of its databases or disks.
 
 pub mod own;
+pub mod restricted;
 
 use std::sync::Arc;
 
-use zoneward_consensus::model::Source;
+use zoneward_consensus::model::{Source, Task};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::walk::ExcludeFilter;
 use zoneward_zone::errors::ZoneError;
 
 use self::own::is_own;
+use self::restricted::RecordedPaths;
 use crate::source_path;
 
 pub(crate) fn patterns_of(source: &Source) -> Result<Excludes, ZoneError> {
@@ -22,6 +24,13 @@ pub fn left_out(source: &Source) -> Result<ExcludeFilter, ZoneError> {
     let patterns = patterns_of(source)?;
     let top = source.path.clone();
     Ok(Arc::new(move |path: &[u8], is_dir| is_own(path, is_dir) || fits(&patterns, &top, path, is_dir)))
+}
+
+/// Like [`left_out`], with the restricted folders that one backup of the source has left out.
+pub fn left_out_by(source: &Source, task: &Task) -> Result<ExcludeFilter, ZoneError> {
+    let is_left_out = left_out(source)?;
+    let restricted = RecordedPaths::of(task);
+    Ok(Arc::new(move |path: &[u8], is_dir| is_left_out(path, is_dir) || restricted.may_cover(path)))
 }
 
 pub(crate) fn fits(patterns: &Excludes, top: &[u8], path: &[u8], is_dir: bool) -> bool {

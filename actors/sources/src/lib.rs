@@ -19,6 +19,7 @@
 //! | --- | --- |
 //! | `pass`, `lookup` | the context of work on a source; its name, path and devices |
 //! | `link`, `excludes` | following links safely; the paths that a source leaves out |
+//! | `companions` | the sources that are backed up together with a folder |
 //! | `allowed`, `admission` | this device's consent; the proof that a source has it |
 //! | `facts`, `survey`, `ready` | the results of a kind: its identity and sizes, its changes, its members |
 //! | `shared` | other programs, temporary folders, disk images, copies of SQLite databases |
@@ -35,11 +36,13 @@
 //! | `leftovers`, `sanity`, `revival` | for all kinds: cleaning up; the sanity checks; loading, starting and drilling |
 //! | `look` | partial scans of a continuous folder, with admission and sanity checks |
 //! | `discovery` | finds servers, projects and machines that no source covers |
+//! | `found_databases` | makes a source for a database server that runs inside a folder source |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod admission;
 pub mod allowed;
 pub mod bucket;
+pub mod companions;
 pub mod database;
 pub mod discovery;
 pub mod disk;
@@ -48,6 +51,7 @@ pub mod docker;
 pub mod excludes;
 pub mod facts;
 pub mod folder;
+pub mod found_databases;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod import;

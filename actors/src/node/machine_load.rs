@@ -66,6 +66,17 @@ pub struct LoadWatch {
     last: MachineLoad,
 }
 
+/// The arguments of `dbus-send` that read NetworkManager's property `Metered`.
+const METERED_PROPERTY: [&str; 7] = [
+    "--system",
+    "--print-reply=literal",
+    "--dest=org.freedesktop.NetworkManager",
+    "/org/freedesktop/NetworkManager",
+    "org.freedesktop.DBus.Properties.Get",
+    "string:org.freedesktop.NetworkManager",
+    "string:Metered",
+];
+
 impl Default for LoadWatch {
     fn default() -> Self {
         Self::on(Path::new("/proc"), Path::new("/sys/class/power_supply"))
@@ -148,26 +159,29 @@ fn on_battery(power: &Path) -> Option<bool> {
     if battery { Some(discharging && !mains) } else { None }
 }
 
-/// Asks NetworkManager, if there is one, whether the line is metered.
+/// Asks NetworkManager, if there is one, whether the connection with the default route is metered.
 fn metered() -> Option<bool> {
-    // Looking for it first spares a machine without it the start of a watchdog.
-    let mut nmcli = Command::new(which("nmcli")?);
-    nmcli.args(["-g", "GENERAL.METERED", "device", "show"]);
-    let answer = child::output(&mut nmcli, Stdio::null(), METERED_WAIT, None).ok()?;
-    meters(&String::from_utf8_lossy(&answer.stdout))
+    let ask = |program: &str, args: &[&str]| {
+        // Looking for it first spares a machine without it the start of a watchdog.
+        let mut command = Command::new(which(program)?);
+        let answer = child::output(command.args(args), Stdio::null(), METERED_WAIT, None).ok()?;
+        Some(String::from_utf8_lossy(&answer.stdout).into_owned())
+    };
+    let answer = ask("nmcli", &["-g", "METERED", "general"])?;
+    if !answer.trim().is_empty() {
+        return is_metered(&answer);
+    }
+    // An older nmcli, such as that of Debian 12, does not have this field.
+    is_metered(&ask("dbus-send", &METERED_PROPERTY)?)
 }
 
-/// One line for each device: `yes`, `yes (guessed)`, `no`, `no (guessed)`, `unknown`.
-fn meters(said: &str) -> Option<bool> {
-    let known: Vec<bool> = said
-        .lines()
-        .filter_map(|l| match l.trim() {
-            l if l.starts_with("yes") => Some(true),
-            l if l.starts_with("no") => Some(false),
-            _ => None,
-        })
-        .collect();
-    if known.is_empty() { None } else { Some(known.contains(&true)) }
+/// Reads an answer of nmcli, such as `no (guessed)`, or one of dbus-send, which ends with a value of `NMMetered`.
+fn is_metered(answer: &str) -> Option<bool> {
+    match Vec::from_iter(answer.split_whitespace())[..] {
+        ["yes", ..] | [.., "uint32", "1" | "3"] => Some(true),
+        ["no", ..] | [.., "uint32", "2" | "4"] => Some(false),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -233,14 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn one_metered_line_is_enough() {
+    fn the_answers_of_both_programs_are_understood() {
         for (said, metered) in [
-            ("no\nunknown\n", Some(false)),
-            ("unknown\nyes (guessed)\nno\n", Some(true)),
-            ("unknown\n\n", None),
+            ("no (guessed)\n", Some(false)),
+            ("yes\n", Some(true)),
+            ("unknown\n", None),
+            ("   variant       uint32 3\n", Some(true)),
+            ("   variant       uint32 4\n", Some(false)),
+            ("   variant       uint32 0\n", None),
             ("", None),
         ] {
-            assert_eq!(meters(said), metered, "{said:?}");
+            assert_eq!(is_metered(said), metered, "{said:?}");
         }
     }
 }

@@ -19,6 +19,7 @@ use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::time::SLACK_MS;
 use zoneward_consensus::turns::OFF_MS;
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sources::companions;
 use zoneward_zone::Authority;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -91,14 +92,29 @@ fn begin_scheduled(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
 
 /// Begins the backups of a due schedule. Returns false if none began.
 pub(crate) fn begin_due(node: &Arc<RunningNode>, due: calendar::DueBackup) -> Result<bool, ZoneError> {
-    let calendar::DueBackup { name, after_ms, due_ms, sources } = due;
-    turns::begin(node, sources, |checkpoint, sources| Command::RunSchedule {
-        name,
-        after_ms,
-        due_ms,
-        checkpoint: Some(checkpoint),
+    let calendar::DueBackup { name, after_ms, due_ms, mut sources } = due;
+    let run = |checkpoint, sources| Command::RunSchedule { name: name.clone(), after_ms, due_ms, checkpoint, sources };
+    let state = node.view();
+    let mut companions = companions::of(&state, &sources);
+    companions.retain(|source| !companions::has_own_schedule(&state, source) && !state.awaits_target(source));
+    if companions.is_empty() {
+        return turns::begin(node, sources, |checkpoint, sources| run(Some(checkpoint), sources));
+    }
+    // `RunSchedule` takes only the sources that the schedule names, so the checkpoint is opened separately.
+    let Some(checkpoint_kind) = state.policy.schedules.get(&name).map(|it| it.checkpoint_kind) else {
+        return Ok(false);
+    };
+    sources.extend(companions.iter().map(|source| source.id));
+    let begun = turns::begin(node, sources, |checkpoint, sources| Command::OpenCheckpoint {
+        checkpoint,
+        checkpoint_kind,
         sources,
-    })
+        allow_empty: false,
+    })?;
+    if begun {
+        try_propose(node, run(None, Vec::new()))?;
+    }
+    Ok(begun)
 }
 
 pub(super) fn leads(node: &Arc<RunningNode>) -> bool {

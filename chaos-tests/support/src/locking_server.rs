@@ -82,6 +82,10 @@ impl Locking {
         self.ask("bucket", json!([name, lock, versions])).unwrap();
     }
 
+    pub fn suspend_versioning(&self, bucket: &str) {
+        self.ask("suspend", json!([bucket])).unwrap();
+    }
+
     pub fn url(&self, bucket: &str) -> String {
         format!("s3+http://127.0.0.1:{}/{bucket}/zone-one", self.port)
     }

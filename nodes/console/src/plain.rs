@@ -103,7 +103,9 @@ pub fn trouble(v: &Visit, t: &Trouble) -> (String, Option<String>) {
         | TroubleKind::NotBack { .. }
         | TroubleKind::NoticeUndelivered { .. }
         | TroubleKind::ReleaseOlder { .. }
+        | TroubleKind::SourceEmpty { .. }
         | TroubleKind::SourceLate { .. }
+        | TroubleKind::SourceUnscheduled { .. }
         | TroubleKind::SuddenChange { .. }
         | TroubleKind::TargetExpires { paid: true, .. }
         | TroubleKind::TargetMended { .. }

@@ -49,7 +49,9 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         TroubleKind::NobodyTold {} | TroubleKind::NoticeUndelivered { .. } => {
             return open("notices", say!(v, "Set up warnings", "设置通知"));
         }
-        TroubleKind::NoSchedule { .. } => return open("setup#schedules", say!(v, "Set a time", "设定时间")),
+        TroubleKind::NoSchedule { .. } | TroubleKind::SourceUnscheduled { .. } => {
+            return open("setup#schedules", say!(v, "Set a time", "设定时间"));
+        }
         TroubleKind::NotBack { part: NotBackKind::Ruined, .. } => return open_alarm(true),
         TroubleKind::TakeoverWaits { .. } => {
             return open(&addresses::mirrors(t.subject_id.as_ref()?), say!(v, "Show the mirrors", "查看镜像"));

@@ -7,6 +7,7 @@ mod change;
 mod choice;
 pub mod consent;
 mod continuous;
+pub mod databases;
 pub mod devices;
 mod drills;
 pub mod import;
@@ -19,6 +20,7 @@ use zoneward_sectors::ids::SourceId;
 
 pub use self::add::{AddSource, IfKnown, SharedPath, SourceReaders, add};
 pub use self::change::{ChangeSource, ChangedSource, SourceNote, change, forget_older_keys, hand_over, remove, undo};
+pub use self::choice::earlier_copies;
 pub use self::settings::{PatternChange, ReadChange, SourceSettings};
 pub use self::workload::has_parts;
 use crate::errors::Failure;

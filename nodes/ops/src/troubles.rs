@@ -7,6 +7,7 @@ mod brief;
 mod causes;
 mod commands;
 mod continuous;
+mod coverage;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
 mod held;

@@ -13,18 +13,21 @@ use std::time::Instant;
 use zoneward_backup::work::checkpoint::{BackupReport, BackupRequest, backup as run_backup};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State};
 use zoneward_consensus::turns::{DeviceFitness, WaitReason, hindrance};
+use zoneward_ops::OpOutcome;
 use zoneward_ops::backups::{self, WaitingSources};
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::sources::ChangedSource;
+use zoneward_ops::sources::{ChangedSource, databases};
+use zoneward_ops::units::show_path;
 use zoneward_restore::history::{History, QueryProgress};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sources::companions;
 use zoneward_zone::Zone;
 use zoneward_zone::clock::now_ms;
 use zoneward_zone::log::{chain, dropped};
 
 use super::{source, threads};
 use crate::cli::{BackupArgs, GlobalArgs, RuleArgs, SourceArgs};
-use crate::output::Out;
+use crate::output::{Out, tell};
 use crate::progress::{Meter, ProgressDisplay, while_packing};
 use crate::summary::BackupSummary;
 
@@ -123,6 +126,19 @@ fn chosen_sources(
     if ids.is_empty() {
         return Err(backups::no_source());
     }
+    if !a.dry_run && !zone.is_aside() {
+        for added in super::operate(g, zone, |cx| databases::add_found(cx, &ids).map(OpOutcome::new))? {
+            tell(&format!(
+                "note: a database server runs in a folder that is backed up. It is now backed up consistently, as the source {}",
+                show_path(&added.source.path)
+            ));
+            remembered.push(added);
+        }
+    }
+    let state = zone.state();
+    let is_own = |s: &&Source| state.can_read(zone.node(), s) && (!zone.is_aside() || s.is_only_on(zone.node()));
+    let companions = companions::of(state, &ids);
+    ids.extend(companions.into_iter().filter(|s| (zone.has_workers() && !a.dry_run) || is_own(s)).map(|s| s.id));
     Ok(Chosen { sources: ids, missing, waiting })
 }
 

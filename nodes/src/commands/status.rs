@@ -98,6 +98,8 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             )
             || matches!(kind, TroubleKind::DeletingWaits { .. } | TroubleKind::StateLarge { .. })
             || matches!(kind, TroubleKind::FileStuck { .. } | TroubleKind::PatternsWide { .. })
+            || matches!(kind, TroubleKind::SourceEmpty { .. } | TroubleKind::SourceUnscheduled { .. })
+            || matches!(kind, TroubleKind::MountUnsaved { .. } | TroubleKind::UnrestrictedCopies { .. })
             || matches!(kind, TroubleKind::HandoversMany {} | TroubleKind::TokenExpires { .. })
             || matches!(kind.area(), TroubleArea::Notices | TroubleArea::Store)
     };

@@ -9,7 +9,7 @@ use crate::support::{Zone, first_line, free_address, has_garage, until, until_or
 const ACTORS: &str =
     "adopter driller health-checker packer pruner publisher rebuilder restorer scheduler stager uploader";
 const SERVICES: &str = "activity awake chores cleaner cluster-address cluster-known cluster-members cluster-refusals \
-                        cluster-search events garage journaler knocker mirrors notifier watcher";
+                        cluster-search database-finder events garage journaler knocker mirrors notifier watcher";
 /// The threads of single sources and targets, each with its service.
 const THREADS: [(&str, &str); 4] =
     [("follower", "journaler"), ("sender", "journaler"), ("fold", "journaler"), ("mirror", "mirrors")];

@@ -241,13 +241,13 @@ const LEFT_OUT: [(&str, &str); 17] = [
         "moments-need-daemon source-unfollowed moments-stopped moments-unsent source-polled changes-missed files-late",
     ),
     ("`gate.rs` has the daemons that these need, and types their advice", "transfers-paused work-held"),
-    ("it needs weeks or years to pass", "deleting-waits state-large handovers-many token-expires"),
+    ("it needs weeks or years to pass", "deleting-waits state-large handovers-many token-expires source-unscheduled"),
     ("`mirrors/ruin.rs` types its command", "takeover-waits"),
     ("`mirrors.rs` has the devices that these need", "mirror-behind mirror-apart mirror-put-aside program-failed"),
     (
         "the tests in `workloads/` have the servers that these need",
         "log-unsafe load-cut drill-failed drill-not-run drill-late database-in-folder database-uncovered \
-         project-uncovered machine-uncovered file-stuck patterns-wide",
+         project-uncovered machine-uncovered file-stuck patterns-wide mount-unsaved",
     ),
     (
         "`retention.rs` has the zones that these need, and types their advice",
@@ -258,7 +258,7 @@ const LEFT_OUT: [(&str, &str); 17] = [
         "the commands only show more, or time ends the trouble",
         "actor-waits chore-fails searching release-older target-rolled-back target-server-older backlog-grows \
          source-passed older-damaged electing source-lost all-lost original-gone one-disk rollback-unreadable \
-         channels-unreadable zone-unopened home-unchecked account-silent target-mended",
+         channels-unreadable zone-unopened home-unchecked account-silent target-mended source-empty unrestricted-copies",
     ),
     (
         "a person mends the machine: its clock, disk, firewall or packages, or prints the kit",

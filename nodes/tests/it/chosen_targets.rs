@@ -138,12 +138,6 @@ fn each_other_way_to_a_target_is_named_or_closed() {
     b.expect(0, &["source", "remove", "private"]);
     b.expect(0, &["backup", "private"]);
     b.says(0, &["source", "ls"], "only on these targets: usb");
-
-    fs::create_dir(b.path("src/films")).unwrap();
-    let said = b.expect(0, &["source", "add", "src/films", "--target", "usb"]);
-    let advice = said.lines().find_map(|line| line.split_once("inside another source: zoneward ")).unwrap().1;
-    let words: Vec<&str> = advice.split(' ').skip_while(|word| *word != "source").collect();
-    assert!(!b.expect(0, &words).contains("inside another source"));
 }
 
 #[test]

@@ -210,3 +210,24 @@ fn only_zonewards_own_is_left_out_and_it_is_named() {
     b.says(0, &["backup"], "left out as Zoneward's own: 1 (old home)");
     assert!(!b.expect(0, &["ls"]).contains("old home/"));
 }
+
+#[test]
+fn a_pattern_for_a_folder_above_the_source_excludes_nothing() {
+    let b = Bench::with_zone();
+    b.write("src/phones/2024/1.jpg", "photo");
+    b.write("src/phones/src/old.jpg", "photo");
+    let sources = b.json(&["backup", "src/phones", "--exclude", "**/src/**"])["sources"].clone();
+    assert_eq!((&sources[0]["files"], &sources[0]["excluded"]), (&1.into(), &1.into()));
+}
+
+#[test]
+fn a_source_without_a_stored_file_is_not_called_safe() {
+    let b = Bench::with_zone();
+    b.write("src/1.jpg", "photo");
+    let is_reported = || b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "source-empty");
+    b.expect(0, &["backup", "src", "--exclude", "*.jpg"]);
+    assert!(is_reported());
+    b.says(0, &["status"], "has no file, because its settings exclude everything");
+    b.expect(0, &["backup", "src", "--exclude", ""]);
+    assert!(!is_reported());
+}

@@ -86,3 +86,16 @@ fn a_locked_bucket_gives_deleted_backups_back() {
     let plain = ["recover", "--kept", "--target", &server.url("locked-not"), "--credentials-file", "key"];
     b.says(1, &plain, "only a target server or a bucket with versions");
 }
+
+#[test]
+fn a_bucket_whose_versioning_is_suspended_gives_its_earlier_versions_back() {
+    let Some(server) = Locking::start() else { return };
+    let b = with_bucket(&server);
+    server.bucket("locked-later", false, true);
+    b.expect(0, &["init", "--target", &server.url("locked-later"), "--credentials-file", "key"]);
+    b.expect(0, &["backup", "src"]);
+    server.hide_all("locked-later");
+    server.suspend_versioning("locked-later");
+    b.expect(0, &["recover", "--kept", "--checkpoint", "1", "--to", "back"]);
+    assert_same(&b.path("src"), &b.restored("back"));
+}

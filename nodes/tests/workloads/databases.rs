@@ -4,7 +4,7 @@ use rustix::process::Signal;
 
 use crate::servers::{Kind, MARIADB, MONGODB, MYSQL, NEWER_POSTGRES, POSTGRES, REDIS, Server, VALKEY};
 use crate::shell::{PASSWORD, descendants, parent, signal};
-use crate::support::{start, until};
+use crate::support::{daemon, start, until};
 
 /// `address` is that of the kind's page.
 fn comes_back(kind: Kind, address: &str) {
@@ -152,7 +152,7 @@ fn a_copy_beside_the_live_database_does_not_reach_into_it() {
         create table zoo.z as select 1 id; create view both_ as select t.f from t join zoo.z using (id);
         create trigger\n shop.late after update\n on shop.t for each row\ndelete from shop.seen'",
     );
-    sh.says(0, &["backup", &live.add_as("main")], "FLOAT values in these tables: shop.t");
+    sh.expect(0, &["backup", &live.add_as("main")]);
     let facts = "facts shop; sql shop 'select f from t; select next_not_cached_value from s'";
     let wanted = live.types(&format!("sql shop 'drop trigger late'; {facts}"));
     sh.types("zoneward restore latest:mariadb://main/shop --into mariadb://main/old");
@@ -387,4 +387,162 @@ fn a_folder_with_a_running_database_has_a_trouble_until_its_advice_is_typed() {
     assert_eq!(trouble["facts"]["from"], live.socket);
     sh.types(trouble["commands"][0].as_str().unwrap());
     assert_eq!(sh.trouble("database-in-folder"), None);
+}
+
+fn source_named(sh: &crate::shell::Shell, path: &str) -> Option<serde_json::Value> {
+    sh.json(&["source", "ls"])["sources"].as_array().unwrap().iter().find(|source| source["path"] == path).cloned()
+}
+
+#[test]
+fn a_database_inside_a_folder_becomes_a_source_with_that_folders_settings() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "src/db");
+    sh.write("src/notes", "notes");
+    sh.expect(0, &["target", "add", "usb", "--name", "usb"]);
+    sh.expect(0, &["backup", "src", "--exclude", "db"]);
+    sh.expect(0, &["source", "set", "src", "--exclude", "", "--write-only", "--target", "usb", "--copies", "1"]);
+    sh.expect(0, &["backup", "-n"]);
+    assert_eq!(source_named(&sh, "postgres://main"), None);
+
+    sh.run(&["backup", "src"]);
+    let inherits = || {
+        let [database, folder] = ["postgres://main", &sh.arg("src")].map(|path| source_named(&sh, path).unwrap());
+        for setting in ["write_only", "targets", "copies"] {
+            assert!(folder.get(setting).is_some() && database[setting] == folder[setting], "{database} {folder}");
+        }
+    };
+    inherits();
+    live.types("sql shop 'create table later as select 7'");
+    sh.run(&["backup", "src"]);
+    sh.types("zoneward restore latest:postgres://main/shop --into postgres://main/back --with-owner-key");
+    assert_eq!(live.types("sql back 'select * from later'"), "7");
+    sh.expect(0, &["source", "set", "src", "--zone-readable", "--target", "first", "--copies", "2"]);
+    inherits();
+
+    sh.expect(0, &["source", "add", "src/db", "--write-only"]);
+    assert_eq!(source_named(&sh, "postgres://main").unwrap()["write_only"], true);
+    sh.expect(0, &["source", "remove", "postgres://main"]);
+    sh.run(&["backup"]);
+    assert_eq!(source_named(&sh, "postgres://main"), None);
+}
+
+#[test]
+fn a_daemon_adds_a_database_inside_a_folder_and_backs_it_up() {
+    let Some(sh) = REDIS.shell() else { return };
+    let _live = Server::filled(&sh, REDIS, "src/db");
+    sh.expect(0, &["source", "add", "src"]);
+    sh.expect(0, &["schedule", "set", "daily", "--cron", "* * * * *", "--source", "src", "--idle-wait", "0"]);
+    let _up = daemon(&sh);
+    until("the database's backup", || sh.succeeds("zoneward ls latest:redis://main | grep dump.rdb").then_some(()));
+}
+
+#[test]
+fn a_database_that_wants_a_password_leaves_its_folder_a_problem() {
+    let Some(sh) = REDIS.shell() else { return };
+    let live = Server::filled(&sh, REDIS, "src/db");
+    live.types("cli config set requirepass unknown");
+    sh.expect(0, &["backup", "src"]);
+    assert_eq!(source_named(&sh, "redis://main"), None);
+    assert!(sh.trouble("database-in-folder").is_some());
+}
+
+/// Each kind of column beside a float, and a value whose hexadecimal form is longer than the server's packets.
+const READINGS: &str = r#"sql shop "create table m(id int primary key auto_increment, f float, d double, n decimal(30, 9), b bit(64),
+    e enum('1', 'x'), s set('a', 'b'), y year, t timestamp(6) null default current_timestamp(6), l text charset latin1,
+    w varchar(9) charset utf16, u text, o longblob, p point, j json, g float as (f * 2) stored, h int invisible default 4);
+    insert into m(f, d, n, b, e, s, y, l, w, u, o, p, j, h) values (52.520008, 0.1e0 + 0.2e0, 1.000000001, ~0, 'x', 'a,b', 2026,
+    'ä', '😀', concat('NULL', x'000a0d091a275c', '😀'), repeat(x'ff', 700000), point(1, 2), json_array(1, 'ä'), 5);
+    insert into m(f, u) values (1234567, 'NULL'), (null, ''), (3.4e38, null), (1e-40, '.');
+    create table plain(f float) engine MyISAM; insert into plain values (16777215);
+    create trigger mt before insert on m for each row set new.d = 9; set global max_allowed_packet = 1048576""#;
+
+#[test]
+fn floats_come_back_with_all_their_digits() {
+    for kind in [MARIADB, MYSQL] {
+        let Some(sh) = kind.shell() else { continue };
+        let live = Server::filled(&sh, kind, "live");
+        live.types(READINGS);
+        live.types("sql mysql 'create user own; grant select, show view, event, trigger on *.* to own'");
+        let main = kind.source("main");
+        let from = format!("own@{}", live.socket);
+        sh.expect(0, &["source", "add", &main, "--from", &from, "--auto-drill=no"]);
+        sh.expect(0, &["backup"]);
+        sh.expect(0, &["source", "set", &main, "--from", &live.socket]);
+        sh.types(&format!(
+            "zoneward restore latest:{main}/shop --into {main}/back; zoneward restore latest:{main}/shop --table m --into {main}/one"
+        ));
+        let rows = |database: &str| {
+            live.types(&format!(
+                "sql {database} 'select id, f + 0e0, d, n, hex(b), e, s, y, t, hex(l), hex(w), hex(u), crc32(o), hex(p), j, g + 0e0, h from m'"
+            ))
+        };
+        assert!(rows("shop").contains("52.5200080871582"));
+        assert_eq!([rows("back"), rows("one")], [rows("shop"), rows("shop")]);
+        let others =
+            |database: &str| live.types(&format!("facts {database}; sql {database} 'select f + 0e0 from plain'"));
+        assert_eq!(others("back"), others("shop"));
+    }
+}
+
+#[test]
+fn tables_with_and_without_floats_are_of_one_moment_while_the_server_commits() {
+    let Some(sh) = MARIADB.shell() else { return };
+    let live = Server::filled(&sh, MARIADB, "live");
+    live.types("sql shop 'create table a(f float); create table zoo.b(n int)'");
+    let writes =
+        r#"yes 'begin; insert into a values (1234567); insert into zoo.b values (1); commit;' | mariadb -u root shop"#;
+    let writer = crate::support::Running(sh.script(&MARIADB.lines(&live.socket, writes)).spawn().unwrap());
+    until("a commit", || (live.types("sql shop 'select count(*) from a'") != "0").then_some(()));
+    sh.expect(0, &["backup", &live.add_as("main")]);
+    sh.types("for db in shop zoo; do zoneward restore latest:mariadb://main/$db --into mariadb://main/$db'2'; done");
+    assert_eq!(
+        live.types("sql shop2 'select count(*) = (select count(*) from zoo2.b), max(f + 0e0) from a'"),
+        "1\t1234567"
+    );
+    // The server's end ends the writer's client.
+    drop((live, writer));
+}
+
+#[test]
+fn a_user_whom_the_server_ignores_does_not_fail_the_backup() {
+    let Some(sh) = MARIADB.shell() else { return };
+    let mut live = Server::filled(&sh, MARIADB, "live");
+    live.types(r#"sql mysql "create user ann@'laptop.home', app@'%'""#);
+    live.end(Signal::TERM);
+    live.start("--skip-name-resolve");
+    sh.says(0, &["backup", &live.add_as("main")], "ignores them with skip-name-resolve: ann@laptop.home");
+    sh.types("zoneward cat latest mariadb://main/users.sql | grep 'CREATE USER .app'");
+}
+
+#[test]
+fn fields_of_valkey_keep_their_expiry() {
+    let Some(sh) = VALKEY.shell() else { return };
+    let live = Server::filled(&sh, VALKEY, "live");
+    live.types("cli hset carts ann a bo b; cli hexpire carts 86400 fields 1 ann");
+    let from = format!("saver@{}", live.socket);
+    sh.expect(
+        0,
+        &["source", "add", "valkey://main", "--from", &from, "--password-file", "password", "--auto-drill=no"],
+    );
+    for diskless in ["yes", "no"] {
+        live.types(&format!("cli config set repl-diskless-sync {diskless}; cli -n 5 flushdb"));
+        sh.types("zoneward backup; zoneward restore latest:valkey://main/0 --into valkey://main/5");
+        assert!(live.types("cli -n 5 httl carts fields 1 ann").parse::<u32>().unwrap() > 80_000);
+    }
+}
+
+#[test]
+fn a_copy_of_redis_loads_the_modules_of_its_server() {
+    const MODULE: &str = "/usr/lib/redis/modules/redisearch.so";
+    let Some(sh) = REDIS.shell() else { return };
+    if !std::path::Path::new(MODULE).exists() {
+        return zoneward_support::skip(format_args!("redis-redisearch is not installed"));
+    }
+    let mut live = Server::new(&sh, REDIS, "live");
+    live.end(Signal::TERM);
+    live.start(&format!("--loadmodule {MODULE}"));
+    live.types("cli ft.sugadd words hello 1");
+    sh.expect(0, &["backup", &live.add_as("main")]);
+    sh.types("zoneward check --drill; zoneward restore latest:redis://main/0 --into redis://main/5");
+    assert_eq!(live.types("cli -n 5 ft.sugget words he"), "hello");
 }

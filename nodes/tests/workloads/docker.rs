@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use zoneward_sectors::ids::SourceId;
 
-use crate::servers::{MARIADB, MONGODB, POSTGRES, REDIS, Server};
+use crate::servers::{MARIADB, MONGODB, POSTGRES, REDIS, Server, VALKEY};
 use crate::shell::{Shell, descendants, signal};
 use crate::support::{Disk, Running, daemon, ended_with, text, until};
 
@@ -85,6 +85,12 @@ fn a_project_comes_back_of_one_moment() {
     sh.says(4, &["restore", &format!("latest:{source}"), "--into", &source], "exists already");
     sh.says(0, &["backup", "--full"], "outside, which this source does not store");
     assert_ne!(docker.stored_count(), first);
+    let advice = sh.trouble("mount-unsaved").unwrap()["commands"].clone();
+    for (way, undo) in [(0, "source remove outside".to_owned()), (1, format!("source set {source} --exclude ''"))] {
+        sh.types(advice[way].as_str().unwrap());
+        assert_eq!(sh.trouble("mount-unsaved"), None);
+        sh.types(&format!("zoneward {undo}"));
+    }
 
     docker.runs();
     let starts = docker.types("wc -l <outside/starts");
@@ -291,11 +297,18 @@ fn the_tools_of_the_other_servers_run_in_a_container() {
             "redis-server redis-cli",
             "redis-server --dir /data --repl-diskless-sync-delay 0 --user saver on \">$PASSWORD\" '~*' +@all",
         ),
+        (
+            VALKEY,
+            "valkey-server valkey-cli bash",
+            "valkey-server --dir /data --repl-diskless-sync-delay 0 --user saver on \">$PASSWORD\" '~*' +@all",
+        ),
     ] {
         let Some(sh) = kind.shell() else { continue };
         let Some(docker) = Docker::new(&sh) else { return };
         let (mut live, main, [shop, old]) = (Server::filled(&sh, kind, "live"), kind.source("main"), kind.databases());
-        live.types("[ $SCHEME != redis ] || cli save");
+        if kind.family == "redis" {
+            live.types("cli save");
+        }
         live.end(Signal::TERM);
         docker.types(&format!("image $(type -P {programs}); docker run -d --name $NAME --network none -e PATH -v $PWD/live/data:/data $NAME {serve}"));
         docker.waits(&format!("zoneward source add {main} --from saver@container:$NAME --password-file password"));

@@ -35,6 +35,7 @@ pub struct DiffCounts {
     pub changed_data: u64,
     pub sockets: u64,
     pub excluded: u64,
+    pub restricted: u64,
     pub other_file_systems: u64,
     pub kernel: u64,
     pub caches: u64,
@@ -54,6 +55,7 @@ impl DiffCounts {
     pub fn skip(&mut self, path: &[u8], why: SkipReason) {
         match why {
             SkipReason::Excluded => self.excluded += 1,
+            SkipReason::Restricted => self.restricted += 1,
             SkipReason::Socket => self.sockets += 1,
             SkipReason::OtherFileSystem => self.other_file_systems += 1,
             SkipReason::Kernel => self.kernel += 1,

@@ -233,3 +233,20 @@ fn an_accent_fits_in_either_unicode_form() {
     }
     assert!(!fits("Caf[\u{e9}]", "Cafe"));
 }
+
+#[test]
+fn the_content_of_a_folder_above_the_source_is_not_excluded() {
+    for (pattern, inside, is_excluded) in [
+        ("**/Backup/**", "2024/a.jpg", false),
+        ("Backup/**/*", "2024", false),
+        ("/nas/**", "2024", false),
+        ("**/Backup/**", "old/Backup/a.jpg", true),
+        ("phones/**", "2024", true),
+        ("/nas/**/*.jpg", "2024/a.jpg", true),
+        ("/**", "2024", true),
+    ] {
+        let rules = Excludes::new(&[pattern.to_owned()], false).unwrap();
+        let path = format!("/nas/Backup/phones/{inside}");
+        assert_eq!(rules.matches(inside.as_bytes(), path.as_bytes(), false), is_excluded, "{pattern} {inside}");
+    }
+}

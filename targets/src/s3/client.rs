@@ -80,14 +80,20 @@ impl S3Client {
     pub fn new(url: &S3Url, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         let op = Op::OpenTarget;
         let what = url.to_string();
+        let given = |name: &str| credentials.and_then(|c| c.get(name)).filter(|value| !value.is_empty());
+        let refusal = |reason: String| TargetError::Auth { op, what: what.clone(), reason };
+        // The secret is only used for signing, so it may have any characters.
+        for name in ["access_key_id", "session_token"] {
+            if given(name).is_some_and(|value| !is_plain(value)) {
+                return Err(refusal(format!("{name} has a space or another character that a request cannot carry")));
+            }
+        }
         let needed = |name: &str| {
-            let reason = format!("it needs credentials with {name}");
-            let value = credentials.and_then(|c| c.get(name)).filter(|v| !v.is_empty() && is_plain(v));
-            value.map(str::to_owned).ok_or(TargetError::Auth { op, what: what.clone(), reason })
+            given(name).map(str::to_owned).ok_or_else(|| refusal(format!("it needs credentials with {name}")))
         };
         let key_id = needed("access_key_id")?;
         let secret_key = needed("secret_access_key")?;
-        let token = credentials.and_then(|c| c.get("session_token")).filter(|t| is_plain(t)).map(str::to_owned);
+        let token = given("session_token").map(str::to_owned);
         let credential = AwsCredential { key_id, secret_key, token };
         let bucket_client = Arc::new(BucketClient::new(url, Wire::new(credentials, &what, checked)?, credential));
         let builder = AmazonS3Builder::new()

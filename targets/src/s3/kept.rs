@@ -23,8 +23,7 @@ impl S3Target {
     pub(crate) fn open_kept(url: &S3Url, credentials: Option<&Credentials>) -> Result<Self, NotKept> {
         let op = Op::OpenTarget;
         let client = Arc::new(S3Client::new(url, credentials)?);
-        let protection = run(&client, op, client.url(), |c| async move { c.protection(op, c.url()).await })?;
-        if protection.versions == Some(false) {
+        if !run(&client, op, client.url(), |c| async move { c.may_have_versions(op, c.url()).await })? {
             return Err(NotKept::DeletesAtOnce);
         }
         let id = marker::opened(client.url(), run(&client, op, client.url(), first_marker)?, None)?;

@@ -24,6 +24,7 @@ const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
 const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
 const COPY_SOURCE: HeaderName = HeaderName::from_static("x-amz-copy-source");
 const COMPLIANCE: &str = "COMPLIANCE";
+const ENABLED: &str = "Enabled";
 
 /// Whether a new object gets a lock, if the bucket has locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,13 @@ pub(super) fn is_denied(e: &WireError) -> bool {
     matches!(e, WireError::Status { code, .. } if code == "AccessDenied")
 }
 
+/// Whether a bucket refuses to delete a version. For a locked one, Amazon answers `AccessDenied`, and MinIO answers
+/// `InvalidRequest` with "Object is WORM protected".
+pub(super) fn is_protected(e: &WireError) -> bool {
+    is_denied(e)
+        || matches!(e, WireError::Status { code, said, .. } if code == "InvalidRequest" && said.contains("WORM"))
+}
+
 /// The end to which a lock must be extended; `None` if it is long enough. A lock made now would last `lock_s` seconds,
 /// until `fresh_end_s`. Only a lock in compliance mode counts, because somebody could end any other sooner.
 fn extended_end_s(end_s: Option<u64>, is_compliance: bool, fresh_end_s: u64, lock_s: u64) -> Option<u64> {
@@ -78,21 +86,31 @@ impl S3Client {
     /// How the bucket treats deleted objects. It is asked once.
     pub async fn protection(&self, op: Op, what: &str) -> Result<Protection, TargetError> {
         let ask = || async {
-            let locks = self.answers("object-lock", "ObjectLockEnabled").await?;
+            let locks = self.answers("object-lock", "ObjectLockEnabled", ENABLED).await?;
             let versions = match locks {
                 // A bucket that locks has versions.
                 Some(true) => Some(true),
-                _ => self.answers("versioning", "Status").await?,
+                _ => self.answers("versioning", "Status", ENABLED).await?,
             };
             Ok(Protection { versions, locks, kept_days: None })
         };
         self.protection.get_or_try_init(ask).await.copied().map_err(|e| of_wire(op, what, &e))
     }
 
-    /// Whether an element of the bucket's configuration is `Enabled`; `None`: it does not let us ask.
-    async fn answers(&self, about: &str, element: &str) -> Result<Option<bool>, WireError> {
+    /// Whether the bucket may have earlier versions. Suspending versioning, as an intruder may do, keeps those that exist.
+    pub async fn may_have_versions(&self, op: Op, what: &str) -> Result<bool, TargetError> {
+        if self.protection(op, what).await?.versions != Some(false) {
+            return Ok(true);
+        }
+        let is_suspended =
+            self.answers("versioning", "Status", "Suspended").await.map_err(|e| of_wire(op, what, &e))?;
+        Ok(is_suspended == Some(true))
+    }
+
+    /// Whether an element of the bucket's configuration has this value; `None`: it does not let us ask.
+    async fn answers(&self, about: &str, element: &str, value: &str) -> Result<Option<bool>, WireError> {
         match self.ask(S3Request::get(None, about.to_owned())).await {
-            Ok(answer) => Ok(Some(xml::text_of(&answer.body, element).is_some_and(|text| text == "Enabled"))),
+            Ok(answer) => Ok(Some(xml::text_of(&answer.body, element).is_some_and(|text| text == value))),
             Err(e) if is_denied(&e) => Ok(None),
             // A store that does not know the request lacks the feature.
             Err(WireError::Status { status, code, .. })

@@ -13,7 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::client::{S3Client, of_wire};
-use super::lock::{ObjectVersion, VersionListing, is_denied};
+use super::lock::{ObjectVersion, VersionListing, is_denied, is_protected};
 use super::sector_key;
 use crate::errors::{Op, TargetError};
 use crate::journal::{self, JournalPiece};
@@ -261,7 +261,7 @@ async fn purge_history(
                 out.kept -= 1;
             }
             // The markers must stay too, or the remaining versions would show again.
-            Err(e) if is_denied(&e) => return Ok(false),
+            Err(e) if is_protected(&e) => return Ok(false),
             Err(e) => return Err(of_wire(Op::Ask, &version.key, &e)),
         }
     }

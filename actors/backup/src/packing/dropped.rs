@@ -59,6 +59,7 @@ fn left_out(dropped: &DroppedFiles) -> String {
             "a CACHEDIR.TAG marks a cache there, and the source has --exclude-caches"
         }
         DropReason::Skipped(SkipReason::Kernel) => "a file system that is never read is mounted there",
+        DropReason::Skipped(SkipReason::Restricted) => "from now on, only their own source stores them",
         DropReason::Skipped(SkipReason::Own) => "they are Zoneward's own",
         DropReason::Skipped(SkipReason::Excluded | SkipReason::Socket | SkipReason::Database) => {
             "a pattern leaves them out"

@@ -207,7 +207,7 @@ fn stats_of(report: &SourceReport) -> TaskStats {
         new_bytes: packed.new_bytes,
         unread: counts.unread + packed.unread_count,
         sockets: counts.sockets,
-        excluded: counts.excluded + counts.caches + counts.other_file_systems + counts.kernel,
+        excluded: counts.excluded + counts.restricted + counts.caches + counts.other_file_systems + counts.kernel,
         unsteady: packed.unsteady_count,
         vanished: counts.vanished + packed.vanished,
         hooks_failed: report.hooks_failed,

@@ -10,7 +10,8 @@ use zoneward_consensus::names;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::ExcludeFilter;
-use zoneward_sources::excludes::left_out;
+use zoneward_sources::excludes::left_out_by;
+use zoneward_sources::excludes::restricted::RecordedPaths;
 
 /// When a source was read, and the number of that checkpoint. The number breaks ties: the zone's time stands still
 /// after a clock was ahead.
@@ -59,16 +60,19 @@ fn back_from(state: &State, up_to: u64) -> impl Iterator<Item = &Checkpoint> {
 impl ScanRecord {
     pub fn new(source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
         let has_exclusions = !source.excludes.is_empty() || source.exclude_caches || source.one_file_system;
+        let has_excluded = task.stats.excluded > RecordedPaths::of(task).count();
+        // In earlier releases, a pattern for a folder above the source excluded everything.
+        let is_root_alone = task.stats.dirs == 1 && task.stats.files + task.stats.others == 0;
         Self {
             last: Reading { at: (task.as_of_ms, None), unread: task.unread_paths() },
             before: Vec::new(),
             nodes: source.nodes.clone(),
             apart: !name.starts_with(b"/") && at == names::inside(name),
-            left_out: left_out(source).ok(),
+            left_out: left_out_by(source, task).ok(),
             caches: source.exclude_caches,
             one_file_system: source.one_file_system,
             // A backup of `/` always excludes the kernel's virtual file systems.
-            unknown: task.stats.excluded > 0 && !has_exclusions && source.path != b"/",
+            unknown: has_excluded && (is_root_alone || (!has_exclusions && source.path != b"/")),
         }
     }
 

@@ -1,6 +1,7 @@
 //! MariaDB and MySQL: all databases in one dump, which is one transaction.
 
 mod equipment;
+mod exact_dump;
 mod failures;
 mod filter;
 mod floats;
@@ -145,8 +146,9 @@ impl DatabaseEngine for Mariadb {
     }
 
     fn about(&self, server: &DatabaseServer, databases: &BTreeSet<String>) -> Result<DatabaseAbout> {
-        let facts: Vec<(String, u8)> = rows(server, r"select json_array(version(), @@lower_case_table_names)")?;
-        let (version, case) = facts.into_iter().next().ok_or_else(|| unexpected("mariadb"))?;
+        let query = r"select json_array(version(), @@lower_case_table_names, if(@@skip_name_resolve, 1, 0))";
+        let facts: Vec<(String, u8, u8)> = rows(server, query)?;
+        let (version, case, skips_names) = facts.into_iter().next().ok_or_else(|| unexpected("mariadb"))?;
         let tool = dump_program(&server.site, &version)?.version()?;
         if is_mariadb(&tool) != is_mariadb(&version) {
             return Err(WorkloadError::Missing(format!(
@@ -172,6 +174,9 @@ impl DatabaseEngine for Mariadb {
             let query = r"select json_array(db, concat(user, '@', host)) from mysql.procs_priv";
             own_users.extend(rows::<[String; 2]>(server, query)?);
             about.facts.insert(HAS_USERS.into(), USERS.into());
+            if skips_names == 1 {
+                about.warnings.extend(users::warning_of_ignored(server, is_mariadb(&about.version))?);
+            }
         } else {
             about.warnings.push(
                 "this user may not read mysql.user, so no users are stored, and only the databases that they can see"
@@ -194,7 +199,6 @@ impl DatabaseEngine for Mariadb {
         about.warnings.extend(
             named(2, "SYSTEM VERSIONED").map(|names| format!("these tables are stored without their history: {names}")),
         );
-        about.warnings.extend(floats::warning(&floats::tables(server, &about)?));
         let lacking = lacking(&DUMP_RIGHTS, &sql(server, r"show grants")?).join(", ");
         if !lacking.is_empty() {
             about.warnings.push(format!(
@@ -221,11 +225,16 @@ impl DatabaseEngine for Mariadb {
         if about.facts.contains_key(HAS_USERS) {
             all.push(DumpMember::text(USERS, users::script(server, is_mariadb(&about.version))?));
         }
-        let dump =
-            dump_call(server, about)?.args(["--skip-add-drop-table", "--databases", "--"]).args(about.databases.keys());
-        all.push(match about.databases.is_empty() {
-            true => DumpMember::text(DUMP, String::new()),
-            false => DumpMember::file(DUMP, move || Ok(CheckedStream::new(dump.output()?, is_whole))),
+        let dump = dump_call(server, about)?.arg("--skip-add-drop-table");
+        let databases = Vec::from_iter(about.databases.keys().cloned());
+        all.push(if databases.is_empty() {
+            DumpMember::text(DUMP, String::new())
+        } else if floats::tables(server, about)?.is_empty() {
+            let dump = dump.args(["--databases", "--"]).args(databases);
+            DumpMember::file(DUMP, move || Ok(CheckedStream::new(dump.output()?, is_whole)))
+        } else {
+            let server = server.clone();
+            DumpMember::file(DUMP, move || exact_dump::start(&server, dump, &databases))
         });
         Ok(all)
     }

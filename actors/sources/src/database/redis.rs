@@ -1,5 +1,8 @@
 //! Redis and Valkey: the file that a new replica would get. Their databases have numbers as names.
 
+mod modules;
+mod replica;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 
@@ -213,6 +216,7 @@ impl DatabaseEngine for Redis {
                     .push(format!("{file} is not stored, because the server refuses the command {}", command[0]));
             }
         }
+        modules::describe(server, &mut about)?;
         if info.get("cluster_enabled").is_some_and(|flag| flag == "1") {
             about.warnings.push("it is a part of a cluster, and only its own keys are stored".into());
         }
@@ -250,11 +254,18 @@ impl DatabaseEngine for Redis {
         (table, database)
     }
 
-    fn members(&self, server: &DatabaseServer, _: &DatabaseAbout) -> Result<Vec<DumpMember>> {
-        let dump = client(server)?.args(["--rdb", "-"]);
-        let mut all = vec![DumpMember::file(DUMP, || {
-            Ok(CheckedStream::new(dump.output()?, Checksum(Digest::new(CrcAlgorithm::Crc64Redis))))
-        })];
+    fn members(&self, server: &DatabaseServer, about: &DatabaseAbout) -> Result<Vec<DumpMember>> {
+        let checksum = Checksum(Digest::new(CrcAlgorithm::Crc64Redis));
+        let mut all = vec![match replica::version_to_announce(&about.version) {
+            Some(version) => {
+                let server = server.clone();
+                DumpMember::file(DUMP, move || Ok(CheckedStream::new(replica::dump(&server, &version)?, checksum)))
+            }
+            None => {
+                let dump = client(server)?.args(["--rdb", "-"]);
+                DumpMember::file(DUMP, || Ok(CheckedStream::new(dump.output()?, checksum)))
+            }
+        }];
         for (file, command) in EXTRAS {
             all.extend(if_permitted(server, command)?.map(|text| DumpMember::text(file, text)));
         }
@@ -267,7 +278,7 @@ impl DatabaseEngine for Redis {
             site.find(&[if stored.about.version.starts_with("valkey") { "valkey-server" } else { "redis-server" }])?;
         site.call("sh").args(["-c", r#"cat >"$0""#, &format!("{}/{DUMP}", folder.data)]).feed(stored.read(DUMP)?)?;
         let count = stored.about.databases.keys().filter_map(|name| name.parse::<u64>().ok()).fold(15, u64::max) + 1;
-        Ok(server.args(encodings(stored)?).args([
+        Ok(server.args(encodings(stored)?).args(modules::options(site, stored)?).args([
             "--port",
             "0",
             "--unixsocket",
@@ -300,6 +311,7 @@ impl DatabaseEngine for Redis {
         for unwanted in keyspaces(&copy.server)?.keys().filter(|name| !load.names.contains_key(name.as_str())) {
             from.clone().args(["-n", unwanted, "flushdb"]).text()?;
         }
+        load.done.warnings.extend(modules::warning_of_indexes(&copy.server, load.server)?);
         let before = info(load.server)?;
         let has_limit = bytes_in(&before, "maxmemory")? > 0;
         let check_live_keys =

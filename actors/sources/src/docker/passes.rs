@@ -26,7 +26,7 @@ use super::managers::Managers;
 use super::pause::ContainerPause;
 use super::project::{FOLDER, Project, goes_on};
 use super::sizes::RootSizes;
-use crate::excludes::left_out;
+use crate::excludes::{left_out, restricted};
 use crate::facts::SourceFacts;
 use crate::folder::rules::FolderRules;
 use crate::folder::scan::{BaseEntries, FolderScan, survey_by, with_findings};
@@ -349,6 +349,7 @@ impl SourceShape for Passes {
             counts.bytes += text.map_or(0, |text| text.len() as u64);
         }
         let doubtful = self.databases.take().map(|copies| copies.take_failed()).unwrap_or_default();
+        self.prepared.notes.splice(..0, restricted::notes(self.rules.iter().flat_map(FolderRules::restricted_paths)));
         let own_files = self.rules.first().and_then(|rules| rules.own_line(counts));
         SourceVerdict {
             doubtful,

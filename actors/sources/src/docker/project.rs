@@ -14,7 +14,7 @@ use super::managers::{Managers, is_own};
 use super::mentions::{self, Mention};
 use super::order::{self, Wave, place_in};
 use super::variables::Variables;
-use crate::excludes::left_out;
+use crate::excludes::{left_out, patterns_of};
 use crate::link::follow;
 use crate::shared::tool::WaitLimits;
 
@@ -22,6 +22,9 @@ use crate::shared::tool::WaitLimits;
 pub const VOLUMES: &str = "volumes";
 pub(super) const FOLDER: &str = "project";
 const ELSEWHERE: &str = "compose";
+/// Containers often mount these paths of the host, which hold none of their data.
+const SYSTEM_MOUNTS: [&str; 8] =
+    ["/dev", "/proc", "/sys", "/run", "/var/run", "/lib/modules", "/etc/localtime", "/etc/timezone"];
 
 /// A folder or file that is stored.
 #[derive(Clone)]
@@ -42,8 +45,10 @@ pub(super) struct Project {
     pub writers: Vec<Container>,
     /// The plan that holds them still. It is empty if they are to keep running.
     pub waves: Vec<Wave>,
-    /// Writable mounts and Compose files that are not stored.
+    /// Compose files and other paths that the project uses, and that are not stored.
     omitted: BTreeSet<PathBuf>,
+    /// Writable mounts with data that are not stored.
+    unsaved_mounts: BTreeSet<PathBuf>,
     pub about: Value,
 }
 
@@ -74,6 +79,7 @@ impl Project {
         };
         let mut wanted = Vec::new();
         let mut omitted = BTreeSet::new();
+        let mut unsaved_mounts = BTreeSet::new();
         let mut own_folder = None;
         for volume in &volumes {
             let at = format!("{VOLUMES}/{}", volume.name);
@@ -94,8 +100,8 @@ impl Project {
             }
             match inside(&mount.source) {
                 Some(at) => wanted.push(ProjectRoot { at, live: mount.source.clone(), is_data: true }),
-                None if mount.is_writable => {
-                    omitted.insert(mount.source.clone());
+                None if mount.is_writable && needs_backup(source, &mount.source) => {
+                    unsaved_mounts.insert(mount.source.clone());
                 }
                 None => {}
             }
@@ -143,7 +149,7 @@ impl Project {
         let roots = outermost(wanted, &mut omitted)?;
         let mut about = about(dir, &own, &volumes, patience);
         (about["files"], about["variables"], about["elsewhere"]) = (json!(configs), json!(variables), json!(elsewhere));
-        let mut project = Self { name, roots, writers: Vec::new(), waves: Vec::new(), omitted, about };
+        let mut project = Self { name, roots, writers: Vec::new(), waves: Vec::new(), omitted, unsaved_mounts, about };
         if source.reading.snapshot != SnapshotKind::Off {
             project.plan(&containers);
         }
@@ -191,8 +197,30 @@ impl Project {
                 c.name()
             )
         });
-        omitted.chain(own).chain(paused).collect()
+        let mounts = self.unsaved_mounts.iter().filter(|path| !is_covered(path));
+        let mounts = mounts.map(|path| {
+            format!(
+                "the project writes to {}, which this source does not store: make it a source of its own",
+                path.display()
+            )
+        });
+        mounts.chain(omitted).chain(own).chain(paused).collect()
     }
+}
+
+/// The mount that a warning of [`Project::warnings`] is about. Checkpoints store that text, so it must not change.
+pub(super) fn unsaved_mount_in(warning: &str) -> Option<&Path> {
+    let rest = warning.strip_prefix(r"the project writes to ")?;
+    rest.strip_suffix(r", which this source does not store: make it a source of its own").map(Path::new)
+}
+
+/// False for a mount of the system's own files, and for one that a pattern of the source excludes.
+pub(super) fn needs_backup(source: &Source, mount: &Path) -> bool {
+    let is_excluded = patterns_of(source).is_ok_and(|patterns| {
+        let mut paths = mount.ancestors().map(|path| path.as_os_str().as_encoded_bytes());
+        paths.any(|path| patterns.matches(path, path, true))
+    });
+    !is_excluded && !SYSTEM_MOUNTS.iter().any(|system| mount.starts_with(system))
 }
 
 /// The warning about a container that is not held still.

@@ -1,4 +1,4 @@
-//! The rules that exclude paths from a source: its patterns, and Zoneward's own files.
+//! The rules that exclude paths from a source: its patterns, Zoneward's own files, and stricter sources inside it.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{Source, SourceMounts, State};
+use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::diff::DiffCounts;
-use zoneward_sectors::entry::EntryKind;
+use zoneward_sectors::entry::{EntryKind, is_at_or_below};
 use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};
 use zoneward_sectors::homes;
 use zoneward_sectors::walk::{
@@ -24,9 +24,10 @@ use zoneward_zone::mounts::probe::{is_read, silent_in};
 use super::lost::LostPlace;
 use super::weigh::Scales;
 use crate::excludes::own::{self, is_own, only_looks_so};
+use crate::excludes::restricted::{self, RestrictedPaths};
 use crate::excludes::{fits, left_out, patterns_of};
-use crate::source_path;
 use crate::survey::LeftOut;
+use crate::{ReadingDevice, source_path};
 
 /// Sees each result of a scan.
 pub(super) type ScanObserver = Arc<dyn Fn(&WalkItem) + Send + Sync>;
@@ -43,6 +44,8 @@ pub struct FolderRules {
     kits: Arc<BTreeSet<Vec<u8>>>,
     /// The names of the folders that hold the zone's backups.
     stores: Arc<BTreeSet<Vec<u8>>>,
+    /// Folders of stricter sources.
+    restricted: Arc<RestrictedPaths>,
     /// The source's file systems at this node's last backup of it.
     ground: Option<SourceMounts>,
     /// The node's home, where it lies in the source.
@@ -64,14 +67,6 @@ impl std::fmt::Debug for FolderRules {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "FolderRules({:?})", self.patterns)
     }
-}
-
-/// Whether the backups of `outer` read the folder of `inner` too.
-pub fn reads_too(state: &State, outer: &Source, inner: &Source) -> bool {
-    let folders = |node| state.folder_read_by(node, outer).zip(state.folder_read_by(node, inner));
-    state.nodes.keys().copied().filter_map(folders).any(|(top, folder)| {
-        folder.starts_with(&top) && left_out(outer).is_ok_and(|out| is_read(&top, &folder, &|at| out(at, true)))
-    })
 }
 
 /// Refuses a source at `live` that lies in the home of any zone, or is a recovery kit. `home` is that of this node.
@@ -114,6 +109,7 @@ impl FolderRules {
             within: Vec::new(),
             kits: Arc::new(inside.map(|kit| kit.as_os_str().as_bytes().to_vec()).collect()),
             stores: Arc::default(),
+            restricted: Arc::default(),
             ground: None,
             home,
             lost: Arc::default(),
@@ -135,7 +131,8 @@ impl FolderRules {
             return Err(ZoneError::OwnSource { path: source_path(source), why });
         }
         let ground = source.grounds.get(&zone.node()).cloned();
-        Ok(Self { stores: Arc::new(stores), ground, ..Self::new(source, zone.home.dir(), live)? })
+        let restricted = Arc::new(restricted::paths_in(ReadingDevice::of(zone), source, live)?);
+        Ok(Self { stores: Arc::new(stores), ground, restricted, ..Self::new(source, zone.home.dir(), live)? })
     }
 
     pub(super) fn narrowed(&self, only: Option<Arc<PathSelection>>, witness: ScanObserver) -> Self {
@@ -143,7 +140,8 @@ impl FolderRules {
     }
 
     /// Also keeps the last version of these paths.
-    pub(super) fn keeping(self, lost: Vec<LostPlace>) -> Self {
+    pub(super) fn keeping(self, mut lost: Vec<LostPlace>) -> Self {
+        lost.retain(|place| !self.restricted.iter().any(|top| is_at_or_below(&place.path, top)));
         Self { lost: Arc::new(lost), ..self }
     }
 
@@ -165,6 +163,14 @@ impl FolderRules {
     pub fn own_line(&self, counts: &DiffCounts) -> Option<String> {
         let others: Vec<_> = counts.own_paths.iter().filter(|p| self.home.as_ref() != Some(*p)).cloned().collect();
         own::line(counts.own - (counts.own_paths.len() - others.len()) as u64, &others)
+    }
+
+    /// The paths of stricter sources, relative to this source.
+    pub(crate) fn restricted_paths(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.restricted.iter().map(|path| match self.within.is_empty() {
+            true => path.clone(),
+            false => zoneward_zone::paths::absolute(&self.within, path),
+        })
     }
 
     /// Also measures how much each pattern excludes.
@@ -189,7 +195,7 @@ impl FolderRules {
         let top = root.to_owned();
         let out: ExcludeFilter = Arc::new(move |path: &[u8], is_dir| {
             let is_ours = rules.is_ours(path, is_dir) && !(is_dir && only_looks_so(&top, path));
-            is_ours || rules.is_lost(path) || rules.excludes(path, is_dir)
+            is_ours || rules.is_lost(path) || rules.restricted.contains(path) || rules.excludes(path, is_dir)
         });
         let one_file_system = self.one_file_system;
         let skip_caches = self.caches;
@@ -269,6 +275,9 @@ impl WatchedWalk {
         };
         if self.rules.is_ours(&path, true) || self.rules.is_ours(&path, false) {
             return Some(WalkItem::Skipped { path, why: SkipReason::Own });
+        }
+        if self.rules.restricted.contains(&path) {
+            return Some(WalkItem::Skipped { path, why: SkipReason::Restricted });
         }
         if let Some(scales) = &self.rules.scales {
             scales.lock().put(&path);

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::{Source, SourceMounts};
-use zoneward_sectors::diff::DiffCounts;
-use zoneward_sectors::walk::ExcludeFilter;
+use zoneward_sectors::diff::{DiffCounts, DropReason};
+use zoneward_sectors::walk::{ExcludeFilter, SkipReason};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::is_read;
@@ -78,6 +78,12 @@ impl LastBackup {
         }
         // Directories and links alone are what is left of a mount, or of a deletion.
         let has_no_files = counts.files == 0 && counts.unread == 0;
+        let handed_over =
+            counts.dropped.iter().find(|dropped| dropped.why == DropReason::Skipped(SkipReason::Restricted));
+        if counts.restricted > 0 && self.files <= handed_over.map_or(0, |dropped| dropped.files) {
+            // All its files belong to stricter sources.
+            return Ok(());
+        }
         let has_lost_all_entries = counts.files + counts.dirs + counts.others <= 1 && self.entries > 1;
         if has_no_files && (self.files > 0 || has_lost_all_entries) {
             return Err(ZoneError::SourceEmpty { path: self.path, held: self.entries });

@@ -25,17 +25,20 @@ use super::lost::lost_in;
 use super::not_storable;
 use super::rules::{FolderRules, ScanObserver, copies_databases};
 use super::scan::{scan, survey, with_findings};
-use crate::excludes::left_out;
+use crate::companions::was_found_in;
+use crate::excludes::{left_out, restricted};
 use crate::facts::SourceFacts;
 use crate::preparation::{HookHost, HookOutcome, PreparedFolder, make_ready};
 use crate::ready::{ReadySource, SourceChanges, SourceShape, SourceVerdict};
 use crate::shared::sqlite::SqliteCopier;
 use crate::survey::{ScanFindings, Survey, SurveyBase};
-use crate::{Pass, PassPurpose, source_path};
+use crate::{Pass, PassPurpose, ReadingDevice, source_path};
 
 /// The note for a file that marks the folder of a database server.
 const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
      the server needs a source of its own, or this one --before or a snapshot";
+const OF_A_DUMPED_SERVER: &str =
+    "these files of a running database server may be inconsistent: restore the server from its own source";
 
 #[derive(Debug)]
 pub struct FolderTree {
@@ -46,6 +49,8 @@ pub struct FolderTree {
     rules: FolderRules,
     /// Whether a command ran before, which may have stopped a database server.
     has_before: bool,
+    /// Whether a server that was found in it has become a source.
+    has_database_source: bool,
     /// Copies the databases that are in use while the tree is packed.
     databases: Option<Arc<SqliteCopier>>,
 }
@@ -56,6 +61,13 @@ impl FolderTree {
         let zone = pass.zone;
         let left_out = left_out(source)?;
         refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, pass.stop)?;
+        if let Some(twin) = restricted::twin_of(ReadingDevice::of(zone), source, &live) {
+            let why = format!(
+                "it is the same folder as the source {}, which is write-only or restricted to other targets: remove one of the two",
+                source_path(twin).display()
+            );
+            return Err(ZoneError::Source { path: source_path(source), source: std::io::Error::other(why) });
+        }
         let rules = FolderRules::of(zone, source, &live)?;
         let rules = if pass.purpose == PassPurpose::DryRun { rules.weighed(source, &live) } else { rules };
         let rules = if pass.allow_empty { rules } else { rules.keeping(lost_in(zone, source, &live, &left_out)?) };
@@ -73,7 +85,9 @@ impl FolderTree {
         {
             return Err(ZoneError::Source { path: source_path(source), source: std::io::Error::other(why) });
         }
-        Ok(Self { home, live, prepared, rules, has_before: source.reading.before.is_some(), databases: None })
+        let has_before = source.reading.before.is_some();
+        let has_database_source = zone.state().sources.values().any(|other| was_found_in(other, source));
+        Ok(Self { home, live, prepared, rules, has_before, has_database_source, databases: None })
     }
 
     /// An import's folder. It stands still like a snapshot, and is stored under the source's name.
@@ -84,6 +98,7 @@ impl FolderTree {
             rules: FolderRules::of(pass.zone, source, &folder)?,
             prepared: PreparedFolder::live(folder),
             has_before: false,
+            has_database_source: false,
             databases: None,
         })
     }
@@ -125,7 +140,7 @@ impl FolderTree {
             && self.is_live()
             && !self.has_before
         {
-            self.note(&told(&path, OF_A_SERVER));
+            self.note(&told(&path, if self.has_database_source { OF_A_DUMPED_SERVER } else { OF_A_SERVER }));
         }
     }
 }
@@ -178,7 +193,8 @@ impl SourceShape for FolderTree {
         self.prepared.notes.extend(self.databases.iter().flat_map(|copies| copies.lock_notes()));
         let doubtful = self.databases.take().map(|copies| copies.take_failed()).unwrap_or_default();
         self.prepared.end(if has_failed { HookOutcome::Failed } else { HookOutcome::Read });
-        let notes = std::mem::take(&mut self.prepared.notes);
+        let mut notes = restricted::notes(self.rules.restricted_paths());
+        notes.append(&mut self.prepared.notes);
         SourceVerdict {
             notes,
             failures: self.prepared.failed,

@@ -309,6 +309,17 @@ impl Consent<'_> {
         if has_closed { Ok(Some(all)) } else { Ok(None) }
     }
 
+    /// The places that are write-only on this device, whatever the zone's state says of their sources.
+    pub fn write_only_places(&self) -> Result<Vec<PathBuf>, HomeError> {
+        let mut places = Vec::new();
+        for grant in self.with_closed()?.unwrap_or_default() {
+            if let Grant::Closed { write_only } = grant {
+                places.push(write_only.path());
+            }
+        }
+        Ok(places)
+    }
+
     /// Whether a source may be stored so that the zone can read it.
     pub fn may_be_readable(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<bool, HomeError> {
         let Some(all) = self.with_closed()? else { return Ok(true) };

@@ -237,7 +237,7 @@ impl State {
     }
 
     /// True if the node was removed, or a person marked it as broken.
-    pub(crate) fn is_removed_or_faulty(&self, id: NodeId) -> bool {
+    pub fn is_removed_or_faulty(&self, id: NodeId) -> bool {
         match self.nodes.get(&id) {
             Some(node) => node.standing == Standing::Faulty,
             None => true,

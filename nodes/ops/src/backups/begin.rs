@@ -38,7 +38,11 @@ pub fn begin(cx: &OpContext, request: BeginBackup) -> Result<OpOutcome<()>, Fail
     let sources = match &request.sources[..] {
         [] if state.sources.values().all(|s| s.is_piped()) => return Err(no_source()),
         [] => super::all_sources(&state),
-        named => named.to_vec(),
+        named => named
+            .iter()
+            .copied()
+            .chain(zoneward_sources::companions::of(&state, named).iter().map(|source| source.id))
+            .collect(),
     };
     // A running backup of these sources may be held back. It does the same work, so let it go on.
     for running in state.running_all().into_iter().filter(|c| c.reads().any(|id| sources.contains(&id))) {

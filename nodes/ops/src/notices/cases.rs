@@ -160,7 +160,9 @@ pub(super) fn line(t: &Trouble) -> CaseLine {
         device: t.device.clone(),
         commands: match t.kind {
             // Their commands would say where the kit or a socket lies.
-            TroubleKind::KitInHome { .. } | TroubleKind::DatabaseInFolder { .. } => vec!["zoneward status".into()],
+            TroubleKind::KitInHome { .. } | TroubleKind::DatabaseInFolder { .. } | TroubleKind::MountUnsaved { .. } => {
+                vec!["zoneward status".into()]
+            }
             // The flood may still go on, so its command would name too few backups.
             TroubleKind::BackupsPushedOut { .. } => vec!["zoneward status".into()],
             _ => t.commands(),

@@ -14,14 +14,15 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_sources::excludes::restricted;
 use zoneward_sources::folder::permitted::note_share;
-use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, admission, allowed};
+use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, admission, allowed, companions};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::chain;
 
 use super::devices;
 use super::settings::{SourceSettings, checked_readers};
-use super::{choice, continuous, drills, known, remote, workload};
+use super::{choice, continuous, databases, drills, known, remote, workload};
 use crate::errors::{Failure, table};
 use crate::notices::changes::{self, ChangeKind};
 use crate::patterns::resolver::PatternNotes;
@@ -74,6 +75,12 @@ pub enum SourceNote {
 }
 
 impl ChangedSource {
+    /// A source that was added without a request.
+    pub(super) fn added(source: Source) -> Self {
+        let pattern_notes = PatternNotes::default();
+        Self { source, before: None, notes: Vec::new(), pattern_notes, was_put: true, allowed: None }
+    }
+
     /// Whether [`undo`] has anything to take back.
     pub fn is_undoable(&self) -> bool {
         self.was_put || self.allowed.is_some()
@@ -119,6 +126,12 @@ pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOu
         if had_only_this {
             warnings.push(format!("schedule {name} had no other source, and is removed too"));
         }
+    }
+    for outer in before.sources.values().filter(|outer| restricted::path_in(&before, outer, source).is_some()) {
+        warnings.push(format!(
+            "the source {} contains this folder, and will back it up without its restrictions unless you exclude it there",
+            show_path(&outer.path)
+        ));
     }
     let not_cleaned =
         zoneward_sources::clean_up(Cleaning { home: cx.home(), here: None, depth: CleaningDepth::Stopped });
@@ -174,7 +187,10 @@ pub fn forget_older_keys(cx: &OpContext, id: SourceId) -> Result<OpOutcome<()>, 
             .why("the zone could still read its later backups")
             .help("first: zoneward source set PATH --write-only"));
     }
-    cx.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
+    let databases = state.sources.values().filter(|other| other.write_only && companions::was_found_in(other, source));
+    for source in databases.chain([source]) {
+        cx.propose(Command::SetWriteOnly { source: source.id, write_only: true, older: true })?;
+    }
     Ok(OpOutcome::new(()))
 }
 
@@ -286,6 +302,9 @@ impl SourcePut<'_> {
             && old.continuous
         {
             self.notes.extend(release(cx, old).into_iter().map(SourceNote::Workload));
+        }
+        if source.workload().is_none() && !self.dry_run {
+            databases::follow_folder(cx, before.as_ref(), &source)?;
         }
         self.notes.extend(choice::notes(&cx.state(), before.as_ref(), &source).into_iter().map(SourceNote::Choice));
         Ok(ChangedSource { source, before, notes: self.notes, pattern_notes, was_put, allowed: None })

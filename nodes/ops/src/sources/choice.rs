@@ -3,13 +3,12 @@
 use zoneward_consensus::chosen::TargetChoice;
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::TargetId;
-use zoneward_sources::folder::rules::reads_too;
+use zoneward_sources::excludes::restricted::{self, EarlierCopies};
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::targets::choice::unbound;
 use crate::units::show_path;
-use crate::words::next;
 
 /// Gives a source these targets, or all if the list is empty.
 pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) -> Result<(), Failure> {
@@ -49,16 +48,23 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
     if is_new {
         notes.extend(unbound(state, source));
     }
-    for (outer, inner) in state.sources.values().flat_map(|other| [(other, source), (source, other)]) {
-        let goes_further =
-            !inner.targets.is_empty() && (outer.targets.is_empty() || !outer.targets.is_subset(&inner.targets));
-        if goes_further && outer.id != inner.id && reads_too(state, outer, inner) {
-            let outer = next::path(&state.full_name(outer));
-            let inner = next::path(&inner.path);
-            notes.push(format!("{inner} still goes to other targets, inside another source: zoneward source set {outer} --also-exclude {inner}"));
-        }
+    let is_stricter_now = is_new || before.is_some_and(|old| old.write_only != source.write_only);
+    if is_stricter_now {
+        notes.extend(earlier_copies(state, source));
     }
     notes
+}
+
+/// Names the checkpoints in which a source around this one may have stored its files under wider settings.
+pub fn earlier_copies(state: &State, source: &Source) -> Vec<String> {
+    let path = show_path(&source.path);
+    let note = |EarlierCopies { outer, first, last }| {
+        format!(
+            "the backups of {} in checkpoints {first} to {last} may contain {path} without its restrictions. Those copies stay until you delete these checkpoints and prune",
+            show_path(&outer.path)
+        )
+    };
+    restricted::earlier_copies(state, source, 0).into_iter().map(note).collect()
 }
 
 /// The choice that a source had before it was removed, as far as its targets stay.

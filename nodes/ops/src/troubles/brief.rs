@@ -61,6 +61,9 @@ impl Trouble {
             self.kind,
             TroubleKind::Level(Refused { .. } | Unread { .. })
                 | TroubleKind::BackupLate { .. }
+                | TroubleKind::SourceEmpty { .. }
+                | TroubleKind::SourceUnscheduled { .. }
+                | TroubleKind::MountUnsaved { .. }
                 | TroubleKind::NoRoom { .. }
                 | TroubleKind::NotBack { .. }
                 | TroubleKind::TargetFull { free_bytes: 0, .. }

@@ -143,6 +143,27 @@ impl Trouble {
                     format!("zoneward source set {path} --also-exclude {pattern}"),
                 ];
             }
+            TroubleKind::SourceEmpty { path, .. } => {
+                let path = typed(path);
+                return vec![format!("zoneward backup -n {path}"), format!("zoneward source remove {path}")];
+            }
+            TroubleKind::SourceUnscheduled { path, schedule, paused, .. } => {
+                let path = typed(path);
+                let settings =
+                    if *paused { "--resume".to_owned() } else { format!("--cron '0 3 * * *' --source {path}") };
+                return vec![
+                    format!("zoneward schedule set {} {settings}", typed(schedule)),
+                    format!("zoneward backup {path}"),
+                ];
+            }
+            TroubleKind::MountUnsaved { path, mount } => {
+                return vec![
+                    format!("zoneward source add {}", typed(mount)),
+                    format!("zoneward source set {} --also-exclude {}", typed(path), typed(&escaped(mount))),
+                ];
+            }
+            // Whether to delete backups is the owner's decision.
+            TroubleKind::UnrestrictedCopies { .. } => "zoneward checkpoints".into(),
             TroubleKind::PatternsWide { path, patterns } => {
                 let mut words = vec![format!("zoneward source set {}", typed(path))];
                 words.extend(patterns.iter().map(|old| format!("--no-exclude {}", typed(old))));

@@ -118,6 +118,10 @@ kinds! {
     Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
     SourcePassed { node: String, why: String } = "source-passed", Info, Source;
     SourceUnfed { path: String, age_ms: u64 } = "source-unfed", Warning, Source;
+    SourceEmpty { path: String, excluded: u64 } = "source-empty", Warning, Source;
+    SourceUnscheduled { path: String, age_ms: u64, schedule: String, paused: bool } = "source-unscheduled", Warning, Source;
+    MountUnsaved { path: String, mount: String } = "mount-unsaved", Warning, Source;
+    UnrestrictedCopies { outer: String, first: u64, last: u64, readable: bool } = "unrestricted-copies", Warning, Source;
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
     FileStuck { path: String, file: String, bytes: u64, tries: u32 } = "file-stuck", Warning, Source;
     PatternsWide { path: String, patterns: Vec<String> } = "patterns-wide", Warning, Source;
@@ -219,6 +223,7 @@ impl TroubleKind {
                 | Self::ReleaseOlder { .. }
                 | Self::LogUnsafe { .. }
                 | Self::PatternsWide { .. }
+                | Self::UnrestrictedCopies { .. }
                 | Self::SourcePolled { .. }
                 | Self::DatabaseInFolder { .. }
                 | Self::StoreFewCopies { .. }
@@ -277,6 +282,7 @@ impl TroubleKind {
             | Self::SourcePassed { why: text, .. }
             | Self::KitInHome { path: text }
             | Self::FileStuck { file: text, .. }
+            | Self::MountUnsaved { mount: text, .. }
             | Self::DrillFailed { why: text, .. }
             | Self::DrillNotRun { why: text, .. }
             | Self::MirrorBehind { why: text, .. }

@@ -80,6 +80,9 @@ pub(super) fn find(sight: TroubleInputs<'_>) -> Vec<Trouble> {
         sight.of_computer(source, &mut all);
     }
     for source in sight.state.sources.values() {
+        sight.of_coverage(source, &mut all);
+    }
+    for source in sight.state.sources.values() {
         sight.of_databases(source, &mut all);
     }
     for source in sight.state.sources.values() {

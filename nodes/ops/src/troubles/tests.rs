@@ -33,7 +33,19 @@ fn a_backup_is_late_at_the_second_missed_turn_and_every_node_says_the_same() {
         assert_eq!(sentences::commands(Lang::En, &late, "nas"), ["zoneward backup /photos  ## on laptop"]);
     }
     h.state.policy.schedules.values_mut().for_each(|s| s.paused = true);
-    assert_eq!(h.alarms(5 * DAY_MS), [""; 0]);
+    assert_eq!(h.alarms(5 * DAY_MS), ["source-unscheduled//photos"]);
+}
+
+#[test]
+fn a_source_with_neither_a_schedule_nor_a_recent_backup_needs_attention() {
+    let mut h = House::new();
+    h.state.policy.schedules.clear();
+    assert_eq!(h.alarms(2 * DAY_MS), [""; 0]);
+    assert_eq!(h.look(3 * DAY_MS).1.headline, Headline::Attention);
+    let advice = h.at(3 * DAY_MS).remove(0).commands().remove(0);
+    assert_eq!(advice, "zoneward schedule set daily-1 --cron '0 3 * * *' --source /photos");
+    add_checkpoint(&mut h.state, 3 * DAY_MS);
+    assert_eq!(h.alarms(3 * DAY_MS), [""; 0]);
 }
 
 #[test]

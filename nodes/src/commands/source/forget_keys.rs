@@ -11,7 +11,7 @@ use zoneward_backup::journal::timeline::Timeline;
 use zoneward_backup::work::foreground::forget_keys;
 use zoneward_consensus::model::State;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::sources::forget_older_keys;
+use zoneward_ops::sources::{earlier_copies, forget_older_keys};
 use zoneward_sectors::ids::{SectorId, SourceId};
 use zoneward_zone::Zone;
 
@@ -29,8 +29,10 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
         identify(g, out, zone)?;
     }
     forget_keys(zone)?;
+    let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone.state(), source)).unwrap_or_default();
     let Left { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
+        (0, 0) if !copies.is_empty() => "the keys of its own backups are forgotten".to_owned(),
         (0, 0) => "its keys are forgotten: only the owner's key opens its backups".to_owned(),
         (0, _) => {
             format!(
@@ -44,6 +46,10 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
             "{unread} sectors keep their keys until each of their copies was read once. Run this command again when all targets are there"
         ),
     };
+    for copy in copies {
+        said += "; ";
+        said += &copy;
+    }
     if shared > 0 {
         said += &format!("; {shared} sectors stay readable, because a zone-readable source needs them");
     }

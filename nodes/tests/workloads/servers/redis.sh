@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # servers.rs sets SCHEME, SOCKET and PASSWORD.
 create() { mkdir data; }
-serve() { exec "$SCHEME-server" --port 0 --unixsocket "$SOCKET" --dir data --save '' --repl-diskless-sync-delay 0 --rdbcompression no; }
+serve() { exec "$SCHEME-server" --port 0 --unixsocket "$SOCKET" --dir data --save '' --repl-diskless-sync-delay 0 --rdbcompression no "$@"; }
 cli() { "$SCHEME-cli" -e -s "$SOCKET" "$@"; }
 answers() { cli dbsize; }
 

@@ -44,7 +44,7 @@ const OF_TOOLS: [(&str, &str); 13] = [
     (r"btrfs", r"BTRFS_*"),
     (r"mount umount lsblk sfdisk wipefs blockdev", r"LIBMOUNT_* BLKID_FILE LOCK_BLOCK_DEVICE"),
     (r"systemctl systemd-creds", r"SYSTEMD_* DBUS_* TSS2_* TPM2*"),
-    (r"nmcli", r"DBUS_* LIBNM_*"),
+    (r"nmcli dbus-send", r"DBUS_* LIBNM_*"),
     // Those of `GARAGE_` would override the settings that we write.
     (r"garage", r"RUST_* TOKIO_*"),
 ];

@@ -1,11 +1,13 @@
-//! The rows of tables with a `FLOAT`. The server prints six digits of one, so the log would not find a dumped row again.
+//! The server prints only six digits of a `FLOAT`, so its dump tool loses the rest. A session of ours reads such rows as
+//! `DOUBLE` instead.
 //!
-//! A base leaves these rows to a session of ours, which asks for them as `DOUBLE`. That session and the dump see the same
-//! rows if their snapshots have the same place in the log.
+//! For the base of a continuous source, that session and the dump see the same rows if their snapshots have the same place
+//! in the log. `exact_dump` does without a log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Cursor, Read};
 
-use zoneward_sectors::ids::hex;
+use zoneward_sectors::ids::{hex, unhex};
 
 use super::{DatabaseAbout, DatabaseServer, Result, client, quoted, rows, some};
 use crate::database::log_archive::LogSession;
@@ -17,8 +19,9 @@ use crate::shared::tool::unexpected;
 const BATCH_LEN: usize = 512 << 10;
 const ROW_LEN_MAX: u64 = 1 << 30;
 /// The session waits for the whole dump.
-const SESSION: &str = r"set time_zone = '+00:00', sql_mode = '', wait_timeout = 31536000, net_write_timeout = 86400,
-    max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0;
+const SESSION: &str = r"set time_zone = '+00:00', sql_mode = '', wait_timeout = 2147483, net_write_timeout = 86400,
+    sql_select_limit = 18446744073709551615, sql_big_selects = 1 /*!50708 , max_execution_time = 0 */
+    /*M! , max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */;
     set session transaction isolation level repeatable read";
 const HEAD: &str = r"
 set names utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0;
@@ -42,27 +45,68 @@ pub(super) fn warning(tables: &[Table]) -> Option<String> {
     Some(format!("the server gives only six digits of the FLOAT values in these tables: {names}"))
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Literal {
+    Number,
+    /// A date or an address, which has no character to escape.
+    Quoted,
+    /// These two arrive in hexadecimal, because the client's output has no escapes.
+    Text,
+    Bytes,
+}
+
 /// The way in which a column is asked for, and written.
-struct Column {
+#[derive(Clone, PartialEq)]
+pub(super) struct Column {
     name: String,
     expression: String,
-    /// The text before and after a value.
-    around: [&'static str; 2],
+    literal: Literal,
 }
 
 impl Column {
-    fn of(name: &str, kind: &str) -> Self {
+    fn of(name: &str, kind: &str, charset: &str) -> Self {
         let name = quoted(name, "`");
-        let (expression, around) = match kind {
-            "float" => (format!(r"cast({name} as double)"), ["", ""]),
-            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "double" => (name.clone(), ["", ""]),
-            "bit" | "enum" | "set" | "year" => (format!(r"cast({name} as unsigned)"), ["", ""]),
-            "date" | "time" | "datetime" | "timestamp" | "uuid" | "inet4" | "inet6" => (name.clone(), ["'", "'"]),
-            _ => (format!("hex({name})"), [r"_binary x'", "'"]),
+        let (expression, literal) = match kind {
+            "float" => (format!(r"{name} + 0e0"), Literal::Number),
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "double" => {
+                (name.clone(), Literal::Number)
+            }
+            "bit" | "enum" | "set" | "year" => (format!(r"cast({name} as unsigned)"), Literal::Number),
+            "date" | "time" | "datetime" | "timestamp" | "uuid" | "inet4" | "inet6" => (name.clone(), Literal::Quoted),
+            _ if kind == "json" || charset.starts_with("utf8") => (format!("hex({name})"), Literal::Text),
+            _ => (format!("hex({name})"), Literal::Bytes),
         };
-        Self { name, expression, around }
+        Self { name, expression, literal }
+    }
+
+    /// Appends a value as the client has printed it.
+    fn write(&self, value: &str, out: &mut String) {
+        if value == "NULL" || self.literal == Literal::Number {
+            out.push_str(value);
+        } else if self.literal == Literal::Quoted {
+            out.extend(["'", value, "'"]);
+        } else if self.literal == Literal::Text
+            && let Some(text) = unhex(&value.to_ascii_lowercase()).and_then(|bytes| String::from_utf8(bytes).ok())
+        {
+            out.push('\'');
+            for c in text.chars() {
+                match c {
+                    '\\' | '\'' => out.extend(['\\', c]),
+                    '\n' => out.push_str(r"\n"),
+                    '\r' => out.push_str(r"\r"),
+                    '\0' => out.push_str(r"\0"),
+                    _ => out.push(c),
+                }
+            }
+            out.push('\'');
+        } else {
+            out.extend([r"_binary x'", value, "'"]);
+        }
     }
 }
+
+/// The stored columns of each table.
+pub(super) type Columns = BTreeMap<Table, Vec<Column>>;
 
 pub(super) struct SnapshotSession {
     session: LogSession,
@@ -86,22 +130,37 @@ impl SnapshotSession {
         place().ok_or_else(|| unexpected("mariadb"))
     }
 
-    /// Asks for all rows of a table, and returns its columns.
-    fn select(&mut self, table: &Table) -> Result<Vec<Column>> {
-        let [database, name] = table.each_ref().map(|name| hex(name.as_bytes()));
-        let query = format!(
-            r"select json_array(column_name, data_type) from information_schema.columns
-            where table_schema = _utf8mb4 x'{database}' and table_name = _utf8mb4 x'{name}'
-            and cast(table_schema as binary) = x'{database}' and cast(table_name as binary) = x'{name}'
-            and is_generated = 'NEVER' order by ordinal_position"
-        );
-        let column =
-            |row: &String| serde_json::from_str(row).ok().map(|[name, kind]: [String; 2]| Column::of(&name, &kind));
-        let columns: Option<Vec<_>> = self.session.ask(&query)?.iter().map(column).collect();
-        let columns = columns.ok_or_else(|| unexpected("mariadb"))?;
-        let expressions = Vec::from_iter(columns.iter().map(|column| &*column.expression)).join(",");
+    /// Begins a snapshot that needs no log.
+    pub fn begin(&mut self) -> Result<()> {
+        self.session.ask(r"start transaction with consistent snapshot").map(drop)
+    }
+
+    /// The columns of all tables in these databases.
+    pub fn columns<'a>(&mut self, databases: impl Iterator<Item = &'a String>) -> Result<Columns> {
+        let mut all = Columns::new();
+        for database in databases {
+            let name = hex(database.as_bytes());
+            self.session.send(&format!(
+                r"select json_array(table_name, column_name, data_type, coalesce(character_set_name, ''))
+                from information_schema.columns
+                where table_schema = _utf8mb4 x'{name}' and cast(table_schema as binary) = x'{name}'
+                and coalesce(generation_expression, '') = '' order by ordinal_position"
+            ))?;
+            while let Some(row) = self.session.row(ROW_LEN_MAX)? {
+                let [table, column, kind, charset]: [String; 4] =
+                    serde_json::from_str(&row).map_err(|_| unexpected("mariadb"))?;
+                all.entry([database.clone(), table]).or_default().push(Column::of(&column, &kind, &charset));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Asks for all rows of a table. Afterwards its lock is released, so that others can alter it.
+    fn select(&mut self, table: &Table, columns: &[Column]) -> Result<()> {
+        let expressions = Vec::from_iter(columns.iter().map(|column| &*column.expression).chain(["0"])).join(",");
         let [database, name] = table.each_ref().map(|name| quoted(name, "`"));
-        self.session.send(&format!(r"select {expressions} from {database}.{name}")).map(|()| columns)
+        self.session
+            .send(&format!(r"savepoint s; select {expressions} from {database}.{name}; rollback to savepoint s"))
     }
 
     /// The next rows as the values of an `INSERT`, and whether more may follow.
@@ -109,34 +168,44 @@ impl SnapshotSession {
         let mut values = String::new();
         while values.len() < BATCH_LEN {
             let Some(row) = self.session.row(ROW_LEN_MAX)? else { return Ok((values, false)) };
-            let mut separator = if values.is_empty() { "(" } else { ",\n(" };
-            for (value, column) in row.split('\t').zip(columns) {
-                let [before, after] = if value == "NULL" { ["", ""] } else { column.around };
-                values.extend([separator, before, value, after]);
-                separator = ",";
+            values.push_str(if values.is_empty() { "(" } else { ",\n(" });
+            for (n, (value, column)) in row.split('\t').zip(columns).enumerate() {
+                if n > 0 {
+                    values.push(',');
+                }
+                column.write(value, &mut values);
             }
             values.push(')');
         }
         Ok((values, true))
     }
 
-    /// The statements that fill these tables.
-    pub fn rows(mut self, tables: Vec<Table>) -> impl Read + Send {
-        let mut tables = tables.into_iter();
+    /// A script of these parts: each is a text, and then the rows of a table.
+    pub fn script(mut self, parts: Vec<(Vec<u8>, Table)>, mut all_columns: Columns) -> impl Read + Send + use<> {
+        let mut parts = parts.into_iter();
         let mut open: Option<(Table, Vec<Column>)> = None;
-        let mut next = move || -> Result<Option<String>> {
+        let mut next = move || -> Result<Option<Vec<u8>>> {
             let Some((table, columns)) = open.take() else {
-                let Some(table) = tables.next() else { return Ok(None) };
-                open = Some((table.clone(), self.select(&table)?));
-                return Ok(Some(format!(r"USE {};", quoted(&table[0], "`")) + "\n"));
+                let Some((text, table)) = parts.next() else { return Ok(None) };
+                let columns = all_columns.remove(&table).ok_or_else(|| unexpected("mariadb"))?;
+                self.select(&table, &columns)?;
+                open = Some((table, columns));
+                return Ok(Some(text));
             };
             let (values, has_more) = self.batch(&columns)?;
             let names = Vec::from_iter(columns.iter().map(|column| &*column.name)).join(",");
             let insert = format!(r"INSERT INTO {} ({names}) VALUES", quoted(&table[1], "`"));
             open = has_more.then_some((table, columns));
-            Ok(Some(if values.is_empty() { values } else { [&insert, "\n", &values, ";\n"].concat() }))
+            Ok(Some(if values.is_empty() { values } else { [&insert, "\n", &values, ";\n"].concat() }.into_bytes()))
         };
         let statements = std::iter::from_fn(move || next().transpose());
-        HEAD.as_bytes().chain(JoinedReader::new(statements.map(|text| text.map(Cursor::new))))
+        JoinedReader::new(statements.map(|text| text.map(Cursor::new)))
+    }
+
+    /// The statements that fill these tables after a dump.
+    pub fn rows(mut self, tables: Vec<Table>) -> Result<impl Read + Send + use<>> {
+        let columns = self.columns(BTreeSet::from_iter(tables.iter().map(|[database, _]| database)).into_iter())?;
+        let part = |table: Table| ([&format!(r"USE {};", quoted(&table[0], "`")), "\n"].concat().into_bytes(), table);
+        Ok(HEAD.as_bytes().chain(self.script(tables.into_iter().map(part).collect(), columns)))
     }
 }

@@ -159,7 +159,7 @@ fn exact_base(server: &DatabaseServer, dump: ToolCall, tables: Vec<floats::Table
             let last =
                 std::iter::once_with(move || Ok(CheckedStream::new(dump.args(only_triggers).output()?, is_whole)));
             let first = CheckedStream::new(Cursor::new(head).chain(first), is_whole);
-            return Ok(Some(Box::new(first.chain(snapshot.rows(tables)).chain(JoinedReader::new(last)))));
+            return Ok(Some(Box::new(first.chain(snapshot.rows(tables)?).chain(JoinedReader::new(last)))));
         }
     }
     Ok(None)
@@ -191,8 +191,6 @@ impl EngineLog for Mariadb {
             about.facts.insert(PLAIN_TABLES.into(), "yes".into());
         }
         about.facts.insert(time_zone::FACT.into(), time_zone::changes(server)?);
-        let rounded = floats::warning(&floats::tables(server, about)?);
-        about.warnings.retain(|warning| Some(warning) != rounded.as_ref());
         if sql(server, r"select @@global.binlog_format")?.trim() != "ROW" {
             about.warnings.push(NEEDS_ROWS.into());
         }

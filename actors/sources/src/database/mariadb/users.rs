@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 
 use zoneward_zone::errors::WorkloadError;
 
-use super::{DatabaseLoad, DatabaseServer, Result, client, quoted, rows, sql};
+use super::{DatabaseLoad, DatabaseServer, Result, client, quoted, rows, some, sql};
 use crate::shared::tool::unexpected;
 
 /// These begin a section. The name and the host follow as JSON.
 const USER: &str = r"-- user ";
 const RIGHTS: &str = r"-- rights ";
+/// The error for a user that the server does not know.
+const NO_SUCH_GRANT: &str = r"ERROR 1141";
 /// Users that each server makes for itself.
 const BUILT_IN: [&str; 4] = ["mariadb.sys", "mysql.sys", "mysql.session", "mysql.infoschema"];
 
@@ -53,12 +55,51 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-pub(super) fn script(server: &DatabaseServer, is_mariadb: bool) -> Result<String> {
+fn listed(server: &DatabaseServer, is_mariadb: bool) -> Result<Vec<[String; 2]>> {
     // Roles come first, because users name them.
     let is_role = if is_mariadb { "is_role" } else { "account_locked" };
     let mut users: Vec<[String; 2]> =
         rows(server, &format!(r"select json_array(user, host) from mysql.user order by {is_role} desc, user, host"))?;
     users.retain(|[name, _]| !BUILT_IN.contains(&&**name));
+    Ok(users)
+}
+
+/// Those users that the server lists, but does not know. With `skip_name_resolve`, it ignores all whose host is a name.
+fn ignored(server: &DatabaseServer, users: &[[String; 2]]) -> Result<Vec<[String; 2]>> {
+    let questions = String::from_iter(users.iter().map(|user| format!(r"show grants for {};", account(user))));
+    match sql(server, &questions) {
+        Err(WorkloadError::Failed(why)) if why.contains(NO_SUCH_GRANT) => {}
+        answer => return answer.map(|_| Vec::new()),
+    }
+    if users.len() == 1 {
+        return Ok(users.to_vec());
+    }
+    let (first, second) = users.split_at(users.len() / 2);
+    Ok([ignored(server, first)?, ignored(server, second)?].concat())
+}
+
+pub(super) fn warning_of_ignored(server: &DatabaseServer, is_mariadb: bool) -> Result<Option<String>> {
+    let ignored = ignored(server, &listed(server, is_mariadb)?)?;
+    if ignored.is_empty() {
+        return Ok(None);
+    }
+    let names = some(ignored.iter().map(|user| user.join("@")));
+    Ok(Some(format!("these users are not stored, because the server ignores them with skip-name-resolve: {names}")))
+}
+
+pub(super) fn script(server: &DatabaseServer, is_mariadb: bool) -> Result<String> {
+    let mut users = listed(server, is_mariadb)?;
+    match script_of(server, is_mariadb, &users) {
+        Err(WorkloadError::Failed(_)) => {
+            let ignored = ignored(server, &users)?;
+            users.retain(|user| !ignored.contains(user));
+            script_of(server, is_mariadb, &users)
+        }
+        script => script,
+    }
+}
+
+fn script_of(server: &DatabaseServer, is_mariadb: bool, users: &[[String; 2]]) -> Result<String> {
     let mut script = String::new();
     for (section, question) in [(USER, r"show create user"), (RIGHTS, r"show grants for")] {
         let is_asked = |user: &[String; 2]| section == RIGHTS || !user[1].is_empty();
@@ -69,7 +110,7 @@ pub(super) fn script(server: &DatabaseServer, is_mariadb: bool) -> Result<String
         }
         let answers = sql(server, &questions)?;
         let mut answers = lines(&answers);
-        for user in &users {
+        for user in users {
             script += &format!("{section}{}\n", serde_json::json!(user));
             if is_asked(user) {
                 script.extend(answers.by_ref().take_while(|line| !line.is_empty()).flat_map(|line| [line, ";\n"]));

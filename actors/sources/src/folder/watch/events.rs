@@ -25,6 +25,8 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::{Mount, mount_of, mounts};
 
+use crate::ReadingDevice;
+use crate::excludes::restricted::{self, RestrictedPaths};
 use crate::excludes::{left_out, own};
 use crate::link::follow;
 use crate::lookup::place_of;
@@ -79,15 +81,19 @@ pub(super) struct WatchScope {
     /// Only its name and the settings that matter here.
     source: Source,
     stores: BTreeSet<Vec<u8>>,
+    restricted: RestrictedPaths,
 }
 
 impl WatchScope {
     pub fn of(zone: &Zone, source: &Source) -> Result<Self, ZoneError> {
         let place = place_of(zone.state(), zone.node(), source)?;
+        // The scan reports a link that cannot be followed.
+        let live = follow(&place).map_or_else(|_| place.clone(), |led| led.path);
+        let restricted = restricted::paths_in(ReadingDevice::of(zone), source, &live)?;
         let Source { id, path, excludes, exclude_caches, one_file_system, continuous, .. } = source.clone();
         let source =
             Source { excludes, exclude_caches, one_file_system, continuous, ..Source::new(id, path, Vec::new()) };
-        Ok(Self { place, source, stores: own::stores(zone) })
+        Ok(Self { place, source, stores: own::stores(zone), restricted })
     }
 }
 
@@ -148,6 +154,8 @@ impl FileEvents {
                 }
             })?);
         let (identity, left_out) = identity_of(&root).zip(left_out(&aim.source).ok()).ok_or(NoEventsReason::Lost)?;
+        let restricted = aim.restricted.clone();
+        let left_out: ExcludeFilter = Arc::new(move |path, is_dir| restricted.contains(path) || left_out(path, is_dir));
         // Other programs need watches too, and a continuous source needs them more than a scheduled one.
         let budget = limit() / 4 * if aim.source.continuous { 3 } else { 2 };
         let (watched, paths, around) = Default::default();

@@ -269,6 +269,24 @@ day(since_ms)
             "{file} ({}) of {name} was begun {tries} times and never arrived: keep its computer awake for one backup, or exclude it",
             bytes(*len)
         ),
+        TroubleKind::SourceEmpty { excluded: 0, .. } => {
+            format!("the last backup of {name} has no file: check its path, and that its disk is mounted")
+        }
+        TroubleKind::SourceEmpty { .. } => {
+            format!("the last backup of {name} has no file, because its settings exclude everything: check its patterns")
+        }
+        TroubleKind::SourceUnscheduled { .. } => {
+            format!("no schedule backs up {name}, and its last backup is more than two days old")
+        }
+        TroubleKind::MountUnsaved { mount, .. } => {
+            format!("{name} writes to {mount}, which is not backed up: add it as a source, or exclude it")
+        }
+        TroubleKind::UnrestrictedCopies { outer, first, last, readable } => {
+            let exposure = if *readable { "that every device can read" } else { "on targets that it has not chosen" };
+            format!(
+                "the backups of {outer} in checkpoints {first} to {last} may contain copies of {name} {exposure}: to remove them, delete these checkpoints and prune"
+            )
+        }
         TroubleKind::PatternsWide { .. } => {
             format!("{name} has patterns of an earlier release, which also leave out notes, mail and saved games: replace them")
         }

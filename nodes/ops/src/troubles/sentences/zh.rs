@@ -230,6 +230,23 @@ pub fn text(t: &Trouble) -> String {
                 bytes(*len)
             )
         }
+        TroubleKind::SourceEmpty { excluded: 0, .. } => {
+            format!("{name} 的上一次备份中没有任何文件：请检查它的路径，以及磁盘是否已挂载")
+        }
+        TroubleKind::SourceEmpty { .. } => {
+            format!("{name} 的上一次备份中没有任何文件，因为它的设置排除了全部内容：请检查它的匹配模式")
+        }
+        TroubleKind::SourceUnscheduled { .. } => format!("没有计划会备份 {name}，而它的上一次备份已超过两天"),
+        TroubleKind::MountUnsaved { mount, .. } => {
+            format!("{name} 会写入 {mount}，但该路径没有备份：请把它添加为备份源，或将它排除")
+        }
+        TroubleKind::UnrestrictedCopies { outer, first, last, readable } => {
+            let exposure =
+                if *readable { "每台设备都能读取" } else { "存放在它没有选择的备份目标上" };
+            format!(
+                "检查点 {first} 至 {last} 中 {outer} 的备份可能含有 {name} 的副本，{exposure}：若要移除，请遗忘这些检查点并清理"
+            )
+        }
         TroubleKind::PatternsWide { .. } => {
             format!("{name} 仍在使用旧版本的匹配模式，便笺、邮件和游戏存档也被排除了：请替换这些模式")
         }

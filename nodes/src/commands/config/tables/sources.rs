@@ -94,9 +94,10 @@ fn record(session: &ConfigSession, source: &Source) -> Result<ConfigRecord, Fail
     let login = remote::login(session.zone, source).map(|login| login.to_json());
     let mut buckets = session.file.of(&store::BUCKET).filter_map(|bucket| bucket.text("name"));
     let is_of_bucket = buckets.any(|name| dfs_path(name).as_bytes() == source.path);
+    let was_found = zoneward_sources::companions::folder_of(state, source).is_some();
 
     let record = ConfigRecord::new(source.id, source_name(state, source))
-        .if_unnamed(if is_of_bucket { IfUnnamed::Ignore } else { IfUnnamed::Remove })
+        .if_unnamed(if is_of_bucket || was_found { IfUnnamed::Ignore } else { IfUnnamed::Remove })
         .plain("path", String::from_utf8_lossy(&source.path));
     let record = match nodes.as_slice() {
         [] => record.plain("shared", true),
