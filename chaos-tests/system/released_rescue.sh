@@ -33,6 +33,16 @@ back_up
 restores old.py
 restores new.py
 
+# The outer source leaves the inner one out, has a pattern that does not explain this, and is read last.
+mkdir source/private
+echo diary >source/private/diary
+"$program" -q backup source/private --write-only
+rm source/private/diary
+"$program" -q backup source --exclude '*.tmp' || [ $? = 3 ]
+echo diary >source/private/diary
+restores old.py
+restores new.py
+
 xz -dc "$packed" >released
 chmod +x released
 if ./released checkpoints 2>said; then fail "the release opens a new zone"; fi

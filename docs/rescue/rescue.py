@@ -1891,7 +1891,7 @@ class Voice:
         self.readings, self.source = readings, task["source"]
         self.nodes, stats = set(source.get("nodes") or []), task.get("stats") or {}
         self.caches, self.one = source.get("exclude_caches") is True, source.get("one_file_system") is True
-        excludes = source.get("excludes") or []
+        excludes = [text for text in source.get("excludes") or [] if text != ""]
         cut = any("\u2026" in text and len(text.encode()) > 1000 for text in unread(task))
         notes = [str(text) for text in task.get("warnings") or [] if str(text).endswith(RESTRICTED)]
         self.restricted = {text[:-len(RESTRICTED)] for text in notes}

@@ -93,7 +93,21 @@ impl<'a> RestoreRun<'a> {
             is_planned && (request.wanted)(name, false)
         };
         let mapping = mapping_for(zone, request.checkpoint, request.options.owners, is_restored);
-        Self { zone, request, opener, plan, aside, needed, targets, dir, was_empty, keeps_dir, access, mapping, ruined: &[] }
+        Self {
+            zone,
+            request,
+            opener,
+            plan,
+            aside,
+            needed,
+            targets,
+            dir,
+            was_empty,
+            keeps_dir,
+            access,
+            mapping,
+            ruined: &[],
+        }
     }
 
     /// The places of a branch's fetched sources, from its top on. The source `/` has all others in its branch.

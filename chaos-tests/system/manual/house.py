@@ -51,6 +51,16 @@ class House:
         stack.callback(self.call, "remove_containers")
         self.answers = {"yes": "y", "passphrase": PASSPHRASE, "password": MAIL_PASSWORD}
         self.answers |= {"kit word": "", "passphrase on targets": "n"}
+        #: The computer whose recovery kit Ann prints when she is asked for its words. Without one, she postpones that.
+        self.prints_kit_of: str | None = None
+
+    def answer(self, asked: str, question: str) -> str:
+        if asked != "kit word" or not self.prints_kit_of:
+            return self.answers[asked]
+        kit = self.root(self.prints_kit_of, "cat /var/lib/zoneward/recovery-kit.html")
+        words: list[str] = re.findall(r"</span>([a-z]+)</li>", kit)[:24]
+        self.answers["words"] = " ".join(words)
+        return words[int(re.findall(r"\d+", question)[0]) - 1]
 
     def call(self, *words: str | Path) -> str:
         """Calls a function of `containers.sh`."""
@@ -113,7 +123,7 @@ class Terminal:
         last = self.screen().rsplit("\n", 1)[-1]
         asked = next((name for name, question in QUESTIONS.items() if re.search(question, last)), None)
         if asked and self.answered != self.raw.count("\n"):
-            self.process.sendline(self.house.answers[asked])
+            self.process.sendline(self.house.answer(asked, last))
             self.answered = self.raw.count("\n")
         return True
 

@@ -149,11 +149,10 @@ def tutorial(reader: Reader, _program: Path, packages: Path) -> None:
     house = reader.house
     reader.three_computers(next(packages.glob("*.deb")))
     reader.type("apt install", "nas", "laptop", "desktop")
+    house.prints_kit_of = "nas"
     reader.type("init", "nas")
     reader.type("recovery-kit", "nas")
-    kit = house.root("nas", "runuser -u ann cat /home/ann/recovery-kit.html")
-    house.answers["words"] = " ".join(re.findall(r"</span>([a-z]+)</li>", kit)[:24])
-    reader.type("--same-words", "nas")
+    reader.expect("nas", "the kit is deleted", "test ! -e /var/lib/zoneward/recovery-kit.html")
     reader.type("backup", "nas")
     invite, join = reader.next("invite"), reader.next("join")
     reader.let_in(invite, join, "laptop", first=True)

@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use serde::{Deserialize, Serialize};
 
 use super::compact::{ReadCheckpoints, compact};
+use super::migrate::saved_script::{marked, sources_to_mark, unmarked};
 use super::migrate::{OLDEST_LEVEL, migrate};
 use crate::apply::StateRow;
 use crate::command::LEVEL;
@@ -79,8 +80,8 @@ struct Borrowed<'a> {
     head: &'a Option<Head>,
     nodes: Vec<&'a Node>,
     targets: Vec<&'a TargetRecord>,
-    sources: Vec<&'a Source>,
-    former_sources: Vec<&'a Source>,
+    sources: Vec<Cow<'a, Source>>,
+    former_sources: Vec<Cow<'a, Source>>,
     checkpoints: Listed<'a, Checkpoint>,
     layers: Vec<&'a Layer>,
     sectors: Vec<&'a RawSector>,
@@ -164,6 +165,7 @@ impl<'a> Borrowed<'a> {
             last_time_ms = TimeOrRefusal::Refusal(format!("the zone has feature level {level}: use a newer zoneward"));
             zone_time_ms = Some(state.last_time_ms);
         }
+        let to_mark = sources_to_mark(state);
         Self {
             format: FORMAT,
             last_time_ms,
@@ -174,8 +176,8 @@ impl<'a> Borrowed<'a> {
             head: &state.head,
             nodes: state.nodes.values().collect(),
             targets: state.targets.values().collect(),
-            sources: state.sources.values().collect(),
-            former_sources: state.former.values().collect(),
+            sources: state.sources.values().map(|source| marked(source, &to_mark)).collect(),
+            former_sources: state.former.values().map(|source| marked(source, &to_mark)).collect(),
             checkpoints: Listed { state, records: Vec::new() },
             layers: Vec::new(),
             sectors: Vec::new(),
@@ -265,8 +267,8 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
         zone: doc.zone,
         nodes: by_id("node", doc.nodes, |x| x.id)?.collect(),
         targets: by_id("target", doc.targets, |x| x.id)?.collect(),
-        sources: by_id("source", doc.sources, |x| x.id)?.collect(),
-        former: by_id("former source", doc.former_sources, |x| x.id)?.collect(),
+        sources: by_id("source", unmarked(doc.sources), |x| x.id)?.collect(),
+        former: by_id("former source", unmarked(doc.former_sources), |x| x.id)?.collect(),
         checkpoints: base.checkpoints,
         layers: base.layers,
         sectors: base.sectors,

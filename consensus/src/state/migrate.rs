@@ -7,6 +7,7 @@
 //! The result must never continue its old log as a replica: the other nodes applied that log by other rules
 //! (`docs/dev/upgrades.md`).
 
+pub(crate) mod saved_script;
 pub mod text_fields;
 
 use std::collections::BTreeSet;

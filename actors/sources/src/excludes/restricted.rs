@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::migrate::text_fields::RESTRICTED_NOTE;
 use zoneward_consensus::model::{Source, State, Task};
 use zoneward_sectors::shown::show_path;
 use zoneward_zone::errors::ZoneError;
@@ -19,8 +20,6 @@ use super::left_out;
 use crate::ReadingDevice;
 use crate::link::follow;
 
-/// The reason in the note for such a folder. Checkpoints store it, so it must not change.
-const NOTE: &str = "left out, because it is write-only or restricted to other targets";
 /// The most folders that a backup names. A note with an empty path stands for the others.
 const NAMED_MAX: usize = 50;
 
@@ -81,16 +80,16 @@ pub(crate) fn twin_of<'a>(here: ReadingDevice<'a>, source: &Source, live: &Path)
 
 /// The notes by which a backup records the paths that it left out.
 pub(crate) fn notes(paths: impl Iterator<Item = Vec<u8>>) -> Vec<String> {
-    let mut notes = Vec::from_iter(paths.take(NAMED_MAX + 1).map(|path| told(&path, NOTE)));
+    let mut notes = Vec::from_iter(paths.take(NAMED_MAX + 1).map(|path| told(&path, RESTRICTED_NOTE)));
     if let Some(further) = notes.get_mut(NAMED_MAX) {
-        *further = told(b"", NOTE);
+        *further = told(b"", RESTRICTED_NOTE);
     }
     notes
 }
 
 /// Whether a warning of a checkpoint is such a note.
 pub fn is_note(warning: &str) -> bool {
-    warning.ends_with(NOTE)
+    warning.ends_with(RESTRICTED_NOTE)
 }
 
 /// The paths that one backup left out, read from its notes.
@@ -104,11 +103,9 @@ pub struct RecordedPaths {
 impl RecordedPaths {
     pub fn of(task: &Task) -> Self {
         let mut recorded = Self::default();
-        for warning in task.warnings.iter() {
-            if let Some(path) = warning.strip_suffix(NOTE).and_then(|start| start.strip_suffix(": ")) {
-                recorded.is_incomplete |= path.is_empty() || path.contains('…');
-                recorded.shown.insert(path.to_owned());
-            }
+        for path in task.restricted_paths() {
+            recorded.is_incomplete |= path.is_empty() || path.contains('…');
+            recorded.shown.insert(path.to_owned());
         }
         recorded
     }

@@ -20,6 +20,9 @@ const ARCHIVED: &str = "its store has moved it to an archive";
 /// The warnings for a folder that was seen itself, and whose content is unknown.
 const ONLY_CONTENT_UNREAD: [&str; 2] = [": cannot list: ", ": cannot enter: "];
 
+/// The reason in the warning for a folder that a backup left to a stricter source.
+pub const RESTRICTED_NOTE: &str = "left out, because it is write-only or restricted to other targets";
+
 /// The stored form of [`SourceMounts`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MountTexts {
@@ -109,6 +112,11 @@ pub struct UnreadPaths {
 }
 
 impl TaskContent {
+    /// The folders that this backup left to stricter sources, as they are shown.
+    pub fn restricted_paths(&self) -> impl Iterator<Item = &str> {
+        self.warnings.iter().filter_map(|warning| warning.strip_suffix(RESTRICTED_NOTE)?.strip_suffix(": "))
+    }
+
     pub fn unread_paths(&self) -> UnreadPaths {
         let count = self.stats.unread;
         let mut paths = BTreeMap::new();
