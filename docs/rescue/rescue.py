@@ -1884,7 +1884,7 @@ class Voice:
 
     def __init__(self, source, name, task, chain, sectors, tell, readings, changes=()):
         path = source_path(source)
-        self.shown, self.layers, self.tell, self.lost, self.changing = shown(name), len(chain), tell, [], 0
+        self.shown, self.layers, self.tell, self.lost = shown(name), len(chain), tell, []
         self.base = components((name if path.startswith(b"/") else path.replace(b"://", b":/", 1)).strip(b"/"))
         self.at, self.apart, self.root = b"/".join(self.base), not name.startswith(b"/"), path
         self.priority = number(source.get("priority", 0), -1000, 1000)
@@ -2652,6 +2652,11 @@ class Tell:
         self.renamed_entries.append({"path": as_text(path), "as": as_text(here)})
         self.entry("RENAMED: %s is %s: %s" % (shown(path), shown(here), why))
 
+    def torn(self, path: "bytes") -> None:
+        self.code = max(self.code, 3)
+        self.warn("%s changed during its backup, and may be corrupt: for an earlier version, try --checkpoint"
+                  % shown(path))
+
     def long(self, here: "bytes") -> None:
         self.long_entries.append(as_text(here))
         self.entry("LONG: %s: it is back, but many programs open no path of 260 characters: move its folder higher up"
@@ -2880,7 +2885,8 @@ def restore_group(voices, top, out, tell):
                           % shown(b"/".join(voice.base + [entry.path])))
                 continue
             out.put(voice.base, entry, bool(voice.lost))
-            voice.changing += entry.line.get("w") == 1
+            if entry.line.get("w") == 1:
+                tell.torn(b"/".join(filter(None, voice.base + [entry.path])))
         except (Bad, OSError) as e:
             out.lost(voice.base + entry.path.split(b"/") * bool(entry.path), e)
     out.finish(any(voice.lost for voice in voices))
@@ -2888,8 +2894,6 @@ def restore_group(voices, top, out, tell):
         if voice.lost:
             tell.warn("%s is incomplete or missing: add another --target. An older backup here may have all of it, as "
                       "with disks in turns: look with --list, and try --checkpoint with --source" % voice.shown)
-        if voice.changing:
-            tell.warn("%d files of %s changed while they were backed up: look at them" % (voice.changing, voice.shown))
 
 
 def write_report(to: str, out: Output, tell: Tell) -> None:

@@ -201,15 +201,24 @@ impl<'a> RestoreRun<'a> {
     }
 
     /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of the
-    /// destination.
-    fn closed_parents(&self, branch: &Branch, owners: &mut Owners<'_>) -> Result<Option<ClosedParents>, ZoneError> {
+    /// destination. A restore in place has the stored parents, unless it makes missing ones with `plain` modes.
+    fn closed_parents(
+        &self,
+        branch: &Branch,
+        plain: bool,
+        owners: &mut Owners<'_>,
+    ) -> Result<Option<ClosedParents>, ZoneError> {
         let state = self.zone.state();
         let is_workload = |held: &HeldSource| state.source_ever(held.source).is_some_and(|it| it.workload().is_some());
-        if self.request.to.is_none() || self.request.options.as_stored || branch.sources().any(is_workload) {
+        let top = real(self.dir).join(OsStr::from_bytes(&branch.top));
+        let mut around = top.parent().unwrap_or(&top);
+        let has_stored_parents = self.request.to.is_none() && (!plain || around.is_dir());
+        if has_stored_parents || self.request.options.as_stored || branch.sources().any(is_workload) {
             return Ok(None);
         }
-        let top = real(self.dir).join(OsStr::from_bytes(&branch.top));
-        let around = top.parent().unwrap_or(&top);
+        if self.request.to.is_none() {
+            around = around.ancestors().find(|folder| folder.is_dir()).unwrap_or(around);
+        }
         let mut outer = Audience::Nobody.unenforced_in(around);
         // The stored folders are read only if the destination is open. If they cannot be read, they count as closed.
         if outer != Audience::Everybody
@@ -265,10 +274,10 @@ impl<'a> RestoreRun<'a> {
         for (_, folder) in &mut known {
             owners.pass_above(folder)?;
         }
+        let mut closed_parents = self.closed_parents(branch, known.is_empty(), &mut owners)?;
         let place = if has_fetched { self.with_way_to_fetched(place, branch) } else { place.with_known_parents(known) };
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
         let mut filter = WithoutRights::default();
-        let mut closed_parents = self.closed_parents(branch, &mut owners)?;
         let entries = self.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| {
             let mut wish = owners.pass_wish(wish?)?;
             if let Some(closed_parents) = &mut closed_parents {

@@ -246,7 +246,7 @@ impl ActivityLog {
                         && !list.ids.contains(&c.id.to_string())
                         && let Some(event) = ActivityEvent::of_checkpoint(state, c)
                     {
-                        ended.push((&**c, event));
+                        ended.push((c, event));
                     }
                 }
                 let mut lines = days::lines_of(state, &list.lines, ended);

@@ -37,7 +37,7 @@ pub use self::suspect::SuspectFiles;
 pub use self::update::{divergence, rejoin, update};
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
 use crate::OpContext;
-use crate::errors::{Failure, table, typed};
+use crate::errors::{Failure, table};
 use crate::units::show_path;
 
 /// The pause between two looks at a lock or at the state.

@@ -34,7 +34,6 @@ use zoneward_http::api::{self, Problem};
 use zoneward_http::console_auth::link;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::homes::holds_zone;
-use zoneward_ops::kit::proof::KitProof;
 use zoneward_ops::recover::find_zone::may_take_passphrase;
 use zoneward_ops::units::{show_path, shown};
 use zoneward_restore::recover::not_back::lost_devices;
@@ -42,6 +41,7 @@ use zoneward_restore::recover::pending;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
+use zoneward_zone::home::kit_proof::KitProof;
 
 use super::{ZoneUse, home, open_for, serving, ui};
 use crate::cli::{Cli, GlobalArgs};
@@ -130,7 +130,7 @@ impl AssistantDesk {
             suggestions: homes.map(|home| shown(&home)).collect(),
             has_target: !state.targets.is_empty(),
             has_kit: zone.home.recovery_kit().exists(),
-            is_kit_outdated: KitProof::read(&zone.home)
+            is_kit_outdated: KitProof::read(zone.home.dir())
                 .is_some_and(|proof| proof.targets != KitProof::of(state).targets),
             has_passphrase: std::fs::read(zone.home.owner_key()).is_ok_and(|bytes| may_take_passphrase(&bytes)),
             runs: serving(&self.g).is_some(),

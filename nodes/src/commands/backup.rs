@@ -129,7 +129,7 @@ fn chosen_sources(
     if !a.dry_run && !zone.is_aside() {
         for added in super::operate(g, zone, |cx| databases::add_found(cx, &ids).map(OpOutcome::new))? {
             tell(&format!(
-                "note: a database server runs in a folder that is backed up. It is now backed up consistently, as the source {}",
+                "note: a database server runs in a folder that is backed up. Its dumps are now backed up too, as the source {}",
                 show_path(&added.source.path)
             ));
             remembered.push(added);

@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::support::{
     ANN, Bench, Disk, admit_ann, assert_same, copy_env, ended_with, exits, fill, furnish, furnished, give,
-    kept_folders, last_json, names, program, replace_by_link, set_mode, text,
+    kept_folders, names, program, replace_by_link, set_mode, text,
 };
 
 /// Runs a command of the bench through another program, which gets it as its last arguments.
@@ -186,6 +186,12 @@ fn a_restore_to_an_open_folder_opens_nothing_that_a_closed_parent_protected() {
         b.expect(0, &["restore", path, "--to", "file"]);
         assert_eq!(modes(&["file/file"]), [mode], "{path}");
     }
+
+    // A source that is no longer allowed here counts as another device's, whose parents are made with plain modes.
+    b.expect(0, &["source", "disallow", "ann/docs"]);
+    fs::remove_dir_all(b.path("ann")).unwrap();
+    b.expect(0, &["restore", "latest", &b.arg("ann/docs"), "--in-place"]);
+    assert_eq!(modes(&["ann", "ann/docs"]), [0o755, 0o700]);
 }
 
 #[test]

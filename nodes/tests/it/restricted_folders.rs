@@ -42,7 +42,9 @@ fn only_the_owner_reads_a_write_only_folder_inside_a_readable_source() {
     assert!(!said.contains("only the owner's key opens"), "{said}");
     b.restores("out", &["--with-owner-key"]);
 
-    b.says(0, &["source", "remove", INNER], "will back it up without its restrictions");
+    b.says(4, &["source", "remove", INNER], "would then back up this folder without its restrictions");
+    b.expect(0, &["source", "set", INNER, "--zone-readable", "--target", "all"]);
+    b.expect(0, &["source", "remove", INNER]);
     b.expect(0, &["backup"]);
     assert_eq!(files_of_outer(&b), 4);
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{Bench, Disk, kept_folders, noise, set_mode, text, write_file};
+use crate::support::{Bench, Disk, exits, kept_folders, noise, rescue_script, set_mode, text, write_file};
 
 const LEN: u64 = 4 << 20;
 
@@ -82,6 +82,12 @@ fn a_torn_file_keeps_its_last_intact_version_and_is_restored_with_it() {
     assert!(summary["torn"][0]["path"] == "vault.img" && summary["complete"] == false, "{summary}");
     has_both(&b.path("one"));
     assert_eq!(b.run(&["cat", "latest", "src/dir/vault.img"]).status.code(), Some(3));
+
+    if let Some(mut script) = rescue_script() {
+        b.write("words", b.words());
+        script.args(["--target", &b.arg("target"), "--words-file", &b.arg("words"), "--to", &b.arg("rescued")]);
+        assert!(exits(3, &mut script).contains("vault.img changed during its backup"));
+    }
 
     b.says(3, &["rollback", "latest", "--apply"], "may be corrupt");
     has_both(&b.path("src/dir"));

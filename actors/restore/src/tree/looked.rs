@@ -140,7 +140,7 @@ impl ScanRecord {
 
     /// Whether the last scan is known to have failed at a path, or at a folder above it.
     pub fn is_named_unread(&self, path: &[u8]) -> bool {
-        self.last.unread.names(path)
+        self.last.lacks(path)
     }
 
     /// Whether the last scan left out paths of which nobody knows the names.

@@ -22,7 +22,7 @@ use zoneward_sectors::kernel::rename_free;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WithoutRights, restore,
+    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, TornFile, WithoutRights, restore,
 };
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
@@ -214,8 +214,12 @@ fn restore_beside(
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
     let around = rustix::fs::stat(dir).map_err(|e| failed("cannot look at", dir)(e.into()))?;
     let mut without_rights = WithoutRights::owned_by(around.st_uid, around.st_gid);
+    let mut torn = Vec::new();
     let entries = entries.filter_map(|entry| match entry {
         Ok(mut entry) => {
+            if entry.unsteady {
+                torn.push(TornFile { path: crate::tree::join(&name, &entry.path), intact: None });
+            }
             let is_kept = as_stored || without_rights.pass(&name, &mut entry);
             if is_kept { Some(Ok(entry)) } else { None }
         }
@@ -225,6 +229,7 @@ fn restore_beside(
         RestoreError::Catalog(e) => ZoneError::Catalogs(e.into()),
         e => ZoneError::from(e),
     })?;
+    torn.into_iter().for_each(|file| report.note_torn(file));
     report.limits.add(&without_rights.taken);
     report.bad_copies = opener.take_told();
     if report.failed_count == 0 {

@@ -213,6 +213,11 @@ impl MoveWaiter<'_, '_> {
         for one in moved {
             let source = known(&state, one.source)?;
             warnings.extend(alarms::warnings(&state, self.cx.me(), one.version.checkpoint, &[source]));
+            let task = state.checkpoints.get(&one.version.checkpoint).and_then(|c| c.task(one.source));
+            if let Some(torn) = task.map(|task| task.stats.unsteady).filter(|count| *count > 0) {
+                let path = word(&one.path);
+                warnings.push(format!("{path} has files that changed during their backup, and may be corrupt: {torn}"));
+            }
             let advice = format!("to get their good versions: zoneward undo {}", word(&one.path));
             let has_ruined_moments = one.suspect.as_ref().is_some_and(|suspect| suspect.ruined_in_moments > 0);
             let took_ruin = one.moment_ms.is_some() && has_ruined_moments;

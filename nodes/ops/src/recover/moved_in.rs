@@ -21,7 +21,7 @@ use zoneward_zone::log::dropped;
 
 use super::files::SilentVoice;
 use super::rest::HeirUi;
-use crate::errors::{Failure, exit, table, typed};
+use crate::errors::{Failure, exit, table};
 use crate::escape::one_line;
 use crate::restore::{CheckedRestore, FileSelection, RestorePlace};
 use crate::stored_names::{DeviceScope, view_of};

@@ -23,10 +23,12 @@ use zoneward_zone::log::chain;
 use super::devices;
 use super::settings::{SourceSettings, checked_readers};
 use super::{choice, continuous, databases, drills, known, remote, workload};
-use crate::errors::{Failure, table};
+use crate::errors::{Failure, table, typed};
 use crate::notices::changes::{self, ChangeKind};
+use crate::patterns::escaped;
 use crate::patterns::resolver::PatternNotes;
 use crate::units::show_path;
+use crate::words::next;
 use crate::{Asker, OpContext, OpOutcome};
 
 /// How long this node may take to learn of a source that the leader has.
@@ -108,6 +110,7 @@ pub fn change(cx: &OpContext, request: ChangeSource) -> Result<OpOutcome<Changed
 pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOutcome<()>, Failure> {
     let before = cx.state();
     let source = known(&before, id)?;
+    refuse_to_expose(&before, source)?;
     cx.propose_if(seen, Command::RemoveSource { source: id })?;
     if cx.is_rehearsal() {
         return Ok(OpOutcome::new(()));
@@ -127,17 +130,24 @@ pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOu
             warnings.push(format!("schedule {name} had no other source, and is removed too"));
         }
     }
-    for outer in before.sources.values().filter(|outer| restricted::path_in(&before, outer, source).is_some()) {
-        warnings.push(format!(
-            "the source {} contains this folder, and will back it up without its restrictions unless you exclude it there",
-            show_path(&outer.path)
-        ));
-    }
     let not_cleaned =
         zoneward_sources::clean_up(Cleaning { home: cx.home(), here: None, depth: CleaningDepth::Stopped });
     warnings.extend(not_cleaned.iter().map(|e| chain(e)));
     warnings.extend(release(cx, source));
     Ok(OpOutcome::with_warnings((), warnings))
+}
+
+/// Fails if a source around this one would go on to store its files without its restrictions.
+fn refuse_to_expose(state: &State, source: &Source) -> Result<(), Failure> {
+    let Some(outer) = state.sources.values().find(|outer| restricted::path_in(state, outer, source).is_some()) else {
+        return Ok(());
+    };
+    let what = format!("the source {} would then back up this folder without its restrictions", show_path(&outer.path));
+    let [outer, inner] = [outer, source].map(|source| next::path(&state.full_name(source)));
+    let pattern = typed(&escaped(&show_path(&source.path)));
+    Err(Failure::new(table::CONFLICT, what).help(format!(
+        "exclude it there first: zoneward source set {outer} --also-exclude {pattern}. Or lift its restrictions: zoneward source set {inner} --zone-readable --target all"
+    )))
 }
 
 /// Removes from a live service what a source has set up there and no longer needs. Returns warnings of what stays for

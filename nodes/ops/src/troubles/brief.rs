@@ -64,6 +64,8 @@ impl Trouble {
                 | TroubleKind::SourceEmpty { .. }
                 | TroubleKind::SourceUnscheduled { .. }
                 | TroubleKind::MountUnsaved { .. }
+                | TroubleKind::DatabaseInFolder { .. }
+                | TroubleKind::FileStuck { .. }
                 | TroubleKind::NoRoom { .. }
                 | TroubleKind::NotBack { .. }
                 | TroubleKind::TargetFull { free_bytes: 0, .. }

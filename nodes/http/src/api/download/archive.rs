@@ -268,6 +268,9 @@ impl Archive<'_> {
             match self.content.pop(|bytes| file.write(bytes))? {
                 Ok(()) => {
                     file.finish()?;
+                    if entry.unsteady {
+                        self.notes.add(ArchiveNote::Torn, &stored)?;
+                    }
                     if is_renamed {
                         self.notes.add(ArchiveNote::Renamed, &format!("{stored} → {path}"))?;
                     }

@@ -33,7 +33,7 @@ use zoneward_zone::device_records::{DeviceRecords, LostItem, PrivateSettings};
 
 use super::{HeirUi, RemainingRows, is_for, settle};
 use crate::errors::convert::doubt_text;
-use crate::errors::{Failure, exit, table, typed};
+use crate::errors::{Failure, exit, table};
 use crate::escape::one_line;
 use crate::recover::ruin;
 use crate::restore::{CheckedRestore, FileSelection, RestorePlace, exit_code};

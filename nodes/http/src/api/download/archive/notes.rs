@@ -24,14 +24,16 @@ const MEMORY_MAX: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub enum ArchiveNote {
     Unreadable,
+    Torn,
     NotStored,
     Renamed,
     Special,
 }
 
 /// In the order of [`ArchiveNote`].
-const HEADINGS: [&str; 4] = [
+const HEADINGS: [&str; 5] = [
     "These files are missing, because they cannot be read from the backup.",
+    "These files changed during their backup, and may be corrupt. A restore also gives their last intact versions.",
     "The backup left these out. The archive has an older version if there is one.",
     "These have another name in the archive, so that Windows and macOS can take them.",
     "These links and special files are not in the archive. A restore brings them back.",
@@ -39,7 +41,7 @@ const HEADINGS: [&str; 4] = [
 
 pub struct ArchiveNotes {
     lang: Lang,
-    lists: [ArchiveSpool; 4],
+    lists: [ArchiveSpool; 5],
 }
 
 impl ArchiveNotes {
