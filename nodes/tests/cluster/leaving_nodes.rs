@@ -61,6 +61,10 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     expect(&zone, 0, &["node", "replace", "second", "third", "--keep"]);
     expect(&zone, 0, &["node", "standby", "second", "--undo"]);
     assert_eq!(standing(&zone, "second"), "member");
+    expect(&zone, 0, &["node", "rename", "second", "Ann's NAS (old)"]);
+    let advice = expect(&zone, 4, &["node", "wipe", "Ann's NAS (old)"]);
+    assert!(advice.contains(r"zoneward node standby 'Ann'\''s NAS (old)'"), "{advice}");
+    expect(&zone, 0, &["node", "rename", "Ann's NAS (old)", "second"]);
     let refused = expect(&zone, 4, &["node", "wipe", "second", "--confirm", "second"]);
     assert!(refused.contains("ZW-2045"), "{refused}");
     expect(&zone, 0, &["node", "standby", "second"]);

@@ -386,15 +386,12 @@ fn without_sudo_nobody_is_led_to_a_second_zone_unawares() {
 fn names_in_advice_stay_one_word() {
     const NAME: &str = "Ann's NAS (old)";
     let b = Bench::with_zone();
-    let own = b.json(&["node", "ls"])["nodes"][0]["name"].as_str().unwrap().to_owned();
-    b.expect(0, &["node", "rename", &own, NAME]);
     b.write(&format!("{NAME}/letter"), "dear");
     b.expect(0, &["backup", NAME]);
     let path = b.arg(NAME);
     let _daemon = daemon(&b);
     for (line, advice, name) in [
-        (&["node", "wipe", NAME][..], "zoneward node standby ", NAME),
-        (&["user", "add", NAME], "zoneward user key ", NAME),
+        (&["user", "add", NAME][..], "zoneward user key ", NAME),
         (&["user", "export", NAME, "--to", "export"], "zoneward user key ", NAME),
         (&["source", "set", NAME, "--write-only"], "zoneward source forget-keys ", &path),
         (&["mount", &format!("{path}/none")], "mkdir ", &format!("{path}/none")),

@@ -426,7 +426,7 @@ fn paths_in_the_file_pass_the_checks_of_the_command_line() {
 #[test]
 fn a_limit_in_bits_is_refused_in_the_file_and_on_the_command_line() {
     let b = Bench::with_zone();
-    b.says(2, &["schedule", "limit", "08:00-18:00", "--upload", "20Mb/s"], "bits per second");
+    b.says(2, &["schedule", "limit", "--window", "08:00-18:00", "--upload", "20Mb/s"], "bits per second");
     assert!(
         expect(&b, 2, "[[limit]]\nwindow = '08:00-18:00'\nupload = '20Mb/s'", &["apply"]).contains("bits per second")
     );

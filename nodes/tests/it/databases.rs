@@ -246,7 +246,7 @@ fn a_file_that_is_only_called_like_a_log_is_stored() {
     b.write("src/odd", &claims);
     b.write("src/odd-wal", "no log");
     b.says_all(3, &["backup", "src"], &["odd", "its copy may not open"]);
-    b.expect(0, &["restore", "latest", "--to", "out"]);
+    b.expect(3, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), names(&b.path("src")));
     assert_eq!(fs::read(b.restored("out").join("odd")).unwrap(), claims);
 }
@@ -268,7 +268,7 @@ fn a_database_without_room_for_a_copy_is_stored_with_its_log_and_named() {
     // A folder for copies that is none.
     b.write("zone/databases", "");
     b.says(3, &["backup", "src"], "app.db: this database is in use, and its copy may not open");
-    b.expect(0, &["restore", "latest", "--to", "out"]);
+    b.expect(3, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
     // The next one has room again, and needs no log.

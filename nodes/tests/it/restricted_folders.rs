@@ -34,11 +34,11 @@ fn files_of_outer(b: &Bench) -> u64 {
 fn only_the_owner_reads_a_write_only_folder_inside_a_readable_source() {
     let b = bench();
     b.expect(0, &["backup", "src"]);
-    b.says(0, &["source", "add", INNER, "--write-only"], "in checkpoints 1 to 1 may contain");
+    b.says(0, &["source", "add", INNER, "--write-only"], "numbered 1 to 1 may contain");
     b.write("src/ann/letters/new", "for my eyes only");
     b.says(0, &["backup", "src"], "ann/letters: left out, because it is write-only");
     assert!(is_readable(&b, "src/ann/list") && !is_readable(&b, "src/ann/letters/new"));
-    let said = b.says(0, &["source", "forget-keys", INNER], "in checkpoints 1 to 1 may contain");
+    let said = b.says(0, &["source", "forget-keys", INNER], "numbered 1 to 1 may contain");
     assert!(!said.contains("only the owner's key opens"), "{said}");
     b.restores("out", &["--with-owner-key"]);
 
@@ -81,7 +81,7 @@ fn a_folder_that_was_left_out_is_not_taken_for_deleted_after_its_restriction_has
     b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
     // The inner source is refused now, so the outer one has looked last.
     fs::remove_file(b.path("src/ann/letters/old")).unwrap();
-    b.says(3, &["backup"], "letters");
+    b.says(4, &["backup"], "letters");
     b.expect(0, &["source", "set", INNER, "--target", "all"]);
     b.run(&["restore", "latest", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("ann/letters/old")).unwrap(), b"old");
@@ -117,15 +117,18 @@ fn earlier_copies_are_a_problem_until_their_checkpoints_are_deleted() {
 }
 
 #[test]
-fn a_rollback_leaves_a_write_only_folder_in_its_place() {
+fn a_rollback_changes_a_write_only_folder_only_with_the_owners_key() {
     let b = bench();
     b.expect(0, &["source", "add", INNER, "--write-only"]);
     b.expect(0, &["backup", "src"]);
     b.write("src/ann/list", "changed");
-    b.run(&["rollback", "latest", "--apply"]);
-    b.run(&["rollback", "--release"]);
-    assert_eq!(fs::read(b.path("src/ann/letters/old")).unwrap(), b"old");
-    assert_eq!(fs::read(b.path("src/ann/list")).unwrap(), b"list");
+    b.write("src/ann/letters/old", "edited");
+    for (options, letter) in [(&[][..], "edited"), (&["--with-owner-key"], "old")] {
+        b.run(&[&["rollback", "latest", "--apply"], options].concat());
+        b.expect(0, &["rollback", "--release", "--apply"]);
+        assert_eq!(fs::read(b.path("src/ann/letters/old")).unwrap(), letter.as_bytes());
+        assert_eq!(fs::read(b.path("src/ann/list")).unwrap(), b"list");
+    }
 }
 
 #[test]

@@ -185,6 +185,12 @@ impl<'a> Candidate<'a> {
 
     /// Whether the swap of an outer source moves this one too: by its place in the checkpoint, or by its present one.
     fn goes_with(&self, outer: &Candidate<'_>, swap: &Swap) -> bool {
+        let SourceLocations { zone, checkpoint, .. } = self.places;
+        let outer_task = task_of(zone.state(), *checkpoint, outer.source.id);
+        let has_left_out = outer_task.is_some_and(|task| task.restricted_paths().next().is_some());
+        if has_left_out && !closed(zone, &self.held.layers).is_empty() {
+            return false;
+        }
         if takes_along(outer.location.place(), swap, self.location.place()) {
             return true;
         }

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use zoneward_backup::copies::keyless::closed;
 use zoneward_consensus::model::{Task, TaskState};
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::ids::CheckpointId;
@@ -74,8 +75,12 @@ impl<'a> Finder<'a> {
         let mut scans = Vec::new();
         for source in state.sources_ever() {
             let is_inner = source.is_on(zone.node()) && is_within(&source.path, &swap.path.0);
+            // A write-only source is staged only with the owner's key.
+            let is_staged = |task: &Task| {
+                !task.layers.is_empty() && (swap.step != SwapStep::Waiting || closed(zone, &task.layers).is_empty())
+            };
             let task = match task_of(source.id) {
-                Some(task) if source.id == swap.source || (is_inner && !task.layers.is_empty()) => task.clone(),
+                Some(task) if source.id == swap.source || (is_inner && is_staged(task)) => task.clone(),
                 // The checkpoint may be deleted by the time of a release. The source's patterns still count.
                 None if source.id == swap.source => Task::new(source.id, TaskState::Done, Vec::new(), 0),
                 _ => continue,

@@ -153,7 +153,8 @@ pub fn earlier_copies<'a>(state: &'a State, inner: &Source, since_ms: u64) -> Ve
         let has_copy = |task: &Task| {
             task.as_of_ms >= since_ms && task.stats.files > 0 && !RecordedPaths::of(task).may_cover(&path)
         };
-        let mut numbers = state.history().filter(|c| c.task(outer.id).is_some_and(has_copy)).map(|c| c.seq);
+        let kept = state.history().filter(|c| c.forgotten.is_none());
+        let mut numbers = kept.filter(|c| c.task(outer.id).is_some_and(has_copy)).map(|c| c.seq);
         if let Some(first) = numbers.next() {
             all.push(EarlierCopies { outer, first, last: numbers.next_back().unwrap_or(first) });
         }

@@ -351,7 +351,7 @@ pub fn of_source(e: &ZoneError) -> Failure {
 
 /// A path as it is typed.
 fn named(path: &Path) -> String {
-    crate::words::next::path(path.as_os_str().as_encoded_bytes())
+    typed(&path.display().to_string())
 }
 
 /// The target's own error, where one lies at the bottom of another: a full or read-only target says so.

@@ -442,7 +442,7 @@ fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
     // These name sources, devices, targets, accounts, tokens, or things of Zoneward itself.
     let harmless = "path node target device off targets devices actor chore version schedule channel standing phase showed \
                     account address option aside disk bucket found tested part name id label scopes checkpoints \
-                    same_place_as";
+                    same_place_as outer";
     for kind in kinds() {
         let trouble = Trouble::new(kind, Subject::Zone).without_details("");
         let is_in_the_list = !include_str!("../../../../docs/dev/troubles.md")

@@ -60,7 +60,7 @@ pub fn earlier_copies(state: &State, source: &Source) -> Vec<String> {
     let path = show_path(&source.path);
     let note = |EarlierCopies { outer, first, last }| {
         format!(
-            "the backups of {} in checkpoints {first} to {last} may contain {path} without its restrictions. Those copies stay until you delete these checkpoints and prune",
+            "the backups of {} numbered {first} to {last} may contain {path} without its restrictions. Those copies stay until you forget these backups and prune",
             show_path(&outer.path)
         )
     };

@@ -145,7 +145,8 @@ pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
     state.next_seq += 1;
     let id = CheckpointId([state.next_seq as u8; 16]);
     let task = |id| {
-        record(json!({"source": id, "state": "done", "layers": [], "as_of_ms": at_ms, "stats": {}, "warnings": []}))
+        let stats = json!({"files": 1});
+        record(json!({"source": id, "state": "done", "layers": [], "as_of_ms": at_ms, "stats": stats, "warnings": []}))
     };
     let tasks: Vec<Task> = state.sources.keys().map(task).collect();
     let checkpoint = record(json!({

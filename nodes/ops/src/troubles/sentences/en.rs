@@ -284,7 +284,7 @@ day(since_ms)
         TroubleKind::UnrestrictedCopies { outer, first, last, readable } => {
             let exposure = if *readable { "that every device can read" } else { "on targets that it has not chosen" };
             format!(
-                "the backups of {outer} in checkpoints {first} to {last} may contain copies of {name} {exposure}: to remove them, delete these checkpoints and prune"
+                "the backups of {outer} numbered {first} to {last} may contain copies of {name} {exposure}: to remove them, forget these backups and prune"
             )
         }
         TroubleKind::PatternsWide { .. } => {

@@ -244,7 +244,7 @@ pub fn text(t: &Trouble) -> String {
             let exposure =
                 if *readable { "每台设备都能读取" } else { "存放在它没有选择的备份目标上" };
             format!(
-                "检查点 {first} 至 {last} 中 {outer} 的备份可能含有 {name} 的副本，{exposure}：若要移除，请遗忘这些检查点并清理"
+                "{outer} 的第 {first} 至 {last} 号备份可能含有 {name} 的副本，{exposure}：若要移除，请遗忘这些备份并清理"
             )
         }
         TroubleKind::PatternsWide { .. } => {
