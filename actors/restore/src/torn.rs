@@ -3,6 +3,8 @@
 //! `NAME.intact-DATE`, and both are reported.
 //!
 //! The intact version gets the owner and the permissions of the torn one, so it is never more widely readable.
+//!
+//! The files of a running database server may each be intact, and still not fit together. They are reported too.
 
 use std::collections::VecDeque;
 
@@ -12,6 +14,8 @@ use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, EntryKind, Meta, is_at_or_below, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::restore::{RestoreReport, TornFile, WantedEntry};
+use zoneward_sectors::shown::show_path;
+use zoneward_sources::folder::tree::server_file_in;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::seek::Seeker;
 use zoneward_zone::copy_reader::SectorOpener;
@@ -35,6 +39,10 @@ pub(crate) struct IntactVersions<'a> {
     /// The path of the stream's top below the destination.
     top: Vec<u8>,
     torn: Vec<TornFile>,
+    /// The places, as they are shown, of the files that mark the folders of database servers.
+    server_files: Vec<String>,
+    /// The paths of those that were met.
+    servers: Vec<Vec<u8>>,
     /// Torn files whose earlier versions could not be looked up, with the reason.
     unread: Vec<(Vec<u8>, String)>,
     /// If the top itself is torn: the path below the destination for its intact version, and the entry to restore there.
@@ -51,7 +59,15 @@ impl<'a> IntactVersions<'a> {
     ) -> Self {
         let seeker = zone.catalogs(opener).seeker();
         let top = top.to_vec();
-        Self { zone, seeker, checkpoint, place, sources, top, torn: Vec::new(), unread: Vec::new(), beside_top: None }
+        let mut server_files = Vec::new();
+        for (at, held) in &sources {
+            let task = zone.state().checkpoints.get(&checkpoint).and_then(|record| record.task(held.source));
+            for file in task.iter().flat_map(|task| task.warnings.iter()).filter_map(|text| server_file_in(text)) {
+                server_files.push(if at.is_empty() { file.to_owned() } else { format!("{}/{file}", show_path(at)) });
+            }
+        }
+        let (torn, servers, unread) = Default::default();
+        Self { zone, seeker, checkpoint, place, sources, top, torn, server_files, servers, unread, beside_top: None }
     }
 
     /// The entries, with the intact versions among them in path order.
@@ -74,6 +90,12 @@ impl<'a> IntactVersions<'a> {
             }
             let wish = wishes.next()?;
             if let Ok(wish) = &wish
+                && !self.server_files.is_empty()
+                && self.server_files.contains(&show_path(&join(&self.place, &wish.entry.path)))
+            {
+                self.servers.push(join(&self.top, &wish.entry.path));
+            }
+            if let Ok(wish) = &wish
                 && wish.entry.unsteady
                 && let Some(intact) = self.note(&wish.entry)
             {
@@ -87,6 +109,10 @@ impl<'a> IntactVersions<'a> {
     pub fn report(self, report: &mut RestoreReport) {
         for file in self.torn {
             report.note_torn(file);
+        }
+        for path in self.servers {
+            let why = "the files of this database server were copied one by one, and may be inconsistent. Restore the server from its own source, if it has one";
+            report.warn(&path, why.into());
         }
         for (path, why) in self.unread {
             report.warn(&path, format!("its earlier versions cannot be read: {why}"));

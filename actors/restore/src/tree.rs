@@ -146,7 +146,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<PlacedSour
     for PlacedSource { held, at, mute } in sources {
         let Some(task) = record.task(held.source) else { continue };
         let Some(source) = state.source_ever(held.source) else { continue };
-        let looked = ScanRecord::new(source, task, &held.name, &at);
+        let looked = ScanRecord::new(state, source, task, &held.name, &at);
         let has_undated_folders = source.is_remote() || state.bucket_of(&source.path).is_some();
         speakers.push(Speaker { held, at, mute, has_undated_folders, looked });
     }

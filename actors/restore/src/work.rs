@@ -220,8 +220,11 @@ impl<'a> RestoreRun<'a> {
             around = around.ancestors().find(|folder| folder.is_dir()).unwrap_or(around);
         }
         let mut outer = Audience::Nobody.unenforced_in(around);
-        // The stored folders are read only if the destination is open. If they cannot be read, they count as closed.
+        // The stored folders are read only if the destination is open. They count as closed if they cannot be read, and
+        // for an import, which has none.
+        let is_import = |held: &HeldSource| state.source_ever(held.source).is_some_and(|it| it.taken_ms.is_some());
         if outer != Audience::Everybody
+            && !branch.sources().any(is_import)
             && let Ok(mut parents) = stored_parents(self.zone.catalogs(self.opener), branch)
         {
             for folder in &mut parents {

@@ -6,7 +6,7 @@ pub mod restricted;
 
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Source, Task};
+use zoneward_consensus::model::{Source, State, Task};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::walk::ExcludeFilter;
 use zoneward_zone::errors::ZoneError;
@@ -26,11 +26,14 @@ pub fn left_out(source: &Source) -> Result<ExcludeFilter, ZoneError> {
     Ok(Arc::new(move |path: &[u8], is_dir| is_own(path, is_dir) || fits(&patterns, &top, path, is_dir)))
 }
 
-/// Like [`left_out`], with the restricted folders that one backup of the source has left out.
-pub fn left_out_by(source: &Source, task: &Task) -> Result<ExcludeFilter, ZoneError> {
+/// Like [`left_out`], with the restricted folders that one backup of the source has left out, and those of today.
+pub fn left_out_by(state: &State, source: &Source, task: &Task) -> Result<ExcludeFilter, ZoneError> {
     let is_left_out = left_out(source)?;
-    let restricted = RecordedPaths::of(task);
-    Ok(Arc::new(move |path: &[u8], is_dir| is_left_out(path, is_dir) || restricted.may_cover(path)))
+    let recorded = RecordedPaths::of(task);
+    let present = state.sources.values().filter_map(|inner| restricted::path_in(state, source, inner)).collect();
+    Ok(Arc::new(move |path: &[u8], is_dir| {
+        is_left_out(path, is_dir) || recorded.may_cover(path) || restricted::is_among(&present, path)
+    }))
 }
 
 pub(crate) fn fits(patterns: &Excludes, top: &[u8], path: &[u8], is_dir: bool) -> bool {

@@ -11,6 +11,7 @@ pub mod databases;
 pub mod devices;
 mod drills;
 pub mod import;
+mod inherit;
 pub mod remote;
 mod settings;
 mod workload;

@@ -108,7 +108,7 @@ fn no_copy_of_a_kit_is_backed_up_under_any_name() {
     let kit = fs::read_to_string(b.path("zone/recovery-kit.html")).unwrap();
     b.write("src/recovery-kit.html", &kit);
     b.write("src/deep/holiday.jpg", &kit);
-    b.write("src/Zoneward recovery kit · home.htm", kit.trim_end().replace('\n', "\r\n"));
+    b.write("src/Zoneward recovery kit · home.htm", ["\u{feff}", kit.trim_end()].concat().replace('\n', "\r\n"));
     fs::copy(other.path("zone/recovery-kit.html"), b.path("src/of-another-zone")).unwrap();
     // These have a kit's name and length, and hold other data too.
     b.write("src/toolkit.html", kit.replace("Zoneward recovery kit", "Zoneward tutorial kit"));

@@ -143,3 +143,52 @@ fn a_schedule_of_the_outer_source_backs_up_the_restricted_one_too() {
     until("the scheduled backup", || has_letter().then_some(()));
     assert!(is_readable(&b, "src/ann/list") && !is_readable(&b, "src/ann/letters/old"));
 }
+
+#[test]
+fn a_source_inside_a_restricted_one_takes_its_restrictions_in_either_order() {
+    for is_outer_first in [true, false] {
+        let b = bench();
+        b.expect(0, &["target", "add", "usb", "--name", "usb"]);
+        let mut commands =
+            [&["source", "add", "src", "--write-only", "--target", "usb"][..], &["source", "add", INNER]];
+        if !is_outer_first {
+            commands.reverse();
+        }
+        for command in commands {
+            b.expect(0, command);
+        }
+        b.expect(0, &["backup"]);
+        assert!(!is_readable(&b, "src/ann/letters/old"));
+        assert_eq!(b.expect(0, &["source", "ls"]).matches("only on these targets: usb").count(), 2);
+
+        b.expect(0, &["source", "set", INNER, "--zone-readable"]);
+        b.expect(0, &["source", "set", "src", "--priority", "3"]);
+        b.write("src/ann/letters/new", "for everybody");
+        b.expect(0, &["backup", INNER]);
+        assert!(is_readable(&b, "src/ann/letters/new"));
+    }
+}
+
+#[test]
+fn going_back_to_an_earlier_backup_neither_exposes_nor_deletes_a_write_only_folder() {
+    let b = bench();
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["source", "add", INNER, "--write-only"]);
+    b.write("src/ann/letters/old", "a secret");
+    b.write("src/ann/letters/new", "another");
+    b.run(&["rollback", "1", "--apply"]);
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    assert_eq!(fs::read(b.path("src/ann/letters/old")).unwrap(), b"a secret");
+
+    b.says(0, &["restore", "1", &b.arg("src"), "--in-place"], ".zoneward-kept-");
+    assert_eq!(files_of_outer(&b), 2);
+}
+
+#[test]
+fn a_later_pattern_does_not_hide_earlier_copies() {
+    let b = bench();
+    b.expect(0, &["backup", "src", "--exclude", "*.tmp"]);
+    b.expect(0, &["backup", "src", "--also-exclude", "letters"]);
+    b.expect(0, &["source", "add", INNER, "--write-only"]);
+    b.says(0, &["source", "forget-keys", INNER], "numbered 1 to 1 may contain");
+}

@@ -266,7 +266,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let (code, said) = run(&["backup", "src/data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);
-    assert!(said.contains("src/data/a stays as it is: it lies in") && said.contains("goes back as a whole"), "{said}");
+    assert!(said.contains("src/data/a is rolled back as a part of"), "{said}");
     assert!(said.contains("not backed up, so these stay as they are: cache, zone"), "{said}");
     let (code, said) = run(&["rollback", "1", "--apply"]);
     assert_eq!(code, Some(0), "{said}");
@@ -431,7 +431,7 @@ fn a_link_in_a_source_leads_nothing_into_another_folder() {
         assert!(told.contains(&why), "{told}");
         fs::remove_dir(&busy).unwrap();
         let told = b.expect(0, &["rollback", "latest", "--apply"]);
-        let along = format!("{} stays as it is: it lies in {}, which", m.join("b/s").display(), m.display());
+        let along = format!("{} is rolled back as a part of {}", m.join("b/s").display(), m.display());
         assert!(told.contains(&along), "{told}");
         assert_eq!(furnished(&m, ["a/s", "b/s", "c"]), ["a/s", "b/s", "c"], "{to}");
         assert_eq!(furnished(&b.path("other"), ["s"]), ["s"], "{to}");
@@ -529,12 +529,21 @@ fn a_rollback_its_undo_and_its_release_spare_excluded_paths_at_any_depth() {
     // The checkpoint lacks the folder of one, and the other is created after the rollback.
     b.write("src/new/deep/a.iso", "a");
     b.write("src/new/deep/note", "note");
+    fs::copy(b.path("zone/recovery-kit.html"), b.path("src/new/to-print.html")).unwrap();
     b.expect(0, &["rollback", "1", "--apply"]);
     assert!(b.path("src/new/deep/a.iso").exists() && !b.path("src/new/deep/note").exists());
+    assert!(b.path("src/new/to-print.html").exists());
     b.write("src/ann/docs/b.iso", "b");
     b.expect(0, &["rollback", "--undo"]);
     b.expect(0, &["rollback", "--release", "--apply"]);
-    for path in ["new/deep/a.iso", "new/deep/note", "ann/docs/b.iso", "ann/docs/letter", "ann/Videos/wedding"] {
+    for path in [
+        "new/deep/a.iso",
+        "new/deep/note",
+        "new/to-print.html",
+        "ann/docs/b.iso",
+        "ann/docs/letter",
+        "ann/Videos/wedding",
+    ] {
         assert!(b.path("src").join(path).exists(), "{path}");
     }
 }

@@ -416,10 +416,15 @@ fn a_database_inside_a_folder_becomes_a_source_with_that_folders_settings() {
     sh.run(&["backup", "src"]);
     sh.types("zoneward restore latest:postgres://main/shop --into postgres://main/back --with-owner-key");
     assert_eq!(live.types("sql back 'select * from later'"), "7");
+    sh.says(3, &["restore", "latest:src", "--to", "files", "--with-owner-key"], "were copied one by one");
     sh.expect(0, &["source", "set", "src", "--zone-readable", "--target", "first", "--copies", "2"]);
     inherits();
 
     sh.expect(0, &["source", "add", "src/db", "--write-only"]);
+    assert_eq!(source_named(&sh, "postgres://main").unwrap()["write_only"], true);
+    for setting in ["--write-only", "--zone-readable"] {
+        sh.expect(0, &["source", "set", "src", setting]);
+    }
     assert_eq!(source_named(&sh, "postgres://main").unwrap()["write_only"], true);
     sh.expect(0, &["source", "remove", "postgres://main"]);
     sh.run(&["backup"]);
@@ -434,6 +439,7 @@ fn a_daemon_adds_a_database_inside_a_folder_and_backs_it_up() {
     sh.expect(0, &["schedule", "set", "daily", "--cron", "* * * * *", "--source", "src", "--idle-wait", "0"]);
     let _up = daemon(&sh);
     until("the database's backup", || sh.succeeds("zoneward ls latest:redis://main | grep dump.rdb").then_some(()));
+    sh.says(0, &["source", "set", "src", "--exclude", "db"], "redis://main is removed");
 }
 
 #[test]

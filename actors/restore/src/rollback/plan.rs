@@ -19,8 +19,8 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::restore::WithoutRights;
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOptions};
-use zoneward_sources::excludes::left_out;
 use zoneward_sources::excludes::own::is_of_rollback;
+use zoneward_sources::excludes::{left_out, restricted};
 use zoneward_sources::folder::mounts::{away, ground_of, in_words, mounts_in, on_other};
 use zoneward_sources::link::as_led;
 use zoneward_sources::{files_of, live_path};
@@ -133,8 +133,9 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview,
     }
     // A source that the checkpoint does not hold still moves with the one around it.
     for left in &mut out.left {
-        let is_here = state.sources.get(&left.source).is_some_and(|source| source.is_on(zone.node()));
-        if left.why != LeftWhy::NotHeld || !is_here {
+        let Some(source) = state.sources.get(&left.source) else { continue };
+        let is_spared = swapped.iter().any(|(outer, _)| restricted::path_in(state, outer.source, source).is_some());
+        if left.why != LeftWhy::NotHeld || !source.is_on(zone.node()) || is_spared {
             continue;
         }
         let Some(path) = live_path(state, zone.node(), &left.path) else { continue };
@@ -188,7 +189,8 @@ impl<'a> Candidate<'a> {
         let SourceLocations { zone, checkpoint, .. } = self.places;
         let outer_task = task_of(zone.state(), *checkpoint, outer.source.id);
         let has_left_out = outer_task.is_some_and(|task| task.restricted_paths().next().is_some());
-        if has_left_out && !closed(zone, &self.held.layers).is_empty() {
+        let is_restricted = has_left_out || restricted::path_in(zone.state(), outer.source, self.source).is_some();
+        if is_restricted && !closed(zone, &self.held.layers).is_empty() {
             return false;
         }
         if takes_along(outer.location.place(), swap, self.location.place()) {

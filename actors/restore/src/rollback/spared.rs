@@ -1,5 +1,5 @@
-//! A rollback spares the paths that backups leave out, because nothing could bring them back: excluded ones, caches, and
-//! those that cannot be read. They are never moved. So the folders above them stay too, and the swap goes on inside those.
+//! A rollback spares the paths that backups leave out, because nothing could bring them back: excluded ones, caches, kits,
+//! homes, and those that cannot be read. They are never moved. So the folders above them stay too, and the swap goes on inside those.
 //!
 //! This file finds such paths by walking a tree. The intent log records them before the first rename, and again before an
 //! undo. A release refuses to delete any that are among the replaced files all the same.
@@ -17,8 +17,10 @@ use rustix::process::geteuid;
 use zoneward_backup::copies::keyless::closed;
 use zoneward_consensus::model::{Task, TaskState};
 use zoneward_sectors::entry::is_at_or_below;
+use zoneward_sectors::homes;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
+use zoneward_zone::home::kits;
 use zoneward_zone::paths::is_within;
 
 use super::RollbackError;
@@ -86,7 +88,7 @@ impl<'a> Finder<'a> {
                 _ => continue,
             };
             let path = join(top, below(&source.path, &swap.path.0));
-            scans.push((path, ScanRecord::new(source, &task, &source.path, b"")));
+            scans.push((path, ScanRecord::new(state, source, &task, &source.path, b"")));
         }
         Self { swap, root, scans, counts_unread: true, other: None, found: Vec::new() }
     }
@@ -172,8 +174,13 @@ impl<'a> Finder<'a> {
                 break;
             }
         }
+        let place = at(&self.root, path);
+        let is_home = || homes::is_home(|name| at(&place, name).symlink_metadata().is_ok());
+        if (kind.is_file() && kits::is_copy(&place)) || (kind.is_dir() && is_home()) {
+            return Some(Reason::Excluded);
+        }
         let has_content = kind.is_dir() || kind.is_file();
-        if reason.is_none() && has_content && is_denied(&at(&self.root, path), rights) {
+        if reason.is_none() && has_content && is_denied(&place, rights) {
             return Some(Reason::Unreadable);
         }
         reason

@@ -58,7 +58,7 @@ fn back_from(state: &State, up_to: u64) -> impl Iterator<Item = &Checkpoint> {
 }
 
 impl ScanRecord {
-    pub fn new(source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
+    pub fn new(state: &State, source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
         let has_exclusions = !source.excludes.is_empty() || source.exclude_caches || source.one_file_system;
         let has_excluded = task.stats.excluded > RecordedPaths::of(task).count();
         // In earlier releases, a pattern for a folder above the source excluded everything.
@@ -68,7 +68,7 @@ impl ScanRecord {
             before: Vec::new(),
             nodes: source.nodes.clone(),
             apart: !name.starts_with(b"/") && at == names::inside(name),
-            left_out: left_out_by(source, task).ok(),
+            left_out: left_out_by(state, source, task).ok(),
             caches: source.exclude_caches,
             one_file_system: source.one_file_system,
             // A backup of `/` always excludes the kernel's virtual file systems.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::migrate::text_fields::RESTRICTED_NOTE;
 use zoneward_consensus::model::{Source, State, Task};
+use zoneward_sectors::extract::KEPT_PREFIX;
 use zoneward_sectors::shown::show_path;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::consent::Consent;
@@ -26,6 +27,15 @@ const NAMED_MAX: usize = 50;
 /// Paths relative to a source.
 pub type RestrictedPaths = BTreeSet<Vec<u8>>;
 
+/// Whether a path is one of these, or the place to which a restore has put one of them aside.
+pub fn is_among(paths: &RestrictedPaths, path: &[u8]) -> bool {
+    if paths.is_empty() {
+        return false;
+    }
+    let names = path.split(|byte| *byte == b'/').filter(|name| !name.starts_with(KEPT_PREFIX.as_bytes()));
+    paths.contains(path) || paths.contains(&Vec::from_iter(names).join(&b'/'))
+}
+
 /// Whether `outer` would break a setting of `inner` if it stored the same files.
 pub fn is_stricter(inner: &Source, outer: &Source) -> bool {
     let goes_further = outer.targets.is_empty() || !outer.targets.is_subset(&inner.targets);
@@ -39,11 +49,13 @@ fn read_below(source: &Source, top: &Path, path: &Path) -> Option<Vec<u8>> {
     if inside.is_empty() || is_excluded { None } else { Some(inside.to_vec()) }
 }
 
-/// The path of `inner` in `outer`, if `outer` has to leave it out. It goes by the names, and touches no disk.
+/// The path of `inner` in `outer`, if `outer` has to leave it out.
 pub fn path_in(state: &State, outer: &Source, inner: &Source) -> Option<Vec<u8>> {
-    if !is_stricter(inner, outer) {
-        return None;
-    }
+    if is_stricter(inner, outer) { place_in(state, outer, inner) } else { None }
+}
+
+/// The path of `inner` in `outer`, unless a pattern excludes it. It goes by the names, and touches no disk.
+pub fn place_in(state: &State, outer: &Source, inner: &Source) -> Option<Vec<u8>> {
     state
         .nodes
         .keys()
@@ -135,13 +147,21 @@ pub struct EarlierCopies<'a> {
 }
 
 /// The checkpoints that may have files of `inner` against its settings, in backups of other sources since `since_ms`.
-pub fn earlier_copies<'a>(state: &'a State, inner: &Source, since_ms: u64) -> Vec<EarlierCopies<'a>> {
+/// `holds` looks a path up in the catalog of a backup. Where it cannot tell, the backup's figures decide.
+pub fn earlier_copies<'a>(
+    state: &'a State,
+    inner: &Source,
+    since_ms: u64,
+    holds: &dyn Fn(&Task, &[u8]) -> Option<bool>,
+) -> Vec<EarlierCopies<'a>> {
     let mut all = Vec::new();
     if !inner.write_only && inner.targets.is_empty() {
         return all;
     }
-    for outer in state.sources_ever() {
-        let Some(path) = path_in(state, outer, inner) else { continue };
+    for outer in state.sources_ever().filter(|outer| is_stricter(inner, outer)) {
+        // The patterns may be newer than a backup.
+        let Some(path) = place_in(state, &Source { excludes: Vec::new(), ..outer.clone() }, inner) else { continue };
+        let is_excluded_now = place_in(state, outer, inner).is_none();
         let is_unwanted = |target| state.is_chosen(&outer.targets, target) && !state.is_chosen(&inner.targets, target);
         let is_readable = inner.write_only && !outer.write_only;
         if !is_readable && !state.targets.keys().copied().any(is_unwanted) {
@@ -151,7 +171,12 @@ pub fn earlier_copies<'a>(state: &'a State, inner: &Source, since_ms: u64) -> Ve
             continue;
         }
         let has_copy = |task: &Task| {
-            task.as_of_ms >= since_ms && task.stats.files > 0 && !RecordedPaths::of(task).may_cover(&path)
+            let was_left_out = RecordedPaths::of(task).may_cover(&path);
+            let may_be_excluded = is_excluded_now && task.stats.excluded > 0;
+            task.as_of_ms >= since_ms
+                && task.stats.files > 0
+                && !was_left_out
+                && holds(task, &path).unwrap_or(!may_be_excluded)
         };
         let kept = state.history().filter(|c| c.forgotten.is_none());
         let mut numbers = kept.filter(|c| c.task(outer.id).is_some_and(has_copy)).map(|c| c.seq);

@@ -195,7 +195,10 @@ impl FolderRules {
         let top = root.to_owned();
         let out: ExcludeFilter = Arc::new(move |path: &[u8], is_dir| {
             let is_ours = rules.is_ours(path, is_dir) && !(is_dir && only_looks_so(&top, path));
-            is_ours || rules.is_lost(path) || rules.restricted.contains(path) || rules.excludes(path, is_dir)
+            is_ours
+                || rules.is_lost(path)
+                || restricted::is_among(&rules.restricted, path)
+                || rules.excludes(path, is_dir)
         });
         let one_file_system = self.one_file_system;
         let skip_caches = self.caches;
@@ -276,7 +279,7 @@ impl WatchedWalk {
         if self.rules.is_ours(&path, true) || self.rules.is_ours(&path, false) {
             return Some(WalkItem::Skipped { path, why: SkipReason::Own });
         }
-        if self.rules.restricted.contains(&path) {
+        if restricted::is_among(&self.rules.restricted, &path) {
             return Some(WalkItem::Skipped { path, why: SkipReason::Restricted });
         }
         if let Some(scales) = &self.rules.scales {

@@ -40,6 +40,11 @@ const OF_A_SERVER: &str = "a database server keeps its data here, in files that 
 const OF_A_DUMPED_SERVER: &str =
     "these files of a running database server may be inconsistent: restore the server from its own source";
 
+/// The file by which a backup has recognised the folder of a database server, if this stored warning names one.
+pub fn server_file_in(warning: &str) -> Option<&str> {
+    [OF_A_SERVER, OF_A_DUMPED_SERVER].iter().find_map(|why| warning.strip_suffix(why)?.strip_suffix(": "))
+}
+
 #[derive(Debug)]
 pub struct FolderTree {
     home: PathBuf,

@@ -52,6 +52,7 @@ pub fn may_be_copy(path: &[u8], len: u64) -> bool {
 /// Whether a file that begins with these bytes is a recovery kit, of any zone or user.
 pub fn is_head_of_kit(head: &[u8]) -> bool {
     let head = &head[..head.len().min(HEAD_LEN)];
+    let head = head.strip_prefix("\u{feff}".as_bytes()).unwrap_or(head);
     // An archive or a mailbox that begins with a kit holds other data too.
     let is_page = head.get(..15).is_some_and(|start| start.eq_ignore_ascii_case(b"<!DOCTYPE html>"));
     is_page && (contains(head, "<title>Zoneward recovery kit · ") || contains(head, "<title>Zoneward 恢复套件 · "))

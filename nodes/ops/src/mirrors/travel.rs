@@ -7,6 +7,7 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_restore::mirror::PathSample;
 use zoneward_restore::mirror::moving::{MirrorExtras, Readiness, is_on_btrfs, is_subvolume};
 use zoneward_sectors::ids::NodeId;
+use zoneward_sources::excludes::restricted;
 
 use super::word;
 use crate::OpContext;
@@ -52,6 +53,12 @@ pub(super) fn losses(cx: &OpContext, source: &Source, to: NodeId, as_stored: boo
             state.label(to),
             some(&extras.with_rights),
             word(&state.full_name(source))
+        ));
+    }
+    for inner in state.sources.values().filter(|inner| restricted::path_in(&state, source, inner).is_some()) {
+        let inner = show_path(&inner.path);
+        all.push(format!(
+            "the mirror will lack the source {inner}, which is write-only or restricted to other targets"
         ));
     }
     let Some(live) = live else { return all };

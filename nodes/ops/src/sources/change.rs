@@ -22,7 +22,7 @@ use zoneward_zone::log::chain;
 
 use super::devices;
 use super::settings::{SourceSettings, checked_readers};
-use super::{choice, continuous, databases, drills, known, remote, workload};
+use super::{choice, continuous, drills, inherit, known, remote, workload};
 use crate::errors::{Failure, table, typed};
 use crate::notices::changes::{self, ChangeKind};
 use crate::patterns::escaped;
@@ -245,6 +245,7 @@ impl SourcePut<'_> {
     pub fn run(mut self, cx: &OpContext, before: Option<Source>, mut source: Source) -> Result<ChangedSource, Failure> {
         if before.is_none() {
             remote::begin(&mut source);
+            inherit::restrict_new(&cx.state(), &mut source);
         }
         let pattern_notes = self.settings.apply(cx, &mut source)?;
         workload::complete_path(cx, &mut source);
@@ -314,7 +315,8 @@ impl SourcePut<'_> {
             self.notes.extend(release(cx, old).into_iter().map(SourceNote::Workload));
         }
         if source.workload().is_none() && !self.dry_run {
-            databases::follow_folder(cx, before.as_ref(), &source)?;
+            self.notes
+                .extend(inherit::follow_folder(cx, before.as_ref(), &source)?.into_iter().map(SourceNote::Choice));
         }
         self.notes.extend(choice::notes(&cx.state(), before.as_ref(), &source).into_iter().map(SourceNote::Choice));
         Ok(ChangedSource { source, before, notes: self.notes, pattern_notes, was_put, allowed: None })
@@ -329,6 +331,7 @@ impl SourcePut<'_> {
         match self.settings.write_only {
             Some(true) => admission::keep_write_only(here, source),
             Some(false) => admission::allow_readable(here, source),
+            None if before.is_none() && source.write_only => admission::keep_write_only(here, source),
             None if before.is_none() => admission::allow_readable_inside(here, source),
             None => Ok(()),
         }

@@ -1,9 +1,10 @@
 //! The checks and warnings around a source's choice of targets.
 
 use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::model::{Source, State, Task};
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::excludes::restricted::{self, EarlierCopies};
+use zoneward_zone::Zone;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
@@ -50,13 +51,22 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
     }
     let is_stricter_now = is_new || before.is_some_and(|old| old.write_only != source.write_only);
     if is_stricter_now {
-        notes.extend(earlier_copies(state, source));
+        notes.extend(notes_of_copies(source, restricted::earlier_copies(state, source, 0, &|_, _| None)));
     }
     notes
 }
 
-/// Names the checkpoints in which a source around this one may have stored its files under wider settings.
-pub fn earlier_copies(state: &State, source: &Source) -> Vec<String> {
+/// Names the checkpoints in which a source around this one may have stored its files under wider settings. This reads
+/// their catalogs.
+pub fn earlier_copies(zone: &Zone, source: &Source) -> Vec<String> {
+    let opener = zone.opener();
+    let seeker = zone.catalogs(&opener).seeker();
+    let holds =
+        |task: &Task, path: &[u8]| Some(seeker.chain(zone.state(), &task.layers).ok()?.get(path).ok()?.is_some());
+    notes_of_copies(source, restricted::earlier_copies(zone.state(), source, 0, &holds))
+}
+
+fn notes_of_copies(source: &Source, copies: Vec<EarlierCopies<'_>>) -> Vec<String> {
     let path = show_path(&source.path);
     let note = |EarlierCopies { outer, first, last }| {
         format!(
@@ -64,7 +74,7 @@ pub fn earlier_copies(state: &State, source: &Source) -> Vec<String> {
             show_path(&outer.path)
         )
     };
-    restricted::earlier_copies(state, source, 0).into_iter().map(note).collect()
+    copies.into_iter().map(note).collect()
 }
 
 /// The choice that a source had before it was removed, as far as its targets stay.

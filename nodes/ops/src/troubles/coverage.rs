@@ -26,7 +26,7 @@ impl TroubleInputs<'_> {
             }
         }
         // Earlier backups of the outer source are named when this source is added.
-        for EarlierCopies { outer, first, last } in earlier_copies(self.state, source, source.added_ms) {
+        for EarlierCopies { outer, first, last } in earlier_copies(self.state, source, source.added_ms, &|_, _| None) {
             let readable = source.write_only && !outer.write_only;
             let kind = TroubleKind::UnrestrictedCopies { outer: self.path_of(outer), first, last, readable };
             all.push(self.on_source(source.id, kind).part(outer.id));

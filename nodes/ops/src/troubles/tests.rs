@@ -326,6 +326,7 @@ fn a_schedule_of_drills_that_comes_twice_in_vain_is_a_trouble() {
     let mut h = House::new();
     h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
     h.state.policy.schedules.values_mut().for_each(|s| s.drill = Some(Default::default()));
+    add_checkpoint(&mut h.state, 2 * DAY_MS);
     assert_eq!(h.alarms(3 * DAY_MS), ["drill-late/postgres://main"]);
     let (at_ms, node) = (2 * DAY_MS, Default::default());
     let passed =

@@ -74,7 +74,14 @@ fn name_of(zone: &Zone, left: &SkippedSource) -> String {
 /// Sources that stay as they are, and why.
 pub fn left(out: Out, zone: &Zone, seq: u64, all: &[SkippedSource]) {
     for l in all {
-        out.warn(format!("{} stays as it is: {}", name_of(zone, l), why_left(zone.state(), seq, &l.why)));
+        out.warn(left_line(zone.state(), seq, &name_of(zone, l), &l.why));
+    }
+}
+
+fn left_line(state: &State, seq: u64, name: &str, why: &LeftWhy) -> String {
+    match why {
+        LeftWhy::Along(outer) => format!("{name} is rolled back as a part of {}", show_path(outer)),
+        _ => format!("{name} stays as it is: {}", one_line(&why_left(state, seq, why))),
     }
 }
 
@@ -99,8 +106,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &RollbackPreview) {
         }
     }
     for l in &seen.left {
-        let why = one_line(&why_left(zone.state(), seen.seq, &l.why));
-        out.say(format!("{} stays as it is: {why}", show_path(&l.path)));
+        out.say(left_line(zone.state(), seen.seq, &show_path(&l.path), &l.why));
     }
     for s in &seen.short {
         let needs = bytes(s.needs.bytes);

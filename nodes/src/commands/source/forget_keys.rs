@@ -29,7 +29,7 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
         identify(g, out, zone)?;
     }
     forget_keys(zone)?;
-    let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone.state(), source)).unwrap_or_default();
+    let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone, source)).unwrap_or_default();
     let Left { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
         (0, 0) if !copies.is_empty() => "the keys of its own backups are forgotten".to_owned(),

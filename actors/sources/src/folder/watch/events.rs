@@ -154,8 +154,9 @@ impl FileEvents {
                 }
             })?);
         let (identity, left_out) = identity_of(&root).zip(left_out(&aim.source).ok()).ok_or(NoEventsReason::Lost)?;
-        let restricted = aim.restricted.clone();
-        let left_out: ExcludeFilter = Arc::new(move |path, is_dir| restricted.contains(path) || left_out(path, is_dir));
+        let paths = aim.restricted.clone();
+        let left_out: ExcludeFilter =
+            Arc::new(move |path, is_dir| restricted::is_among(&paths, path) || left_out(path, is_dir));
         // Other programs need watches too, and a continuous source needs them more than a scheduled one.
         let budget = limit() / 4 * if aim.source.continuous { 3 } else { 2 };
         let (watched, paths, around) = Default::default();
