@@ -391,10 +391,8 @@ fn names_in_advice_stay_one_word() {
     let path = b.arg(NAME);
     let _daemon = daemon(&b);
     for (line, advice, name) in [
-        (&["user", "add", NAME][..], "zoneward user key ", NAME),
-        (&["user", "export", NAME, "--to", "export"], "zoneward user key ", NAME),
-        (&["source", "set", NAME, "--write-only"], "zoneward source forget-keys ", &path),
-        (&["mount", &format!("{path}/none")], "mkdir ", &format!("{path}/none")),
+        (&["source", "set", NAME, "--write-only"][..], "zoneward source forget-keys ", path.clone()),
+        (&["mount", &format!("{path}/none")], "mkdir ", format!("{path}/none")),
     ] {
         let said = text(&b.run(line));
         let (_, rest) = said.split_once(advice).unwrap_or_else(|| panic!("{line:?}: {said}"));

@@ -455,7 +455,7 @@ fn a_database_that_wants_a_password_leaves_its_folder_a_problem() {
 /// Each kind of column beside a float, and a value whose hexadecimal form is longer than the server's packets.
 const READINGS: &str = r#"sql shop "create table m(id int primary key auto_increment, f float, d double, n decimal(30, 9), b bit(64),
     e enum('1', 'x'), s set('a', 'b'), y year, t timestamp(6) null default current_timestamp(6), l text charset latin1,
-    w varchar(9) charset utf16, u text, o longblob, p point, j json, g float as (f * 2) stored, h int invisible default 4);
+    w varchar(9) charset utf16, u text, o longblob, p point, j json, g float as (f / 2) stored, h int invisible default 4);
     insert into m(f, d, n, b, e, s, y, l, w, u, o, p, j, h) values (52.520008, 0.1e0 + 0.2e0, 1.000000001, ~0, 'x', 'a,b', 2026,
     'ä', '😀', concat('NULL', x'000a0d091a275c', '😀'), repeat(x'ff', 700000), point(1, 2), json_array(1, 'ä'), 5);
     insert into m(f, u) values (1234567, 'NULL'), (null, ''), (3.4e38, null), (1e-40, '.');

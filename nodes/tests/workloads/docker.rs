@@ -310,6 +310,10 @@ fn the_tools_of_the_other_servers_run_in_a_container() {
             live.types("cli save");
         }
         live.end(Signal::TERM);
+        if kind.scheme == "valkey" {
+            // A private copy has only the image's own PATH.
+            docker.types("mkdir -p image/usr/bin; ln -s $(type -P valkey-server valkey-cli) image/usr/bin");
+        }
         docker.types(&format!("image $(type -P {programs}); docker run -d --name $NAME --network none -e PATH -v $PWD/live/data:/data $NAME {serve}"));
         docker.waits(&format!("zoneward source add {main} --from saver@container:$NAME --password-file password"));
         docker.types(&format!(

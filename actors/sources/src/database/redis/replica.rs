@@ -102,10 +102,13 @@ fn ask(connection: &mut BufReader<Box<dyn Connection>>, words: &[&str]) -> Resul
 
 pub(super) fn dump(server: &DatabaseServer, version: &str) -> Result<ContentStream> {
     let mut connection = BufReader::new(connect(server)?);
-    // If the login fails, so does `SYNC`. A user who may not send the options gets the older format.
     if let Some(password) = &server.password {
-        ask(&mut connection, &["auth", server.user.as_deref().unwrap_or("default"), password])?;
+        let answer = ask(&mut connection, &["auth", server.user.as_deref().unwrap_or("default"), password])?;
+        if answer.starts_with('-') {
+            return Err(no_dump(&answer));
+        }
     }
+    // A user who may not send these options gets the older format.
     for [option, value] in [["capa", "eof"], ["rdb-only", "1"], ["version", version]] {
         ask(&mut connection, &["replconf", option, value])?;
     }
@@ -115,8 +118,12 @@ pub(super) fn dump(server: &DatabaseServer, version: &str) -> Result<ContentStre
     }
     match answer.strip_prefix('$').and_then(|len| len.parse().ok()) {
         Some(len) => Ok(Box::new(connection.take(len))),
-        None => Err(WorkloadError::Failed(format!("the server sends no dump: {}", answer.escape_debug()))),
+        None => Err(no_dump(&answer)),
     }
+}
+
+fn no_dump(answer: &str) -> WorkloadError {
+    WorkloadError::Failed(format!("the server sends no dump: {}", answer.escape_debug()))
 }
 
 /// Reads up to a mark, after which the server sends nothing.
