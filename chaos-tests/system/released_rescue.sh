@@ -36,9 +36,10 @@ restores new.py
 # The outer source leaves the inner one out, has a pattern that does not explain this, and is read last.
 mkdir source/private
 echo diary >source/private/diary
-"$program" -q backup source/private --write-only
+"$program" -q source add source/private --write-only
+"$program" -q backup source/private
 rm source/private/diary
-"$program" -q backup source --exclude '*.tmp' || [ $? = 3 ]
+"$program" -q backup source --exclude '*.tmp' || [ $? = 4 ]
 echo diary >source/private/diary
 restores old.py
 restores new.py

@@ -57,6 +57,11 @@ pub struct Redundancy {
     synthetic: BTreeSet<CheckpointId>,
     /// The content of each backup when its checkpoint was stored.
     contents: BTreeMap<Backup, CheckpointId>,
+    /// The sectors of each backup's present chain.
+    chains: BTreeMap<Backup, BTreeSet<SectorId>>,
+    /// Chains that a rewrite has replaced, each with the targets that then had all the sectors which it dropped. Another
+    /// target can get those later for other backups, under an older head. That copy was never one of this backup.
+    replaced: BTreeMap<BTreeSet<SectorId>, BTreeSet<TargetId>>,
     numbers: BTreeMap<CheckpointId, u64>,
     forgotten: BTreeSet<CheckpointId>,
     /// The backups whose checkpoint the user deleted, or whose copies the user lowered.
@@ -91,7 +96,10 @@ impl Redundancy {
                     }
                 }
             }
-            Command::StoreCheckpoint { checkpoint } => self.note_stored(*checkpoint, state),
+            Command::StoreCheckpoint { checkpoint } => {
+                self.note_stored(*checkpoint, state);
+                self.note_chains(state);
+            }
             Command::Forget { checkpoints, .. } => self.forgotten.extend(checkpoints),
             Command::Remember { checkpoints } => self.forgotten.retain(|id| !checkpoints.contains(id)),
             Command::PutSource { source } => self.note_settings(source),
@@ -130,6 +138,24 @@ impl Redundancy {
         for backup in self.contents.keys() {
             if self.forgotten.contains(&backup.0) && !state.checkpoints.contains_key(&backup.0) {
                 self.released.insert(*backup);
+            }
+        }
+    }
+
+    fn note_chains(&mut self, state: &State) {
+        for checkpoint in state.checkpoints.values().filter(|checkpoint| checkpoint.is_complete()) {
+            for task in &checkpoint.tasks {
+                let new = self.sectors_of(&task.layers);
+                self.replaced.remove(&new);
+                if let Some(old) = self.chains.insert((checkpoint.id, task.source), new.clone())
+                    && old != new
+                {
+                    let has_dropped = |target: &TargetId| {
+                        old.difference(&new).all(|dropped| self.files(*target).any(|(_, sector)| sector == *dropped))
+                    };
+                    let holders = self.targets.keys().copied().filter(has_dropped).collect();
+                    self.replaced.insert(old, holders);
+                }
             }
         }
     }
@@ -232,7 +258,8 @@ impl Redundancy {
             && system.sectors.iter().all(|sector| present.contains(sector))
         {
             for (sectors, backups) in &system.chains {
-                if sectors.is_subset(&present) {
+                let counts = self.replaced.get(sectors).is_none_or(|holders| holders.contains(&target));
+                if counts && sectors.is_subset(&present) {
                     restorable.extend(backups);
                 }
             }

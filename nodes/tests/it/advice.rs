@@ -263,7 +263,7 @@ const LEFT_OUT: [(&str, &str); 17] = [
     (
         "a person mends the machine: its clock, disk, firewall or packages, or prints the kit",
         "clock-wrong dates-ahead state-repaired nobody-heard address-foreign snapshot-tool-missing home-full home-unfit \
-         kit-in-home target-fails port-taken target-archived disk-failing disks-unwatched",
+         kit-in-home kit-unconfirmed target-fails port-taken target-archived disk-failing disks-unwatched",
     ),
     (
         "it needs systemd, which deploy/tests/systemd.sh has",

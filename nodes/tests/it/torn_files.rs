@@ -59,7 +59,8 @@ fn a_torn_file_keeps_its_last_intact_version_and_is_restored_with_it() {
     b.write("src/dir/vault.img-notes/a", "sorts between the two versions");
     b.init();
     b.expect(0, &["retention", "set", "--keep-last", "1"]);
-    b.expect(0, &["backup", "src", "--snapshot", "off"]);
+    b.expect(0, &["source", "add", "src", "--snapshot", "off"]);
+    b.expect(0, &["backup"]);
     let intact = tear(&b, &vault, image());
     let intact = tear(&b, &vault, intact);
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 2);
@@ -107,7 +108,8 @@ fn a_torn_file_that_is_a_source_gets_its_intact_version_too() {
     let vault = b.path("src/vault.img");
     write_file(&vault, image());
     b.init();
-    b.expect(0, &["backup", "src/vault.img", "--snapshot", "off"]);
+    b.expect(0, &["source", "add", "src/vault.img", "--snapshot", "off"]);
+    b.expect(0, &["backup"]);
     let intact = tear(&b, &vault, image());
     b.expect(3, &["restore", "latest", "--in-place"]);
     assert!(fs::read(&intact_in(&b.path("src"))[0]).unwrap() == intact);
