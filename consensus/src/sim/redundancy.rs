@@ -338,6 +338,7 @@ mod tests {
         let mut state = State::default();
         apply(&mut oracle, &mut state, &[s::begin(), s::backup(1, CheckpointKind::Full, 1, true)].concat());
         oracle.write_system(s::sector(20), None, &state);
+        oracle.store_file(s::target(2), s::copy(1), s::sector(1));
         let prune = [
             Command::OpenRewrite { checkpoint: s::checkpoint(2), max_waste: Some(10), owner: None },
             s::open_layer(2, 2, 1, true),
@@ -350,7 +351,7 @@ mod tests {
         ];
         apply(&mut oracle, &mut state, &prune);
         oracle.write_system(s::sector(21), None, &state);
-        for n in [1, 20, 21] {
+        for n in [20, 21] {
             oracle.store_file(s::target(2), s::copy(n), s::sector(n));
         }
         oracle.write_head(s::target(2), 1, s::sector(20)).unwrap();
