@@ -484,8 +484,9 @@ fn floats_come_back_with_all_their_digits() {
         };
         assert!(rows("shop").contains("52.5200080871582"));
         assert_eq!([rows("back"), rows("one")], [rows("shop"), rows("shop")]);
-        let others =
-            |database: &str| live.types(&format!("facts {database}; sql {database} 'select f + 0e0 from plain'"));
+        let others = |database: &str| {
+            live.types(&format!("facts {database} | sort; sql {database} 'select f + 0e0 from plain'"))
+        };
         assert_eq!(others("back"), others("shop"));
     }
 }

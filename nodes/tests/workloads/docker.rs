@@ -299,7 +299,7 @@ fn the_tools_of_the_other_servers_run_in_a_container() {
         ),
         (
             VALKEY,
-            "valkey-server valkey-cli bash",
+            "valkey-server valkey-cli",
             "valkey-server --dir /data --repl-diskless-sync-delay 0 --user saver on \">$PASSWORD\" '~*' +@all",
         ),
     ] {
@@ -313,6 +313,7 @@ fn the_tools_of_the_other_servers_run_in_a_container() {
         if kind.scheme == "valkey" {
             // A private copy has only the image's own PATH.
             docker.types("mkdir -p image/usr/bin; ln -s $(type -P valkey-server valkey-cli) image/usr/bin");
+            docker.types("ln -s busybox image/usr/bin/nc");
         }
         docker.types(&format!("image $(type -P {programs}); docker run -d --name $NAME --network none -e PATH -v $PWD/live/data:/data $NAME {serve}"));
         docker.waits(&format!("zoneward source add {main} --from saver@container:$NAME --password-file password"));

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Cursor, Read};
 
 use zoneward_sectors::ids::{hex, unhex};
+use zoneward_zone::errors::WorkloadError;
 
 use super::{DatabaseAbout, DatabaseServer, Result, client, quoted, rows, some};
 use crate::database::log_archive::LogSession;
@@ -17,6 +18,8 @@ use crate::shared::tool::unexpected;
 
 /// Bytes of rows in one statement, and of the longest row.
 const BATCH_LEN: usize = 512 << 10;
+/// Stands for a value that the server cannot give in hexadecimal.
+const TOO_LONG: &str = "?";
 const ROW_LEN_MAX: u64 = 1 << 30;
 /// The session waits for the whole dump.
 const SESSION: &str = r"set time_zone = '+00:00', sql_mode = '', wait_timeout = 2147483, net_write_timeout = 86400,
@@ -59,7 +62,8 @@ enum Literal {
 #[derive(Clone, PartialEq)]
 pub(super) struct Column {
     name: String,
-    expression: String,
+    /// The values of these expressions are joined.
+    expressions: Vec<String>,
     literal: Literal,
 }
 
@@ -73,10 +77,13 @@ impl Column {
             }
             "bit" | "enum" | "set" | "year" => (format!(r"cast({name} as unsigned)"), Literal::Number),
             "date" | "time" | "datetime" | "timestamp" | "uuid" | "inet4" | "inet6" => (name.clone(), Literal::Quoted),
-            _ if kind == "json" || charset.starts_with("utf8") => (format!("hex({name})"), Literal::Text),
-            _ => (format!("hex({name})"), Literal::Bytes),
+            _ => {
+                let literal =
+                    if kind == "json" || charset.starts_with("utf8") { Literal::Text } else { Literal::Bytes };
+                return Self { expressions: hex_pieces(&name, kind), name, literal };
+            }
         };
-        Self { name, expression, literal }
+        Self { name, expressions: vec![expression], literal }
     }
 
     /// Appends a value as the client has printed it.
@@ -103,6 +110,18 @@ impl Column {
             out.extend([r"_binary x'", value, "'"]);
         }
     }
+}
+
+/// The expressions for the bytes of a column. `hex` gives NULL for a result above `max_allowed_packet`, so a value that
+/// may be long is read in pieces.
+fn hex_pieces(name: &str, kind: &str) -> Vec<String> {
+    let guarded = |bytes: &str| format!(r"if({name} is null, null, coalesce(hex({bytes}), '{TOO_LONG}'))");
+    if matches!(kind, "char" | "varchar" | "binary" | "varbinary" | "tinytext" | "tinyblob" | "text" | "blob") {
+        return vec![guarded(name)];
+    }
+    let len = r"(@@max_allowed_packet div 2 - 8)";
+    let ranges = [format!(r"1, {len}"), format!(r"{len} + 1, {len}"), format!(r"2 * {len} + 1")];
+    ranges.map(|range| guarded(&format!(r"substr(cast({name} as binary), {range})"))).into()
 }
 
 /// The stored columns of each table.
@@ -157,7 +176,8 @@ impl SnapshotSession {
 
     /// Asks for all rows of a table. Afterwards its lock is released, so that others can alter it.
     fn select(&mut self, table: &Table, columns: &[Column]) -> Result<()> {
-        let expressions = Vec::from_iter(columns.iter().map(|column| &*column.expression).chain(["0"])).join(",");
+        let expressions = columns.iter().flat_map(|column| &column.expressions).map(String::as_str);
+        let expressions = Vec::from_iter(expressions.chain(["0"])).join(",");
         let [database, name] = table.each_ref().map(|name| quoted(name, "`"));
         self.session
             .send(&format!(r"savepoint s; select {expressions} from {database}.{name}; rollback to savepoint s"))
@@ -169,11 +189,22 @@ impl SnapshotSession {
         while values.len() < BATCH_LEN {
             let Some(row) = self.session.row(ROW_LEN_MAX)? else { return Ok((values, false)) };
             values.push_str(if values.is_empty() { "(" } else { ",\n(" });
-            for (n, (value, column)) in row.split('\t').zip(columns).enumerate() {
+            let mut fields = row.split('\t');
+            for (n, column) in columns.iter().enumerate() {
                 if n > 0 {
                     values.push(',');
                 }
-                column.write(value, &mut values);
+                let pieces = Vec::from_iter(fields.by_ref().take(column.expressions.len()));
+                if pieces.contains(&TOO_LONG) {
+                    let why =
+                        format!("a value in the column {} is longer than max_allowed_packet: raise that", column.name);
+                    return Err(WorkloadError::Failed(why));
+                }
+                match pieces[..] {
+                    [] => return Err(unexpected("mariadb")),
+                    [value] | [value @ "NULL", ..] => column.write(value, &mut values),
+                    _ => column.write(&pieces.concat(), &mut values),
+                }
             }
             values.push(')');
         }

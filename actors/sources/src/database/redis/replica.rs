@@ -18,10 +18,10 @@ const NAME: &str = "valkey-server";
 /// Bytes of the random mark that ends a transfer of unknown length.
 const MARK_LEN: usize = 40;
 const LINE_LEN_MAX: u64 = 4096;
-/// Connects standard input and output to the server of a container. The official images have either `bash` or `nc`.
-const RELAY: &str = r#"if command -v bash >/dev/null; then
-exec bash -c 'exec 3<>/dev/tcp/127.0.0.1/6379 || exit; cat <&3 & cat >&3; kill $! 2>/dev/null; wait'
-else exec nc 127.0.0.1 6379; fi"#;
+/// Connects standard input and output to the server of a container. The official images have either `nc` or `bash`.
+/// `nc` comes first, because the `cat` of BusyBox can hold data back on a socket.
+const RELAY: &str = r#"if command -v nc >/dev/null; then exec nc 127.0.0.1 6379; fi
+exec bash -c 'exec 3<>/dev/tcp/127.0.0.1/6379 || exit; cat <&3 & cat >&3; kill $! 2>/dev/null; wait'"#;
 
 /// The version of a server that needs this way. `stored` is as in `about.json`.
 pub(super) fn version_to_announce(stored: &str) -> Option<String> {
