@@ -19,7 +19,6 @@ const NAME: &str = "valkey-server";
 const MARK_LEN: usize = 40;
 const LINE_LEN_MAX: u64 = 4096;
 /// Connects standard input and output to the server of a container. The official images have either `nc` or `bash`.
-/// `nc` comes first, because the `cat` of BusyBox can hold data back on a socket.
 const RELAY: &str = r#"if command -v nc >/dev/null; then exec nc 127.0.0.1 6379; fi
 exec bash -c 'exec 3<>/dev/tcp/127.0.0.1/6379 || exit; cat <&3 & cat >&3; kill $! 2>/dev/null; wait'"#;
 
