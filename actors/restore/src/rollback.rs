@@ -248,7 +248,7 @@ fn give_up(zone: &mut Zone, intent_log: &RollbackLog) -> Result<(), RollbackErro
     RollbackLog::remove(&zone.home)
 }
 
-/// Runs the steps of a swap with the home's intent log, and adds their warnings to `told`.
+/// Runs the steps of a swap with the stored intent log, and adds their warnings to `told`.
 fn run_swap(
     zone: &Zone,
     told: Vec<String>,

@@ -1,5 +1,5 @@
 //! An SMB server chooses at each login whether to encrypt, and somebody on the network can make it seem that it cannot.
-//! So the home remembers each server that has encrypted, and requires that of it from then on.
+//! So this node remembers each server that has encrypted, and requires that of it from then on.
 
 use std::path::{Path, PathBuf};
 

@@ -3,8 +3,8 @@
 //! A copy is recognised by its first bytes. Reading those of every file would slow each scan down, so only files with a
 //! kit's name or a kit's length are opened. Kits are padded to a length that one other file in 4,096 has.
 //!
-//! The home's file `kits` also lists each kit outside the home, one path on each line, as JSON: a string, or an array of
-//! bytes if the path is not text. The path is recorded before the kit is written. A damaged list is an error, and a
+//! The file `kits` in the state directory also lists each kit outside it, one path on each line, as JSON: a string, or an
+//! array of bytes if the path is not text. The path is recorded before the kit is written. A damaged list is an error, and a
 //! listed file on a share that does not answer counts as a kit.
 
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window.eq_ignore_ascii_case(text.as_bytes()))
 }
 
-/// Whether this device still has a kit of the zone where it was written: in the home, or at a recorded path.
+/// Whether this device still has a kit of the zone where it was written: in the state directory, or at a recorded path.
 pub fn is_on_device(home: &Path, zone: ZoneId) -> Result<bool, HomeError> {
     if files::RECOVERY_KIT.path(home).exists() {
         return Ok(true);

@@ -15,7 +15,9 @@ fn outcomes(past: &ActivityLog) -> Vec<Outcome> {
 
 #[test]
 fn a_days_problem_ends_when_any_backup_reads_its_source() {
-    let (home, mut state, now) = (tempfile::tempdir().unwrap(), House::new().state, now_ms());
+    let home = tempfile::tempdir().unwrap();
+    let mut state = House::new().state;
+    let now = now_ms();
     state.checkpoints.clear();
     // The last one is beyond those that a line names.
     let ids = Vec::from_iter((11..=15).map(|n| SourceId([n; 16])));

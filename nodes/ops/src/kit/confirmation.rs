@@ -35,7 +35,7 @@ pub fn is_word(html: &str, number: usize, typed: &str) -> bool {
     word_in(html, number) == Some(&typed.trim().to_lowercase())
 }
 
-/// Records that this kit is confirmed, and deletes the kit in the home. A file that the owner has named stays.
+/// Records that this kit is confirmed, and deletes the kit in the state directory. A file from `--kit` stays.
 pub fn confirm(zone: &Zone, html: &str) -> Result<(), Failure> {
     let dir = zone.home.dir();
     let failed = |path, source| HomeError::Io { what: "write", path, source };

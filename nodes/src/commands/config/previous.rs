@@ -1,4 +1,4 @@
-//! A line that is deleted from the file leaves no trace there. So the home records which tables and keys each settings
+//! A line that is deleted from the file leaves no trace there. So this node records which tables and keys each settings
 //! file had when it was last applied, and [`super::reset`] compares the file with that.
 //!
 //! Only hashes of values are recorded. They show whether somebody has changed a setting in another way since.
