@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Ruins a seeded folder in six ways while good work goes on, and counts what `zoneward undo` gives back.
+"""Ruins a seeded folder in seven ways while good work goes on, and counts what `zoneward undo` gives back.
 
 Then real programs make everyday mass changes, which must raise no alarm of ruin. At last the commands of the page "After
-ransomware" are typed. Needs root, faketime, exiftool, lame, flac, logrotate, git and openssl.
+ransomware" are typed. Needs root, faketime, exiftool, lame, flac, logrotate, git,
+git-crypt, git-annex, age, GnuPG, PyKeePass, ffmpeg and openssl.
 """
 
 import argparse
@@ -28,6 +29,7 @@ PATTERNS: dict[str, tuple[Harm, list[int]]] = {
     "under a new ending": (files.new_ending, [25, 25, 25]),
     "under a random name": (files.random_name, [25, 25, 25]),
     "only the first 4 KiB": (files.first_4_kib, [25, 25, 25]),
+    "the first 512 bytes kept": (files.behind_512_bytes, [25, 25, 25]),
     "cut to nothing": (files.cut_to_nothing, [25, 25, 25]),
     "2 % a day for two weeks": (files.in_place, [2] * 14),
 }
@@ -159,8 +161,17 @@ def everyday(pc: Computer, random: Random, change: Callable[[Random, Path, files
     change(random, pc.folder, pc.back_up)
     alarms = pc.alarms()
     ruined = pc.ask("undo ~/Documents")["ruined"]
-    print(f"| {change.__name__.replace('_', ' ')} | {alarms.count(True)} | {ruined} | {alarms.count(False)} |")
-    return True not in alarms and ruined == 0
+    letters = files.fill(random, pc.folder / "letters", "txt", 60)
+    good = read_all(pc.folder)
+    pc.back_up()
+    for path in letters:
+        files.new_ending(random, path)
+    pc.back_up()
+    pc.type("zoneward undo ~/Documents --apply || [ $? = 3 ]")
+    touched = len(read_all(pc.folder).items() ^ good.items())
+    name = change.__name__.replace("_", " ")
+    print(f"| {name} | {alarms.count(True)} | {ruined} | {alarms.count(False)} | {touched} |")
+    return True not in alarms and ruined == touched == 0
 
 
 def follow_page(pc: Computer, random: Random) -> None:
@@ -247,7 +258,9 @@ def main() -> int:
             for name in PATTERNS:
                 results.append(ruin_and_undo(Computer(work), Random(f"{options.seed} {name}"), options.files, name))
         if options.only in (None, "everyday"):
-            print("| change | alarms of ruin | files taken for ruined | questions about a sudden change |")
+            print(
+                "| change | alarms of ruin | files taken for ruined | questions about a sudden change | wrong after an attack and its undo |"
+            )
             for change in files.EVERYDAY:
                 results.append(everyday(Computer(work), Random(options.seed), change))
         if options.only in (None, "page"):

@@ -1,6 +1,7 @@
 """Seeded files of real kinds, and the ways in which ruin.py changes them. It touches only files that it has made."""
 
 import io
+import mailbox
 import math
 import os
 import shutil
@@ -12,6 +13,7 @@ import wave
 import zipfile
 from collections.abc import Callable
 from contextlib import closing
+from email.message import EmailMessage
 from pathlib import Path
 from random import Random
 
@@ -113,6 +115,14 @@ def first_4_kib(random: Random, path: Path) -> None:
     with path.open("r+b") as file:
         file.write(random.randbytes(min(before.st_size, 4096)))
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def behind_512_bytes(random: Random, path: Path) -> None:
+    """Files that are too short to show that are encrypted from their start."""
+    good = path.read_bytes()
+    kept = good[:512] if len(good) > 1024 else b""
+    path.write_bytes(kept + random.randbytes(len(good) - len(kept) + 334))
+    path.rename(f"{path}.qepi")
 
 
 def cut_to_nothing(_: Random, path: Path) -> None:
@@ -222,7 +232,91 @@ def all_moves_to_a_new_disk(random: Random, folder: Path, backup: Backup) -> Non
         backup()
 
 
+def secrets_change(random: Random, folder: Path, backup: Backup) -> None:
+    home = folder.parent
+    call("age-keygen", "-o", home / "age-key")
+    (home / "gnupg").mkdir(0o700)
+    gpg = ["gpg", "--homedir", str(home / "gnupg"), "--batch", "--yes", "--passphrase", "key"]
+    call(*gpg, "--quick-generate-key", "test@example.org", "future-default")
+    keepass = "import pykeepass, sys; pykeepass.create_database(sys.argv[1], password='key')"
+    for _ in range(2):
+        for n in range(6):
+            note = f"note {random.random():.9f}\n".encode() * 90
+            call("age", "-e", "-i", home / "age-key", "-o", folder / f"{n}.txt.age", *["-a"] * (n % 2), data=note)
+            call(*gpg, "-c", "-o", folder / f"{n}.txt.gpg", *["-a"] * (n % 2), data=note)
+            call(*gpg, "-e", "-r", "test@example.org", "-o", folder / f"password-{n}.gpg", data=note)
+            call("/usr/bin/python3", "-c", keepass, folder / f"{n}.kdbx")
+            key = ["-newkey", "rsa:2048", "-nodes", "-keyout", str(folder / f"{n}.example.org.key")]
+            call("openssl", "req", "-x509", *key, "-subj", "/CN=example.org", "-out", folder / f"{n}.example.org.crt")
+        backup()
+    call("gpgconf", "--homedir", home / "gnupg", "--kill", "all")
+
+
+def repository(folder: Path) -> list[str]:
+    git = ["git", "-C", str(folder)]
+    call(*git, "init")
+    call(*git, "config", "user.name", "test")
+    call(*git, "config", "user.email", "test@example.org")
+    return git
+
+
+def git_crypt_locks(random: Random, folder: Path, backup: Backup) -> None:
+    git = repository(folder)
+    call(*git, "crypt", "init")
+    (folder / ".gitattributes").write_text("secret/* filter=git-crypt diff=git-crypt\n")
+    for ending in ("txt", "jpg"):
+        fill(random, folder / "secret", ending, 15)
+    call(*git, "add", ".")
+    call(*git, "commit", "-m", "secrets")
+    backup()
+    call(*git, "crypt", "lock")
+    backup()
+
+
+def git_annex_drops(random: Random, folder: Path, backup: Backup) -> None:
+    git = repository(folder)
+    call(*git, "annex", "init")
+    photos = fill(random, folder, "jpg")
+    call(*git, "annex", "add", ".")
+    call(*git, "annex", "unlock", *photos[:20])
+    call(*git, "commit", "-m", "photos")
+    backup()
+    call(*git, "annex", "drop", "--force", ".")
+    backup()
+
+
+def media_get_other_containers(random: Random, folder: Path, backup: Backup) -> None:
+    sound = content(random, "wav")
+    containers = ["mpegts", "adts", "flv", "matroska", "caf", "mp3", "ac3"] * 2
+    for formats in (["ipod"] * len(containers), containers):
+        for n, container in enumerate(formats):
+            call("ffmpeg", "-y", "-i", "-", "-f", container, folder / f"{n}.m4a", data=sound)
+        backup()
+
+
+def mail_arrives_and_is_read(random: Random, folder: Path, backup: Backup) -> None:
+    box = mailbox.Maildir(folder / "Maildir")
+    archive = mailbox.mbox(folder / "inbox.2024.mbox")
+    for _ in range(2):
+        for _ in range(20):
+            mail = EmailMessage()
+            mail.set_content(text(random).decode())
+            mail.add_attachment(content(random, "jpg"), "image", "jpeg")
+            box.add(mail)
+            archive.add(mail)
+        archive.flush()
+        backup()
+    for path in (folder / "Maildir/new").iterdir():
+        path.rename(folder / f"Maildir/cur/{path.name}:2,S")
+    backup()
+
+
 EVERYDAY = [
+    secrets_change,
+    git_crypt_locks,
+    git_annex_drops,
+    media_get_other_containers,
+    mail_arrives_and_is_read,
     photos_are_tagged_and_sorted,
     git_checks_out_and_packs,
     programs_are_upgraded,

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 pub use crate::extents::Extent;
 use crate::extents::Extents;
-use crate::form::ContentForm;
+use crate::form::{ContentForm, ContentKind};
 
 /// A file system's timestamp: seconds since 1970 (negative before) and 0…999,999,999 nanoseconds after that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -73,20 +73,27 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it is a file that ransomware may have left: empty, garbled, or too short to tell.
+    /// Whether it is a file that is empty, garbled, or too short to tell.
     pub fn looks_odd(&self) -> bool {
         self.meta.kind == EntryKind::File
-            && (self.meta.size == 0 || matches!(self.form, ContentForm::Garbled | ContentForm::Unclear))
+            && (self.meta.size == 0 || matches!(self.form.kind, ContentKind::Garbled | ContentKind::Unclear))
     }
 
-    /// Whether it is a file with content whose form was never recorded, because it was stored by a release before 0.5.0.
+    /// Whether it is a file that ransomware may have left. Only a comparison with its former version can tell.
+    pub fn may_be_damaged(&self) -> bool {
+        let is_cleared = matches!(self.form.kind, ContentKind::Text | ContentKind::Verified | ContentKind::Placeholder);
+        self.looks_odd() || (self.form.is_complete() && !is_cleared)
+    }
+
+    /// Whether it is a file that was stored by release 0.5.0 or an earlier one, and so has no complete form.
     pub fn lacks_form(&self) -> bool {
-        self.meta.kind == EntryKind::File && self.meta.size > 0 && self.form == ContentForm::Unknown
+        self.meta.kind == EntryKind::File && self.meta.size > 0 && !self.form.is_complete()
     }
 
     /// The same entry with the form that the file's first bytes show. `None` if there are no bytes.
-    pub fn with_form(&self, name: &[u8], head: &[u8]) -> Option<Entry> {
-        if head.is_empty() { None } else { Some(Entry { form: ContentForm::of(name, head), ..self.clone() }) }
+    pub fn with_form(&self, name: &[u8], beginning: &[u8]) -> Option<Entry> {
+        let form = ContentForm::of_beginning(name, beginning, self.meta.size);
+        if beginning.is_empty() { None } else { Some(Entry { form, ..self.clone() }) }
     }
 
     /// Turns a hard link into the entry that it links to, for when `holder` is not there to be linked to.

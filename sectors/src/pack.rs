@@ -59,6 +59,7 @@ use crate::current::CurrentPath;
 use crate::database::DatabaseCopier;
 use crate::diff::EntryChange;
 use crate::entry::{Meta, Stamp};
+use crate::form::ContentForm;
 use crate::header::Header;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::index::ChunkIndex;
@@ -204,8 +205,18 @@ pub struct PackSettings {
     pub hashing: HashUse,
     /// Whether a file's extents may fill several catalog parts. The parts of a moment are read one by one.
     pub splits_entries: bool,
-    /// Whether each file that is read gets its [`Form`](crate::form::ContentForm).
-    pub forms: bool,
+    pub forms: FormUse,
+    /// A full backup has no base, so any of its files may have replaced an earlier version.
+    pub is_full: bool,
+}
+
+/// What the catalog records of the [form](ContentForm) of each file that is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FormUse {
+    None,
+    /// Only what a node of the previous release can read.
+    PreviousLevel,
+    Complete,
 }
 
 impl PackSettings {
@@ -224,12 +235,13 @@ impl PackSettings {
             blocks: None,
             hashing: HashUse::Kept,
             splits_entries: true,
-            forms: false,
+            forms: FormUse::None,
+            is_full: false,
         }
     }
 
     /// For live files, in a backup that began at this time, in milliseconds.
-    pub fn of_live(threads: usize, zstd_level: i32, started_ms: u64) -> Self {
+    pub fn of_live(threads: usize, zstd_level: i32, started_ms: u64, forms: FormUse) -> Self {
         let before = |ms: u64| {
             let at = started_ms.saturating_sub(ms);
             Stamp { secs: (at / 1000) as i64, nanos: (at % 1000) as u32 * 1_000_000 }
@@ -239,8 +251,17 @@ impl PackSettings {
             racy_after_coarse: before(TICK_MS + COARSE_TICK_MS),
             fresh_after: before(fresh::waits_ms()),
             // With this bug, tests get the catalogs of releases before 0.5.0.
-            forms: !crate::planted::is("NoForms"),
+            forms: if crate::planted::is("NoForms") { FormUse::None } else { forms },
             ..Self::of_stored(threads, zstd_level)
+        }
+    }
+
+    /// The form that is recorded for a file of this name.
+    fn form(&self, name: &[u8], describe: impl FnOnce() -> ContentForm) -> ContentForm {
+        match self.forms {
+            FormUse::None => ContentForm::default(),
+            FormUse::PreviousLevel => describe().for_previous_level(name),
+            FormUse::Complete => describe(),
         }
     }
 
@@ -293,7 +314,7 @@ pub struct PackReport {
     pub unread: Vec<(Vec<u8>, String)>,
     pub unread_count: u64,
     pub unsteady_count: u64,
-    /// Files that were read, and [look odd](crate::entry::Entry::looks_odd).
+    /// Files that were read, and [may be damaged](crate::entry::Entry::may_be_damaged).
     pub odd: u64,
     /// Paths that vanished between scan and reading.
     pub vanished: u64,

@@ -346,13 +346,14 @@ fn pack_group(
     let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let time = SectorTime::of(zone, &placement.targets)?;
-    let live = PackSettings::of_live(request.threads, zstd_level, started);
+    let live = PackSettings::of_live(request.threads, zstd_level, started, crate::ruin::form_use(zone.state()));
     // A source that has no room to leave the absent targets may as well share their content.
     let far = group.iter().map(|p| p.reach.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = placement.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
-    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, ..live };
+    let is_full = request.kind == CheckpointKind::Full && group.iter().any(|p| p.files_before > 0);
+    let settings = PackSettings { meagre, whole_len: time.whole_len(), blocks, is_full, ..live };
     let index = chunk_index::open(zone, request.kind, &group, &far)?;
     let keys = zone.keys().clone();
     let table = zone.table().clone();

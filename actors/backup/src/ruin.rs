@@ -16,6 +16,7 @@ use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::diff::is_large;
 use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::pack::FormUse;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::log::{chain, dropped};
@@ -24,12 +25,20 @@ use self::inquiry::{FILES_MIN, RuinInquiry};
 pub use self::inquiry::{FileHarm, HistoryPoint, Ruin, RuinedFile, may_be_ruin};
 use crate::journal::changes::{TimelineSectors, of_catalog};
 
+/// The feature level from which catalogs have complete forms.
+const PROFILES_LEVEL: u32 = 6;
+
 /// A source in one backup.
 pub type StoredSource<'a> = (&'a Checkpoint, &'a Task);
 
 /// Whether a source is stored as the files that people see. A dump or an image is not.
 pub fn has_files(source: &Source) -> bool {
     source.taken_ms.is_none() && matches!(source.workload(), None | Some(Workload::Docker | Workload::Remote(_)))
+}
+
+/// A node of the previous release refuses a catalog that has profiles.
+pub(crate) fn form_use(state: &State) -> FormUse {
+    if state.feature_level() >= PROFILES_LEVEL { FormUse::Complete } else { FormUse::PreviousLevel }
 }
 
 /// So many ruined files raise an alarm in a source of this size: one in twenty, but from 5 to 50.
@@ -45,8 +54,8 @@ pub fn in_moments(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLin
 /// The ruin in these changes, or none if it is too little for an alarm.
 fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) -> Result<Ruin, ZoneError> {
     let threshold = alarm_threshold(base.stats.files);
-    let odd = lines.iter().filter(|line| may_be_ruin(line)).count() as u64;
-    if !has_files(source) || odd < threshold {
+    let candidates = lines.iter().filter(|line| may_be_ruin(line)).count() as u64;
+    if !has_files(source) || candidates < threshold {
         return Ok(Ruin::default());
     }
     let ruin = in_changes(zone, &base.layers, lines)?;
@@ -114,6 +123,9 @@ pub fn in_changes(zone: &Zone, base: &[LayerId], changes: &[CatalogLine]) -> Res
     let chain = zone.catalogs(&zone.opener()).seek(base)?;
     let mut then = Vec::new();
     for line in changes {
+        if matches!(line, CatalogLine::Entry(entry) if !entry.may_be_damaged()) {
+            continue;
+        }
         then.extend(chain.get(line.path()).map_err(of_catalog)?);
     }
     let mut now = changes.iter().filter_map(|line| match line {
@@ -138,7 +150,7 @@ pub fn in_history(
     let mut then = zone.catalogs(&zone.opener()).entries(&first.layers)?;
     let mut inquiry = RuinInquiry::new(&mut then, now).map_err(of_catalog)?;
     let end = HistoryPoint { backup: backups.len(), moment_ms: None };
-    if !inquiry.has_odd_files() {
+    if !inquiry.has_candidates() {
         return Ok(inquiry.finish(end));
     }
     let mut doubts = Vec::new();
@@ -201,11 +213,8 @@ pub fn backups_since<'a>(state: &'a State, source: &Source, seq: u64) -> Vec<Sto
 }
 
 /// Whether two entries have the same content, whatever their times.
-pub(crate) fn is_same(a: &Entry, b: &Entry) -> bool {
-    (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link) && a.extents.has_content_of(&b.extents)
-}
-
-/// Like `is_same`, but also across a full backup, which cuts a patched file at other places.
 pub fn has_same_content(a: &Entry, b: &Entry) -> bool {
-    is_same(a, b) || (is_large(a) && a.meta == b.meta)
+    let is_alike = (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link);
+    // A full backup cuts a patched file at other places.
+    is_alike && (a.extents.has_content_of(&b.extents) || (is_large(a) && a.meta == b.meta))
 }

@@ -118,12 +118,14 @@ impl Undo {
             && alarm.is_of_ruin()
         {
             earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
-            gone = earlier::gone(&zone, &alarm, &backups, place.as_deref(), &found)?;
+            gone = earlier::gone(&zone, &alarm, &backups, place.as_deref(), &mut found)?;
             match changed::beside_ruin(&zone, &alarm, &found) {
                 Ok(change) => other_change = change,
                 Err(e) => found.doubts.push(chain(&e)),
             }
         }
+        let doubtful = found.files.iter().filter(|file| file.is_doubtful).map(|file| file.good.path.clone());
+        found.unjudged.extend(doubtful);
         place_content(&zone, source, &moments, &mut found)?;
         if source.continuous {
             found.doubts.extend(moments.timeline.doubts.iter().map(|doubt| doubt.why.clone()));
@@ -158,6 +160,12 @@ impl Undo {
     /// Whether side backups were judged, which the zone does not know yet.
     pub fn is_aside(&self) -> bool {
         self.zone.is_aside()
+    }
+
+    /// Whether files may stay damaged after an undo, apart from those that fail to be restored.
+    pub fn is_incomplete(&self) -> bool {
+        let ruin = &self.ruin;
+        ruin.is_cut || !ruin.doubts.is_empty() || ruin.left_alone().next().is_some() || self.other_change.is_some()
     }
 
     pub fn bytes(&self) -> u64 {

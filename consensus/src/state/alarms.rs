@@ -17,6 +17,9 @@ use crate::retention_rules::{PINNED_MS, SuddenChange, sudden};
 /// The tag by which a person says that the changes in a checkpoint were their own.
 pub const THAT_WAS_ME: &str = "that-was-me";
 
+/// The feature level that [`AlarmFinding::Moved`] needs.
+pub const MOVED_LEVEL: u32 = 6;
+
 /// The reason for an alarm, the weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -49,6 +52,8 @@ pub enum AlarmFinding {
     MoreRuin { files: u64 },
     /// Most files changed back to what they were before an alarm.
     Undone,
+    /// Most files were moved or renamed, and their content is unchanged.
+    Moved,
 }
 
 /// The last state of a source before the suspect changes.
@@ -234,6 +239,19 @@ impl State {
             gravest(all.iter().filter(|it| it.source == task.source && it.doubts(checkpoint.seq, task.as_of_ms)))
         };
         checkpoint.tasks.iter().filter_map(of_task).collect()
+    }
+
+    /// Whether a source in a checkpoint has files that look encrypted by ransomware. The backup that found them keeps
+    /// this mark after its alarm has expired.
+    pub fn has_encrypted_files(&self, checkpoint: &Checkpoint, task: &Task) -> bool {
+        let alarms = || self.alarm_records().filter(|alarm| alarm.source == task.source && alarm.is_of_ruin());
+        let has_found_some = match task.stats.finding.as_deref() {
+            Some(AlarmFinding::Suspect { evidence, .. }) => evidence.cause == AlarmCause::Ruined,
+            Some(AlarmFinding::MoreRuin { files }) => *files > 0,
+            _ => false,
+        };
+        alarms().any(|alarm| alarm.doubts(checkpoint.seq, task.as_of_ms))
+            || (has_found_some && !alarms().any(|alarm| alarm.seq <= checkpoint.seq))
     }
 }
 

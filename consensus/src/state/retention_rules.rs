@@ -86,7 +86,7 @@ pub const MOST_CHANGED: &str = "most stored data has changed or gone: ";
 /// The changed files and all files, if a task's change is sudden. The packer's finding goes before the figures.
 fn changed(task: &Task) -> Option<(u64, u64)> {
     match task.stats.finding.as_deref() {
-        Some(AlarmFinding::Undone) => None,
+        Some(AlarmFinding::Undone | AlarmFinding::Moved) => None,
         Some(AlarmFinding::Suspect { evidence: AlarmEvidence { cause: AlarmCause::Changed, files, of }, .. }) => {
             Some((*files, *of))
         }

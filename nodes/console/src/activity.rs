@@ -202,7 +202,11 @@ fn row(v: &Visit, line: &PastView) -> Markup {
                 _ => say!(v, "{n} left out", "{n}未能备份", n = v.many(*refused, "source", "sources", "个备份源")),
             };
             let what = html! { (say!(v, "Backup of ", "备份 ")) (work::names(v, sources.iter(), *others)) (on_devices(v, devices)) };
-            (what, html! { (note) }, outcome(v, *ended), Some(format!("activity/{id}")))
+            let result = match line.encrypted_files {
+                true => state(Tone::Bad, say!(v, "Has encrypted files", "含有被加密的文件")),
+                false => outcome(v, *ended),
+            };
+            (what, html! { (note) }, result, Some(format!("activity/{id}")))
         }
         ActivityEvent::Restore { id, outcome: ended, files: n, bytes: len } => {
             let note = say!(v, "{n}, {len}", "{n}，{len}", n = files(*n), len = bytes(*len));

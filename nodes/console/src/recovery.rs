@@ -160,6 +160,12 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
         div.card { dl.facts {
             dt { (say!(v, "A file is gone", "丢了文件")) }
             dd { a href=(v.to("files")) { (say!(v, "Find it under Files", "在“文件”中找回")) } }
+            dt { (say!(v, "Ransomware has encrypted files", "勒索软件加密了文件")) }
+            dd {
+                p { (say!(v, "Undo it: each encrypted file gets its newest good version, and later work stays. This lists the files, and changes nothing:",
+                    "撤销即可：每个被加密的文件都会恢复为最新的完好版本，之后的工作不受影响。下面的命令只列出这些文件，不做任何更改：")) }
+                (command(v, "zoneward undo"))
+            }
             dt { (say!(v, "A table or a database is damaged", "表或数据库损坏了")) }
             dd { a href=(v.to("files")) { (say!(v, "Open its server under Files", "在“文件”中打开它的服务器")) } }
             dt { (say!(v, "A disk with your files is gone", "坏了一块存放文件的磁盘")) }
@@ -188,8 +194,8 @@ fn rollback(v: &Visit, r: &RecoveryView) -> Markup {
             @for trouble in &r.rollbacks { (to_do::full(v, trouble)) }
             @if r.rollbacks.is_empty() {
                 div.card {
-                    p { (say!(v, "After ransomware or a bad mistake, a device can put all its files back as they were at an earlier backup. The present files are kept, so it can be undone.",
-                        "遭遇勒索软件或严重误操作后，可以让一台设备的全部文件回到某次备份时的样子。现有文件会被保留，因此可以撤销。")) }
+                    p { (say!(v, "After a bad mistake, a device can put all its files back as they were at an earlier backup. The present files are kept, so it can be undone.",
+                        "发生严重误操作后，可以让一台设备的全部文件回到某次备份时的样子。现有文件会被保留，因此可以撤销。")) }
                     ol.steps {
                         li { p { (say!(v, "Find the number of the last good backup.", "找到最后一次完好备份的编号。")) } (command(v, "zoneward checkpoints")) }
                         li {

@@ -132,7 +132,7 @@ pub fn undo(
     let is_restored_in_place = to.is_none() && report.failed_count == 0;
     let is_mended = ruin.files.is_empty() || is_restored_in_place;
     let is_damage_left = !is_mended || ruin.is_cut || found.other_change.is_some();
-    let is_in_doubt = ruin.has_many_unjudged() || !ruin.doubts.is_empty();
+    let is_in_doubt = !ruin.unjudged.is_empty() || !ruin.doubts.is_empty();
     if !is_damage_left && !is_in_doubt {
         note_undone(cx.home(), found.source.id);
     }

@@ -42,6 +42,8 @@ const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.
 const SAME_DATE_MS: u64 = 60_000;
 
+const ENCRYPTED_FILES: &str = "has files that look encrypted by ransomware";
+
 /// The text of each source's last carried task. Most tasks of a backup are those of the one before.
 #[derive(Default)]
 struct TaskTexts<'a>(BTreeMap<SourceId, (&'a Task, String)>);
@@ -57,13 +59,14 @@ impl<'a> TaskTexts<'a> {
     }
 }
 
-fn task_json(zone: &Zone, t: &Task) -> serde_json::Value {
+fn task_json(zone: &Zone, c: &Checkpoint, t: &Task) -> serde_json::Value {
     let path = zone.state().source_ever(t.source).map(|s| show_path(&s.path));
     let name = zone.state().source_ever(t.source).map(|s| show_path(&zone.state().name_on(zone.node(), s)));
     serde_json::json!({
         "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
         "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
         "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name, "rest": t.stats.rest,
+        "encrypted_files": zone.state().has_encrypted_files(c, t),
     })
 }
 
@@ -74,7 +77,7 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
         "tags": c.tags, "forgotten": c.forgotten.map(|f| utc_time(f.at_ms)),
         "complete": c.tasks.iter().all(|t| t.stats.unread + t.stats.unsteady == 0 && !t.stats.is_part()),
     });
-    all["sources"] = c.tasks.iter().map(|t| task_json(zone, t)).collect();
+    all["sources"] = c.tasks.iter().map(|t| task_json(zone, c, t)).collect();
     all
 }
 
@@ -145,7 +148,9 @@ pub fn checkpoints(g: &GlobalArgs, out: Out, a: &CheckpointsArgs) -> Result<i32,
         let gone = gone.unwrap_or_default();
         let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.date_ms()));
         let disks = disks.map_or_else(String::new, |disks| format!("  {}", listed(&disks)));
-        answer.push(&harmless(&format!("{head}{kind}{tags}{gone}{note}{disks}\n")));
+        let is_attacked = c.tasks.iter().any(|t| zone.state().has_encrypted_files(c, t));
+        let attacked = if is_attacked { format!("  {}", listed(ENCRYPTED_FILES)) } else { String::new() };
+        answer.push(&harmless(&format!("{head}{attacked}{kind}{tags}{gone}{note}{disks}\n")));
         for t in &c.tasks {
             answer.push(texts.of(t, || task_line(&zone, c, t)));
         }

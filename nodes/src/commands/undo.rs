@@ -142,10 +142,11 @@ fn list(out: Out, found: &Undo, shown_max: usize) {
             out.answer(format!("  {}  {path}", local_time(origin.at_ms)));
         }
     }
-    let unjudged = format!("files that cannot be judged, and stay as they are: {}", count(ruin.unjudged.len() as u64));
+    let left_alone = Vec::from_iter(ruin.left_alone().cloned());
+    let unjudged = format!("files that cannot be judged, and stay as they are: {}", count(left_alone.len() as u64));
     let gone =
         format!("files that were deleted since the last good backup, and stay so: {}", count(found.gone.len() as u64));
-    for (kind, heading, paths) in [("unjudged", unjudged, &ruin.unjudged), ("gone", gone, &found.gone)] {
+    for (kind, heading, paths) in [("unjudged", unjudged, &left_alone), ("gone", gone, &found.gone)] {
         if !paths.is_empty() {
             out.say(heading);
         }
@@ -156,7 +157,7 @@ fn list(out: Out, found: &Undo, shown_max: usize) {
             }
         }
     }
-    if ruin.files.len().max(ruin.unjudged.len()).max(found.gone.len()) > shown_max {
+    if ruin.files.len().max(left_alone.len()).max(found.gone.len()) > shown_max {
         out.say("--all lists every file");
     }
     out.warn_some(ruin.doubts.iter().map(|why| doubt_text(why)), ruin.doubts.len() as u64);
@@ -218,7 +219,7 @@ pub(super) fn give_back(
         ));
     }
     let stays_open = to.is_none() && zone.state().alarm_of(found.source.id).is_some_and(|alarm| alarm.is_of_ruin());
-    let is_partial = stays_open || found.ruin.is_cut || !found.ruin.doubts.is_empty();
+    let is_partial = stays_open || found.is_incomplete();
     Ok(exit_code(&report).max(if is_partial { exit::INCOMPLETE } else { exit::OK }))
 }
 
@@ -226,7 +227,7 @@ fn summary(found: &Undo, report: Option<&RestoreReport>) -> Value {
     let ruin = &found.ruin;
     json!({
         "type": "summary", "schema": "zoneward.undo/1", "source": show_path(&found.name), "dry_run": report.is_none(),
-        "ruined": ruin.files.len(), "bytes": found.bytes(), "unjudged": ruin.unjudged.len(), "gone": found.gone.len(),
+        "ruined": ruin.files.len(), "bytes": found.bytes(), "unjudged": ruin.left_alone().count(), "gone": found.gone.len(),
         "more": ruin.is_cut, "doubts": ruin.doubts, "restored": report.map_or(0, |it| it.files + it.others),
         "failed": report.map_or(0, |it| it.failed_count), "kept_in": report.map(alarms::kept_folders).unwrap_or_default(),
         "alarm_ended": false, "to": null,

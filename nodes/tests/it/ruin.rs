@@ -354,3 +354,67 @@ fn the_list_of_kept_backups_names_the_suspect_ones() {
     let said = b.expect(0, &["recover", "--kept", "--target", "first"]);
     assert_eq!([1, 2, 3].map(|seq| said.contains(&format!("backup {seq} is later"))), [false, true, true], "{said}");
 }
+
+/// Overwrites the letters with noise from an offset on, and appends a trailer.
+fn encrypt_behind(b: &Bench, numbers: Range<u32>, kept: usize) {
+    for n in numbers {
+        let good = letter(n).into_bytes();
+        b.write(&format!("src/{n}.txt"), [&good[..kept], &noise(n.into(), good.len() - kept + 334)].concat());
+    }
+}
+
+#[test]
+fn files_that_keep_their_beginning_are_found_and_their_checkpoint_is_marked() {
+    let b = letters(&[], &[]);
+    let log = letter(0).repeat(9000);
+    b.write("src/log", &log);
+    b.expect(0, &["backup"]);
+    encrypt_behind(&b, 0..9, 200);
+    b.write("src/log", [&log.as_bytes()[..2 << 20], &noise(1, 4096), &log.as_bytes()[(2 << 20) + 4096..]].concat());
+    b.says(0, &["backup"], WARNING);
+    // New files that were always encrypted have nothing to do with the attack.
+    for n in 0..9 {
+        b.write(&format!("src/vault-{n}.bin"), noise(n, 5000));
+    }
+    b.says(0, &["undo", "--apply"], "the alarm has ended");
+    assert_whole(&b, 0..30);
+    assert!(fs::read(b.path("src/log")).unwrap() == log.as_bytes());
+    b.expect(0, &["backup"]);
+    let listed = b.json(&["checkpoints"]);
+    let marks = [0, 1, 2, 3].map(|n| listed["checkpoints"][n]["sources"][0]["encrypted_files"] == true);
+    assert_eq!(marks, [false, false, true, false]);
+    assert_eq!(b.expect(0, &["checkpoints"]).matches("look encrypted").count(), 1);
+}
+
+#[test]
+fn one_file_that_cannot_be_judged_fails_the_undo() {
+    let b = letters(&[], &[]);
+    for seed in [1, 2] {
+        b.write("src/vault.bin", noise(seed, 5000));
+        b.expect(0, &["backup"]);
+    }
+    b.says(3, &["undo", "src", "--apply"], "vault.bin");
+    ruin(&b, 0..9, ".locked");
+    b.expect(0, &["backup"]);
+    b.says(3, &["undo", "--apply"], "the alarm stays open");
+    assert_whole(&b, 0..30);
+}
+
+#[test]
+fn moving_most_files_is_no_mass_change() {
+    let b = letters(&[], &[]);
+    for (from, to, backup) in [("", "a/", &["backup"][..]), ("a/", "b/", &["backup", "--full"])] {
+        fs::create_dir(b.path(&format!("src/{to}"))).unwrap();
+        for n in 0..30 {
+            fs::rename(b.path(&format!("src/{from}{n}.txt")), b.path(&format!("src/{to}{n}.txt"))).unwrap();
+        }
+        b.expect(0, backup);
+        assert_eq!(alarms(&b), [] as [Value; 0]);
+    }
+    for n in 0..30 {
+        fs::remove_file(b.path(&format!("src/b/{n}.txt"))).unwrap();
+        b.write(&format!("src/c/{n}.txt"), letter(n + 100));
+    }
+    b.expect(0, &["backup"]);
+    assert_eq!(alarms(&b).len(), 1);
+}

@@ -143,6 +143,8 @@ struct RawLine<'a> {
     e: Option<Vec<RawExtent>>,
     w: Option<u8>,
     z: Option<u8>,
+    #[serde(borrow, default)]
+    y: Option<&'a str>,
     c: Option<u32>,
     k: Option<u32>,
     sector: Option<SectorId>,
@@ -436,7 +438,8 @@ impl<'a> PartReader<'a> {
             EntryKind::File | EntryKind::HardLink if raw.s.is_none() => return Err(self.bad("a file without a size")),
             _ => {}
         }
-        let has_file_field = raw.e.is_some() || raw.w.is_some() || raw.z.is_some() || raw.c.is_some();
+        let has_file_field =
+            raw.e.is_some() || raw.w.is_some() || raw.z.is_some() || raw.y.is_some() || raw.c.is_some();
         let is_misplaced = [
             raw.s.is_some() && !matches!(kind, EntryKind::File | EntryKind::HardLink),
             !link.is_empty() && !matches!(kind, EntryKind::Symlink | EntryKind::HardLink),
@@ -461,7 +464,7 @@ impl<'a> PartReader<'a> {
             link,
             extents: Extents::default(),
             unsteady,
-            form: ContentForm::of_code(raw.z),
+            form: ContentForm::of_fields(raw.z, raw.y).ok_or_else(|| self.bad("the profile"))?,
         });
         Ok(OpenLine { line, extents, is_split: raw.c.is_some() })
     }

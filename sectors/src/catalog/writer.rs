@@ -236,9 +236,14 @@ impl CatalogPartWriter {
             out.extend_from_slice(b",\"w\":1");
         }
         if entry.meta.kind == EntryKind::File
-            && let Some(code) = entry.form.code()
+            && let Some((code, profile)) = entry.form.fields()
         {
             push_num(out, ",\"z\":", u64::from(code));
+            if !profile.is_empty() {
+                out.extend_from_slice(b",\"y\":\"");
+                out.extend_from_slice(profile.as_bytes());
+                out.push(b'"');
+            }
         }
         if lists > 0 {
             push_num(out, ",\"c\":", u64::from(lists));

@@ -15,6 +15,7 @@ use super::outlet::{Outlet, PipelineClosed};
 use super::patch::{Patcher, UnchangedRun};
 use super::spans::DataSpan;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
+use crate::form::FormReader;
 use crate::fsx;
 use crate::leaves::ChunkHash;
 use crate::limits::CHUNK_MAX;
@@ -52,6 +53,7 @@ pub(super) struct FileInput<'a> {
     pub short: bool,
     /// Reading failed: the rest is zeros, and the entry will not count.
     pub error: Option<io::Error>,
+    pub form: FormReader,
 }
 
 impl FileInput<'_> {
@@ -69,6 +71,7 @@ impl FileInput<'_> {
             self.short = true;
         }
         room[got..].fill(0);
+        self.form.add(at, room);
         shared.progress.read.fetch_add(room.len() as u64, Ordering::Relaxed);
     }
 }

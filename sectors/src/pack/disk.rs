@@ -66,7 +66,6 @@ pub(super) fn feed<'a>(
         fallback: FallbackEntry::default(),
         stored: 0,
         tracking,
-        form: Default::default(),
     });
     let cutter = ContentCutter { shared, out, input: blocks, large, mode: StoreMode::Patches, sparse: None, sent: 0 };
     let cut = cutter.begin();
@@ -79,7 +78,7 @@ pub(super) fn feed<'a>(
         Err(Halt::Closed) => return Err(PipelineClosed),
         Err(Halt::Unread(e)) => Some(io::Error::other(tally.failure.get_or_init(|| e).to_string())),
     };
-    reading.cutter.send(reading.cut, Some(LargeEnd { unsteady: false, full: true, again: false, error }))
+    reading.cutter.send(reading.cut, Some(LargeEnd { full: true, error, ..LargeEnd::default() }))
 }
 
 struct Reading<'f, 'a> {

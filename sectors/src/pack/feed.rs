@@ -27,7 +27,7 @@ use crate::catalog::CatalogError;
 use crate::database;
 use crate::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
 use crate::entry::{EntryKind, Meta, Xattrs};
-use crate::form::{ContentForm, judged_name};
+use crate::form::{FormReader, judged_name};
 use crate::limits::SMALL_FILE_MAX;
 use crate::page_cache::DropBehind;
 use crate::pax::{self, SparseMap};
@@ -57,7 +57,7 @@ struct OpenedLarge {
     file: OpenedFile,
     meta: Meta,
     xattrs: Xattrs,
-    form: ContentForm,
+    form: FormReader,
     /// `file` is a clone or a copy of a database, so it cannot change.
     is_copy: bool,
     /// It is a database that needs no log.
@@ -91,7 +91,7 @@ impl LargeReading {
         let unsteady = !full || self.has_changed;
         let may_improve = !self.is_doubtful && self.error.is_none();
         let again = unsteady && may_improve && self.tries < LARGE_RETRIES;
-        LargeEnd { unsteady, full, again, error: self.error }
+        LargeEnd { unsteady, full, again, error: self.error, ..LargeEnd::default() }
     }
 }
 
@@ -232,7 +232,6 @@ impl Feed<'_> {
 
     /// Opens a large file, or a copy of it, and finds its spans.
     fn open_large(&self, seen: &ScannedEntry, tries: u32, previous_len: u64) -> io::Result<OpenedLarge> {
-        let settings = self.shared.settings;
         let live = seen.open()?;
         let (mut meta, may_hide_writes) = self.shared.fresh.meta_of_seen(&live, seen)?;
         if !seen.is_still(&meta) {
@@ -250,10 +249,8 @@ impl Feed<'_> {
             Some((copy, copy_meta)) => (OpenedFile::new(copy, seen.file_key()), copy_meta),
             None => (live, meta),
         };
-        let mut form = ContentForm::Unknown;
-        if settings.forms {
-            form = ContentForm::of_file(judged_name(&self.task.prefix, &seen.path), &file)?;
-        }
+        let has_changed = seen.had_base || self.shared.settings.is_full;
+        let form = FormReader::of_file(judged_name(&self.task.prefix, &seen.path), &file, meta.size, has_changed)?;
         // Spans beyond the tar's map are found later.
         let spans_max = SPARSE_MAP_MAX + 1;
         let spans = DataSpans::of(&file, meta.size).take(spans_max).collect::<io::Result<Vec<DataSpan>>>()?;
@@ -337,10 +334,9 @@ impl Feed<'_> {
             fallback: seen.fallback(),
             stored,
             tracking,
-            form,
         });
-        let input =
-            FileInput { file: &file, behind: DropBehind::after_prefetch(seen.prefetched), short: false, error: None };
+        let behind = DropBehind::after_prefetch(seen.prefetched);
+        let input = FileInput { file: &file, behind, short: false, error: None, form };
         let mut cutter = ContentCutter { shared, out: &mut self.out, input, large, mode, sparse, sent: 0 };
         let mut span_error = None;
         let later = DataSpans::of(&file, meta.size).from(later_from).map_while(|span| match span {
@@ -362,7 +358,9 @@ impl Feed<'_> {
         let is_same = matches!(&after, Ok(after) if after.has_size_and_times_of(&meta));
         // A copy has times of its own, and does not change.
         let has_changed = !is_copy && !is_same;
-        let end = LargeReading { is_short: cutter.input.short, is_doubtful, has_changed, tries, error }.verdict();
+        let mut end = LargeReading { is_short: cutter.input.short, is_doubtful, has_changed, tries, error }.verdict();
+        let name = judged_name(&self.task.prefix, &seen.path);
+        end.form = shared.settings.form(name, || cutter.input.form.finish(meta.size));
         let again = end.again;
         cutter.send(cut, Some(end))?;
         Ok(if again { Some(meta.size) } else { None })

@@ -12,12 +12,12 @@ use std::sync::atomic::Ordering;
 use super::PackContext;
 use super::cutter::{BUFFER_LEN, PIECE_LEN, READ_LEN};
 use super::outlet::{Outlet, PipelineClosed};
-use super::tracking::{BlockTracking, is_named_in_place};
+use super::tracking::BlockTracking;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
 use crate::chunk::ChunkSizes;
 use crate::diff::UnsteadyContent;
 use crate::entry::{Meta, Xattrs};
-use crate::form::ContentForm;
+use crate::form::{FormReader, is_named_in_place};
 use crate::frames::FrameWriter;
 use crate::walk::FallbackEntry;
 
@@ -43,7 +43,7 @@ fn end_of_stream(error: Option<io::Error>) -> LargeEnd {
         None => false,
     };
     let error = if unsteady { None } else { error };
-    LargeEnd { unsteady, full: true, again: false, error }
+    LargeEnd { unsteady, full: true, error, ..LargeEnd::default() }
 }
 
 pub(super) fn feed(
@@ -64,7 +64,7 @@ pub(super) fn feed(
     let mut cut: usize = 0;
     let mut is_undecided = origin == StreamOrigin::File && !is_named_in_place(path);
     let mut fixed: Option<ChunkSizes> = None;
-    let mut form = ContentForm::Unknown;
+    let mut form = None;
     loop {
         let (added, error) = match content.read(&mut buf[used..used + READ_LEN]) {
             Ok(added) => (added, None),
@@ -98,8 +98,10 @@ pub(super) fn feed(
         if cut < PIECE_LEN && !at_end {
             continue;
         }
-        if at == 0 && origin == StreamOrigin::File && shared.settings.forms {
-            form = ContentForm::of(path, &buf[..used]);
+        if origin == StreamOrigin::File {
+            let has_changed = fallback.lost.is_none() || shared.settings.is_full;
+            let begin = || FormReader::new(path, &buf[..used], at_end, has_changed);
+            form.get_or_insert_with(begin).add(at, &buf[..cut]);
         }
         let mut next = shared.buffers.take_full(BUFFER_LEN);
         next[..used - cut].copy_from_slice(&buf[cut..used]);
@@ -113,9 +115,11 @@ pub(super) fn feed(
             fallback: fallback.clone(),
             stored: 0,
             tracking: BlockTracking::Never,
-            form,
         });
-        let end = if at_end { Some(end_of_stream(error)) } else { None };
+        let mut end = if at_end { Some(end_of_stream(error)) } else { None };
+        if let Some((end, form)) = end.as_mut().zip(form.as_mut()) {
+            end.form = shared.settings.form(path, || form.finish(size));
+        }
         let piece = PieceBody::Large { large, mode: StoreMode::Stream, at, head: Vec::new(), buf, parts, pad: 0, end };
         out.send(piece, cut as u64 + 4096)?;
         if at_end {

@@ -282,7 +282,11 @@ fn pack_changes(
     let layer = shelf.next_layer();
     let task = PackTask { databases: shelf.writer.clone().map(|w| w as Arc<dyn DatabaseCopier>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
-    let settings = if shelf.writer.is_some() { PackSettings::of_live(2, 2, 0) } else { PackSettings::of_stored(2, 2) };
+    let settings = if shelf.writer.is_some() {
+        PackSettings::of_live(2, 2, 0, FormUse::Complete)
+    } else {
+        PackSettings::of_stored(2, 2)
+    };
     let blocks = shelf.blocks.clone();
     let settings = PackSettings { whole_len: shelf.due_len, bounds: shelf.bounds, blocks, ..settings };
     let table = shelf.table.clone();

@@ -11,9 +11,7 @@ use std::path::PathBuf;
 use crate::blocks::{BlockHash, NewHashes};
 use crate::database;
 use crate::extents::Extents;
-
-/// Ends of the names of files that programs write in place: disks, mail stores, encrypted volumes and databases.
-const IN_PLACE: &str = "img raw qcow qcow2 vmdk vdi vhd vhdx avhdx hds pst ost hc tc luks ibd mdf fdb mdb accdb";
+use crate::form::is_named_in_place;
 
 /// The use that a packer makes of block hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +38,6 @@ pub(super) enum BlockTracking {
 /// change.
 pub(super) fn is_written_in_place(path: &[u8], file: &File, has_holes: bool) -> bool {
     has_holes || is_named_in_place(path) || database::is_one(file).unwrap_or(false)
-}
-
-pub(super) fn is_named_in_place(path: &[u8]) -> bool {
-    let Some(dot) = path.iter().rposition(|byte| *byte == b'.') else { return false };
-    let end = &path[dot + 1..];
-    IN_PLACE.split(' ').any(|known| end.eq_ignore_ascii_case(known.as_bytes()))
 }
 
 /// Writes the block hashes of one source, file by file. A failure fails no backup.

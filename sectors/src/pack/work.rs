@@ -83,7 +83,6 @@ pub(super) struct LargeFile {
     /// Bytes of its member's content, if it is stored whole.
     pub stored: u64,
     pub tracking: BlockTracking,
-    pub form: ContentForm,
 }
 
 /// How a large file is stored.
@@ -126,6 +125,7 @@ impl PiecePart {
 }
 
 /// How reading a large file ended.
+#[derive(Default)]
 pub(super) struct LargeEnd {
     pub unsteady: bool,
     /// The file had as many bytes as its size said, and is no database that lacks its log.
@@ -133,6 +133,7 @@ pub(super) struct LargeEnd {
     /// The file is read again, so this reading gets no entry.
     pub again: bool,
     pub error: Option<io::Error>,
+    pub form: ContentForm,
 }
 
 /// A finished piece. The last stage places pieces in the order of `seq`.
@@ -460,18 +461,18 @@ impl PackWorker<'_> {
             // The inode 0 makes the next backup read it again.
             entry.meta.ino = 0;
         }
-        self.place(tar, start, body, &mut entry);
+        self.place(tar, start, body, &mut entry, seen.had_base);
         Ok((entry, is_steady))
     }
 
     /// Ends the member that begins at `start` and has its content from `body` on. If that content is stored already,
     /// the member is removed from the tar again.
-    fn place(&self, tar: &mut Vec<u8>, start: usize, body: usize, entry: &mut Entry) {
+    fn place(&self, tar: &mut Vec<u8>, start: usize, body: usize, entry: &mut Entry, had_base: bool) {
         let meta = entry.meta;
         let size = tar.len() - body;
-        if self.shared.settings.forms {
-            entry.form = ContentForm::of(judged_name(&self.task.prefix, &entry.path), &tar[body..]);
-        }
+        let name = judged_name(&self.task.prefix, &entry.path);
+        let settings = self.shared.settings;
+        entry.form = settings.form(name, || ContentForm::of(name, &tar[body..], had_base || settings.is_full));
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);
             let known = self.known(&fingerprint, size);
@@ -513,7 +514,7 @@ impl PackWorker<'_> {
         let body = tar.len();
         tar.extend_from_slice(&content);
         self.shared.progress.read.fetch_add(len, Ordering::Relaxed);
-        self.place(tar, start, body, &mut entry);
+        self.place(tar, start, body, &mut entry, fallback.lost.is_none());
         UnitNews::Entry(entry)
     }
 }

@@ -269,7 +269,11 @@ impl ScannedEntry {
 
     /// The number of bytes that a backup reads of it.
     pub fn len_to_read(&self) -> u64 {
-        if self.formless.is_some() { self.meta.size.min(crate::form::HEAD_LEN as u64) } else { self.meta.size }
+        match (&self.formless, &self.place) {
+            (None, _) => self.meta.size,
+            (Some(_), Place::Disk(_)) => self.meta.size.min(crate::form::BEGINNING_LEN),
+            (Some(_), Place::Remote(_)) => self.meta.size.min(crate::form::HEAD_LEN as u64),
+        }
     }
 
     /// The version that the checkpoint keeps if this entry cannot be read.

@@ -425,7 +425,7 @@ fn read_listing(body: &[u8], folder: &str) -> Option<Vec<DavEntry>> {
             Event::Empty(e) if e.local_name().as_ref() == b"collection" => is_folder = true,
             Event::Text(t) => text.push_str(&t.decode().ok()?),
             Event::CData(t) => text.push_str(&t.decode().ok()?),
-            Event::GeneralRef(r) => text.push(match r.as_ref() {
+            Event::GeneralRef(r) => text.push(match &*r {
                 b"amp" => '&',
                 // Our own names need no others.
                 _ => return None,

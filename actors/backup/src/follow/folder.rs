@@ -254,12 +254,10 @@ impl Folder {
         if missed > 0 {
             tracing::info!(source = %source.id, missed, "a scan found changes that raised no event");
         }
-        let has_odd_files = recorded.iter().any(crate::ruin::may_be_ruin);
+        self.suspicion.count(&recorded);
         self.keep(recorded);
-        if has_odd_files {
-            // The next fold judges them too.
-            dropped("compare two catalogs", self.suspicion.look(zone, source, recorder.base.id, &self.changed));
-        }
+        // The next fold judges them too.
+        dropped("compare two catalogs", self.suspicion.look(zone, source, recorder.base.id, &self.changed));
         told.late = self.late.paths().len() as u64;
         told.missed += missed as u64;
         Ok(true)

@@ -188,6 +188,7 @@ impl MomentRecorder {
             parts: Vec::new(),
             last: None,
         };
+        let forms = crate::ruin::form_use(zone.state());
         let mut records = Records { zone, source: self.source, base: self.base.id, open: None, packed };
         let blocks = Some(files::BLOCKS.path(zone.home.dir()));
         // The fastest level, and one thread: people are working on this machine.
@@ -195,7 +196,7 @@ impl MomentRecorder {
             blocks,
             hashing: HashUse::Borrowed,
             splits_entries: false,
-            ..PackSettings::of_live(1, 1, now_ms())
+            ..PackSettings::of_live(1, 1, now_ms(), forms)
         };
         let keys = zone.keys();
         let progress = PackProgress { stop: self.stop.clone(), ..PackProgress::default() };

@@ -3,9 +3,9 @@
 //!
 //! There are two signs: [ruined files](crate::ruin), and a change of most files at once. A few ruined files are only a
 //! hint, and the hints of a week add up. The search costs reads of catalogs, so it is skipped where the packer has seen
-//! no odd file. A failure here never fails the backup.
+//! no file that may be damaged. A failure here never fails the backup.
 
-use zoneward_consensus::alarms::{AlarmCause, AlarmEvidence, AlarmFinding, AlarmVerdict, LastGood};
+use zoneward_consensus::alarms::{AlarmCause, AlarmEvidence, AlarmFinding, AlarmVerdict, LastGood, MOVED_LEVEL};
 use zoneward_consensus::model::{CheckpointKind, Source, State, TaskStats};
 use zoneward_consensus::retention_rules::{PINNED_MS, most_changed};
 use zoneward_sectors::catalog::CatalogLine;
@@ -82,6 +82,14 @@ pub(super) fn judge(
     let is_full = state.checkpoints.get(&checkpoint).is_some_and(|c| c.kind == CheckpointKind::Full);
     let changed = if is_full && is_readable(zone, &last) { most_differ_from(&last)? } else { most_changed(&stats) };
     let Some((files, of)) = changed else { return Ok(()) };
+    if !is_full
+        && state.feature_level() >= MOVED_LEVEL
+        && is_readable(zone, &last)
+        && most_differ_from(&last)?.is_none()
+    {
+        report.finding = Some(AlarmFinding::Moved);
+        return Ok(());
+    }
     // The change may be a restore of the last good backup before an alarm.
     let last_alarm = state.alarm_records().rfind(|alarm| alarm.source == source.id);
     if let Some(good) = last_alarm.and_then(|alarm| alarm.good)
@@ -128,7 +136,8 @@ pub(super) fn of_ruin(
     let hint = if files > 0 { Some(AlarmFinding::Hint { files }) } else { None };
     let undone = just_undone(state, source);
     // Files that came after the last backup have their good versions only in moments.
-    let may_be_in_moments = source.continuous && fresh.unjudged.len() as u64 >= threshold;
+    let may_be_in_moments =
+        source.continuous && (fresh.left_alone().count() + fresh.unrelated.len()) as u64 >= threshold;
     let adds_up = files > 0 && files + hints_of_a_week(state, source) >= threshold;
     if !adds_up && !may_be_in_moments && undone.is_none() {
         return Ok(hint);

@@ -15,6 +15,7 @@ use zoneward_consensus::parts::RemainingFiles;
 use zoneward_sectors::catalog::MergedEntries;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
+use zoneward_sectors::pack::FormUse;
 use zoneward_sources::folder::tree::FolderTree;
 use zoneward_sources::folder::watch::round::WatchRound;
 use zoneward_sources::ready::ReadySource;
@@ -261,7 +262,7 @@ pub(crate) fn plan_source(
         recall_newest(zone, source.id, &base, &mut ready);
     }
     check_arrival(pass, &source, &base, &mut ready, request.threads)?;
-    let completes_forms = ruin::has_files(&source);
+    let completes_forms = ruin::has_files(&source) && ruin::form_use(zone.state()) == FormUse::Complete;
     let stored = SurveyBase { entries, gone: Arc::clone(&gone), compare, completes_forms };
     let needs_compaction = compaction::is_due(zone.state(), &base);
     let survey = match round.as_mut().zip(FolderTree::of_ready(&mut ready)) {

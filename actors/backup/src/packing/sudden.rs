@@ -16,7 +16,7 @@ use zoneward_zone::errors::ZoneError;
 use super::SourceReport;
 use super::source_report::base_and_result;
 use crate::journal::changes::of_catalog;
-use crate::ruin::{has_same_content, is_same};
+use crate::ruin::has_same_content;
 
 /// Runs the sanity checks on a packed source. An error refuses the source.
 pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceReport) -> Result<(), ZoneError> {
@@ -59,16 +59,17 @@ pub(super) fn clear_restored(
         return Ok(());
     }
     let (then, now) = base_and_result(zone, checkpoint, report.source)?;
-    let changed = CatalogDifference::by(then, now, is_same).map_err(of_catalog)?.changed;
+    let changed = CatalogDifference::by(then, now, has_same_content).map_err(of_catalog)?.changed;
     if most_changed(&TaskStats { changed_files: changed, ..stats }).is_none() {
         report.whole = Some(CatalogDifference { new: stats.new_files, changed, gone: stats.removed });
     }
     Ok(())
 }
 
-/// The entries in which two catalogs have other content.
+/// The entries in which two catalogs have other content, wherever it is.
 pub(super) fn by_content(zone: &Zone, then: &[LayerId], now: &[LayerId]) -> Result<CatalogDifference, ZoneError> {
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
-    CatalogDifference::by(catalogs.entries(then)?, catalogs.entries(now)?, has_same_content).map_err(of_catalog)
+    CatalogDifference::without_moves(catalogs.entries(then)?, catalogs.entries(now)?, has_same_content)
+        .map_err(of_catalog)
 }

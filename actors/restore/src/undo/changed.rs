@@ -1,5 +1,5 @@
-//! Ruin is recognized by the first bytes of a file. Ransomware that leaves those intact shows only as a sudden change
-//! of many files. An alarm of ruin also covers the sudden changes of its source, so an undo may end it only if the
+//! Some damage cannot be told from a file's form, such as truncation. It shows only as a sudden change of many
+//! files. An alarm of ruin also covers the sudden changes of its source, so an undo may end it only if the
 //! ruined files explain them.
 //!
 //! This file compares the backup before the sudden change with the newest one, and counts the changed files that the

@@ -4,7 +4,7 @@
 //! So the backups that found ruin are searched too, and their ruined files are added. A file whose old name has other
 //! content by now is left alone, because that may be new work.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
@@ -29,7 +29,8 @@ pub(super) fn add_stored(
     found: &mut Ruin,
 ) -> Result<(), ZoneError> {
     let mut known: HashSet<Vec<u8>> = found.files.iter().map(|file| file.good.path.clone()).collect();
-    let mut unjudged: HashSet<Vec<u8>> = found.unjudged.iter().cloned().collect();
+    let mut unjudged: HashSet<Vec<u8>> = found.left_alone().cloned().collect();
+    unjudged.extend(found.unrelated.iter().map(|(path, _)| path.clone()));
     // Each stretch of backups ends just before one that found ruin.
     let mut start = 0;
     let mut stretches = Vec::new();
@@ -70,6 +71,8 @@ pub(super) fn add_stored(
         }
     }
     found.unjudged.retain(|path| unjudged.contains(path));
+    found.without_backup.retain(|path| unjudged.contains(path));
+    found.unrelated.retain(|(path, _)| unjudged.contains(path));
     Ok(())
 }
 
@@ -90,12 +93,14 @@ fn is_unmended(file: &RuinedFile, folder: Option<&Path>, found: &Ruin) -> bool {
 }
 
 /// The first files of the last good backup that have gone without remains. Nobody can tell who has deleted them.
+///
+/// If several new files of noise have their sizes, those may be the remains in another folder, and count as unjudged.
 pub(super) fn gone(
     zone: &Zone,
     alarm: &Alarm,
     backups: &[StoredSource<'_>],
     folder: Option<&Path>,
-    found: &Ruin,
+    found: &mut Ruin,
 ) -> Result<Vec<Vec<u8>>, ZoneError> {
     let good_seq = alarm.good.map_or(0, |good| good.seq);
     let Some((_, good)) = backups.iter().rfind(|(checkpoint, _)| checkpoint.seq <= good_seq) else {
@@ -103,12 +108,19 @@ pub(super) fn gone(
     };
     let coming: HashSet<&[u8]> = found.files.iter().map(|file| &file.good.path[..]).collect();
     let mut all = Vec::new();
+    let mut sizes = BTreeSet::new();
     for entry in zone.catalogs(&zone.opener()).entries(&good.layers)? {
         let entry = entry.map_err(of_catalog)?;
         let stays_missing = found.misses(&entry) && !coming.contains(&entry.path[..]);
         if stays_missing && all.len() < GONE_MAX && !is_excluded(&entry, folder, found) {
+            sizes.insert(entry.meta.size);
             all.push(entry.path);
         }
+    }
+    let fits = |size: u64| sizes.range(size.saturating_sub(1024 + size / 256)..=size).next().is_some();
+    let remains = Vec::from_iter(found.unrelated.iter().filter(|(_, size)| fits(*size)).map(|(path, _)| path.clone()));
+    if remains.len().min(all.len()) as u64 >= ruin::alarm_threshold(0) {
+        found.unjudged.extend(remains);
     }
     Ok(all)
 }

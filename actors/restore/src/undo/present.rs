@@ -37,7 +37,7 @@ pub(super) fn stored(zone: &Zone, moments: &TimelineSectors, newest: &Task) -> R
         .map_err(of_catalog)
 }
 
-/// A scan of a folder. Only the first bytes of changed files are read, so their entries have no extents.
+/// A scan of a folder. Changed files are only described, and not stored, so their entries have no extents.
 pub(super) struct LiveFolder {
     source_path: Vec<u8>,
     changes: ready::SourceChanges,
@@ -79,7 +79,7 @@ impl LiveFolder {
     }
 
     fn entry(&mut self, seen: ScannedEntry, kind: EntryKind, link: Vec<u8>) -> Entry {
-        let mut form = ContentForm::Unknown;
+        let mut form = ContentForm::default();
         if kind == EntryKind::File {
             match seen.open().and_then(|file| ContentForm::of_file(judged_name(&self.source_path, &seen.path), &file)) {
                 Ok(read) => form = read,

@@ -9,7 +9,7 @@ use zoneward_consensus::levels::WEEK_MS;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::crypto;
 use zoneward_sectors::entry::{Entry, EntryKind};
-use zoneward_sectors::form::ContentForm;
+use zoneward_sectors::form::ContentKind;
 use zoneward_sectors::ids::Digest;
 
 const ENDINGS: [&[u8]; 4] = [b".hc", b".tc", b".vc", b".luks"];
@@ -32,11 +32,11 @@ fn may_be_container(entry: &Entry) -> bool {
     if entry.meta.kind != EntryKind::File {
         return false;
     }
-    let is_noise = match entry.form {
-        ContentForm::Garbled => true,
+    let is_noise = match entry.form.kind {
+        ContentKind::Garbled => true,
         // Below feature level 5, the catalog does not tell.
-        ContentForm::Unknown => !split(&entry.path).1.contains(&b'.'),
-        ContentForm::Sound | ContentForm::Unclear => false,
+        ContentKind::Unknown => !split(&entry.path).1.contains(&b'.'),
+        _ => false,
     };
     (is_noise && has_container_size(entry.meta.size)) || is_named_container(&entry.path)
 }
@@ -99,15 +99,15 @@ mod tests {
         containers.begin(0, now_ms);
         let mut all = Vec::new();
         for (name, size, form) in [
-            ("Vault.HC", 1000, ContentForm::Unknown),
-            ("holiday.mp4", 1 << 20, ContentForm::Garbled),
-            ("film.mp4", 1 << 20, ContentForm::Sound),
-            ("sealed.gpg", (1 << 20) + 7, ContentForm::Garbled),
-            ("library.dll", 1 << 20, ContentForm::Unknown),
+            ("Vault.HC", 1000, ContentKind::Unknown),
+            ("holiday.mp4", 1 << 20, ContentKind::Garbled),
+            ("film.mp4", 1 << 20, ContentKind::Sound),
+            ("sealed.gpg", (1 << 20) + 7, ContentKind::Garbled),
+            ("library.dll", 1 << 20, ContentKind::Unknown),
         ] {
             let (xattrs, link, extents) = Default::default();
             let meta = Meta { size, ino: 1, ..meta_of(EntryKind::File) };
-            let entry = Entry { path: name.into(), meta, xattrs, link, extents, unsteady: false, form };
+            let entry = Entry { path: name.into(), meta, xattrs, link, extents, unsteady: false, form: form.into() };
             if containers.marked(entry).meta.ino == 0 {
                 all.push(name);
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use zoneward_sectors::diff::UnsteadyContent;
-use zoneward_sectors::form::ContentForm;
+use zoneward_sectors::form::{ContentForm, ContentKind};
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::walk::ScannedEntry;
 use zoneward_targets::remote::{ItemKind, ReadBookmark, RemoteFault, RemoteVersion};
@@ -141,7 +141,8 @@ impl RemoteDownload {
         if self.has_change_time || !has_container_size(self.size) {
             return false;
         }
-        partial.block(0).is_some_and(|head| ContentForm::of(&self.path, &head) == ContentForm::Garbled)
+        let Some(head) = partial.block(0) else { return false };
+        ContentForm::of_beginning(&self.path, &head, self.size).kind == ContentKind::Garbled
     }
 
     /// The next bytes from the line. `None` at the end.

@@ -41,7 +41,7 @@ pub(super) fn judge(change: &mut StateChange<'_>, stored: CheckpointId) {
                     raise(change, Alarm::new(change.state, source, seq, evidence, None));
                 }
             }
-            AlarmFinding::Hint { .. } | AlarmFinding::Undone => {}
+            AlarmFinding::Hint { .. } | AlarmFinding::Undone | AlarmFinding::Moved => {}
         }
     }
     // These include the changes from before the zone had this level.

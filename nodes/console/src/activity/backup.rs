@@ -112,6 +112,12 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
     let warnings: Vec<_> = read.clone().flat_map(|t| t.warnings.iter().flatten()).collect();
     let unread: u64 = read.map(|t| t.unread).sum();
     html! {
+        @for t in c.sources.iter().filter(|t| t.encrypted_files) {
+            (callout(Tone::Bad, html! {
+                p { strong { (source_name(v, t.name.as_ref())) " " (say!(v, "has files that look encrypted by ransomware in this backup.", "在此备份中含有疑似被勒索软件加密的文件。")) } }
+                p { a href=(v.to(crate::alarm::address(&t.source))) { (say!(v, "Find their good versions", "查找它们的完好版本")) } }
+            }))
+        }
         @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Earlier backups are untouched.", "未能备份，以前的备份不受影响。"))) }
         @for r in &c.waiting { (source(r, Tone::Plain, say!(v, "follows in a backup of its own.", "将另行备份。"))) }
         @for t in c.sources.iter().filter(|t| t.rest_files > 0) {

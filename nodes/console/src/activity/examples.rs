@@ -48,7 +48,9 @@ fn past() -> Vec<PastView> {
         (70.0, backup(Outcome::Stopped, 0, 0, 0)),
         (79.5, backup(Outcome::Failed, 0, 0, 2)),
     ];
-    events.map(|(hours, event)| PastView { at: hours_ago(hours), event, kept: hours < 60.0 }).into()
+    events
+        .map(|(hours, event)| PastView { at: hours_ago(hours), event, kept: hours < 60.0, encrypted_files: false })
+        .into()
 }
 
 fn quiet() -> ActivityView {

@@ -21,7 +21,7 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     }
     let undo = |label: String| parts::post(v, &addresses::new_job(&s.id), label, false, &[("action", "undo")]);
     let is_of_ruin = s.alarm.as_ref().is_some_and(|it| it.cause == AlarmCause::Ruined && it.last_good.is_some());
-    let can_end = is_of_ruin && found.doubts.is_empty() && !found.more && !found.has_many_unjudged;
+    let can_end = is_of_ruin && found.doubts.is_empty() && !found.more && !found.keeps_alarm;
     html! {
         (moment_warnings(v, &[], &found.doubts))
         @if found.ruined_count > 0 {
@@ -90,9 +90,9 @@ pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
         @if !found.unjudged.is_empty() {
             h2 { (say!(v, "{files} could not be judged", "有 {files}无法判断", files = v.many(found.unjudged_count, "file", "files", "个文件"))) }
             div.card {
-                p { (say!(v, "Such files look odd, and no backup has a good version. They stay as they are: try to open them.", "这些文件看起来不正常，而且备份里没有完好的版本。它们会保持原样，请试着打开看看。")) }
-                @if found.has_many_unjudged && s.is_open {
-                    p { (say!(v, "While so many lie in the folder, an undo leaves the alarm open.", "只要文件夹里还有这么多此类文件，撤销之后警报仍不会解除。")) }
+                p { (say!(v, "These files may be damaged. An undo leaves them as they are, so try to open them.", "这些文件可能已损坏。撤销不会改动它们，请试着打开看看。")) }
+                @if found.keeps_alarm && s.is_open {
+                    p { (say!(v, "The alarm stays open and keeps their earlier versions until you end it.", "在您解除警报之前，警报会一直保留它们的早期版本。")) }
                 }
                 ul.paths { @for path in &found.unjudged { li { (name(inside(s, path))) } } }
             }

@@ -119,6 +119,8 @@ pub struct TaskView {
     pub unread: u64,
     /// Files that changed while they were read.
     pub unsteady: u64,
+    /// It has files that look encrypted by ransomware.
+    pub encrypted_files: bool,
     /// Above zero if this is a part of a long backup: the new files that it lacks, and their bytes.
     pub rest_files: u64,
     pub rest_bytes: u64,
@@ -187,6 +189,7 @@ impl CheckpointView {
             new_bytes: t.stats.new_bytes,
             unread: t.stats.unread,
             unsteady: t.stats.unsteady,
+            encrypted_files: state.has_encrypted_files(c, t),
             rest_files: t.stats.rest.as_ref().map_or(0, |rest| rest.files),
             rest_bytes: t.stats.rest.as_ref().map_or(0, |rest| rest.bytes),
             warnings: warnings.then(|| t.warnings.iter().map(|w| api.outside(w)).collect()),

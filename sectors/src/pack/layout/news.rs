@@ -178,7 +178,7 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
             link: Vec::new(),
             extents,
             unsteady: end.unsteady,
-            form: large.form,
+            form: end.form,
         };
         if end.unsteady {
             if end.full
@@ -214,7 +214,7 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
             return self.unread(entry.path, "it has too many extents for one catalog part".into(), fallback.clone());
         }
         self.report.entries += 1;
-        if entry.looks_odd() {
+        if entry.may_be_damaged() {
             self.report.odd += 1;
         }
         shared.progress.entries.fetch_add(1, Ordering::Relaxed);

@@ -9,16 +9,21 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::ruin;
 
-/// The odd files in the moments of one run.
+/// The possibly damaged files in the moments of one run.
 #[derive(Default)]
 pub(super) struct RuinSuspicion {
-    /// Their number at the last comparison with the base.
-    compared: usize,
+    /// The number of such files that were recorded since the last comparison with the base.
+    uncompared: u64,
     pub is_ruin: bool,
 }
 
 impl RuinSuspicion {
-    /// `changed` is the difference to the base. It is compared again only after the odd files have grown by a quarter.
+    pub fn count(&mut self, recorded: &[CatalogLine]) {
+        self.uncompared += recorded.iter().filter(|line| ruin::may_be_ruin(line)).count() as u64;
+    }
+
+    /// `changed` is the difference to the base. The longer it is, the more files must be recorded before it is
+    /// compared again, but never more than raise an alarm.
     pub fn look(
         &mut self,
         zone: &Zone,
@@ -27,13 +32,12 @@ impl RuinSuspicion {
         changed: &[CatalogLine],
     ) -> Result<(), ZoneError> {
         let state = zone.state();
-        let odd = changed.iter().filter(|line| ruin::may_be_ruin(line)).count();
-        let has_alarm = state.alarm_records().any(|it| it.source == source.id && it.is_open() && it.is_of_ruin());
-        let has_grown = odd > self.compared + self.compared / 4;
-        if self.is_ruin || has_alarm || !has_grown {
+        let is_due = self.uncompared > (changed.len() as u64 / 20).min(ruin::alarm_threshold(u64::MAX) - 1);
+        let has_alarm = || state.alarm_records().any(|it| it.source == source.id && it.is_open() && it.is_of_ruin());
+        if self.is_ruin || !is_due || has_alarm() {
             return Ok(());
         }
-        self.compared = odd;
+        self.uncompared = 0;
         if let Some((_, task, _)) = state.bases(source.id).into_iter().find(|(_, _, known)| known.id == base) {
             self.is_ruin = ruin::in_moments(zone, source, task, changed)? > 0;
         }

@@ -1,4 +1,4 @@
-use zoneward_sectors::entry::{Extent, Stamp};
+use zoneward_sectors::entry::{Extent, Meta, Stamp};
 
 use super::*;
 
@@ -7,9 +7,9 @@ fn file(word: &str) -> Entry {
     let (path, size) = word.split_once([':', '!', '?']).unwrap();
     let size: u64 = size.parse().unwrap();
     let form = match word.as_bytes()[path.len()] {
-        b':' if size > 0 => ContentForm::Sound,
-        b'!' => ContentForm::Garbled,
-        _ => ContentForm::Unknown,
+        b':' if size > 0 => ContentKind::Sound,
+        b'!' => ContentKind::Garbled,
+        _ => ContentKind::Unknown,
     };
     let time = Stamp::default();
     let meta = Meta {
@@ -25,7 +25,7 @@ fn file(word: &str) -> Entry {
         rdev: (0, 0),
     };
     let extents = vec![Extent::Data { sector: 0, offset: 0, len: size, fingerprint: [form as u8; 32] }].into();
-    Entry { path: path.into(), meta, xattrs: Vec::new(), link: Vec::new(), extents, unsteady: false, form }
+    Entry { path: path.into(), meta, xattrs: Vec::new(), link: Vec::new(), extents, unsteady: false, form: form.into() }
 }
 
 /// Judges the last of these states. Gives the good versions, in brackets if they are no evidence, and the unjudged
@@ -47,17 +47,17 @@ fn judged(history: &str) -> String {
         let word = format!("{}:{}", file.good.path.escape_ascii(), file.good.meta.size);
         words.push(if file.is_evidence { word } else { format!("({word})") });
     }
-    words.extend(ruin.unjudged.iter().map(|path| format!("{}?", path.escape_ascii())));
+    words.extend(ruin.left_alone().map(|path| format!("{}?", path.escape_ascii())));
     words.join(" ")
 }
 
 #[test]
 fn a_form_that_is_recorded_later_replaces_the_guess_by_name() {
-    for (name, form, is_ruin) in [("a.jpg", ContentForm::Garbled, false), ("a", ContentForm::Sound, true)] {
+    for (name, form, is_ruin) in [("a.jpg", ContentKind::Garbled, false), ("a", ContentKind::Sound, true)] {
         let stored = file(&format!("{name}?10"));
         let now = file(&format!("{name}!20"));
         let mut inquiry = RuinInquiry::new(&mut [Ok(stored.clone())].into_iter(), &mut [Ok(now)].into_iter()).unwrap();
-        for (backup, entry) in [stored.clone(), Entry { form, ..stored }].into_iter().enumerate() {
+        for (backup, entry) in [stored.clone(), Entry { form: form.into(), ..stored }].into_iter().enumerate() {
             inquiry.see(HistoryPoint { backup, moment_ms: None }, CatalogLine::Entry(entry));
         }
         let ruin = inquiry.finish(HistoryPoint { backup: 2, moment_ms: None });
@@ -77,6 +77,8 @@ fn a_ruined_file_gets_its_newest_good_version() {
         ("geocache/a.txt:10 | geocache/a.txt!10", "geocache/a.txt:10"),
         ("a.gpg!10 | a.gpg.locked!26", "(a.gpg:10)"),
         ("a.jpg:9000 b.jpg:5000 notes:20 | x!5016 y!9016 z!36", "a.jpg:9000 b.jpg:5000 (notes:20)"),
+        ("a.txt:10 | a.locked!5000", "a.txt:10"),
+        ("a.txt:10 a.txt.gpg!30 | a.txt.gpg.x!46 a.txt.x!26", "a.txt:10 (a.txt.gpg:30)"),
         ("a.txt:10 b.txt:12 | x!12", "a.txt:10 (b.txt:12)"),
     ] {
         assert_eq!(judged(history), expected, "{history}");
@@ -89,12 +91,24 @@ fn good_work_is_no_ruin() {
         ("a.txt:10 | a.txt!10 | a.txt:30", ""),
         ("a.gpg!10 | a.gpg!20", "a.gpg?"),
         ("a.gpg!10 | a.gpg.old!10", ""),
-        ("a.txt:10 | a.txt:10 a.txt.gpg!50", "a.txt.gpg?"),
-        ("a.txt:10 | | | x!10", "x?"),
-        ("a.jpg:500 | b/a.jpg:500 x!510", "x?"),
+        ("a.txt:10 | a.txt:10 a.txt.gpg!50", ""),
+        ("a.txt:10 | | | x!10", ""),
+        ("a.jpg:500 | b/a.jpg:500 x!510", ""),
         ("a.log:10 db-wal:10 | a.log:0 db-wal:0", ""),
         ("cache2/a:10 | cache2/b!10", ""),
         ("a.txt:10 todo.txt:10 | a.txt!10 todo.txt:0", "a.txt:10 todo.txt?"),
+    ] {
+        assert_eq!(judged(history), expected, "{history}");
+    }
+}
+
+#[test]
+fn a_new_file_is_named_only_if_it_may_be_part_of_an_attack() {
+    for (history, expected) in [
+        ("a.txt:10 | a.txt.x!26 vault.bin!900", "a.txt:10"),
+        ("a.txt:10 | a.txt.x!26 new.txt.x!900", "a.txt:10 new.txt.x?"),
+        ("a.txt:10 | a.txt:10 new.jpg!900", "new.jpg?"),
+        ("a.txt:10 | other/a.txt.x!26", "other/a.txt.x?"),
     ] {
         assert_eq!(judged(history), expected, "{history}");
     }

@@ -79,7 +79,9 @@ impl SourceJob {
     fn end(&self, api: &Api, done: Result<JobResult, Failure>) {
         let mut view = self.view.lock();
         view.state = match &done {
-            Ok(_) if view.undone.as_ref().is_some_and(|it| it.failed > 0 || it.more) => JobState::Incomplete,
+            Ok(_) if view.undone.as_ref().is_some_and(|it| it.failed + it.unjudged > 0 || it.more) => {
+                JobState::Incomplete
+            }
             Ok(_) => JobState::Done,
             Err(e) if e.exit == exit::INTERRUPTED => JobState::Stopped,
             Err(_) => JobState::Failed,

@@ -159,6 +159,8 @@ pub struct PastView {
     pub event: ActivityEvent,
     /// The zone or this node still has the record of the backup, the restore or the target.
     pub kept: bool,
+    /// It is a backup with files that look encrypted by ransomware.
+    pub encrypted_files: bool,
 }
 
 /// Brings the list of the past up to date. It may write to the disk.
@@ -299,7 +301,12 @@ pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<Activi
     })
     .await?;
     let restores = super::restores::all(api);
+    let is_attacked = |id: &str| {
+        let checkpoint = id.parse().ok().and_then(|id| state.checkpoints.get(&id));
+        checkpoint.is_some_and(|c| c.tasks.iter().any(|task| state.has_encrypted_files(c, task)))
+    };
     let view = |line: ActivityLine| PastView {
+        encrypted_files: matches!(&line.event, ActivityEvent::Backup { id, .. } if is_attacked(id)),
         at: utc_time(line.at_ms),
         kept: match &line.event {
             ActivityEvent::Backup { id, .. } => id.parse().is_ok_and(|id| state.checkpoints.contains_key(&id)),

@@ -158,7 +158,7 @@ pub struct UndoneView {
     /// The files that have their good version, and those that did not get it.
     pub restored: u64,
     pub failed: u64,
-    /// Files that look odd, have no good version, and stay as they are.
+    /// Files that may be damaged, and stay as they are.
     pub unjudged: u64,
     /// Not all files or backups could be searched, or most other files have changed too.
     pub more: bool,
@@ -177,7 +177,7 @@ impl UndoneView {
         let view = Self {
             restored: report.files + report.others,
             failed: report.failed_count,
-            unjudged: ruin.unjudged.len() as u64,
+            unjudged: ruin.left_alone().count() as u64,
             more: ruin.is_cut || !ruin.doubts.is_empty() || found.other_change.is_some(),
             kept_in: kept_folders(report).into_iter().collect(),
             alarm_ended,

@@ -95,12 +95,12 @@ pub struct RuinView {
     pub ruined_count: u64,
     pub bytes: u64,
     pub items: Vec<RuinedFileView>,
-    /// New or changed files that look odd, and have no good version. An undo leaves them alone.
+    /// New or changed files that may be damaged. An undo leaves them alone.
     pub unjudged_count: u64,
     pub unjudged: Vec<String>,
-    /// They are so many that an undo leaves the alarm open.
+    /// A backup may have good versions of some of them, so an undo leaves the alarm open.
     #[serde(skip)]
-    pub has_many_unjudged: bool,
+    pub keeps_alarm: bool,
     /// Files that were deleted since the last good backup. An undo does not bring them back.
     pub gone_count: u64,
     /// The cursor of the next page of both lists.
@@ -168,10 +168,10 @@ fn list(api: &Api, watch: &QueryProgress, q: &Question) -> Result<RuinView, Prob
         ruined_count: ruin.files.len() as u64,
         bytes: found.bytes(),
         items,
-        unjudged_count: ruin.unjudged.len() as u64,
-        unjudged: ruin.unjudged.iter().skip(q.skip).take(q.limit).map(whole).collect(),
-        next: (ruin.files.len().max(ruin.unjudged.len()) > end).then(|| end.to_string()),
-        has_many_unjudged: ruin.has_many_unjudged(),
+        unjudged_count: ruin.left_alone().count() as u64,
+        unjudged: ruin.left_alone().skip(q.skip).take(q.limit).map(whole).collect(),
+        next: (ruin.files.len().max(ruin.left_alone().count()) > end).then(|| end.to_string()),
+        keeps_alarm: !ruin.unjudged.is_empty(),
         gone_count: found.gone.len() as u64,
         more: ruin.is_cut,
         doubts: ruin.doubts.iter().map(|why| api.outside(why)).collect(),
