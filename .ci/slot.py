@@ -22,7 +22,7 @@ SLOTS = ["cluster", "workloads", "chaos", "slow", "cases", "table", "console", "
 CONCERNS = [
     ("systems", "README.md docs/start.md docs/install.md docs/compose.md deploy/* chaos-tests/system/manual/*"),
     ("systems", "nodes/tests/browser/first_day.* nodes/src/commands/service.rs"),
-    ("systems slow", "docs/ransomware.md chaos-tests/system/ruin* sectors/src/form* actors/backup/src/ruin* actors/restore/src/undo*"),
+    ("systems slow", "docs/ransomware.md chaos-tests/system/ruin* sectors/src/form* sectors/src/damage* actors/backup/src/ruin* actors/restore/src/undo*"),
     ("systems", "chaos-tests/system/nights.py"),
     ("cluster chaos upgrades systems", "actors/src/roles/uploader*"),
     ("cluster", "docs/dev/api.md docs/*.json"),

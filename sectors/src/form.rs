@@ -2,27 +2,22 @@
 //! (decision 0390).
 //!
 //! A description has two parts: the [kind](ContentKind) of content, and a [profile] of where the file holds random
-//! data. Neither proves anything by itself, because many files always look random. [`compare`] judges a file by the
+//! data. Neither proves anything by itself, because many files always look random. [`crate::damage`] judges a file by the
 //! difference between two of its versions.
 
-mod compare;
-mod names;
-mod profile;
-mod sections;
+pub(crate) mod names;
+pub(crate) mod profile;
 mod signature;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod verify;
-mod version;
 
 use std::fs::File;
 use std::io;
 
-pub use self::compare::{Verdict, compare};
 use self::names::Promise;
 pub use self::names::{has_known_ending, is_named_in_place, judged_name};
 use self::profile::{Profile, Sampler};
-pub use self::version::FileVersion;
 use crate::fsx::read_full_at;
 
 /// The bytes at the start of a file by which its kind is recognised.
@@ -44,7 +39,7 @@ pub enum ContentKind {
     /// Too short to tell.
     Unclear = 2,
     Text = 3,
-    /// Text that begins with base64, or has it at the end of its head.
+    /// Text that begins with base64, or has some further on in its head.
     Base64 = 4,
     /// It has the signature of a known format.
     Known = 5,
@@ -67,7 +62,7 @@ pub enum ContentKind {
 pub struct ContentForm {
     pub kind: ContentKind,
     /// As the catalog has it. It is decoded only when two versions are compared.
-    profile: Box<str>,
+    pub(crate) profile: Box<str>,
 }
 
 impl From<ContentKind> for ContentForm {

@@ -17,6 +17,7 @@
 //! | `walk`, `database` | scanning a source; consistent copies of databases in use |
 //! | `catalog` | the list of a source's entries in a backup |
 //! | `chunk`, `blocks`, `index` | deduplication: chunking, block hashes, the chunk index |
+//! | `damage` | whether ransomware has changed a file |
 //! | `diff` | comparing a scan with a catalog |
 //! | `extract`, `restore` | creating files safely; reading their content from sectors |
 //! | `pack` | turning changes into sectors, and moving stored content |
@@ -34,6 +35,7 @@ pub mod catalog;
 pub mod chunk;
 pub mod clone;
 pub mod current;
+pub mod damage;
 pub mod database;
 mod database_files;
 pub mod diff;

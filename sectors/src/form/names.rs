@@ -10,7 +10,7 @@ const SAMPLES: &str = "bmp tif tiff ppm pgm pnm tga psd exr dcm nii fits wav aif
 
 /// The content that an extension promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Promise {
+pub(crate) enum Promise {
     Text,
     /// A format with a signature. Programs write such a file from start to end.
     Signature,
@@ -55,7 +55,7 @@ pub(super) fn endings(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     name[first_dot..].rsplit(|b| *b == b'.').filter(|ending| !ending.is_empty())
 }
 
-pub(super) fn promised(path: &[u8]) -> Option<Promise> {
+pub(crate) fn promised(path: &[u8]) -> Option<Promise> {
     endings(path).next().and_then(promise)
 }
 
@@ -88,7 +88,7 @@ pub fn is_named_in_place(path: &[u8]) -> bool {
     has_ending_among(path, IN_PLACE)
 }
 
-pub(super) fn holds_samples(path: &[u8]) -> bool {
+pub(crate) fn holds_samples(path: &[u8]) -> bool {
     has_ending_among(path, SAMPLES)
 }
 

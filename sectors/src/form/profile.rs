@@ -7,18 +7,18 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-pub(super) const SAMPLE_LEN: usize = 128;
+pub(crate) const SAMPLE_LEN: usize = 128;
 /// A level is a quarter of the number of different bytes in a sample. Noise has 101, with a standard deviation of 4.
-pub(super) const NOISE_LEVEL: u8 = 22;
+pub(crate) const NOISE_LEVEL: u8 = 22;
 /// The level of all text, which is not counted.
-pub(super) const TEXT_LEVEL: u8 = 11;
+pub(crate) const TEXT_LEVEL: u8 = 11;
 /// The first code of a section that begins with noise. The others are a level and a hash of three bits.
 const NOISE_CODE: u8 = 192;
 /// Shorter runs of letters and digits do not count as base64.
 const BASE64_LEN_MIN: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Section(u8);
+pub(crate) struct Section(u8);
 
 impl Section {
     /// The highest level of its samples.
@@ -32,7 +32,7 @@ impl Section {
 }
 
 /// The start and the end of each section.
-pub(super) fn section_bounds() -> impl Iterator<Item = (u64, u64)> {
+pub(crate) fn section_bounds() -> impl Iterator<Item = (u64, u64)> {
     std::iter::successors(Some(0), |start| Some(section_end(*start))).map(|start| (start, section_end(start)))
 }
 
@@ -41,10 +41,10 @@ fn section_end(start: u64) -> u64 {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Profile {
+pub(crate) struct Profile {
     /// A hash of the first four bytes.
     pub magic: u8,
-    /// A quarter of the length of the base64 that the file begins with, or 1 if only its head ends in base64.
+    /// A quarter of the length of the base64 that the file begins with, or 1 if there is some further on in its head.
     pub base64: u8,
     /// The offset at which text turns into other bytes, or `u32::MAX`.
     pub text_len: u32,
@@ -54,10 +54,11 @@ pub(super) struct Profile {
 impl Profile {
     pub fn of_head(head: &[u8]) -> Self {
         let run = head.iter().take(4 * usize::from(u8::MAX)).take_while(|b| is_base64_byte(**b)).count();
-        let base64 = match head.last_chunk::<256>() {
-            _ if is_base64(&head[..run]) => (run / 4) as u8,
-            Some(end) if end.iter().all(|b| is_base64_byte(*b)) && is_base64(end) => 1,
-            _ => 0,
+        let is_all_base64 = |window: &[u8]| window.iter().all(|b| is_base64_byte(*b)) && is_base64(window);
+        let windows = [head.get(512..768), head.get(head.len().saturating_sub(256)..).filter(|end| end.len() == 256)];
+        let base64 = match is_base64(&head[..run]) {
+            true => (run / 4) as u8,
+            false => windows.into_iter().flatten().any(is_all_base64).into(),
         };
         Self { magic: mix(0, &head[..head.len().min(4)]).to_be_bytes()[0], base64, ..Self::default() }
     }

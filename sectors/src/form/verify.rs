@@ -47,6 +47,7 @@ pub(super) fn verify(beginning: &[u8], is_whole: bool) -> Option<ContentKind> {
 fn jpeg(content: &[u8], _: bool) -> Option<ContentKind> {
     let mut at = 2;
     let mut is_in_image = false;
+    let mut has_image = false;
     loop {
         if is_in_image {
             at += memchr::memchr(0xff, content.get(at..)?)?;
@@ -55,7 +56,7 @@ fn jpeg(content: &[u8], _: bool) -> Option<ContentKind> {
             [0xff, 0xff, ..] => at += 1,
             [0xff, 0 | 0xd0..=0xd7, ..] if is_in_image => at += 2,
             // Cameras append further pictures and videos. Noise may contain this marker too, and then more noise follows.
-            [0xff, 0xd9, ref rest @ ..] if is_in_image => {
+            [0xff, 0xd9, ref rest @ ..] if has_image => {
                 return rest.get(..SAMPLE_LEN).is_none_or(|next| level_of(next) < NOISE_LEVEL).then_some(Verified);
             }
             [0xff, marker @ (0xc0..=0xcf | 0xda..=0xfe), high, low, ..] => {
@@ -65,6 +66,7 @@ fn jpeg(content: &[u8], _: bool) -> Option<ContentKind> {
                     return Some(Broken);
                 }
                 is_in_image = marker == 0xda;
+                has_image |= is_in_image;
             }
             [] | [0xff] | [0xff, 0xc0..=0xcf | 0xda..=0xfe, ..] => return None,
             _ => return Some(Broken),

@@ -14,9 +14,10 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use serde::Serialize;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
+use zoneward_sectors::damage::{FileVersion, Verdict, compare};
 use zoneward_sectors::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sectors::extract::{KEPT_PREFIX, UNDER_WAY};
-use zoneward_sectors::form::{ContentKind, FileVersion, Verdict, compare, has_known_ending};
+use zoneward_sectors::form::{ContentKind, has_known_ending};
 
 /// Fewer ruined files raise no alarm. A person empties or encrypts so few by hand.
 pub const FILES_MIN: u64 = 5;

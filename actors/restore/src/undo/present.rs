@@ -5,6 +5,7 @@
 //! reported as not judged.
 
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -13,10 +14,11 @@ use zoneward_backup::ruin::Ruin;
 use zoneward_consensus::model::Task;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
 use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta};
+use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta};
 use zoneward_sectors::extract::UNDER_WAY;
-use zoneward_sectors::form::{ContentForm, judged_name};
+use zoneward_sectors::form::{ContentForm, ContentKind, judged_name};
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::leaves::ChunkHash;
 use zoneward_sectors::walk::ScannedEntry;
 use zoneward_sources::ready::{self, ReadySource};
 use zoneward_sources::survey::{CompareMode, ScanFindings, SurveyBase};
@@ -37,9 +39,10 @@ pub(super) fn stored(zone: &Zone, moments: &TimelineSectors, newest: &Task) -> R
         .map_err(of_catalog)
 }
 
-/// A scan of a folder. Changed files are only described, and not stored, so their entries have no extents.
+/// A scan of a folder. Changed files are only described, and not stored, so their extents lead to no content.
 pub(super) struct LiveFolder {
     source_path: Vec<u8>,
+    fingerprint_key: [u8; 32],
     changes: ready::SourceChanges,
     scanned: Arc<OnceLock<ScanFindings>>,
     unread: Vec<Vec<u8>>,
@@ -55,6 +58,7 @@ impl LiveFolder {
         let (changes, scanned) = folder.scan_again(base, SCAN_THREADS)?;
         Ok(Self {
             source_path: source.path.clone(),
+            fingerprint_key: *zone.keys().fingerprint_key(),
             changes,
             scanned,
             unread: Vec::new(),
@@ -79,15 +83,37 @@ impl LiveFolder {
     }
 
     fn entry(&mut self, seen: ScannedEntry, kind: EntryKind, link: Vec<u8>) -> Entry {
-        let mut form = ContentForm::default();
-        if kind == EntryKind::File {
-            match seen.open().and_then(|file| ContentForm::of_file(judged_name(&self.source_path, &seen.path), &file)) {
-                Ok(read) => form = read,
-                Err(_) => self.unread.push(seen.path.clone()),
-            }
-        }
         let meta = Meta { kind, ..seen.meta };
-        Entry { path: seen.path, meta, xattrs: Vec::new(), link, extents: Default::default(), unsteady: false, form }
+        let (xattrs, extents, form) = Default::default();
+        let mut entry = Entry { path: seen.path.clone(), meta, xattrs, link, extents, unsteady: false, form };
+        if kind == EntryKind::File && self.describe(&seen, &mut entry).is_err() {
+            self.unread.push(seen.path);
+        }
+        entry
+    }
+
+    /// Samples may miss a change, so a file that has its stored size is compared with the stored fingerprints too.
+    fn describe(&self, seen: &ScannedEntry, entry: &mut Entry) -> io::Result<()> {
+        let file = seen.open()?;
+        entry.form = ContentForm::of_file(judged_name(&self.source_path, &seen.path), &file)?;
+        let Some(stored) = seen.line.as_deref().filter(|stored| stored.meta.size == entry.meta.size) else {
+            return Ok(());
+        };
+        if !entry.may_be_damaged() || entry.form.kind == ContentKind::Container {
+            return Ok(());
+        }
+        let mut extents = stored.extents.to_vec()?;
+        let mut at = 0;
+        for extent in &mut extents {
+            if let Extent::Data { len, fingerprint, .. } = extent {
+                let mut content = vec![0; *len as usize];
+                file.read_exact_at(&mut content, at)?;
+                *fingerprint = ChunkHash::of(&self.fingerprint_key, &content).fingerprint;
+            }
+            at += extent.len();
+        }
+        entry.extents = extents.into();
+        Ok(())
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use zoneward_sectors::beneath::split;
+use zoneward_sectors::damage::{FileVersion, Verdict, compare};
 use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
-use zoneward_sectors::form::{ContentKind, FileVersion, Verdict, compare, has_known_ending};
+use zoneward_sectors::form::{ContentKind, has_known_ending};
 
 use super::{
     Candidate, Earlier, FILES_MIN, FileHarm, HistoryPoint, Ruin, RuinInquiry, RuinedFile, could_be_missed, hash,

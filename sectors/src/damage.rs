@@ -4,13 +4,18 @@
 //! it more random. A program that knows the format changes headers and moves content, so some sections change without
 //! becoming more random.
 
-use super::ContentKind::{
+mod sections;
+#[cfg(test)]
+mod tests;
+mod version;
+
+use self::sections::SectionChanges;
+pub use self::version::FileVersion;
+use crate::form::ContentKind::{
     Base64, Broken, Container, Encrypted, Garbled, Known, Placeholder, Sound, Text, Unclear, Unknown, Verified,
 };
-use super::FileVersion;
-use super::names::Promise;
-use super::profile::{NOISE_LEVEL, Profile, Section, TEXT_LEVEL};
-use super::sections::SectionChanges;
+use crate::form::names::Promise;
+use crate::form::profile::{NOISE_LEVEL, Profile, Section, TEXT_LEVEL};
 
 /// In a larger file, one or two sections with new noise may be ordinary content.
 const LARGE_LEN: u64 = 1 << 20;
@@ -79,8 +84,10 @@ fn by_kinds(former: &FileVersion, now: &FileVersion, profile: &Profile, is_renam
         false => former.is_sound() && former.promise.is_some_and(|promise| promise != Promise::Vault),
     };
     let is_only_appended = former.is_text() && (former.size..u32::MAX.into()).contains(&profile.text_len.into());
+    let is_noise = |section: &Section| section.begins_with_noise();
+    let is_noise_now = is_body(profile, is_noise) && now.begins_like(former);
     // Ransomware that compresses first shortens the file, and has a header of its own.
-    let is_compressed = now.size < former.size && is_body(profile, |section| section.begins_with_noise());
+    let is_compressed = now.size < former.size && is_body(profile, is_noise);
     match now.form.kind {
         Text | Base64 | Verified | Placeholder => Verdict::Ordinary,
         _ if is_only_appended => Verdict::Ordinary,
@@ -97,6 +104,9 @@ fn by_kinds(former: &FileVersion, now: &FileVersion, profile: &Profile, is_renam
         _ => match by_profiles(former, now, profile, is_renamed) {
             verdict if now.has_size_of(former) => verdict,
             Verdict::Damaged => Verdict::Unsure,
+            _ if is_noise_now && former.profile().is_some_and(|then| is_body(&then, |it| !is_noise(it))) => {
+                Verdict::Unsure
+            }
             _ if now.form.kind == Broken && former.form.kind != Broken => Verdict::Unsure,
             _ => Verdict::Ordinary,
         },

@@ -1,11 +1,11 @@
 //! One version of a file, as far as the detection of ransomware needs it.
 
-use super::ContentForm;
-use super::ContentKind::{Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown};
-use super::names::{Promise, holds_samples, promised};
-use super::profile::Profile;
 use crate::blocks::TRACKED_MIN;
 use crate::entry::{Entry, Stamp};
+use crate::form::ContentForm;
+use crate::form::ContentKind::{Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown};
+use crate::form::names::{Promise, holds_samples, promised};
+use crate::form::profile::Profile;
 
 /// Ransomware appends a key and some padding.
 const TRAILER_LEN_MAX: u64 = 16 << 10;

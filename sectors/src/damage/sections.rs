@@ -1,6 +1,6 @@
 //! Compares the profiles of two versions of a file, section by section.
 
-use super::profile::{NOISE_LEVEL, Profile, SAMPLE_LEN, section_bounds};
+use crate::form::profile::{NOISE_LEVEL, Profile, SAMPLE_LEN, section_bounds};
 
 /// The sections of a former version, counted by what became of them.
 #[derive(Debug, Default)]
@@ -26,6 +26,7 @@ pub(super) struct SectionChanges {
     pub kept: u32,
     /// The last section became much more random, which appended bytes may have caused.
     pub is_end_randomised: bool,
+    pub is_head_randomised: bool,
 }
 
 impl SectionChanges {
@@ -60,6 +61,7 @@ impl SectionChanges {
                 continue;
             }
             all.rise += u32::from(rise);
+            all.is_head_randomised |= index == 0 && is_randomised;
             let is_other_noise = new.level() == NOISE_LEVEL && (new.begins_with_noise() || !old.begins_with_noise());
             if !is_other_noise && rise < 2 {
                 all.edited += 1;
@@ -80,7 +82,7 @@ impl SectionChanges {
     /// Whether at least so many sections became much more random, and few were edited. A picture that is put into
     /// padding randomises the section in which the padding begins.
     pub fn is_randomised(&self, count_min: u32) -> bool {
-        let count_min = if self.filled > 0 { count_min.max(3) } else { count_min };
+        let count_min = if self.filled > 0 && !self.is_head_randomised { count_min.max(3) } else { count_min };
         self.randomised >= count_min && self.edited <= self.randomised / 4
     }
 
