@@ -12,7 +12,9 @@ Ranges = Callable[[int], list[range]] | None
 
 
 def stripes(first: int, length: int, period: int) -> Ranges:
-    return lambda size: [range(at, min(size, at + length)) for at in range(first, size, period)]
+    return lambda size: [
+        range(at, min(size, at + length)) for at in range(first, size, period)
+    ]
 
 
 PATTERNS: dict[str, Ranges] = {
@@ -34,7 +36,9 @@ class Attack:
     has_trailer: bool
 
     def __str__(self) -> str:
-        return self.pattern + ", renamed" * self.renames + ", trailer" * self.has_trailer
+        return (
+            self.pattern + ", renamed" * self.renames + ", trailer" * self.has_trailer
+        )
 
     def encrypt(self, random: Random, good: bytes, path: Path) -> bool | None:
         """Replaces the file. Returns whether the lost bytes were noise already, or `None` if it is too short to be hit."""
@@ -46,7 +50,9 @@ class Attack:
             ranges = ranges_of(len(good))
             if not ranges:
                 return None
-            lost = b"".join(good[part.start : part.stop] for part in ranges[:256])[: 1 << 16]
+            lost = b"".join(good[part.start : part.stop] for part in ranges[:256])[
+                : 1 << 16
+            ]
             content = bytearray(good)
             noise = random.randbytes(len(good))
             for part in ranges:
@@ -57,4 +63,9 @@ class Attack:
         return len(lost) >= 128 and len(zlib.compress(lost, 1)) > 0.95 * len(lost)
 
 
-ATTACKS = [Attack(name, renames, trailer) for name in PATTERNS for renames in (False, True) for trailer in (False, True)]
+ATTACKS = [
+    Attack(name, renames, trailer)
+    for name in PATTERNS
+    for renames in (False, True)
+    for trailer in (False, True)
+]

@@ -30,7 +30,9 @@ FORMAT_FILES = range(8, 400)
 
 
 def call(*command: str | Path, cwd: Path | None = None, data: bytes = b"") -> bytes:
-    done = subprocess.run(command, cwd=cwd, input=data, capture_output=True, check=False)
+    done = subprocess.run(
+        command, cwd=cwd, input=data, capture_output=True, check=False
+    )
     assert done.returncode == 0, f"{command}: {done.stderr.decode()}"
     return done.stdout
 
@@ -60,7 +62,11 @@ def unpacked(cache: Path, package: str) -> Path:
 def format_of(path: Path) -> str:
     """The extension, if it is one. Version numbers and names without a dot count as one format."""
     ending = path.suffix[1:].lower()
-    return ending if ending.isalnum() and ending[0].isalpha() and len(ending) <= 7 else "none"
+    return (
+        ending
+        if ending.isalnum() and ending[0].isalpha() and len(ending) <= 7
+        else "none"
+    )
 
 
 def build(cache: Path, half: str) -> Path:
@@ -69,18 +75,28 @@ def build(cache: Path, half: str) -> Path:
     if corpus.exists():
         return corpus
     found: dict[str, list[Path]] = defaultdict(list)
-    for top in [Path("/usr"), *(unpacked(cache, package) for package in MEDIA_PACKAGES)]:
+    for top in [
+        Path("/usr"),
+        *(unpacked(cache, package) for package in MEDIA_PACKAGES),
+    ]:
         for folder, _, names in os.walk(top):
             if half_of(folder.removeprefix(str(cache))) == half:
                 for path in (Path(folder, name) for name in names):
-                    if not path.is_symlink() and path.is_file() and 0 < path.stat().st_size <= FILE_LEN_MAX:
+                    if (
+                        not path.is_symlink()
+                        and path.is_file()
+                        and 0 < path.stat().st_size <= FILE_LEN_MAX
+                    ):
                         found[format_of(path)].append(path)
     partial = cache / "partial"
     shutil.rmtree(partial, ignore_errors=True)
     for name, paths in found.items():
         taken: dict[bytes, Path] = {}
         for path in sorted(paths, key=lambda path: rank(path.name)):
-            if len(taken) + 1 == FORMAT_FILES.stop or sum(map(len, taken)) > FORMAT_LEN_MAX:
+            if (
+                len(taken) + 1 == FORMAT_FILES.stop
+                or sum(map(len, taken)) > FORMAT_LEN_MAX
+            ):
                 break
             taken.setdefault(path.read_bytes(), path)
         if len(taken) in FORMAT_FILES:

@@ -42,7 +42,17 @@ PYPI = {
 def wheel(cache: Path, name: str, version: str) -> Path:
     folder = cache / "pypi" / f"{name}-{version}"
     if not folder.exists():
-        call(sys.executable, "-m", "pip", "install", "--no-deps", "--only-binary=:all:", "-t", folder, f"{name}=={version}")
+        call(
+            sys.executable,
+            "-m",
+            "pip",
+            "install",
+            "--no-deps",
+            "--only-binary=:all:",
+            "-t",
+            folder,
+            f"{name}=={version}",
+        )
     return folder
 
 
@@ -58,20 +68,34 @@ def upgrades(cache: Path, half: str) -> Iterator[tuple[str, Change]]:
         listed = call("apt-cache", "madison", name).decode().splitlines()
         versions = list(dict.fromkeys(line.split("|")[1].strip() for line in listed))
         if half_of(name) == half and len(versions) > 1:
-            yield f"{name} (Debian)", partial(upgrade, [unpacked(cache, f"{name}={it}") for it in versions[1::-1]])
+            yield (
+                f"{name} (Debian)",
+                partial(
+                    upgrade, [unpacked(cache, f"{name}={it}") for it in versions[1::-1]]
+                ),
+            )
     for name, pair in PYPI.items():
         if half_of(name) == half:
-            yield f"{name} (PyPI)", partial(upgrade, [wheel(cache, name, version) for version in pair])
+            yield (
+                f"{name} (PyPI)",
+                partial(upgrade, [wheel(cache, name, version) for version in pair]),
+            )
 
 
 def tag(option: str, path: Path) -> None:
     # It refuses some files, which then stay as they are.
-    subprocess.run(["exiftool", "-m", "-overwrite_original", option, path], capture_output=True, check=False)
+    subprocess.run(
+        ["exiftool", "-m", "-overwrite_original", option, path],
+        capture_output=True,
+        check=False,
+    )
 
 
 def crop(path: Path) -> None:
     with Image.open(path) as picture:
-        picture.crop((0, 0, max(1, picture.width - 1), picture.height)).save(path, picture.format)
+        picture.crop((0, 0, max(1, picture.width - 1), picture.height)).save(
+            path, picture.format
+        )
 
 
 def edit_member(path: Path) -> None:
@@ -85,27 +109,55 @@ def edit_member(path: Path) -> None:
 
 
 def edit_gzip(path: Path) -> None:
-    path.write_bytes(gzip.compress(b"A new first line\n" + gzip.decompress(path.read_bytes()), mtime=0))
+    path.write_bytes(
+        gzip.compress(
+            b"A new first line\n" + gzip.decompress(path.read_bytes()), mtime=0
+        )
+    )
 
 
 def edit_text(path: Path) -> None:
     content = path.read_bytes()
-    path.write_bytes(content[: len(content) // 2] + "Grüße, 屋顶\n".encode() + content[len(content) // 2 :])
+    path.write_bytes(
+        content[: len(content) // 2]
+        + "Grüße, 屋顶\n".encode()
+        + content[len(content) // 2 :]
+    )
 
 
 def retitle(path: Path) -> None:
     new = path.with_name(f"new{path.suffix}")
-    command = ["ffmpeg", "-i", str(path), "-c", "copy", "-metadata", "title=Holiday", str(new)]
-    if subprocess.run(command, input=b"", capture_output=True, check=False).returncode == 0:
+    command = [
+        "ffmpeg",
+        "-i",
+        str(path),
+        "-c",
+        "copy",
+        "-metadata",
+        "title=Holiday",
+        str(new),
+    ]
+    if (
+        subprocess.run(command, input=b"", capture_output=True, check=False).returncode
+        == 0
+    ):
         new.rename(path)
     new.unlink(missing_ok=True)
 
 
 def strip(path: Path) -> None:
-    subprocess.run(["objcopy", "--remove-section=.comment", path], capture_output=True, check=False)
+    subprocess.run(
+        ["objcopy", "--remove-section=.comment", path], capture_output=True, check=False
+    )
 
 
-def of_corpus(corpus: Path, formats: str, edit: Callable[[Path], None], folder: Path, backup: Backup) -> None:
+def of_corpus(
+    corpus: Path,
+    formats: str,
+    edit: Callable[[Path], None],
+    folder: Path,
+    backup: Backup,
+) -> None:
     for name in formats.split():
         for path in sorted(corpus.glob(f"{name}/*"))[:60]:
             shutil.copy(path, folder)
@@ -117,22 +169,38 @@ def of_corpus(corpus: Path, formats: str, edit: Callable[[Path], None], folder: 
 def databases_get_blobs(folder: Path, backup: Backup) -> None:
     random = Random(1)
     for number in range(120):
-        with closing(sqlite3.connect(folder / f"{number}.db", isolation_level=None)) as database:
+        with closing(
+            sqlite3.connect(folder / f"{number}.db", isolation_level=None)
+        ) as database:
             database.execute(f"pragma journal_mode={('wal', 'delete')[number % 2]}")
             database.execute("create table notes(content)")
-            database.executemany("insert into notes values(?)", [[f"note {n} " * 9] for n in range(number * 3)])
+            database.executemany(
+                "insert into notes values(?)",
+                [[f"note {n} " * 9] for n in range(number * 3)],
+            )
             database.execute("delete from notes where rowid > ?", [number])
     backup()
     for path in folder.iterdir():
         with closing(sqlite3.connect(path, isolation_level=None)) as database:
-            blobs = [[random.randbytes(random.choice([200, 1000, 5000]))] for _ in range(random.randrange(1, 6))]
+            blobs = [
+                [random.randbytes(random.choice([200, 1000, 5000]))]
+                for _ in range(random.randrange(1, 6))
+            ]
             database.executemany("insert into notes values(?)", blobs)
 
 
 def songs_get_covers(corpus: Path, folder: Path, backup: Backup) -> None:
     covers = sorted(corpus.glob("jpg/*"), key=lambda path: path.stat().st_size)[5:]
     for song, cover in zip(sorted(corpus.glob("ogg/*"))[:40], covers, strict=False):
-        call("ffmpeg", "-i", song, "-vn", "-metadata_header_padding", "99999", folder / f"{song.stem}.flac")
+        call(
+            "ffmpeg",
+            "-i",
+            song,
+            "-vn",
+            "-metadata_header_padding",
+            "99999",
+            folder / f"{song.stem}.flac",
+        )
         call("metaflac", f"--import-picture-from={cover}", folder / f"{song.stem}.flac")
     backup()
     for song, cover in zip(sorted(folder.iterdir()), covers[1:], strict=False):
@@ -145,7 +213,11 @@ def edits(corpus: Path) -> Iterator[tuple[str, Change]]:
         ("keywords are added", "jpg png pdf gif", partial(tag, "-keywords=holiday")),
         ("photos are rotated by their tag", "jpg", partial(tag, "-Orientation#=6")),
         ("pictures are cropped", "jpg png gif", crop),
-        ("a member of an archive is edited", "odt ott ots otp otg zip jar", edit_member),
+        (
+            "a member of an archive is edited",
+            "odt ott ots otp otg zip jar",
+            edit_member,
+        ),
         ("compressed text is edited", "gz", edit_gzip),
         ("text is edited", "txt html xml py js json css svg h po", edit_text),
         ("songs get titles", "ogg wav mp3", retitle),

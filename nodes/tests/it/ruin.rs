@@ -257,7 +257,7 @@ fn an_undo_finishes_one_that_was_cut_and_spares_an_excluded_file() {
     fs::remove_file(b.path("src/2.txt.locked")).unwrap();
     b.write("src/2.txt", "written again");
     b.expect(0, &["source", "set", "src", "--exclude", "2.txt"]);
-    b.expect(0, &["undo", "--apply"]);
+    b.says(3, &["undo", "--apply"], "stay as they are: 1");
     assert_whole(&b, 0..2);
     assert_eq!(fs::read_to_string(b.path("src/2.txt")).unwrap(), "written again");
     assert_eq!(names(&b.path("src")).len(), 30);

@@ -128,7 +128,7 @@ fn ordinary_work_is_no_damage() {
     let gpg = |seed| [b"\x8c\x0d\x04\x09\x03\x02", &noise(seed, 9)[..], b"\xd2", &noise(seed, 900)].concat();
     let keepass = |seed| [b"\x03\xd9\xa2\x9a\x67\xfb\x4b\xb5", &noise(seed, 3000)[..]].concat();
     let locked = |len: usize| [b"\0GITCRYPT\0", &noise(1, len + 12)[..]].concat();
-    let notebook = format!("{{\"cells\": [{{\"image/png\": \"{}\"}}]}}", encoded(1, 4500));
+    let notebook = format!("{{\"cells\": [{{\"image/png\": \"{}\"}}]}}", encoded(1, 9000));
     let mut transport_stream = noise(3, 9400);
     for packet in transport_stream.chunks_mut(188) {
         packet[0] = 0x47;

@@ -125,7 +125,7 @@ fn zip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
 fn gzip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     match drain(MultiGzDecoder::new(content), &mut { OUTPUT_MAX }) {
         Ok(is_complete) => (is_complete && is_whole).then_some(Verified),
-        Err(e) if e.kind() == ErrorKind::UnexpectedEof => None,
+        Err(e) if e.kind() == ErrorKind::UnexpectedEof && !is_whole => None,
         Err(_) => Some(Broken),
     }
 }
