@@ -142,16 +142,19 @@ def ruin_and_undo(pc: Computer, random: Random, count: int, name: str) -> bool:
     people.suffer(harm, 3)
     people.work()
     changed_at = {path: (pc.folder / path).stat().st_ctime_ns for path in people.good.keys() - people.ruined}
-    pc.type("zoneward undo --apply")
+    # A new song of about the same length may look like an encrypted one. Such a file is named, and left alone.
+    unjudged = pc.ask("undo")["unjudged"]
+    pc.type("zoneward undo --apply" + " || [ $? = 3 ]; zoneward undo --that-was-me" * bool(unjudged))
     now = read_all(pc.folder)
     back = sum(now.get(path) == people.good[path] for path in people.ruined)
     touched = sum(path not in now or (pc.folder / path).stat().st_ctime_ns != at for path, at in changed_at.items())
     aside = sum(len(read_all(kept)) for kept in pc.home.glob(".zoneward-kept-*"))
     left = now.keys() - people.good.keys() - people.deleted
     print(
-        f"| {name} | {share_at_alarm:.0f} % | {back} of {len(people.ruined)} | {touched} of {len(changed_at)} | {len(left)} | {len(people.deleted & now.keys())} |"
+        f"| {name} | {share_at_alarm:.0f} % | {back} of {len(people.ruined)} | {touched} of {len(changed_at)} | {len(left)} | {len(people.deleted & now.keys())} | {unjudged} |"
     )
     pc.back_up()
+    assert unjudged <= count // 100, "too many ordinary edits could not be judged"
     assert pc.alarms() == [], "the undo has left an alarm, or raised a second one"
     return 0 < share_at_alarm <= max(10, shares[0]) and back == aside == len(people.ruined) and not touched and not left
 
@@ -253,7 +256,7 @@ def main() -> int:
         (work / "zoneward").symlink_to(options.program.resolve())
         if options.only in (None, "ruin"):
             print(
-                "| pattern | ruined at the alarm | came back | good files touched | remains left | deleted or former names back |"
+                "| pattern | ruined at the alarm | came back | good files touched | remains left | deleted or former names back | not judged |"
             )
             for name in PATTERNS:
                 results.append(ruin_and_undo(Computer(work), Random(f"{options.seed} {name}"), options.files, name))

@@ -125,7 +125,10 @@ fn by_profiles(former: &FileVersion, now: &FileVersion, profile: &Profile, is_re
         None => SectionChanges::default(),
     };
     let is_newly_broken = now.form.kind == Broken && former.form.kind != Broken;
-    if is_newly_broken && (former.form.kind == Verified || change.edited <= 1 + change.randomised / 4) {
+    // A former version that was not verified may have been broken too, and may only have got a tag or a note.
+    let is_only_edited = change.changed() == change.edited && (change.edited > 0 || now.size > former.size);
+    let is_overwritten = then.is_none() || (!is_only_edited && change.edited <= 1 + change.randomised / 4);
+    if is_newly_broken && (former.form.kind == Verified || is_overwritten) {
         return Verdict::Damaged;
     }
     let is_damaged = match former.is_text() {

@@ -54,7 +54,7 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
     if is_text && is_long_enough {
         return if needs_signature && !has_text_format(head) { ContentKind::Garbled } else { ContentKind::Text };
     }
-    let is_frequent_format = verify::is_possible(head) || head.starts_with(b"\x7fELF");
+    let is_frequent_format = verify::has_long_signature(head) || head.starts_with(b"\x7fELF");
     if is_frequent_format {
         return ContentKind::Known;
     }
@@ -93,7 +93,7 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
 
 /// Whether text is a picture, a document or a playlist, and not a note that has replaced one.
 fn has_text_format(head: &[u8]) -> bool {
-    FileFormat::from_bytes(head) != FileFormat::ArbitraryBinaryData || memchr::memmem::find(head, b"%PDF-").is_some()
+    FileFormat::from_bytes(head) != FileFormat::ArbitraryBinaryData || memchr::memmem::find(head, b"%PDF").is_some()
 }
 
 fn is_noise(window: &[u8]) -> bool {

@@ -133,3 +133,20 @@ fn a_jpeg_file_may_have_a_comment_after_its_image() {
     let commented = [&good[..good.len() - 2], b"\xff\xfe\0\x03\0\xff\xd9"].concat();
     assert_eq!(verify::verify(&commented, true), Some(ContentKind::Verified));
 }
+
+#[test]
+fn pdf_and_mp3_files_are_verified_only_without_noise() {
+    let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(&prose(1, 9000)).unwrap();
+    let objects = b"\nendstream\nendobj\n2 0 obj\n<< /Type /Page >>\nendobj\n".repeat(20);
+    let text = encoder.finish().unwrap();
+    let pdf = [&b"%PDF-1.7\nstream\n"[..], &text, &objects, b"stream\n", &jpeg(2, 3000), &objects, b"%%EOF"].concat();
+    let mp3 = [b"\xff\xfb\x90\0", &noise(3, 413)[..]].concat().repeat(12);
+    for good in [pdf, mp3] {
+        assert_eq!(verify::verify(&good, true), Some(ContentKind::Verified));
+        for at in (20..good.len() - 1500).step_by(300) {
+            let damaged = [&good[..at], &noise(4, 1500), &good[at + 1500..]].concat();
+            assert_ne!(verify::verify(&damaged, true), Some(ContentKind::Verified), "{at}");
+        }
+    }
+}

@@ -12,7 +12,7 @@ use zip::ZipArchive;
 use zip::result::ZipError;
 
 use super::ContentKind::{self, Broken, Verified};
-use super::profile::{NOISE_LEVEL, SAMPLE_LEN, level_of};
+use super::profile::{NOISE_LEVEL, SAMPLE_LEN, TEXT_LEVEL, level_of};
 
 /// So many bytes at the start of a file are verified.
 pub(super) const LEN_MAX: usize = 8 << 20;
@@ -23,18 +23,25 @@ pub(super) const SQLITE: &[u8] = b"SQLite format 3\0";
 /// Takes the beginning of a file, and whether that is all of it. Returns `None` if it cannot tell.
 type Verifier = fn(&[u8], bool) -> Option<ContentKind>;
 
-const FORMATS: [(&[u8], Verifier); 7] = [
+const FORMATS: [(&[u8], Verifier); 9] = [
     (b"\xff\xd8\xff", jpeg),
     (b"\x89PNG", png),
     (b"PK\x03\x04", zip),
     (b"\x1f\x8b\x08", gzip),
     (b"%PDF-", pdf),
     (b"OggS", ogg),
+    (b"ID3", mp3),
+    (b"\xff\xfb", mp3),
     (SQLITE, sqlite),
 ];
 
 pub(super) fn is_possible(head: &[u8]) -> bool {
     FORMATS.iter().any(|(signature, _)| head.starts_with(signature))
+}
+
+/// Whether it begins like one of these formats, by a signature that noise does not have by chance.
+pub(super) fn has_long_signature(head: &[u8]) -> bool {
+    FORMATS.iter().any(|(signature, _)| signature.len() > 2 && head.starts_with(signature))
 }
 
 /// Returns [`Verified`] or [`Broken`], if the format and the available bytes allow a decision.
@@ -130,7 +137,7 @@ fn gzip(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     }
 }
 
-/// Only the streams that zlib has compressed have a checksum, so a PDF file is never [`Verified`].
+/// A PDF file is text with streams in it. Most streams are compressed by zlib, or are JPEG files.
 fn pdf(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     if !is_whole {
         return None;
@@ -143,17 +150,47 @@ fn pdf(content: &[u8], is_whole: bool) -> Option<ContentKind> {
     }
     let mut budget = OUTPUT_MAX;
     let mut end = 0;
+    let mut is_verified = true;
     for at in memmem::find_iter(content, b"stream") {
+        if at < end || content[..at].ends_with(b"end") {
+            continue;
+        }
         let data = content[at + b"stream".len()..].trim_ascii_start();
-        if at >= end && !content[..at].ends_with(b"end") && matches!(data, [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..]) {
+        is_verified &= is_structured(&content[end..at]);
+        end = content.len() - data.len();
+        if matches!(data, [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..]) {
             let mut decoder = ZlibDecoder::new(data);
-            if drain(&mut decoder, &mut budget).is_err() {
-                return Some(Broken);
-            }
+            let Ok(is_complete) = drain(&mut decoder, &mut budget) else { return Some(Broken) };
+            is_verified &= is_complete;
             end = content.len() - decoder.into_inner().len();
+        } else if data.starts_with(b"\xff\xd8\xff") {
+            let len = memmem::find(data, b"endstream").unwrap_or(data.len());
+            is_verified &= jpeg(&data[..len], true) == Some(Verified);
+            end += len;
         }
     }
-    None
+    (is_verified && is_structured(&content[end..])).then_some(Verified)
+}
+
+/// Whether no part of it is even half noise.
+fn is_structured(bytes: &[u8]) -> bool {
+    bytes.chunks(SAMPLE_LEN).all(|sample| level_of(sample) <= TEXT_LEVEL + 1)
+}
+
+/// The header of each frame of MPEG-1 layer III gives its length. Many good files have junk between their frames, so none
+/// counts as broken.
+fn mp3(content: &[u8], is_whole: bool) -> Option<ContentKind> {
+    const KILOBITS: [usize; 14] = [32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320];
+    const HERTZ: [usize; 3] = [44_100, 48_000, 32_000];
+    let mut rest = content;
+    if let [b'I', b'D', b'3', _, _, _, len @ ..] = content.first_chunk::<10>()? {
+        rest = content.get(10 + len.iter().fold(0, |sum, byte| sum << 7 | usize::from(*byte))..)?;
+    }
+    while let [0xff, 0xfa | 0xfb, bits, ..] = *rest {
+        let kilobits = KILOBITS.get(usize::from(bits >> 4).checked_sub(1)?)?;
+        rest = rest.get(144_000 * kilobits / HERTZ.get(usize::from(bits >> 2 & 3))? + usize::from(bits >> 1 & 1)..)?;
+    }
+    (is_whole && (rest.is_empty() || (rest.len() == 128 && rest.starts_with(b"TAG")))).then_some(Verified)
 }
 
 /// Each page has a checksum, which is computed with zeros in its place (RFC 3533).
