@@ -1,13 +1,13 @@
 //! The dry run of a restore: says what would happen to each path, and writes nothing to the destination.
 //!
 //! People decide by it whether to overwrite their files, so it must agree with the real restore. For that it uses the
-//! same plan, and passes the entries through the same filters as `work.rs`.
+//! same plan, and passes the entries through the same safeguards.
 
 use std::collections::BTreeSet;
 
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{
-    PathFate, RestoreError, RestoreProgress, RestoreReport, TornFile, WantedEntry, WithoutRights, dry_run,
+    PathFate, RestoreError, RestoreProgress, RestoreReport, TornFile, WantedEntry, dry_run,
 };
 use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_zone::Zone;
@@ -78,11 +78,8 @@ pub fn foresee_checkpoint(
         let place = ExtractRoot::look(dir).map_err(RestoreError::from)?.map(|place| run.over(place, branch));
         let entries = run.wishes(branch)?;
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, place.is_none());
-        let mut filter = WithoutRights::default();
-        let mut owners = run.owners(branch);
-        let entries = run.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
-        let mut intact = run.intact_versions(branch);
-        let entries = intact.added_to(entries);
+        let mut safeguards = run.safeguards(branch)?;
+        let entries = safeguards.pass(entries);
         let settings = settings(zone, request, false);
         let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
             let wish = wish.filter(|wish| !wish.above);
@@ -92,10 +89,10 @@ pub fn foresee_checkpoint(
             }
         })?;
         let mut report = RestoreReport::default();
-        intact.report(&mut report);
+        safeguards.report(&mut report);
         let intact = Vec::from_iter(report.torn.iter().filter_map(|file| file.intact.clone()));
         foresight.torn.extend(report.torn.into_iter().map(|file| TornFile { path: below(dir, &file.path), ..file }));
-        foresight.owners.extend(owners.warnings());
+        foresight.owners.extend(report.owners);
         foresight.left_by_cut.extend(around.left_by_cut.iter().map(|folder| below(dir, folder)));
         for (path, fate) in around.above {
             // Several sources may lie below one folder.

@@ -20,6 +20,7 @@
 //! | `in_place`, `source_places`, `plan` | which sources a restore reads, and where each goes |
 //! | `filter`, `origin`, `owners` | which entries come back, and with which rights and owners |
 //! | `closed_parents`, `torn` | the protection of parent folders that are not restored; intact versions of torn files |
+//! | `pipeline` | the safeguards that all entries pass before they are written |
 //! | `newest` | the files on disk that a checkpoint holds already |
 //! | `way_in`, `strays` | the folders above a destination; the files that `--delete` puts aside |
 //! | `remains` | the ruined files that an undo puts aside |
@@ -48,6 +49,7 @@ pub mod mount;
 mod newest;
 mod origin;
 mod owners;
+mod pipeline;
 mod plan;
 pub mod recover;
 mod remains;

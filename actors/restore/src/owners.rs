@@ -16,7 +16,6 @@ use zoneward_sectors::accounts::{OwnerMapping, Renumbering, SystemAccounts, has_
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, is_at_or_below};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::restore::WantedEntry;
 use zoneward_sectors::shown::show_path;
 use zoneward_sources::live_path;
 use zoneward_zone::Zone;
@@ -118,11 +117,6 @@ impl<'a> Owners<'a> {
             names.pass(entry);
         }
         Ok(())
-    }
-
-    pub fn pass_wish(&mut self, mut wish: WantedEntry) -> Result<WantedEntry, CatalogError> {
-        self.pass(&mut wish.entry)?;
-        Ok(wish)
     }
 
     /// Like [`Self::pass`], for a folder above the outermost source.

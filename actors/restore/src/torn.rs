@@ -28,14 +28,20 @@ use crate::{HeldSource, date};
 /// The longest file name that common file systems take, in bytes.
 const NAME_LEN_MAX: usize = 255;
 
-/// Finds the intact versions of the torn files in a stream of entries.
-pub(crate) struct IntactVersions<'a> {
+/// Finds the intact versions of torn files in earlier checkpoints.
+struct IntactVersions<'a> {
     zone: &'a Zone,
     seeker: Seeker,
     checkpoint: CheckpointId,
     /// The place of the stream's top in the checkpoint's tree, and the places of the sources.
     place: Vec<u8>,
     sources: Vec<(Vec<u8>, &'a HeldSource)>,
+}
+
+/// Notes the torn files in a stream of entries.
+#[derive(Default)]
+pub(crate) struct TornFiles<'a> {
+    intact: Option<IntactVersions<'a>>,
     /// The path of the stream's top below the destination.
     top: Vec<u8>,
     torn: Vec<TornFile>,
@@ -49,8 +55,13 @@ pub(crate) struct IntactVersions<'a> {
     pub beside_top: Option<(Vec<u8>, Entry)>,
 }
 
-impl<'a> IntactVersions<'a> {
-    pub fn new(
+impl<'a> TornFiles<'a> {
+    /// For a destination that must have exactly the stored files.
+    pub fn only_named(top: &[u8]) -> Self {
+        Self { top: top.to_vec(), ..Self::default() }
+    }
+
+    pub fn with_intact_versions(
         (zone, opener): (&'a Zone, &SectorOpener),
         checkpoint: CheckpointId,
         place: Vec<u8>,
@@ -58,7 +69,6 @@ impl<'a> IntactVersions<'a> {
         top: &[u8],
     ) -> Self {
         let seeker = zone.catalogs(opener).seeker();
-        let top = top.to_vec();
         let mut server_files = Vec::new();
         for (at, held) in &sources {
             let task = zone.state().checkpoints.get(&checkpoint).and_then(|record| record.task(held.source));
@@ -66,8 +76,8 @@ impl<'a> IntactVersions<'a> {
                 server_files.push(if at.is_empty() { file.to_owned() } else { format!("{}/{file}", show_path(at)) });
             }
         }
-        let (torn, servers, unread) = Default::default();
-        Self { zone, seeker, checkpoint, place, sources, top, torn, server_files, servers, unread, beside_top: None }
+        let intact = Some(IntactVersions { zone, seeker, checkpoint, place, sources });
+        Self { intact, server_files, ..Self::only_named(top) }
     }
 
     /// The entries, with the intact versions among them in path order.
@@ -91,7 +101,8 @@ impl<'a> IntactVersions<'a> {
             let wish = wishes.next()?;
             if let Ok(wish) = &wish
                 && !self.server_files.is_empty()
-                && self.server_files.contains(&show_path(&join(&self.place, &wish.entry.path)))
+                && let Some(intact) = &self.intact
+                && self.server_files.contains(&show_path(&join(&intact.place, &wish.entry.path)))
             {
                 self.servers.push(join(&self.top, &wish.entry.path));
             }
@@ -122,7 +133,7 @@ impl<'a> IntactVersions<'a> {
     /// Records a torn file, and returns the entry to add to the stream.
     fn note(&mut self, torn: &Entry) -> Option<Entry> {
         let path = join(&self.top, &torn.path);
-        let found = self.find(torn).unwrap_or_else(|e| {
+        let found = self.intact.as_ref().map_or(Ok(None), |intact| intact.find(torn)).unwrap_or_else(|e| {
             self.unread.push((path.clone(), chain(&e)));
             None
         });
@@ -140,7 +151,9 @@ impl<'a> IntactVersions<'a> {
         }
         Some(intact)
     }
+}
 
+impl IntactVersions<'_> {
     /// The last intact version of a torn file, and the suffix for its name.
     fn find(&self, torn: &Entry) -> Result<Option<(String, Entry)>, ZoneError> {
         let place = join(&self.place, &torn.path);

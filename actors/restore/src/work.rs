@@ -1,9 +1,7 @@
 //! Carries out the plan of a restore, one branch of nested sources at a time.
 //!
-//! A catalog's entries cannot be written as they are. They pass a pipeline: the request selects them, another
-//! checkpoint says which existing files are stored, foreign sources lose their special rights, owners are mapped, files
-//! from closed folders are restricted, and torn files get their intact versions. Then the extractor writes them. Files
-//! that were put aside must be reported even if the restore fails.
+//! The request selects the entries, and another checkpoint says which existing files are stored. Then they pass the
+//! [`pipeline`](crate::pipeline). Files that were put aside must be reported even if the restore fails.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -16,11 +14,10 @@ use zoneward_consensus::names;
 use zoneward_sectors::above::{self, ParentFolder};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::extract::{AsideFolders, ExtractRoot, Extractor};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights, restore,
+    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
 };
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::above_of;
@@ -36,10 +33,11 @@ use crate::fetched::{AccessInheritance, InheritedAccess};
 use crate::filter::RequestedPart;
 use crate::newest::WithNewest;
 use crate::owners::{Owners, mapping_for};
+use crate::pipeline::{Destination, ForeignParts, Safeguards};
 use crate::plan::RestorePlan;
 use crate::remains::put_remains_aside;
 use crate::strays::{in_use, strays_of};
-use crate::torn::IntactVersions;
+use crate::torn::TornFiles;
 use crate::tree::{Branch, ancestors, below, join};
 use crate::way_in::WayIn;
 use crate::{HeldSource, OwnerMapping, RestoreRequest, date, origin};
@@ -149,14 +147,8 @@ impl<'a> RestoreRun<'a> {
         Ok(wishes.map(move |wish| wish.map(spare_top)))
     }
 
-    /// Takes the special rights from wishes that lie in a source of another device. Fetched ones get the destination's
-    /// owner and permissions.
-    pub fn with_allowed_rights<'w>(
-        &self,
-        branch: &'w Branch,
-        wishes: impl Iterator<Item = Result<WantedEntry, CatalogError>> + 'w,
-        filter: &'w mut WithoutRights,
-    ) -> Result<impl Iterator<Item = Result<WantedEntry, CatalogError>> + 'w, ZoneError> {
+    /// The safeguards for a branch, without that of closed parent folders, which needs the destination.
+    pub fn safeguards<'w>(&'w self, branch: &'w Branch) -> Result<Safeguards<'w>, ZoneError> {
         let doubted: Vec<SourceId> = if self.request.options.as_stored {
             Vec::new()
         } else {
@@ -164,40 +156,26 @@ impl<'a> RestoreRun<'a> {
         };
         let foreign = origin::foreign(self.zone, doubted.into_iter())?;
         let tops = branch.sources().zip(branch.tops()).filter(|(held, _)| foreign.contains(&held.source));
-        let foreign_tops: Vec<Vec<u8>> = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
+        let tops = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
+        let foreign = ForeignParts { tops, name: branch.top.clone(), filter: WithoutRights::default() };
         let mut fetched = Vec::new();
         for (top, access) in self.fetched_in(branch) {
             fetched.push((top, AccessInheritance::new(access, self.dir.join(OsStr::from_bytes(&branch.top)))));
         }
-        Ok(wishes.filter_map(move |wish| {
-            let mut wish = match wish {
-                Ok(wish) => wish,
-                Err(e) => return Some(Err(e)),
-            };
-            let is_foreign = foreign_tops.iter().any(|top| is_at_or_below(&wish.entry.path, top));
-            if is_foreign && !filter.pass(&branch.top, &mut wish.entry) {
-                return None;
-            }
-            if let Some((_, inheritance)) = fetched.iter_mut().find(|(top, _)| is_at_or_below(&wish.entry.path, top)) {
-                inheritance.apply(&mut wish.entry);
-            }
-            Some(Ok(wish))
-        }))
-    }
-
-    pub fn owners<'w>(&'w self, branch: &'w Branch) -> Owners<'w> {
         let top = branch.in_tree(b"");
-        let placed = |(at, held): (Vec<u8>, &'w HeldSource)| {
-            Some((branch.relative(&at)?, absolute(&held.path, below(&top, &at)), held))
-        };
-        let sources = branch.tops().into_iter().zip(branch.sources()).filter_map(placed);
-        Owners::new(self.zone, self.opener, self.mapping, self.request.to.is_none(), sources)
-    }
-
-    pub fn intact_versions<'w>(&'w self, branch: &'w Branch) -> IntactVersions<'w> {
-        let sources = branch.tops().into_iter().zip(branch.sources()).collect();
-        let checkpoint = self.request.checkpoint;
-        IntactVersions::new((self.zone, self.opener), checkpoint, branch.in_tree(b""), sources, &branch.top)
+        let sources = Vec::from_iter(branch.tops().into_iter().zip(branch.sources()));
+        let placed = sources
+            .iter()
+            .filter_map(|(at, held)| Some((branch.relative(at)?, absolute(&held.path, below(&top, at)), *held)));
+        let owners = Owners::new(self.zone, self.opener, self.mapping, self.request.to.is_none(), placed);
+        let torn = TornFiles::with_intact_versions(
+            (self.zone, self.opener),
+            self.request.checkpoint,
+            top,
+            sources,
+            &branch.top,
+        );
+        Ok(Safeguards { foreign, fetched, owners: Some(owners), closed_parents: None, torn })
     }
 
     /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of the
@@ -273,42 +251,23 @@ impl<'a> RestoreRun<'a> {
             Ok(known) => (known, None),
             Err(e) => (Vec::new(), Some(e)),
         };
-        let mut owners = self.owners(branch);
-        for (_, folder) in &mut known {
-            owners.pass_above(folder)?;
+        let mut safeguards = self.safeguards(branch)?;
+        if let Some(owners) = &mut safeguards.owners {
+            for (_, folder) in &mut known {
+                owners.pass_above(folder)?;
+            }
+            safeguards.closed_parents = self.closed_parents(branch, known.is_empty(), owners)?;
         }
-        let mut closed_parents = self.closed_parents(branch, known.is_empty(), &mut owners)?;
         let place = if has_fetched { self.with_way_to_fetched(place, branch) } else { place.with_known_parents(known) };
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
-        let mut filter = WithoutRights::default();
-        let entries = self.with_allowed_rights(branch, entries, &mut filter)?.map(|wish| {
-            let mut wish = owners.pass_wish(wish?)?;
-            if let Some(closed_parents) = &mut closed_parents {
-                closed_parents.pass(&mut wish);
-            }
-            Ok(wish)
-        });
-        let mut intact = self.intact_versions(branch);
-        let settings = settings(zone, request, fresh);
-        let mut done =
-            restore(intact.added_to(entries), top, &place, self.opener, &settings, progress).map(|all| *report = all);
-        if let Some((beside, entry)) = intact.beside_top.take()
-            && done.is_ok()
-        {
-            let settings = RestoreSettings { fresh: false, ..settings };
-            let entries = std::iter::once(Ok(entry));
-            done = restore(entries, &beside, &place, self.opener, &settings, progress).map(|more| report.add(&more));
-        }
+        let to = Destination { root: &place, top, settings: settings(zone, request, fresh), has: &|_| false };
+        let done = safeguards.restore(entries, to, self.opener, progress).map(|all| *report = all);
         // Also after a failure: once a file is back, nothing ties its remains to it.
         put_remains_aside(&place, top, self.ruined, report);
         if done.is_err() || !self.ruined.is_empty() {
             report.tell_aside(&place);
         }
         done?;
-        report.limits.add(&filter.taken);
-        report.owners = owners.warnings();
-        report.restricted = closed_parents.map_or(0, |closed_parents| closed_parents.restricted);
-        intact.report(report);
         if let Some(e) = unread {
             report.warn(
                 top,

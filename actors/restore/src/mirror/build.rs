@@ -9,12 +9,10 @@ use std::collections::HashSet;
 
 use rustix::fs::FileType;
 use zoneward_sectors::attrs::read_xattrs;
-use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WithoutRights, restore};
+use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
 use zoneward_sectors::walk::{ScanScope, ScannedEntry};
-use zoneward_zone::catalogs::CatalogEntries;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;
 
@@ -22,6 +20,8 @@ use super::compare::{CatalogCursor, SourceCatalogs, has_stamp, is_same, is_untou
 use super::place::MirrorPlace;
 use super::tree::{DiskTree, TreeItem, TreeWalk};
 use super::{MirrorError, UpdateRequest};
+use crate::pipeline::{Destination, ForeignParts, Safeguards};
+use crate::torn::TornFiles;
 
 /// Makes the next tree complete and durable. Returns the report, and the paths at which that tree does not share the
 /// folder's files. `None` if the folder is right as it is; the next tree may then be incomplete. `kept` is an older
@@ -35,7 +35,9 @@ pub(super) fn build(
     progress: &RestoreProgress,
 ) -> Result<Option<(RestoreReport, ScanScope)>, MirrorError> {
     let gone = || MirrorError::Unfit(format!("backup {} is gone", request.version.seq));
-    let wanted = || stored.entries(request.version)?.ok_or_else(gone);
+    let wanted = || -> Result<_, MirrorError> {
+        Ok(stored.entries(request.version)?.ok_or_else(gone)?.map(|entry| entry.map(WantedEntry::from)))
+    };
     let current = place.current()?;
     let next = place.next()?;
     let before = if held.is_built { stored.entries(held.version)? } else { None };
@@ -55,30 +57,25 @@ pub(super) fn build(
         differs: false,
         apart: ScanScope::default(),
     };
-    for entry in without_rights(wanted()?, request.as_stored, &mut WithoutRights::default()) {
+    for wish in safeguards(request).pass(wanted()?) {
         stored.not_stopped()?;
-        linking.entry(&entry?)?;
+        linking.entry(&wish?.entry)?;
     }
     linking.seek(None)?;
     if !linking.differs {
         return Ok(None);
     }
 
-    let mut filter = WithoutRights::default();
-    let needs_restore = |entry: &Entry| {
-        matches!(entry.meta.kind, EntryKind::Dir | EntryKind::HardLink) || next.status(&entry.path).is_none()
+    let entries = wanted()?;
+    let is_linked = |entry: &Entry| {
+        !matches!(entry.meta.kind, EntryKind::Dir | EntryKind::HardLink) && next.status(&entry.path).is_some()
     };
-    let entries = without_rights(wanted()?, request.as_stored, &mut filter);
-    let entries = entries.filter(|entry| match entry {
-        Ok(entry) => needs_restore(entry),
-        Err(_) => true,
-    });
     let root = ExtractRoot::at(next.root()?).with_older(current.root()?);
     let fingerprint_key = *stored.zone.keys().fingerprint_key();
     let settings = RestoreSettings { threads: request.threads, verify: false, fresh: true, fingerprint_key };
-    let read = || restore(entries, b"", &root, stored.opener, &settings, progress).map_err(ZoneError::from);
+    let to = Destination { root: &root, top: b"", settings, has: &is_linked };
+    let read = || safeguards(request).restore(entries, to, stored.opener, progress).map_err(ZoneError::from);
     let mut report = stored.zone.stoppable_read(&progress.stop, read)?;
-    report.limits.add(&filter.taken);
     report.bad_copies = stored.opener.take_told();
     if report.failed_count > 0 {
         Err(MirrorError::Incomplete(report.into()))
@@ -87,20 +84,15 @@ pub(super) fn build(
     }
 }
 
-fn without_rights<'a>(
-    entries: CatalogEntries<'static>,
-    as_stored: bool,
-    filter: &'a mut WithoutRights,
-) -> impl Iterator<Item = Result<Entry, CatalogError>> + 'a {
-    entries.filter_map(move |mut entry| {
-        if !as_stored
-            && let Ok(entry) = &mut entry
-            && !filter.pass(b"", entry)
-        {
-            return None;
-        }
-        Some(entry)
-    })
+/// A mirror is compared with its catalog at each update, so it gets the stored owners and modes, and no further files.
+fn safeguards(request: &UpdateRequest) -> Safeguards<'static> {
+    Safeguards {
+        foreign: ForeignParts::all_if(!request.as_stored, b""),
+        fetched: Vec::new(),
+        owners: None,
+        closed_parents: None,
+        torn: TornFiles::only_named(b""),
+    }
 }
 
 /// The first pass. Afterwards the next tree has all folders, and no wrong file.

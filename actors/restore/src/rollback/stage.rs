@@ -7,12 +7,8 @@
 use std::os::fd::AsFd;
 
 use rustix::fs::{Mode, open, openat};
-use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::Entry;
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights, restore,
-};
+use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport, RestoreSettings};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
@@ -22,7 +18,8 @@ use super::locations::SourceLocations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
 use crate::filter::WantedEntries;
-use crate::torn::IntactVersions;
+use crate::pipeline::{Destination, ForeignParts, Safeguards, Wish};
+use crate::torn::TornFiles;
 use crate::{HeldSource, OwnerMapping, sources_of};
 
 /// Stages all sources of a rollback. The files of an earlier run are compared, and not restored again.
@@ -72,40 +69,22 @@ fn stage_source(
     let wanted = |path: &[u8]| plan::goes_along(swap, path);
     let entries = places.region(&opener, held, wanted)?.map(|told| told.map(|told| told.entry));
     // Ancestors do not exist yet, and are restored as they were.
-    let entries = WantedEntries::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry));
-    let top: &[u8] = match &swap.only {
-        Some(name) => &name.0,
-        None => b"",
+    let entries = WantedEntries::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry.into()));
+    // A source's directory stays, and gets its attributes after the swap.
+    let stays = |wish: &Wish| swap.only.is_none() && matches!(wish, Ok(wish) if wish.entry.path.is_empty());
+    let top = swap.only.as_ref().map_or(&[][..], |name| &name.0);
+    let within = places.within(held);
+    let safeguards = Safeguards {
+        foreign: ForeignParts::all_if(places.is_foreign(held.source)?, &held.path),
+        fetched: Vec::new(),
+        owners: Some(places.owners(&opener, held, mapping)),
+        // The files stay below their own parent folders.
+        closed_parents: None,
+        torn: TornFiles::with_intact_versions((places.zone, &opener), places.checkpoint, Vec::new(), within, top),
     };
-    let mut without_rights = WithoutRights::default();
-    let is_foreign = places.is_foreign(held.source)?;
-    let entries = entries.filter_map(|entry: Result<Entry, CatalogError>| {
-        let mut entry = match entry {
-            Ok(entry) => entry,
-            Err(e) => return Some(Err(e)),
-        };
-        // A source's directory stays, and gets its attributes after the swap.
-        if swap.only.is_none() && entry.path.is_empty() {
-            return None;
-        }
-        if is_foreign && !without_rights.pass(&held.path, &mut entry) {
-            return None;
-        }
-        Some(Ok(entry))
-    });
-    let mut owners = places.owners(&opener, held, mapping);
-    let entries = entries.map(|entry| owners.pass_wish(WantedEntry::from(entry?)));
-    let mut intact =
-        IntactVersions::new((places.zone, &opener), places.checkpoint, Vec::new(), places.within(held), top);
-    let root = ExtractRoot::at(new).with_older(place);
-    let mut report = restore(intact.added_to(entries), top, &root, &opener, &settings, progress).map_err(of_restore)?;
-    if let Some((beside, entry)) = intact.beside_top.take() {
-        let entries = std::iter::once(Ok(entry));
-        report.add(&restore(entries, &beside, &root, &opener, &settings, progress).map_err(of_restore)?);
-    }
-    intact.report(&mut report);
-    report.limits.add(&without_rights.taken);
-    report.owners = owners.warnings();
+    let to = Destination { root: &ExtractRoot::at(new).with_older(place), top, settings, has: &|_| false };
+    let mut report =
+        safeguards.restore(entries.filter(|wish| !stays(wish)), to, &opener, progress).map_err(of_restore)?;
     report.bad_copies = opener.take_told();
     Ok(report)
 }

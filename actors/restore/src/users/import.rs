@@ -22,7 +22,7 @@ use zoneward_sectors::kernel::rename_free;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::{
-    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, TornFile, WithoutRights, restore,
+    RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
 };
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
@@ -33,8 +33,10 @@ use zoneward_zone::paths::STAGED_PREFIX;
 
 use super::plan::{ImportPlan, ImportedSource};
 use super::{UserError, key, of_url, remove_all, remove_slowly};
+use crate::pipeline::{Destination, ForeignParts, Safeguards};
 use crate::recover::{FoundState, take_over};
 use crate::rollback::SpaceAndEntries;
+use crate::torn::TornFiles;
 use crate::{HeldSource, sources_of};
 
 /// The working folder for an import from this URL.
@@ -213,24 +215,21 @@ fn restore_beside(
     let opener = from.opener();
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
     let around = rustix::fs::stat(dir).map_err(|e| failed("cannot look at", dir)(e.into()))?;
-    let mut without_rights = WithoutRights::owned_by(around.st_uid, around.st_gid);
-    let mut torn = Vec::new();
-    let entries = entries.filter_map(|entry| match entry {
-        Ok(mut entry) => {
-            if entry.unsteady {
-                torn.push(TornFile { path: crate::tree::join(&name, &entry.path), intact: None });
-            }
-            let is_kept = as_stored || without_rights.pass(&name, &mut entry);
-            if is_kept { Some(Ok(entry)) } else { None }
-        }
-        Err(e) => Some(Err(e)),
-    });
-    let mut report = restore(entries, &name, &root, &opener, &settings, progress).map_err(|e| match e {
+    let filter = WithoutRights::owned_by(around.st_uid, around.st_gid);
+    let safeguards = Safeguards {
+        foreign: ForeignParts { filter, ..ForeignParts::all_if(!as_stored, &name) },
+        fetched: Vec::new(),
+        // The filter gives all files to the owner of the destination, and an export has no parent folders.
+        owners: None,
+        closed_parents: None,
+        torn: TornFiles::only_named(&name),
+    };
+    let entries = entries.map(|entry| entry.map(WantedEntry::from));
+    let to = Destination { root: &root, top: &name, settings, has: &|_| false };
+    let mut report = safeguards.restore(entries, to, &opener, progress).map_err(|e| match e {
         RestoreError::Catalog(e) => ZoneError::Catalogs(e.into()),
         e => ZoneError::from(e),
     })?;
-    torn.into_iter().for_each(|file| report.note_torn(file));
-    report.limits.add(&without_rights.taken);
     report.bad_copies = opener.take_told();
     if report.failed_count == 0 {
         root.sync().map_err(RestoreError::from).map_err(ZoneError::from)?;
